@@ -109,7 +109,8 @@ pub struct Policy {
     /// of its key behind it. It holds up nothing else, and a restart costs it no attempt.
     pub backoff: Backoff,
     /// How long one execution may take before its slot is given to other facts. The execution itself is not
-    /// cancelled: if it still commits, the redelivery is a duplicate.
+    /// cancelled: if it still commits, the redelivery is a duplicate. PostgreSQL ends a statement of it after a minute, or
+    /// after the `statement_timeout` of the role.
     pub timeout: Duration,
 }
 

@@ -21,6 +21,17 @@ pub use origin::Cause;
 use origin::Lineage;
 pub(crate) use origin::Origin;
 
+/// Gives the statements of a delivery a limit, unless the role has one. Only the server can end a statement: one without an end
+/// would keep its claim for good, and each further attempt would wait for that with another connection, until none is left.
+///
+/// A minute is the grace of an execution that took too long. Set for the transaction, it also passes a pooler.
+macro_rules! limit_statements {
+    () => {
+        "select set_config('statement_timeout', '60s', true) where current_setting('statement_timeout') = '0'"
+    };
+}
+use limit_statements;
+
 /// One transaction of a service's database. Dropping it without [`Tx::commit`] undoes everything.
 ///
 /// It dereferences to the connection, so queries take `&mut **tx`. Facts given to [`Tx::publish`] are staged in memory and
@@ -51,7 +62,7 @@ impl Tx {
         operation: &str,
         root_id: Uuid,
     ) -> sqlx::Result<Self> {
-        Self::begin(pool, context, operation, Origin::Root { id: root_id, first: None }).await
+        Ok(Self::around(begun(pool.begin()).await?, context, operation, Origin::Root { id: root_id, first: None }))
     }
 
     /// Begins a transaction that reacts to a fact.
@@ -61,11 +72,8 @@ impl Tx {
         name: &str,
         heard: &Metadata,
     ) -> sqlx::Result<Self> {
-        Self::begin(pool, context, name, Origin::from(heard)).await
-    }
-
-    async fn begin(pool: &PgPool, context: &Arc<ServiceContext>, name: &str, origin: Origin) -> sqlx::Result<Self> {
-        Ok(Self::around(begun(pool.begin()).await?, context, name, origin))
+        let begin = concat!("begin; ", limit_statements!());
+        Ok(Self::around(begun(pool.begin_with(begin)).await?, context, name, Origin::from(heard)))
     }
 
     fn around(

@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn the_sets_are_as_large_as_they_have_to_be() {
         let size = |set: Set| set.schedules(Profile::Small, 1..301).len() * set.versions().map_or(1, |all| all.len());
-        assert_eq!(Set::ALL[1..].iter().map(|set| size(*set)).collect::<Vec<_>>(), [120, 30, 20, 15, 40, 300, 31]);
+        assert_eq!(Set::ALL[1..].iter().map(|set| size(*set)).collect::<Vec<_>>(), [120, 30, 20, 15, 40, 300, 32]);
     }
 
     #[test]

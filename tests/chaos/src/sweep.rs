@@ -23,6 +23,7 @@ pub(crate) fn all(profile: Profile) -> Vec<Schedule> {
     }
     stores(&mut lists);
     of_the_full_shop(&mut lists);
+    lists.push(("the goods are locked".to_owned(), vec![at(12, Fault::StockLocked { millis: 5_000 })]));
     numbered(SEEDS, profile, lists)
 }
 

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use sqlx::PgPool;
 
-use super::{Origin, Tx, begun};
+use super::{Origin, Tx, begun, limit_statements};
 use crate::context::ServiceContext;
 
 /// How long a part waits for a row that another transaction holds. Two shared transactions that lock the same rows in
 /// different orders would otherwise wait for the deadlock detector, with all that they hold; a part that gives up here
 /// runs alone instead, and then waits as long as it takes.
-const BEGIN: &str = "begin; set local lock_timeout = '100ms'";
+const BEGIN: &str = concat!("begin; set local lock_timeout = '100ms'; ", limit_statements!());
 
 impl Tx {
     /// Begins a transaction for several handlings. What it does before [`Tx::begin_parts`] belongs to all of them.

@@ -51,6 +51,14 @@ impl Run<'_> {
         self.alone(service, async |_| self.shop.servers().execute(service.of_shop(), lock).await).await
     }
 
+    pub(super) async fn lock_stock(&self, millis: u64) -> Result<()> {
+        let (service, seconds) = (Service::Inventory, Duration::from_millis(millis).as_secs_f64());
+        // Without waiting for any, so that it is never the victim of a deadlock; what was in use is taken a moment later.
+        let take = "select from stock for update skip locked; select pg_sleep(0.1);".repeat(5);
+        let lock = format!("{take} select pg_sleep({seconds})");
+        self.alone(service, async |_| self.shop.servers().execute(service.of_shop(), lock).await).await
+    }
+
     pub(super) async fn use_up_sessions(&self, service: Service, millis: u64) -> Result<()> {
         self.alone(service, async |_| {
             let sessions = self.shop.servers().use_up_sessions(service.of_shop()).await?;

@@ -121,6 +121,31 @@ impl Run<'_> {
         Ok(doomed)
     }
 
+    /// Stores a fact whose first execution stays in a statement for an hour, and waits until a later one has handled it. Nobody helps.
+    pub(super) async fn stuck(&self) -> Result<()> {
+        let payments = Service::Payments.of_shop();
+        let id = Uuid::from_u128(IDS + u128::from(self.shop.next_number()));
+        // A sequence counts also what is rolled back.
+        let stick = format!(
+            "create sequence entered;
+             create function stick() returns trigger language plpgsql security definer as $$
+             begin perform pg_sleep(case nextval('entered') when 1 then 3600 else 0 end); return new; end $$;
+             create trigger stick before insert or update on payment
+             for each row when (new.order_id = '{id}') execute function stick();
+             create view unstuck as select from payment, entered where order_id = '{id}' and last_value > 1"
+        );
+        self.shop.servers().execute(payments, stick).await?;
+        self.shop.poison(&cancelled(id), &[]).await?;
+        wait::until("payments to get over a handler that does not return", GIVEN_UP_WITHIN, || async {
+            match self.shop.servers().count(payments, "select count(*) from unstuck").await {
+                Ok(0) => Err("the fact has had no effect".to_owned()),
+                counted => counted.map(drop).map_err(|error| format!("{error:#}")),
+            }
+        })
+        .await?;
+        Ok(())
+    }
+
     /// Stores a fact whose every handler fails, and waits until all have given it up.
     pub(super) async fn hopeless(&self) -> Result<()> {
         let id = Uuid::from_u128(IDS + u128::from(self.shop.next_number()));

@@ -46,6 +46,7 @@ impl Run<'_> {
             }
             Fault::SessionsEnded { service } => self.end_sessions(*service).await,
             Fault::OutboxLocked { service, millis } => self.lock_outbox(*service, *millis).await,
+            Fault::StockLocked { millis } => self.lock_stock(*millis).await,
             Fault::SessionsUsedUp { service, millis } => self.use_up_sessions(*service, *millis).await,
             Fault::TransactionOpen { service, millis } => self.stay_in_transaction(*service, *millis).await,
             Fault::DatabaseDiskFull { service, log, millis } => self.fill_database_disk(*service, *log, *millis).await,
@@ -60,6 +61,7 @@ impl Run<'_> {
             Fault::Poison { heard_by, how } => self.poison(*heard_by, *how).await,
             Fault::Hopeless => self.hopeless().await,
             Fault::Deadly => self.deadly().await,
+            Fault::Stuck => self.stuck().await,
             Fault::Redriven => self.redriven().await,
             Fault::DurableRecreated { service } => self.recreate_durable(*service).await,
             Fault::StoreRolledBack { millis } => self.roll_back(*millis).await,

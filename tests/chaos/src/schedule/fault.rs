@@ -109,6 +109,8 @@ pub(crate) enum Fault {
     SessionsEnded { service: Service },
     /// Nobody can write to the outbox of a service for a while: somebody else has its lock.
     OutboxLocked { service: Service, millis: u64 },
+    /// Somebody else holds the rows that every order needs: those of the goods.
+    StockLocked { millis: u64 },
     /// Somebody else takes every session that a PostgreSQL server has.
     SessionsUsedUp { service: Service, millis: u64 },
     /// Somebody else at the database of a service is in the middle of a transaction all the time.
@@ -133,6 +135,8 @@ pub(crate) enum Fault {
     Hopeless,
     /// A fact that ends every process that tries to handle it, until it is given up.
     Deadly,
+    /// A fact whose handler does not return from a statement, the first time.
+    Stuck,
     /// A fact that a service gives up, and that an operator has redriven when the cause is mended.
     Redriven,
     /// The durable of a service is deleted and made anew.
@@ -210,6 +214,7 @@ impl fmt::Display for Fault {
             Fault::OutboxLocked { service, millis } => {
                 write!(out, "lock the outbox of {} for {millis} ms", service.of_shop())
             }
+            Fault::StockLocked { millis } => write!(out, "lock the rows of all goods for {millis} ms"),
             Fault::SessionsUsedUp { service, millis } => {
                 write!(out, "no session left for {} for {millis} ms", service.of_shop())
             }
@@ -234,6 +239,7 @@ impl fmt::Display for Fault {
             Fault::Poison { heard_by, how } => write!(out, "{heard_by} hear {how}"),
             Fault::Hopeless => write!(out, "a fact that fails at every try"),
             Fault::Deadly => write!(out, "a fact that ends every process that tries it"),
+            Fault::Stuck => write!(out, "a fact whose handler does not return"),
             Fault::Redriven => write!(out, "a fact that is given up, and redriven"),
             Fault::DurableRecreated { service } => write!(out, "durable of {} made anew", service.of_shop()),
             Fault::StoreRolledBack { millis } => write!(out, "the broker forgets what it acknowledged in {millis} ms"),

@@ -7,7 +7,7 @@ use crate::sweep::at;
 /// How many orders are on their way when it comes.
 const ACCEPTED: u32 = 15;
 
-/// Every kind of message that cannot be read, for everybody who hears one, and a fact that ends whoever handles it.
+/// Every kind of message that cannot be read, for everybody who hears one, and facts that end or hold whoever handles them.
 pub(super) fn all() -> Lists {
     let mut lists = Vec::new();
     for heard_by in Hearer::ALL {
@@ -17,5 +17,6 @@ pub(super) fn all() -> Lists {
         );
     }
     lists.push(("a fact ends every process that tries it".to_owned(), vec![at(ACCEPTED, Fault::Deadly)]));
+    lists.push(("a handler does not return".to_owned(), vec![at(ACCEPTED, Fault::Stuck)]));
     lists
 }

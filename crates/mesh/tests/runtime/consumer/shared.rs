@@ -194,6 +194,18 @@ async fn a_statement_without_an_end_ends_the_company_and_not_the_service() {
     running.stop().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn statements_have_their_limit_also_in_company() {
+    let world = World::start().await;
+    let note = "alter table effect add allowed interval default current_setting('statement_timeout')::interval";
+    sqlx::query(note).execute(world.pool()).await.unwrap();
+    let running = run(&world, service().subscribe(AnswerOpened::always())).await;
+    world.until_count("select count(*) from effect", FACTS.into()).await;
+    assert!(transactions(&world).await < FACTS.into());
+    assert_eq!(world.count("select count(*) from effect where allowed <> '1 minute'").await, 0);
+    running.stop().await.unwrap();
+}
+
 /// Answers many by one statement.
 #[derive(Clone, Copy)]
 struct AnswerMany {

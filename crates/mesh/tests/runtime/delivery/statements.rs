@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use mesh::testing::TestBed;
 use mesh::{Failure, Handled, Received, RetryCause, Subscriber, Tx, Verdict};
-use sqlx::AssertSqlSafe;
+use sqlx::{AssertSqlSafe, PgPool};
 
 use super::fact;
 use crate::probe::{Answered, Opened, service};
@@ -71,5 +71,20 @@ async fn a_failed_statement_that_the_handler_swallowed_is_not_taken_for_success(
         assert_eq!(count(database.pool(), "select count(*) from mesh.inbox").await, 0);
         assert_eq!(bed.deliver_message(fact(1, 1), true).await[0].1, Verdict::Handled);
         assert_eq!(count(database.pool(), "select count(*) from mesh.outbox").await, i64::from(publishes));
+    }
+}
+
+#[tokio::test]
+async fn a_statement_may_take_a_minute_unless_the_session_has_a_limit_of_its_own() {
+    for (given, expected) in [("0", 60_000), ("7s", 7_000), ("5min", 300_000)] {
+        let database = database().await;
+        let options = (*database.pool().connect_options()).clone().options([("statement_timeout", given)]);
+        let note = "insert into effect (event_id, key, n)
+                    select gen_random_uuid(), gen_random_uuid(), setting::bigint from pg_settings where name = 'statement_timeout'";
+        let noting =
+            Statement { failing: note, times: 1, swallowed: false, publishes: false, entered: AtomicU32::new(0) };
+        let bed = TestBed::new(service().subscribe(noting), PgPool::connect_lazy_with(options));
+        assert_eq!(bed.deliver_message(fact(1, 1), false).await[0].1, Verdict::Handled);
+        assert_eq!(count(database.pool(), "select n from effect").await, expected, "{given}");
     }
 }
