@@ -21,6 +21,7 @@ use crate::consumer::{self, Consumer, DurableError};
 use crate::context::ServiceContext;
 use crate::dead_letter::Redriver;
 use crate::delivery::{Delivery, Registry, SqlInbox};
+use crate::failure::describe;
 use crate::janitor::{self, Janitor};
 use crate::lifecycle::{Check, Lifecycle};
 use crate::mesh::Mesh;
@@ -101,7 +102,7 @@ pub(crate) async fn until_stopped<F: Future<Output = anyhow::Result<()>>>(
     let telemetry = Telemetry::init(context, logs.format, &logs.filter, logs.otlp_endpoint.as_deref())?;
     let outcome = run_with_logs(config, start).await;
     if let Err(error) = &outcome {
-        tracing::error!(error = format!("{error:#}"), "ending");
+        tracing::error!(error = describe(&**error), "ending");
     }
     telemetry.shut_down();
     outcome
