@@ -16,8 +16,8 @@ const SAID_LIMIT: Duration = Duration::from_secs(60);
 /// How long everything may take to come to rest after the last fault.
 const QUIET_LIMIT: Duration = Duration::from_secs(120);
 /// Redeliveries that a process had counted when it died, and that another one has settled.
-const LEFT_BY_THE_DEAD: &str =
-    "select count(*) from mesh.delivery_attempt join mesh.inbox using (event_id, subscriber)";
+const LEFT_BY_THE_DEAD: &str = "select count(*) from mesh.delivery_attempt join mesh.inbox using (event_id, subscriber)
+    where (event_id, subscriber) not in (select event_id, subscriber from mesh.dead_letter)";
 
 impl Shop {
     /// Waits until every order has ended, every outbox is empty, and every durable has been answered for everything that
