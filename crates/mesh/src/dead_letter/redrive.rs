@@ -16,7 +16,9 @@ use super::signature::signature;
 #[cfg(feature = "broken")]
 use crate::broken::{self, Break};
 use crate::clock::jittered;
-use crate::delivery::{DeadReason, Delivery, Ended, ErasedSubscriber, Incoming, ParkReason, Registry, Verdict};
+use crate::delivery::{
+    Attempts, DeadReason, Delivery, Ended, ErasedSubscriber, Incoming, ParkReason, Registry, Turn, Verdict,
+};
 use crate::failure::Failure;
 use crate::ops::OpsEvent;
 use crate::subscriber::Policy;
@@ -89,6 +91,12 @@ impl Redriver {
 
     pub(super) fn delivery(&self) -> &Delivery {
         &self.delivery
+    }
+
+    /// The turn of a letter of this subscriber; none while it has to wait for it.
+    pub(super) fn turn(&self, subscriber: &str, past: Attempts) -> Option<Turn> {
+        let policy = self.registry.iter().find(|known| known.name() == subscriber)?.policy();
+        self.delivery.suspects.turn(past, policy.attempts_max)
     }
 
     /// Runs a letter, if it can be run now.

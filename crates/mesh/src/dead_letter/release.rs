@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::claim::Letter;
 use super::redrive::{End, Redriver};
 use super::refusal::GOING_ON;
+use crate::delivery::Attempts;
 
 /// Keys that one look finds.
 const KEYS_MAX: i64 = 100;
@@ -27,6 +28,9 @@ struct First {
     key: String,
     /// It goes on by itself, it is due, and no operation is about to run it.
     is_free: bool,
+    /// As in [`Attempts`].
+    begun: i32,
+    ended: i32,
 }
 
 impl Redriver {
@@ -70,6 +74,9 @@ impl Redriver {
         let mut has_moved = false;
         let mut next = Some(first);
         while let Some(first) = next.filter(|first| first.is_free && !soft.is_cancelled()) {
+            let past = Attempts { begun: first.begun.unsigned_abs(), ended: first.ended.unsigned_abs() };
+            let past = if self.unended().contains(&first.id) { past.before(past.begun) } else { past };
+            let Some(_turn) = self.turn(&first.subscriber, past) else { return Ok(has_moved) };
             let is_counted = self.unended().remove(&first.id);
             let ended = self.run_letter(Letter { id: first.id, item: None }, is_counted).await;
             // An outage uses up no attempt: the next execution is this one.
@@ -101,7 +108,8 @@ impl Redriver {
         sqlx::query_as!(
             First,
             r#"
-            select d.id, d.subscriber, d.partition_key as key, true as "is_free!"
+            select d.id, d.subscriber, d.partition_key as key, d.attempts as begun,
+                   coalesce((d.history -> -1 ->> 'attempt')::integer, 0) as "ended!", true as "is_free!"
             from mesh.dead_letter d
             where d.reason in ('behind', 'retrying') and d.state = 'parked' and d.subscriber = any ($1)
               and not coalesce(d.retry_at, '-infinity') between clock_timestamp() and clock_timestamp() + make_interval(secs => $3)
@@ -126,7 +134,8 @@ impl Redriver {
         sqlx::query_as!(
             First,
             r#"
-            select d.id, d.subscriber, d.partition_key as key,
+            select d.id, d.subscriber, d.partition_key as key, d.attempts as begun,
+                   coalesce((d.history -> -1 ->> 'attempt')::integer, 0) as "ended!",
                    d.reason = any ($3)
                    and not coalesce(d.retry_at, '-infinity') between clock_timestamp()
                                                                  and clock_timestamp() + make_interval(secs => $4)

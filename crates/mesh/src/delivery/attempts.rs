@@ -30,6 +30,28 @@ impl Next {
     }
 }
 
+/// What is written down of the executions of a delivery that has not settled.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Attempts {
+    /// How many were counted.
+    pub(crate) begun: u32,
+    /// The number of the latest that has a line in the history; 0 when none has.
+    pub(crate) ended: u32,
+}
+
+impl Attempts {
+    /// As they were before execution number `attempt`, which is counted and has met an outage. If that has a line in the history,
+    /// it is the note that it is the last, and the only line.
+    pub(crate) fn before(self, attempt: u32) -> Self {
+        Self { begun: attempt.saturating_sub(1), ended: if self.ended < attempt { self.ended } else { 0 } }
+    }
+
+    /// Whether executions were counted and none of them has failed by itself.
+    pub(super) fn were_all_cut_off(self) -> bool {
+        self.begun > 0 && self.ended == 0
+    }
+}
+
 /// Counts the start of a redelivery, before its message is decoded, and returns which execution it is. A message that
 /// kills the process is counted this way.
 ///
@@ -50,16 +72,21 @@ pub(super) async fn begin(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sq
     Ok(attempts.unsigned_abs())
 }
 
-/// Whether executions were counted and none of them has failed by itself.
-pub(super) async fn were_cut_off(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<bool> {
-    let cut_off = sqlx::query_scalar!(
-        r#"select history = '[]' as "cut_off!" from mesh.delivery_attempt where event_id = $1 and subscriber = $2"#,
+/// What is written down of a delivery.
+pub(super) async fn recorded(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<Attempts> {
+    let row = sqlx::query!(
+        r#"
+        select attempts, coalesce((history -> -1 ->> 'attempt')::integer, 0) as "ended!"
+        from mesh.delivery_attempt where event_id = $1 and subscriber = $2
+        "#,
         event_id,
         subscriber,
     )
     .fetch_optional(pool)
     .await?;
-    Ok(cut_off.unwrap_or(false))
+    Ok(row
+        .map(|row| Attempts { begun: row.attempts.unsigned_abs(), ended: row.ended.unsigned_abs() })
+        .unwrap_or_default())
 }
 
 /// Writes down that execution number `attempt` failed, and why.

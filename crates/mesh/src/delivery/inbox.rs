@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::execution::Execution;
 use super::registry::Prepared;
-use super::{Broken, Next, Unit, Verdict};
+use super::{Attempts, Broken, Next, Unit, Verdict};
 use crate::dead_letter::DeadLetter;
 use crate::failure::Failure;
 
@@ -34,12 +34,12 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
         subscriber: &'static str,
     ) -> impl Future<Output = Result<bool, Outage>> + Send;
 
-    /// Whether executions were counted and none of them came to an end that was written down.
-    fn was_cut_off(
+    /// What is written down of its executions; nothing once it is concluded.
+    fn attempts(
         &self,
         event_id: Uuid,
         subscriber: &'static str,
-    ) -> impl Future<Output = Result<bool, Outage>> + Send;
+    ) -> impl Future<Output = Result<Attempts, Outage>> + Send;
 
     /// Writes down that execution number `attempt` failed, and why.
     fn record_failure(

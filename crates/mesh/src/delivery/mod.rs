@@ -22,7 +22,7 @@ mod verdict;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) use attempts::Next;
+pub(crate) use attempts::{Attempts, Next};
 use envelope::{DecodeError, HOPS_MAX, Metadata};
 pub(crate) use execution::Execution;
 pub(crate) use group::{Broken, PARTS_MAX, Unit};
@@ -31,6 +31,7 @@ pub(crate) use inbox::{Begun, Ended, Inbox, Outage};
 pub(crate) use incoming::Incoming;
 pub(crate) use registry::{ErasedSubscriber, Prepared, Registry};
 pub(crate) use sql::SqlInbox;
+pub(crate) use suspects::Turn;
 use tokio_util::sync::CancellationToken;
 pub use verdict::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
 
@@ -43,9 +44,6 @@ use order::KeyOrder;
 use outcome::Outcome;
 use running::Executions;
 use suspects::{Admission, Suspects};
-
-/// The wait before it is looked again whether a handler that took too long has ended.
-const RUNNING_DELAY: Duration = Duration::from_secs(2);
 
 /// The wait after something went away that deliveries need; the consumer probes it before it goes on.
 const OUTAGE_DELAY: Duration = Duration::from_secs(1);
@@ -66,7 +64,8 @@ pub(crate) struct Delivery<I = SqlInbox> {
     newer_version_wait: Duration,
     running: Executions,
     soft: CancellationToken,
-    suspects: Suspects,
+    /// What may be the cause that processes end.
+    pub(crate) suspects: Suspects,
     /// What the consumer of this process holds.
     pub(crate) held: Held,
     /// What the consumer of this process has settled.
@@ -100,6 +99,13 @@ impl<I: Inbox> Delivery<I> {
         if let Some(verdict) = self.newer_version(subscriber, incoming).await {
             return not_begun(verdict);
         }
+        let past = match self.past(subscriber.name(), incoming, *next).await {
+            Ok(past) => past,
+            Err(error) => return not_begun(self.unavailable(&error)),
+        };
+        let Some(turn) = self.suspects.turn(past, subscriber.policy().attempts_max) else {
+            return not_begun(self.running_already());
+        };
         let attempt = match self.inbox.begin(*next, incoming.id(), subscriber.name()).await {
             Ok(Begun::Attempt(attempt)) => attempt,
             Ok(Begun::Elsewhere) => return not_begun(self.running_already()),
@@ -107,11 +113,11 @@ impl<I: Inbox> Delivery<I> {
         };
         // What was counted before and met an outage has been admitted.
         let admission = match *next {
-            Next::Counted(_) => Ok(Admission::Admitted(None)),
-            _ => self.admit(subscriber, incoming, attempt).await,
+            Next::Counted(_) => Ok(Admission::Admitted(turn)),
+            _ => self.admit(subscriber, incoming, attempt, past, turn).await,
         };
         let verdict = match admission {
-            Ok(Admission::Admitted(_alone)) => self.attempt(subscriber, incoming, attempt).await,
+            Ok(Admission::Admitted(_turn)) => self.attempt(subscriber, incoming, attempt).await,
             Ok(Admission::Spent) => self.spent(subscriber.name(), incoming, attempt - 1).await,
             Err(error) => return not_begun(self.unavailable(&error)),
         };
@@ -278,11 +284,6 @@ impl<I: Inbox> Delivery<I> {
     pub(crate) async fn keep_unroutable(&self, incoming: &Incoming, detail: String) -> Verdict {
         let outcome = Outcome::Parked(ParkReason::Undecodable("unroutable"), detail);
         self.keep("-", incoming, 1, &outcome).await
-    }
-
-    fn running_already(&self) -> Verdict {
-        let after = jittered(RUNNING_DELAY, &*self.context.clock);
-        Verdict::Retry(Retry { after, cause: RetryCause::Running })
     }
 
     fn unavailable(&self, why: &dyn std::fmt::Display) -> Verdict {

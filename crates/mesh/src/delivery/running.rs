@@ -2,12 +2,17 @@
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::{Delivery, Inbox, Incoming};
+use super::{Delivery, Inbox, Incoming, Retry, RetryCause, Verdict};
+use crate::clock::jittered;
+
+/// The wait before it is looked again whether an execution that is in the way has ended.
+const RUNNING_DELAY: Duration = Duration::from_secs(2);
 
 /// A delivery by its fact and its subscriber.
 type Key = (Uuid, &'static str);
@@ -66,6 +71,12 @@ impl<I: Inbox> Delivery<I> {
     /// Whether an execution of the delivery has begun in this process and not ended.
     pub(crate) fn is_running(&self, incoming: &Incoming, subscriber: &'static str) -> bool {
         self.running.contains(incoming.id(), subscriber)
+    }
+
+    /// The verdict of a delivery that another execution is in the way of.
+    pub(super) fn running_already(&self) -> Verdict {
+        let after = jittered(RUNNING_DELAY, &*self.context.clock);
+        Verdict::Retry(Retry { after, cause: RetryCause::Running })
     }
 
     /// Waits until no execution of the delivery runs in this process any more: one that took too long goes on for up to a minute.

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::care::Care;
 use super::execution::Execution;
 use super::registry::Prepared;
-use super::{Begun, Broken, Ended, Inbox, Next, Outage, Unit, Verdict, attempts, group};
+use super::{Attempts, Begun, Broken, Ended, Inbox, Next, Outage, Unit, Verdict, attempts, group};
 use crate::broken::{self, Break};
 use crate::context::ServiceContext;
 use crate::dead_letter::{self, DeadLetter};
@@ -50,8 +50,8 @@ impl Inbox for SqlInbox {
         Ok(inbox::is_concluded(&self.pool, event_id, subscriber).await?)
     }
 
-    async fn was_cut_off(&self, event_id: Uuid, subscriber: &'static str) -> Result<bool, Outage> {
-        Ok(attempts::were_cut_off(&self.pool, event_id, subscriber).await?)
+    async fn attempts(&self, event_id: Uuid, subscriber: &'static str) -> Result<Attempts, Outage> {
+        Ok(attempts::recorded(&self.pool, event_id, subscriber).await?)
     }
 
     async fn record_failure(

@@ -45,7 +45,8 @@ pub enum RetryCause {
     Outage,
     /// A version of the fact that this build does not know yet; no attempt is used up.
     NewerVersion,
-    /// An execution that took too long, or one of another process, has not ended yet; no attempt is used up.
+    /// An execution that took too long, or one of another process, has not ended yet; or that of another delivery that was cut off
+    /// again and again, as this one was. No attempt is used up.
     Running,
 }
 

@@ -20,7 +20,7 @@ use super::{DEAD, INBOX, Kv, bucket_name};
 use crate::broker::Broker;
 use crate::context::ServiceContext;
 use crate::dead_letter::DeadLetter;
-use crate::delivery::{Begun, Ended, Execution, Inbox, Next, Outage, Prepared, Verdict};
+use crate::delivery::{Attempts, Begun, Ended, Execution, Inbox, Next, Outage, Prepared, Verdict};
 use crate::failpoints;
 
 /// Writes that are tried again because somebody else wrote first. More than one such meeting is rare.
@@ -194,9 +194,15 @@ impl Inbox for KvInbox {
         Ok(found.is_some_and(|found| found.value.is_concluded()))
     }
 
-    async fn was_cut_off(&self, event_id: Uuid, subscriber: &'static str) -> Result<bool, Outage> {
+    async fn attempts(&self, event_id: Uuid, subscriber: &'static str) -> Result<Attempts, Outage> {
         let found = self.entries.get::<Entry>(&entry_key(event_id, subscriber)).await?;
-        Ok(found.is_some_and(|found| found.value.history.is_empty()))
+        // A claim that was left behind runs out also while its delivery waits for a turn.
+        self.lapsed((event_id, subscriber), found.as_ref());
+        let open = found.map(|found| found.value).filter(|entry| !entry.is_concluded());
+        Ok(open.map_or_else(Attempts::default, |entry| Attempts {
+            begun: entry.attempt,
+            ended: entry.history.last().map_or(0, |failure| failure.attempt),
+        }))
     }
 
     async fn record_failure(

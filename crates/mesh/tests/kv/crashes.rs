@@ -1,5 +1,7 @@
 //! A process ends in the middle of a delivery: what it was doing is counted and done again, under the same id.
 
+use std::time::Duration;
+
 use mesh::testing::RunningKv;
 use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
@@ -7,7 +9,7 @@ use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
 use crate::probe::{Act, SendNote, fact, service};
-use crate::world::World;
+use crate::world::{World, elapse};
 
 const FIRST: Uuid = Uuid::from_u128(0xF1);
 
@@ -68,5 +70,31 @@ async fn a_fact_that_ends_the_process_each_time_is_given_up_after_the_attempts()
     world.until_acknowledged().await;
     assert_eq!(subscriber.notes().len(), 3, "the policy allows three");
     assert_eq!(world.letters().await[0]["reason"], json!("attempts_exhausted"));
+    running.stop().await.unwrap();
+}
+
+/// Nobody can tell which of the two has ended the process twice. Were both counted a third time, both would be spent.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_waits_for_its_turn_behind_a_fact_that_ends_the_process_keeps_its_attempts() {
+    let world = World::start().await;
+    let subscriber = SendNote::script(|_| Act::Hang);
+    world.publish(&fact(1, 0), FIRST, "1").await;
+    world.publish(&fact(2, 0), Uuid::from_u128(0xF2), "2").await;
+    for notes in [2, 4] {
+        let _doomed = Replica::start(&world, subscriber.clone()).await;
+        subscriber.until(notes).await;
+    }
+    let doomed = Replica::start(&world, subscriber.clone()).await;
+    subscriber.until(5).await;
+    // Long enough for another look.
+    elapse(Duration::from_secs(2)).await;
+    drop(doomed);
+
+    let running = world.run(service(subscriber.then(|_| Act::Done))).await;
+    world.until_acknowledged().await;
+    let attempts: Vec<u32> = subscriber.notes().iter().map(|note| note.attempt).collect();
+    assert_eq!(attempts, [1, 1, 2, 2, 3, 3]);
+    let given_up: Vec<_> = world.letters().await.iter().map(|letter| letter["event_id"].clone()).collect();
+    assert_eq!(given_up, [json!(subscriber.notes()[4].event_id)]);
     running.stop().await.unwrap();
 }

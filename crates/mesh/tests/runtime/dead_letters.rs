@@ -6,6 +6,7 @@ mod exact_set;
 mod failing;
 mod redrive;
 mod release;
+mod suspects;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -5,6 +5,7 @@ mod corpus;
 mod kept;
 mod outages;
 mod statements;
+mod suspects;
 
 use mesh::testing::{TestBed, message};
 use testkit::TestDatabase;

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::operation::Outcome;
 use super::operations::Operations;
 use crate::dead_letter::{self, Refusal, SPENT, is_spent};
-use crate::delivery::{Delivery, Ended, ErasedSubscriber, Incoming, ParkReason, Registry, Verdict};
+use crate::delivery::{Attempts, Delivery, Ended, ErasedSubscriber, Incoming, ParkReason, Registry, Verdict};
 use crate::failpoints;
 use crate::failure::Failure;
 use crate::kv::bucket::{KvError, Placed};
@@ -31,8 +31,6 @@ pub(crate) struct KvRedriver {
     registry: Registry<Kv>,
     delivery: Delivery<KvInbox>,
     pub(super) operations: Operations,
-    /// Held by the letter that may be what ends the process, see [`KvRedriver::admit`].
-    pub(super) suspect: Arc<tokio::sync::Mutex<()>>,
     pub(super) memory: Mutex<Memory>,
     /// Raised when an operation has been written down.
     pub(super) asked: Notify,
@@ -95,7 +93,6 @@ impl KvRedriver {
             registry,
             delivery,
             operations,
-            suspect: Arc::default(),
             memory: Mutex::default(),
             asked: Notify::new(),
             released: Notify::new(),
@@ -186,8 +183,14 @@ impl KvRedriver {
         let requeued = Requeued { subscriber: name, event_id, read_as, counted, redrive };
         let run = |attempt| Run { held, subscriber, redrive, incoming, attempt };
         // Held until the letter has its end.
-        let mut alone = None;
-        let admits = |attempt| self.admit(&mut alone, subscriber.policy(), counted, attempt);
+        let mut turn = None;
+        let admits = |attempt: u32| {
+            let past = Attempts { begun: attempt.saturating_sub(1), ended: counted };
+            // Asked again after a race, it must not be in its own way.
+            drop(turn.take());
+            turn = self.delivery.suspects.turn(past, subscriber.policy().attempts_max);
+            turn.is_some()
+        };
         match self.inbox().requeue(requeued, admits).await? {
             Requeue::Settled => {
                 self.letters().remove(&held.value.name()).await?;

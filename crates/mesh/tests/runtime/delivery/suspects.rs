@@ -1,0 +1,63 @@
+//! Facts that were cut off again and again, of which one may be the cause.
+
+use std::time::Duration;
+
+use mesh::{Retry, RetryCause, Verdict};
+use serde_json::{Value, json};
+use sqlx::PgPool;
+use testkit::wait;
+use uuid::Uuid;
+
+use super::{bed, fact};
+use crate::probe::{Act, AnswerOpened, LOCK};
+use crate::world::{count, database};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// What processes that died have left of the first fact of a key.
+async fn left(pool: &PgPool, key: u128, attempts: i32, history: Value) {
+    sqlx::query("insert into mesh.delivery_attempt values ($1, 'answer-opened', $2, $3)")
+        .bind(Uuid::from_u128(key << 32 | 1))
+        .bind(attempts)
+        .bind(history)
+        .execute(pool)
+        .await
+        .unwrap();
+}
+
+/// Key 1 is in its handler, where it could end the process at any moment. Key 2 has one attempt left, as a fact has sooner than
+/// the cause when it is told in two versions; key 3 has also failed by itself once.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_suspect_is_neither_run_nor_counted_beside_another_and_everything_else_goes_on() {
+    let database = database().await;
+    let pool = database.pool();
+    left(pool, 1, 2, json!([])).await;
+    left(pool, 2, 9, json!([])).await;
+    left(pool, 3, 3, json!([{ "attempt": 1, "error": "once" }])).await;
+    let subscriber = AnswerOpened::script(|heard| if heard.event.id.as_u128() == 1 { Act::Lock } else { Act::Answer });
+    let subscriber = subscriber.policy(|policy| (policy.attempts_max, policy.timeout) = (10, PATIENCE));
+    let bed = bed(&database, &subscriber);
+    let deliver = async |key, is_redelivery| bed.deliver_message(fact(key, 1), is_redelivery).await[0].1.clone();
+    let mut holder = pool.begin().await.unwrap();
+    sqlx::query(LOCK).execute(&mut *holder).await.unwrap();
+
+    let meanwhile = async {
+        let entered = || async { subscriber.entries().pop().ok_or_else(|| "nobody is in it".to_owned()) };
+        wait::until("the handler", PATIENCE, entered).await.unwrap();
+        for key in [2, 3, 2] {
+            let verdict = deliver(key, true).await;
+            assert!(matches!(verdict, Verdict::Retry(Retry { cause: RetryCause::Running, .. })), "{key}: {verdict:?}");
+        }
+        assert_eq!(deliver(4, false).await, Verdict::Handled, "new");
+        assert_eq!(deliver(5, true).await, Verdict::Handled, "cut off once");
+        holder.rollback().await.unwrap();
+    };
+    assert_eq!(tokio::join!(deliver(1, true), meanwhile).0, Verdict::Handled);
+
+    for key in [2, 3] {
+        assert_eq!(deliver(key, true).await, Verdict::Handled, "{key}");
+    }
+    let entered: Vec<_> = subscriber.entries().iter().map(|entry| (entry.key.as_u128(), entry.attempt)).collect();
+    assert_eq!(entered, [(1, 3), (4, 1), (5, 2), (2, 10), (3, 4)]);
+    assert_eq!(count(pool, "select count(*) from mesh.delivery_attempt").await, 0);
+}
