@@ -1,4 +1,4 @@
-//! How much time of the cores a measurement took, all processes together: what a rate on busy cores cannot exceed.
+//! How much time of the cores a measurement took, together and by program: what a rate on busy cores cannot exceed.
 
 use std::time::Duration;
 
@@ -24,7 +24,61 @@ impl Busy {
 
     /// The time since then.
     pub(crate) fn elapsed(self) -> anyhow::Result<Duration> {
-        let ticks = Self::now()?.0.saturating_sub(self.0);
-        Ok(Duration::from_millis(ticks * 1_000 / TICKS_PER_SECOND))
+        Ok(duration(Self::now()?.0.saturating_sub(self.0)))
+    }
+}
+
+/// The cores' time of those who take part in publishing, in ticks.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Shares([u64; 3]);
+
+impl Shares {
+    /// Whose they are. The relay runs in this process.
+    pub(crate) const NAMES: [&str; 3] = ["the relay", "PostgreSQL", "nats-server"];
+
+    /// Read from `/proc/PID/stat`. Servers are known by their names: nothing else may run beside a benchmark anyway.
+    pub(crate) fn now() -> anyhow::Result<Self> {
+        let (mut shares, own) = (Self::default(), std::process::id());
+        for entry in std::fs::read_dir("/proc").context("read /proc")? {
+            let Some(pid) = entry?.file_name().to_str().and_then(|name| name.parse::<u32>().ok()) else { continue };
+            // It may have ended just now.
+            let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+            match name_and_ticks(&stat) {
+                Some((_, ticks)) if pid == own => shares.0[0] += ticks,
+                Some(("postgres", ticks)) => shares.0[1] += ticks,
+                Some(("nats-server", ticks)) => shares.0[2] += ticks,
+                _ => {}
+            }
+        }
+        Ok(shares)
+    }
+
+    /// The time of each since then.
+    pub(crate) fn elapsed(self) -> anyhow::Result<[Duration; 3]> {
+        let now = Self::now()?;
+        Ok(std::array::from_fn(|whose| duration(now.0[whose].saturating_sub(self.0[whose]))))
+    }
+}
+
+/// Field 2, and the sum of fields 14 to 17 of `proc_pid_stat(5)`: the time of a process and of its children that have ended.
+fn name_and_ticks(stat: &str) -> Option<(&str, u64)> {
+    let (name, fields) = stat.split_once('(')?.1.rsplit_once(')')?;
+    let ticks = fields.split_whitespace().skip(11).take(4).map(|field| field.parse::<u64>().ok());
+    Some((name, ticks.sum::<Option<u64>>()?))
+}
+
+fn duration(ticks: u64) -> Duration {
+    Duration::from_millis(ticks * 1_000 / TICKS_PER_SECOND)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_are_counted_from_the_end_of_a_name_whatever_is_in_it() {
+        let stat = "1 (a) b) S 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19";
+        assert_eq!(name_and_ticks(stat), Some(("a) b", 14 + 15 + 16 + 17)));
+        assert_eq!(name_and_ticks(""), None);
     }
 }

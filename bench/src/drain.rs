@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use async_nats::jetstream;
 use tokio::time::MissedTickBehavior;
 
+use crate::cores::Shares;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 use crate::textbook;
@@ -37,16 +38,25 @@ pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usi
 
 /// Facts a second from the start of the relay to the last acknowledged row. `committed` is what the stream holds after it.
 pub(crate) async fn drain(rig: &Rig, rows: usize, committed: usize) -> anyhow::Result<f64> {
-    let rate = unchecked(rig, rows, committed).await?;
+    let rate = unchecked(rig, rows, committed).await?.rate;
     verify::nothing_lost_or_reordered(rig, committed).await?;
     Ok(rate)
 }
 
-/// The same for whoever looks at something else before the stream is read.
-pub(crate) async fn unchecked(rig: &Rig, rows: usize, committed: usize) -> anyhow::Result<f64> {
+/// What draining a backlog took.
+pub(crate) struct Effort {
+    /// Facts a second.
+    pub(crate) rate: f64,
+    /// The cores' time, in the order of [`Shares::NAMES`].
+    pub(crate) shares: [Duration; 3],
+}
+
+/// As [`drain`], for whoever looks at something else before the stream is read.
+pub(crate) async fn unchecked(rig: &Rig, rows: usize, committed: usize) -> anyhow::Result<Effort> {
     rig.fill(rows).await?;
     anyhow::ensure!(rig.pending().await? == i64::try_from(rows)?, "the backlog was not filled");
     let mut stream = jetstream::new(rig.nats.admin().await?).get_stream(mesh::STREAM).await?;
+    let before = Shares::now()?;
     let begun = Instant::now();
     let relay = rig.relay().await?;
     let mut look = tokio::time::interval(Duration::from_millis(10));
@@ -57,6 +67,7 @@ pub(crate) async fn unchecked(rig: &Rig, rows: usize, committed: usize) -> anyho
         look.tick().await;
     }
     let rate = rows as f64 / begun.elapsed().as_secs_f64();
+    let shares = before.elapsed()?;
     relay.stop().await?;
-    Ok(rate)
+    Ok(Effort { rate, shares })
 }

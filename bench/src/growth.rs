@@ -122,7 +122,7 @@ impl Filled {
         const FIRST: usize = 10_000;
         // Not the first facts of a service: its processes and servers are warm.
         drain::drain(rig, FIRST, FIRST).await?;
-        let rate = drain::unchecked(rig, self.rows, FIRST + self.rows).await?;
+        let rate = drain::unchecked(rig, self.rows, FIRST + self.rows).await?.rate;
         // The check remembers every fact, the relay does not.
         let memory = memory::peak()?;
         verify::nothing_lost_or_reordered(rig, FIRST + self.rows).await?;

@@ -3,14 +3,14 @@
 //! Bare publishing reads no row and moves none. So the second ratio counts both: the time that the cores need for a bare
 //! publish and for a bare move of the row is the least that a relay can do with.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::broker::Copies;
-use crate::cores::Busy;
-use crate::drain::drain;
-use crate::raw;
+use crate::cores::{Busy, Shares};
+use crate::drain::{self, Effort};
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
+use crate::{raw, verify};
 
 /// Messages of the raw measurement that is slow where one server syncs each of them.
 const PIPELINED_MESSAGES: usize = 20_000;
@@ -29,10 +29,12 @@ pub(crate) async fn against_bare(
     let mut pipelined = Series::new("bare client, pipelined singles, messages/s");
     let mut moved = Series::new("bare move of rows, rows/s");
     let mut allowed = Series::new("bare batches and moves with all cores busy, facts/s");
+    let mut costs = Costs::new();
     for run in 0..=runs {
         eprintln!("{name} run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
         let rig = Rig::with(copies, sync).await?;
-        let rate = drain(&rig, rows, rows).await?;
+        let Effort { rate, shares } = drain::unchecked(&rig, rows, rows).await?;
+        verify::nothing_lost_or_reordered(&rig, rows).await?;
         let single = raw::pipelined(&rig, PIPELINED_MESSAGES).await?;
         let busy = Busy::now()?;
         let best = raw::batched(&rig, rows).await?;
@@ -44,6 +46,7 @@ pub(crate) async fn against_bare(
         let (move_time, move_busy) = (begun.elapsed(), busy.elapsed()?);
         if run > 0 {
             relay.push(rate);
+            costs.push(rows, shares, [publish, move_busy]);
             batched.push(best);
             pipelined.push(single);
             moved.push(rows as f64 / move_time.as_secs_f64());
@@ -64,10 +67,26 @@ pub(crate) async fn against_bare(
         }
     }
     report.limit("relay / bare batches and moves with all cores busy", &relay, &allowed);
-    for series in [&relay, &batched, &pipelined, &moved, &allowed] {
+    for series in [&relay, &batched, &pipelined, &moved, &allowed].into_iter().chain(&costs.0) {
         report.series(series);
     }
     Ok(())
+}
+
+/// Where the time of the cores goes: while the relay drains, and for the two bare halves of its work.
+struct Costs(Vec<Series>);
+
+impl Costs {
+    fn new() -> Self {
+        let names = Shares::NAMES.into_iter().chain(["a bare publish in a batch", "a bare move"]);
+        Self(names.map(|name| Series::new(format!("time of a core for a fact: {name}, us"))).collect())
+    }
+
+    fn push(&mut self, facts: usize, shares: [Duration; 3], bare: [Duration; 2]) {
+        for (series, time) in self.0.iter_mut().zip(shares.into_iter().chain(bare)) {
+            series.push(time.as_secs_f64() * 1e6 / facts as f64);
+        }
+    }
 }
 
 /// The name of the section, and what its title says of the servers.
