@@ -73,7 +73,7 @@ async fn a_fact_that_ends_the_process_each_time_is_given_up_after_the_attempts()
     running.stop().await.unwrap();
 }
 
-/// Nobody can tell which of the two has ended the process twice. Were both counted a third time, both would be spent.
+/// Nobody can tell which of the two has ended the process twice. Only the one that has the turn is counted a third time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_waits_for_its_turn_behind_a_fact_that_ends_the_process_keeps_its_attempts() {
     let world = World::start().await;

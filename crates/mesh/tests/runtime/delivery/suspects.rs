@@ -1,7 +1,5 @@
 //! Facts that were cut off again and again, of which one may be the cause.
 
-use std::time::Duration;
-
 use mesh::{Retry, RetryCause, Verdict};
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -10,9 +8,7 @@ use uuid::Uuid;
 
 use super::{bed, fact};
 use crate::probe::{Act, AnswerOpened, LOCK};
-use crate::world::{count, database};
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::world::{PATIENCE, count, database};
 
 /// What processes that died have left of the first fact of a key.
 async fn left(pool: &PgPool, key: u128, attempts: i32, history: Value) {
