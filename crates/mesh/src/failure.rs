@@ -69,7 +69,8 @@ impl fmt::Display for Failure {
 
 /// Turns an error into "give this delivery up now".
 pub trait OrReject<T> {
-    /// Maps an error to [`Failure::Reject`]; an outage of the database or a bucket stays one.
+    /// Maps an error to [`Failure::Reject`]; an outage of the database or a bucket stays one, and a statement that ran out of
+    /// time is tried again.
     ///
     /// # Errors
     /// [`Failure::Reject`] with the error as its cause.
@@ -80,9 +81,9 @@ impl<T, E: Into<anyhow::Error>> OrReject<T> for Result<T, E> {
     fn or_reject(self) -> Result<T, Failure> {
         self.map_err(|error| {
             let error = error.into();
-            // Nothing can be said about the work in an outage, so there is nothing to give up.
+            // These say nothing about the work, so there is nothing to give up.
             match (database_error(&error), kv_error(&error)) {
-                (Some(database), _) if is_outage(database) => Failure::Retry(error),
+                (Some(database), _) if is_outage(database) || is_cancelled(database) => Failure::Retry(error),
                 (_, Some(KvError::Unavailable { .. })) => Failure::Outage(error),
                 _ => Failure::Reject(error),
             }

@@ -1,5 +1,6 @@
 //! A database transaction that can also speak: the only way to publish a fact.
 
+mod begin;
 mod origin;
 mod part;
 mod route;
@@ -10,27 +11,17 @@ use std::sync::Arc;
 
 use envelope::{Event, EventType, Metadata, Timestamp, TraceContext, ids};
 use sqlx::{PgConnection, PgPool, Postgres, Transaction};
-use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::context::ServiceContext;
+use crate::failure::is_outage;
 use crate::outbox::{self, PublishError, StagedFact};
 use crate::telemetry::metrics;
 
+use begin::{begun, limit_statements};
 pub use origin::Cause;
 use origin::Lineage;
 pub(crate) use origin::Origin;
-
-/// Gives the statements of a delivery a limit, unless the role has one. Only the server can end a statement: one without an end
-/// would keep its claim for good, and each further attempt would wait for that with another connection, until none is left.
-///
-/// A minute is the grace of an execution that took too long. Set for the transaction, it also passes a pooler.
-macro_rules! limit_statements {
-    () => {
-        "select set_config('statement_timeout', '60s', true) where current_setting('statement_timeout') = '0'"
-    };
-}
-use limit_statements;
 
 /// One transaction of a service's database. Dropping it without [`Tx::commit`] undoes everything.
 ///
@@ -264,19 +255,12 @@ impl Tx {
 
     /// Ends the transaction without effect and waits for it, so that the connection returns clean to its pool.
     pub(crate) async fn rollback(self) -> sqlx::Result<()> {
-        self.inner.rollback().await
+        match self.inner.rollback().await {
+            // The answer to a statement that nobody had waited for. The rollback follows when the connection is given back.
+            Err(error @ sqlx::Error::Database(_)) if !is_outage(&error) => Ok(()),
+            ended => ended,
+        }
     }
-}
-
-/// Waits for a transaction and measures the wait, most of all one that was in vain: nothing else shows that the connections
-/// are used up.
-async fn begun(
-    beginning: impl Future<Output = sqlx::Result<Transaction<'static, Postgres>>>,
-) -> sqlx::Result<Transaction<'static, Postgres>> {
-    let since = Instant::now();
-    let begun = beginning.await;
-    metrics::pool_wait(since.elapsed());
-    begun
 }
 
 impl Deref for Tx {

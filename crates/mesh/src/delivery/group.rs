@@ -239,8 +239,8 @@ async fn run(tx: &mut Tx, part: Part, units: &[Unit], undo: Undo) -> Result<Ran,
             }
         }
     };
-    // A handler that takes too long is left where it is, and the transaction ends with it: the other deliveries do not
-    // wait for it. Nothing else of the transaction is ever left half-way.
+    // A handler that takes too long is left where it is, and the transaction ends with it: the other deliveries wait
+    // only for a statement that it has begun. Nothing else of the transaction is ever left half-way.
     let timeout = first.subscriber.policy().timeout;
     let Ok(handled) = tokio::time::timeout(timeout, handled.instrument(first.span.clone())).await else {
         return Err(Broken::TimedOut(timeout));

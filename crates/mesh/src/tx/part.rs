@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use sqlx::PgPool;
 
-use super::{Origin, Tx, begun, limit_statements};
+use super::begin::{begun, limit_statements};
+use super::{Origin, Tx};
 use crate::context::ServiceContext;
 
 /// How long a part waits for a row that another transaction holds. Two shared transactions that lock the same rows in

@@ -206,6 +206,26 @@ async fn statements_have_their_limit_also_in_company() {
     running.stop().await.unwrap();
 }
 
+/// A second run, with savepoints, would hold them all for as long again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_company_waits_only_once_for_a_statement_that_the_server_has_to_end() {
+    let world = World::start().await;
+    let limit =
+        "do $$ begin execute format('alter database %I set statement_timeout = 3000', current_database()); end $$";
+    sqlx::raw_sql(limit).execute(world.pool()).await.unwrap();
+    let hour = Duration::from_secs(3_600);
+    let subscriber =
+        AnswerOpened::script(move |received| if received.event.n == 100 { Act::Linger(hour) } else { Act::Answer })
+            .policy(|policy| policy.timeout = Duration::from_secs(1));
+    let running = run(&world, service().subscribe(subscriber.clone())).await;
+    world.until_count("select count(*) from effect", i64::from(FACTS) - 1).await;
+    let in_savepoints = "select count(*) from effect e join mesh.inbox i using (event_id) where e.xmin <> i.xmin";
+    assert_eq!(world.count(in_savepoints).await, 0);
+    let first = subscriber.entries().iter().filter(|entry| entry.n == 100 && entry.attempt == 1).count();
+    assert!(first <= 2, "in company and alone, not {first} times");
+    running.stop().await.unwrap();
+}
+
 /// Answers many by one statement.
 #[derive(Clone, Copy)]
 struct AnswerMany {

@@ -1,9 +1,10 @@
 //! What a handler's statements meet in the database, and what becomes of the delivery.
 
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use mesh::testing::TestBed;
-use mesh::{Failure, Handled, Received, RetryCause, Subscriber, Tx, Verdict};
+use mesh::{Failure, Handled, OrReject, Received, RetryCause, Subscriber, Tx, Verdict};
 use sqlx::{AssertSqlSafe, PgPool};
 
 use super::fact;
@@ -87,4 +88,37 @@ async fn a_statement_may_take_a_minute_unless_the_session_has_a_limit_of_its_own
         assert_eq!(bed.deliver_message(fact(1, 1), false).await[0].1, Verdict::Handled);
         assert_eq!(count(database.pool(), "select n from effect").await, expected, "{given}");
     }
+}
+
+/// Does not wait for the end of a statement, which fails later.
+struct Impatient;
+
+impl Subscriber for Impatient {
+    type Event = Opened;
+    const NAME: &'static str = "impatient";
+
+    async fn handle(&self, tx: &mut Tx, _: Received<Opened>) -> Result<Handled, Failure> {
+        let slow = sqlx::raw_sql("select pg_sleep(1); select 1 / 0").execute(&mut **tx);
+        tokio::time::timeout(Duration::from_millis(50), slow).await??;
+        Ok(Handled::Effect)
+    }
+}
+
+/// As an outage it would use up no attempt, and never end.
+#[tokio::test]
+async fn the_error_of_a_statement_that_the_handler_left_behind_is_no_outage() {
+    let database = database().await;
+    let bed = TestBed::new(service().subscribe(Impatient), database.pool().clone());
+    let verdict = bed.deliver_message(fact(1, 1), false).await[0].1.clone();
+    assert!(matches!(&verdict, Verdict::Retry(retry) if retry.cause == RetryCause::Failure), "{verdict:?}");
+    assert_eq!(count(database.pool(), "select count(*) from mesh.delivery_attempt").await, 1);
+    assert_eq!(count(database.pool(), "select count(*) from mesh.inbox").await, 0);
+}
+
+#[tokio::test]
+async fn a_statement_that_ran_out_of_time_is_no_reason_to_reject() {
+    let database = database().await;
+    let run = async |sql: &'static str| sqlx::raw_sql(sql).execute(database.pool()).await.or_reject();
+    assert!(matches!(run("set local statement_timeout = 10; select pg_sleep(60)").await, Err(Failure::Retry(_))));
+    assert!(matches!(run("select 1 / 0").await, Err(Failure::Reject(_))));
 }
