@@ -5,6 +5,7 @@ use uuid::Uuid;
 
 use super::asking::Operator;
 use super::{Fault, opened, run_until_kept};
+use crate::probe::{Act, AnswerOpened};
 use crate::world::World;
 
 #[tokio::test]
@@ -39,6 +40,32 @@ async fn a_token_is_good_for_what_was_shown_and_for_nothing_else() {
     let (code, _) = operator.refusal("operation.show", json!({ "operation_id": Uuid::from_u128(2) })).await;
     assert_eq!(code, "404", "nothing is left of what was refused");
     assert_eq!(world.count("select count(*) from mesh.dead_letter where state = 'dead'").await, 2);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_filter_takes_all_that_agree_with_it_and_not_one_page() {
+    let world = World::start().await;
+    let fault = Fault::new();
+    let broken = fault.clone();
+    let subscriber = AnswerOpened::script(move |received| match (broken.is_there(), received.event.n) {
+        (false, _) => Act::Answer,
+        (true, 1) => Act::Reject,
+        (true, _) => Act::Fail("for another reason"),
+    })
+    .policy(|policy| policy.attempts_max = 1);
+    let facts: Vec<_> = (1..=500).map(|key| opened(key, if key <= 260 { 1 } else { 2 })).collect();
+    let running = run_until_kept(&world, &subscriber, &facts, 500).await;
+    let operator = Operator::of(&world).await;
+    let shown = operator.preview("redrive", json!({ "reason": "rejected" })).await;
+    running.publish(&[501, 502, 503, 504, 505].map(|key| opened(key, 1))).await.unwrap();
+    world.until_count("select count(*) from mesh.dead_letter", 505).await;
+    fault.mend();
+    operator.ask("dead.redrive", Operator::order(&shown, 1)).await;
+    assert_eq!(operator.until_ended(1).await["outcomes"], json!({ "redriven": 260 }));
+    let keys: Vec<Uuid> =
+        sqlx::query_scalar("select key from effect order by key").fetch_all(world.pool()).await.unwrap();
+    assert_eq!(keys, (1..=260).map(Uuid::from_u128).collect::<Vec<_>>());
     running.stop().await.unwrap();
 }
 

@@ -1,28 +1,19 @@
 //! The corpus of `crates/envelope` against a database: whatever arrives is settled or kept as it came, and holds nobody up.
 
+#[path = "../../../../envelope/tests/messages/mod.rs"]
+mod messages;
+
 use std::path::Path;
 
 use envelope::RawMessage;
 use mesh::{RetryCause, Verdict};
+use proptest::strategy::{Strategy, ValueTree};
+use proptest::test_runner::TestRunner;
 use sqlx::PgPool;
 
 use super::bed;
 use crate::probe::AnswerOpened;
 use crate::world::database;
-
-/// One message out of a file: the subject, the headers, an empty line, the body.
-fn message(file: &[u8]) -> RawMessage {
-    let end = file.windows(2).position(|pair| pair == b"\n\n").unwrap_or(file.len());
-    let head = String::from_utf8_lossy(&file[..end]).into_owned();
-    let mut lines = head.split('\n').map(str::to_owned);
-    let subject = lines.next().unwrap_or_default();
-    let header = |line: String| match line.split_once(": ") {
-        Some((name, value)) => (name.to_owned(), value.to_owned()),
-        None => (line, String::new()),
-    };
-    let body = file.get(end + 2..).unwrap_or_default().to_vec();
-    RawMessage { subject, headers: lines.map(header).collect(), body }
-}
 
 /// Nothing of one message is there for the next.
 async fn forget(pool: &PgPool) {
@@ -33,12 +24,23 @@ async fn forget(pool: &PgPool) {
 
 #[tokio::test]
 async fn every_message_of_the_corpus_is_settled_or_kept() {
+    let files = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../envelope/corpus")).unwrap();
+    assert_settled_or_kept(files.map(|file| messages::of_file(&std::fs::read(file.unwrap().path()).unwrap()))).await;
+}
+
+/// `PROPTEST_CASES` has it look for longer.
+#[tokio::test]
+async fn every_generated_message_is_settled_or_kept() {
+    let (mut runner, generated) = (TestRunner::default(), messages::generated());
+    let cases = runner.config().cases;
+    assert_settled_or_kept((0..cases).map(|_| generated.new_tree(&mut runner).unwrap().current())).await;
+}
+
+async fn assert_settled_or_kept(messages: impl Iterator<Item = RawMessage>) {
     let database = database().await;
     let bed = bed(&database, &AnswerOpened::always());
     let (mut handled, mut kept) = (0, 0);
-    for file in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../envelope/corpus")).unwrap() {
-        let path = file.unwrap().path();
-        let raw = message(&std::fs::read(&path).unwrap());
+    for raw in messages {
         forget(database.pool()).await;
         for (_, verdict) in bed.deliver_message(raw.clone(), false).await {
             match verdict {
@@ -46,13 +48,13 @@ async fn every_message_of_the_corpus_is_settled_or_kept() {
                 Verdict::Parked(_) | Verdict::Dead(_) => {
                     let letter = sqlx::query_as("select payload, headers from mesh.dead_letter");
                     let (payload, headers): (Vec<u8>, String) = letter.fetch_one(database.pool()).await.unwrap();
-                    assert_eq!(payload, raw.body, "{}", path.display());
+                    assert_eq!(payload, raw.body, "{raw:?}");
                     assert_eq!(serde_json::from_str::<Vec<(String, String)>>(&headers).unwrap(), raw.headers);
                     kept += 1;
                 }
-                // Anything but an outage is about this message alone, and ends.
-                Verdict::Retry(retry) if retry.cause != RetryCause::Outage => {}
-                other => panic!("{}: {other:?}", path.display()),
+                // Any other retry would be of a message that was accepted and cannot be stored.
+                Verdict::Retry(retry) if retry.cause == RetryCause::NewerVersion => {}
+                other => panic!("{raw:?}: {other:?}"),
             }
         }
     }

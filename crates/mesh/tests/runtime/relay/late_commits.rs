@@ -44,8 +44,9 @@ async fn a_fact_that_is_committed_after_later_ones_were_published_is_published_w
         running.publish(&[Opened { id: Uuid::from_u128(n), n: 1 }]).await.unwrap();
     }
     world.until_published().await;
-    // Long enough for a floor to be raised over it, if the open transaction were overlooked.
-    elapse(Duration::from_millis(500)).await;
+    // Long enough for a floor to be raised over it, if the open transaction were overlooked, or given up after the 3 s
+    // that others wait for a gap.
+    elapse(Duration::from_secs(5)).await;
     late.commit().await.unwrap();
     let committed = Instant::now();
     world.until_count("select count(*) from mesh.outbox_sent", 199).await;
