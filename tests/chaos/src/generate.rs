@@ -66,7 +66,7 @@ pub(crate) fn random(seed: u64, profile: Profile) -> Schedule {
     if events.iter().any(loses) {
         events.retain(|event| !matches!(event.what, Fault::Poison { .. }));
     }
-    Schedule { seed, name: format!("random {seed}"), profile, load, events, aimed: false }
+    Schedule { seed, name: format!("random {seed}"), profile, load, events, aimed: false, default_sync: false }
 }
 
 fn fault(dice: &mut Dice, profile: Profile) -> Fault {

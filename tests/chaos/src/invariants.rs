@@ -134,6 +134,12 @@ pub(crate) fn answers(answers: &BTreeMap<u16, usize>, panics: bool) -> Own {
     check
 }
 
+/// Nobody ends unasked, unless it was made to panic: the supervisor would start another, and no other check would notice.
+pub(crate) fn processes(replicas: usize, crashes: &[String], panics: bool) -> Own {
+    let violations = if panics { Vec::new() } else { crashes.to_vec() };
+    Own { name: "processes", invariants: &[], items: replicas, violations }
+}
+
 /// Nothing is held on to: no unsent row, no lock, no session beyond the pools, no transaction left open, no room for rows that
 /// are gone.
 pub(crate) async fn bounded(shop: &Shop) -> Result<Own> {
@@ -236,6 +242,13 @@ mod tests {
         let (good, bad) = (BTreeMap::from([(201, 4), (503, 2)]), BTreeMap::from([(201, 4), (500, 1)]));
         assert!(answers(&good, false).is_clean() && answers(&bad, true).is_clean());
         assert!(!answers(&bad, false).is_clean() && !answers(&BTreeMap::new(), false).is_clean());
+    }
+
+    #[test]
+    fn a_process_that_ended_by_itself_is_found_unless_it_was_made_to_panic() {
+        let crashes = ["orders-0: exit status: 1".to_owned()];
+        assert!(processes(6, &[], false).is_clean() && processes(6, &crashes, true).is_clean());
+        assert!(!processes(6, &crashes, false).is_clean());
     }
 
     #[test]

@@ -114,6 +114,9 @@ pub(crate) fn failure(outcome: &Outcome) -> String {
     for line in outcome.verdict.why().unwrap_or_default().lines() {
         text += &format!("    {line}\n");
     }
+    if !outcome.servers.is_empty() {
+        text += &format!("  on {}\n", outcome.servers);
+    }
     for event in &outcome.schedule.events {
         text += &format!("  fault {event}\n");
     }

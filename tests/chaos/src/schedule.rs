@@ -79,6 +79,9 @@ pub(crate) struct Schedule {
     /// Whether every fail-point that it arms has to strike. Of a schedule that is drawn, a hit may be more than its load makes.
     #[serde(default)]
     pub(crate) aimed: bool,
+    /// Whether nats-server acknowledges before it has flushed, as one does that somebody else has set up.
+    #[serde(default)]
+    pub(crate) default_sync: bool,
 }
 
 impl Schedule {
@@ -156,6 +159,7 @@ mod tests {
             load,
             events: events.into(),
             aimed: true,
+            default_sync: false,
         };
         let text = serde_json::to_string(&schedule).unwrap();
         assert_eq!(serde_json::from_str::<Schedule>(&text).unwrap(), schedule);

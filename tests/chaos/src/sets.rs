@@ -12,6 +12,7 @@ use crate::sweep::{self, Lists};
 mod pairs;
 mod poison;
 mod servers;
+mod stalls;
 
 /// Seeds of the sets lie far from those that people choose, and so far from each other.
 const SEEDS: u64 = 1 << 42;
@@ -41,14 +42,25 @@ pub(crate) enum Set {
     Random,
     /// Messages that nobody can read, and one that nobody survives
     Poison,
+    /// A process that stands still at a fail-point, or loses its connections there
+    Stalls,
     /// Builds that break a promise each, which has to be caught; only when it is asked for
     Teeth,
 }
 
 impl Set {
     /// All that a build holds that keeps its promises.
-    pub(crate) const ALL: [Set; 8] =
-        [Set::Sweep, Set::Pairs, Set::Losses, Set::Clocks, Set::Disks, Set::Versions, Set::Random, Set::Poison];
+    pub(crate) const ALL: [Set; 9] = [
+        Set::Sweep,
+        Set::Pairs,
+        Set::Losses,
+        Set::Clocks,
+        Set::Disks,
+        Set::Versions,
+        Set::Random,
+        Set::Poison,
+        Set::Stalls,
+    ];
 
     /// The schedules of the set, in `profile` or in the larger one that the set needs; `seeds` are those of the random ones.
     pub(crate) fn schedules(self, profile: Profile, seeds: Range<u64>) -> Vec<Schedule> {
@@ -63,8 +75,24 @@ impl Set {
             Set::Clocks => servers::clocks(),
             Set::Disks => servers::disks(),
             Set::Poison => poison::all(),
+            Set::Stalls => stalls::all(),
         };
         sweep::numbered(SEEDS + self as u64 * SEEDS_OF_ONE, profile, lists)
+            .into_iter()
+            .map(|one| self.fitted(one))
+            .collect()
+    }
+
+    /// What the set has otherwise than the sweep.
+    fn fitted(self, schedule: Schedule) -> Schedule {
+        match self {
+            Set::Stalls => Schedule { load: stalls::LOAD, ..schedule },
+            // Such a server is the one that loses what it has acknowledged.
+            Set::Losses if schedule.seed % 2 == 1 => {
+                Schedule { name: format!("{}, default sync", schedule.name), default_sync: true, ..schedule }
+            }
+            _ => schedule,
+        }
     }
 
     /// What the set runs on, when it is not for the caller to choose.
@@ -100,7 +128,7 @@ mod tests {
     #[test]
     fn the_sets_are_as_large_as_they_have_to_be() {
         let size = |set: Set| set.schedules(Profile::Small, 1..301).len() * set.versions().map_or(1, |all| all.len());
-        assert_eq!(Set::ALL[1..].iter().map(|set| size(*set)).collect::<Vec<_>>(), [120, 30, 20, 15, 40, 300, 32]);
+        assert_eq!(Set::ALL[1..].iter().map(|set| size(*set)).collect::<Vec<_>>(), [120, 30, 20, 15, 40, 300, 32, 72]);
     }
 
     #[test]

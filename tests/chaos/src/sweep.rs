@@ -5,7 +5,7 @@ use crate::schedule::{Action, Break, Cut, End, Event, Fault, Load, Process, Prof
 
 /// A little load: every kind of order several times.
 const LOAD: Load = Load { orders: 40, clients: 6, per_second: 40 };
-/// The hits of a point that kill: the first, one in the middle, and the first of the process after it.
+/// The hits of a point that kill: the first, and a later one of the process after it.
 const HITS: [u32; 2] = [1, 5];
 /// Points that need more than a kill at a hit; their schedules are written out below.
 const SPECIAL: [&str; 3] = ["relay.mid_batch", "reconcile.before_republish", "shutdown.drain"];
@@ -32,7 +32,7 @@ pub(crate) fn all(profile: Profile) -> Vec<Schedule> {
 pub(crate) fn numbered(first: u64, profile: Profile, lists: Lists) -> Vec<Schedule> {
     let schedule = |(seed, (name, events)): (u64, (String, Vec<Event>))| {
         let profile = events.iter().map(|event| event.what.needs()).fold(profile, Profile::max);
-        Schedule { seed, name, profile, load: LOAD, events, aimed: true }
+        Schedule { seed, name, profile, load: LOAD, events, aimed: true, default_sync: false }
     };
     (first..).zip(lists).map(schedule).collect()
 }
@@ -48,9 +48,14 @@ pub(crate) fn armed(process: Process, point: &str, hit: u32, action: Action) -> 
     at(0, Fault::FailPoint { process, point: point.to_owned(), hit, action })
 }
 
+/// The fail-points that every service passes while nothing goes wrong.
+pub(crate) fn ordinary_points() -> impl Iterator<Item = &'static str> {
+    REACHABLE.into_iter().filter(|point| !SPECIAL.contains(point))
+}
+
 fn points(service: Service, lists: &mut Lists) {
     let name = service.of_shop();
-    for point in REACHABLE.into_iter().filter(|point| !SPECIAL.contains(point)) {
+    for point in ordinary_points() {
         // Both replicas: whichever gets the work dies, and the one after it dies again.
         let events = [0, 1]
             .into_iter()
@@ -114,7 +119,7 @@ fn processes(service: Service, lists: &mut Lists) {
     ];
     lists.push((format!("{name} can open nothing more"), nothing_more));
     // Everybody who waits for the oldest transaction to end waits for this one.
-    let open = Fault::TransactionOpen { service, millis: 20_000 };
+    let open = Fault::TransactionOpen { service, millis: 60_000 };
     lists.push((format!("{name} beside an open transaction"), vec![at(0, open)]));
     // From before the first order until after the last: who dies meanwhile held leases by a clock that was hours wrong.
     let wrong =

@@ -163,7 +163,15 @@ fn made_for(promise: &str, profile: Profile) -> Vec<Schedule> {
         _ => return Vec::new(),
     };
     let load = Load { orders: 80, clients: 10, per_second: 60 };
-    vec![Schedule { seed: SEEDS, name: format!("made for {promise}"), profile, load, events, aimed: true }]
+    vec![Schedule {
+        seed: SEEDS,
+        name: format!("made for {promise}"),
+        profile,
+        load,
+        events,
+        aimed: true,
+        default_sync: false,
+    }]
 }
 
 #[cfg(test)]

@@ -150,7 +150,8 @@ impl ShopBuilder {
         let mails = if self.mailing > 0 { Some(self.mails(&servers, &logs).await?) } else { None };
         let http = reqwest::Client::builder().timeout(REQUEST_LIMIT).build()?;
         let (record, expected, answers) = (Mutex::default(), Mutex::default(), Mutex::default());
-        let shop = Shop { replicas, mails, servers, http, record, expected, answers, names: AtomicU64::new(1), logs };
+        let (names, turns) = (AtomicU64::new(1), Default::default());
+        let shop = Shop { replicas, mails, servers, http, record, expected, answers, names, turns, logs };
         shop.ready().await?;
         Ok(shop)
     }

@@ -1,6 +1,7 @@
 //! The client of the shop: one request, or one request until there is an answer that stays.
 
 use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
@@ -106,7 +107,7 @@ impl Shop {
     /// # Errors
     /// When there is no answer.
     pub async fn send(&self, request: &Request) -> Result<Reply> {
-        let turn = usize::try_from(self.next_number()).unwrap_or_default();
+        let turn = self.turns[request.service as usize].fetch_add(1, Ordering::Relaxed);
         let address = self.in_turn(request.service, turn).address().await?;
         let url = format!("http://{address}{}", request.path);
         let mut sending = self.http.request(request.method.clone(), url).body(request.body.clone());

@@ -33,7 +33,7 @@ mod trade;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Result, anyhow, bail};
@@ -108,6 +108,8 @@ pub struct Shop {
     /// How many replies had which status.
     answers: Mutex<BTreeMap<u16, usize>>,
     names: AtomicU64,
+    /// Requests to each service. Counted together, those that come in a fixed rhythm would all meet one replica.
+    turns: [AtomicUsize; Service::ALL.len()],
     logs: Logs,
 }
 

@@ -11,11 +11,7 @@ impl Run<'_> {
     pub(super) async fn break_link(&self, service: Service, end: End, how: Break, millis: u64) -> Result<()> {
         let lock = self.lock(&format!("{service:?} {end:?}"));
         let _held = lock.lock().await;
-        let links = self.shop.servers().links(service.of_shop())?;
-        let broken = match end {
-            End::Database => std::slice::from_ref(&links.database),
-            End::Nats => &links.nats,
-        };
+        let broken = self.links(service, end)?;
         for link in broken {
             begin(link, how).await;
         }
@@ -32,23 +28,32 @@ impl Run<'_> {
 
     /// Lets no service reach NATS while something is done to it.
     pub(super) async fn without_broker(&self, done: impl Future<Output = Result<()>>) -> Result<()> {
-        let mut locks = Vec::new();
-        for service in Service::ALL {
-            locks.push(self.lock(&format!("{service:?} {:?}", End::Nats)).lock_owned().await);
+        self.without(&Service::ALL.map(|service| (service, End::Nats)), done).await
+    }
+
+    /// Ends the connections over these links, and allows none while something is done.
+    pub(super) async fn without(&self, ends: &[(Service, End)], done: impl Future<Output = Result<()>>) -> Result<()> {
+        let (mut locks, mut broken) = (Vec::new(), Vec::new());
+        for &(service, end) in ends {
+            locks.push(self.lock(&format!("{service:?} {end:?}")).lock_owned().await);
+            broken.extend(self.links(service, end)?);
         }
-        for service in Service::ALL {
-            for link in &self.shop.servers().links(service.of_shop())?.nats {
-                link.refuse().await;
-                link.reset();
-            }
+        for link in &broken {
+            begin(link, Break::Refused).await;
         }
         done.await?;
-        for service in Service::ALL {
-            for link in &self.shop.servers().links(service.of_shop())?.nats {
-                link.heal().await?;
-            }
+        for link in broken {
+            link.heal().await?;
         }
         Ok(())
+    }
+
+    fn links(&self, service: Service, end: End) -> Result<&[Proxy]> {
+        let links = self.shop.servers().links(service.of_shop())?;
+        Ok(match end {
+            End::Database => std::slice::from_ref(&links.database),
+            End::Nats => &links.nats,
+        })
     }
 }
 

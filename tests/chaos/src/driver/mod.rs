@@ -14,6 +14,7 @@ mod processes;
 mod run;
 mod storm;
 mod tally;
+mod topology;
 
 pub(crate) use cluster::agree;
 pub(crate) use run::{Bench, Versions, run};

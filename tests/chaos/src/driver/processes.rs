@@ -7,14 +7,13 @@ use anyhow::Result;
 use futures_util::future::{try_join, try_join_all};
 
 use super::run::{Run, hold};
-use crate::schedule::{Action, Fault, Process, Service};
+use crate::schedule::{Action, End, Fault, Process, Service};
 
 impl Run<'_> {
     /// Lets a fault happen, and heals what it broke.
     pub(super) async fn strike(&self, fault: &Fault) -> Result<()> {
         match fault {
-            // Armed before the load.
-            Fault::FailPoint { .. } => Ok(()),
+            Fault::FailPoint { process, action, .. } => self.attend(*process, *action).await,
             Fault::Kill { process } => {
                 let lock = self.lock(&process.to_string());
                 let _held = lock.lock().await;
@@ -103,6 +102,7 @@ impl Run<'_> {
                     Action::Kill => "kill".to_owned(),
                     Action::Panic => "panic".to_owned(),
                     Action::Sleep { millis } => format!("sleep:{millis}"),
+                    Action::Stop { .. } | Action::CutOff { .. } => "stop".to_owned(),
                 };
                 let place = (process.service, process.replica);
                 armed.entry(place).or_default().push(format!("{point}={hit}:{action}"));
@@ -113,6 +113,25 @@ impl Run<'_> {
             replica.restart_with(faults.into_iter().map(|fault| ("MESH_FAILPOINT", fault)))
         });
         try_join_all(restarts).await.map(drop)
+    }
+
+    /// Does what an armed process cannot do to itself, when it has stopped at its point.
+    async fn attend(&self, process: Process, action: Action) -> Result<()> {
+        let replica = self.replica(process);
+        match action {
+            Action::Kill | Action::Panic | Action::Sleep { .. } => Ok(()),
+            // The verdict says that it was not struck.
+            _ if replica.stopped().await.is_err() => Ok(()),
+            Action::Stop { millis } => self.pause(process, millis).await,
+            Action::CutOff { millis } => {
+                let alone = async {
+                    replica.thaw().await?;
+                    hold(millis).await;
+                    Ok(())
+                };
+                self.without(&[End::Database, End::Nats].map(|end| (process.service, end)), alone).await
+            }
+        }
     }
 
     async fn pause(&self, process: Process, millis: u64) -> Result<()> {

@@ -8,28 +8,20 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use acceptance::checker;
-use acceptance::shop::{Bed, Broker, Placed, Service, Shop, ShopBuilder, Workload};
+use acceptance::shop::{Bed, Broker, Placed, Service, Shop, Workload};
 use anyhow::{Context, Result, anyhow};
 use futures_util::future::try_join_all;
-use testkit::{NatsOptions, PostgresOptions};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use super::{books, keep, load, tally};
+use super::{books, keep, load, tally, topology};
 use crate::coverage;
 use crate::invariants::{self, Own};
 use crate::outcome::{Fired, Outcome, Tally, Verdict};
-use crate::schedule::{Event, Fault, Profile, Schedule};
+use crate::schedule::{Event, Fault, Schedule};
 
-/// The least that services accept: what a killed process had in hand comes back after it.
-const ACK_WAIT: Duration = Duration::from_secs(10);
-/// No run may hang: a start, a load with faults, and a recovery, each several times over.
+/// No run may hang: a load with faults and a recovery, each several times over.
 const RUN_LIMIT: Duration = Duration::from_secs(420);
-const REPLICAS: usize = 2;
-/// Room for the streams of a run, where that is to run out: enough for what `nats/` reserves.
-const DISK_BYTES: u64 = 128 << 20;
-/// The same for the databases of a run, their log, and what a server is created with.
-const DATABASE_DISK_BYTES: u64 = 256 << 20;
 
 /// Where things are.
 #[derive(Debug, Clone)]
@@ -92,49 +84,20 @@ pub(crate) async fn run(bench: &Bench, schedule: &Schedule) -> Outcome {
         kept: None,
         smallest: None,
     };
-    if let Err(error) = tokio::time::timeout(RUN_LIMIT, start(bench, schedule, &mut outcome))
-        .await
-        .unwrap_or_else(|_| Err(anyhow!("the run hangs")))
-    {
+    // The run has its own limit, after which what it leaves is kept. This one is for its start, and for the keeping.
+    if let Err(error) = within(2 * RUN_LIMIT, start(bench, schedule, &mut outcome)).await {
         outcome.verdict = Verdict::Harness(format!("{error:#}"));
     }
     outcome.took_millis = millis(begun.elapsed());
     outcome
 }
 
-/// The shop that a schedule asks for.
-fn builder(bench: &Bench, schedule: &Schedule) -> ShopBuilder {
-    let (mut nats, mut postgres) = (NatsOptions::new(), PostgresOptions::new());
-    if let Some(version) = &bench.versions.nats {
-        nats = nats.version(version);
-    }
-    if let Some(major) = bench.versions.postgres {
-        postgres = postgres.major(major);
-    }
-    let has = |fault: fn(&Fault) -> bool| schedule.events.iter().any(|event| fault(&event.what));
-    if has(|fault| matches!(fault, Fault::DiskFull { .. })) {
-        nats = nats.disk(DISK_BYTES);
-    }
-    if has(|fault| matches!(fault, Fault::DatabaseDiskFull { .. })) {
-        postgres = postgres.disk(DATABASE_DISK_BYTES);
-    }
-    if has(|fault| matches!(fault, Fault::DatabaseClock { .. })) {
-        postgres = postgres.adjustable_clock();
-    }
-    let mut builder = Shop::builder(bench.bed, format!("chaos-{}", schedule.seed)).nats(nats).postgres(postgres);
-    if has(|fault| matches!(fault, Fault::DatabaseDiskSlow { .. })) {
-        builder = builder.durable();
-    }
-    let builder = bench.environment.iter().fold(builder, |builder, (name, value)| builder.env(name, value));
-    let builder = builder.replicas(REPLICAS).linked().ack_wait(ACK_WAIT);
-    match schedule.profile {
-        Profile::Small => builder,
-        Profile::Full => builder.own_postgres().clustered().mailing(REPLICAS),
-    }
+async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(anyhow!("the run hangs")))
 }
 
 async fn start(bench: &Bench, schedule: &Schedule, outcome: &mut Outcome) -> Result<()> {
-    let shop = builder(bench, schedule).start().await.context("start the shop")?;
+    let shop = topology::builder(bench, schedule).start().await.context("start the shop")?;
     let postgres = shop.servers().postgres(Service::Orders)?.version();
     outcome.servers = format!("nats-server {}, PostgreSQL {postgres}", shop.nats().version());
     if let Some((service, sql)) = bench.sabotage {
@@ -152,7 +115,7 @@ async fn start(bench: &Bench, schedule: &Schedule, outcome: &mut Outcome) -> Res
         fired: Mutex::default(),
         locks: Mutex::default(),
     };
-    let seen = run.through().await;
+    let seen = within(RUN_LIMIT, run.through()).await;
     outcome.fired = run.fired.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let seen = match seen {
         Ok(seen) => seen,
@@ -220,6 +183,7 @@ impl Run<'_> {
         let panics = self.schedule.events.iter().any(|event| event.what.panics());
         books.look(self.shop).await;
         let mut own = vec![ends, bounded, books, invariants::answers(&self.shop.answers(), panics)];
+        own.push(invariants::processes(self.shop.all_replicas().count(), &seen.tally.crashes, panics));
         if let Broker::Cluster(cluster) = self.shop.servers().broker() {
             own.push(invariants::replicas(cluster).await);
         }

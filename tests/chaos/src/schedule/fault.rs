@@ -6,13 +6,24 @@ use serde::{Deserialize, Serialize};
 
 use super::{Hearer, Process, Profile, Service, Spoilt};
 
-/// What a process does to itself at a fail-point.
+/// What happens to a process at a fail-point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Action {
     Kill,
     Panic,
-    Sleep { millis: u64 },
+    /// One task waits, and the others go on.
+    Sleep {
+        millis: u64,
+    },
+    /// The whole process stands still.
+    Stop {
+        millis: u64,
+    },
+    /// Its service loses every connection, and gets none for so long.
+    CutOff {
+        millis: u64,
+    },
 }
 
 /// What a link leads to.

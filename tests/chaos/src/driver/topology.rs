@@ -1,0 +1,51 @@
+//! Which servers and processes a run has, and how they are set up.
+
+use std::time::Duration;
+
+use acceptance::shop::{Shop, ShopBuilder};
+use testkit::{NatsOptions, PostgresOptions};
+
+use super::run::Bench;
+use crate::schedule::{Fault, Profile, Schedule};
+
+/// The least that services accept: what a killed process had in hand comes back after it.
+const ACK_WAIT: Duration = Duration::from_secs(10);
+const REPLICAS: usize = 2;
+/// Room for the streams of a run, where that is to run out: enough for what `nats/` reserves.
+const DISK_BYTES: u64 = 128 << 20;
+/// The same for the databases of a run, their log, and what a server is created with.
+const DATABASE_DISK_BYTES: u64 = 256 << 20;
+
+/// The shop that a schedule asks for.
+pub(super) fn builder(bench: &Bench, schedule: &Schedule) -> ShopBuilder {
+    let (mut nats, mut postgres) = (NatsOptions::new(), PostgresOptions::new());
+    if let Some(version) = &bench.versions.nats {
+        nats = nats.version(version);
+    }
+    if let Some(major) = bench.versions.postgres {
+        postgres = postgres.major(major);
+    }
+    if schedule.default_sync {
+        nats = nats.default_sync();
+    }
+    let has = |fault: fn(&Fault) -> bool| schedule.events.iter().any(|event| fault(&event.what));
+    if has(|fault| matches!(fault, Fault::DiskFull { .. })) {
+        nats = nats.disk(DISK_BYTES);
+    }
+    if has(|fault| matches!(fault, Fault::DatabaseDiskFull { .. })) {
+        postgres = postgres.disk(DATABASE_DISK_BYTES);
+    }
+    if has(|fault| matches!(fault, Fault::DatabaseClock { .. })) {
+        postgres = postgres.adjustable_clock();
+    }
+    let mut builder = Shop::builder(bench.bed, format!("chaos-{}", schedule.seed)).nats(nats).postgres(postgres);
+    if has(|fault| matches!(fault, Fault::DatabaseDiskSlow { .. })) {
+        builder = builder.durable();
+    }
+    let builder = bench.environment.iter().fold(builder, |builder, (name, value)| builder.env(name, value));
+    let builder = builder.replicas(REPLICAS).linked().ack_wait(ACK_WAIT);
+    match schedule.profile {
+        Profile::Small => builder,
+        Profile::Full => builder.own_postgres().clustered().mailing(REPLICAS),
+    }
+}
