@@ -138,7 +138,7 @@ pub(crate) async fn start(
     telemetry::metrics::build_info(context.name, context.build, context.instance.to_string());
     service.registry.declare_metrics();
     let pools = Pools::connect(config, &context).await?;
-    pools.check_schema(&service, lifecycle).await?;
+    pools::patiently(&context, || pools.check_schema(&service, lifecycle)).await?;
     if role.relays(config) {
         pools.check_relay(&context).await?;
     }

@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::future::BoxFuture;
-use sqlx::pool::PoolConnection;
 use sqlx::postgres::PgPoolOptions;
-use sqlx::{Connection, PgConnection, PgPool, Postgres};
+use sqlx::{Connection, PgConnection, PgPool};
 
 use super::outage::Outages;
 use crate::cli::Refused;
 use crate::clock::jittered;
 use crate::config::{Config, DatabaseUrl};
 use crate::context::ServiceContext;
-use crate::failure::{Backoff, is_outage};
+use crate::failure::{Backoff, database_error, describe, is_outage};
 use crate::lifecycle::{Check, Lifecycle};
 use crate::schema;
 use crate::service::Service;
@@ -80,7 +79,8 @@ impl Pools {
             work: pool(options(&config.database_url, "work"), config.database_connections_max, WORK_PATIENCE),
             relay: pool(relay, RELAY_CONNECTIONS, RELAY_PATIENCE),
         };
-        reach(&pools.work, context).await.with_context(|| format!("reach the database {:?}", config.database_url))?;
+        let reach = || async { Ok(pools.work.acquire().await.map(drop)?) };
+        patiently(context, reach).await.with_context(|| format!("reach the database {:?}", config.database_url))?;
         Ok(pools)
     }
 
@@ -96,7 +96,11 @@ impl Pools {
 
     /// Whether the relay's sessions are what it needs. A pooler may take them for its own, and drop what was asked of them.
     pub(super) async fn check_relay(&self, context: &ServiceContext) -> anyhow::Result<()> {
-        let mut connection = reach(&self.relay, context).await.context("reach the database of the relay")?;
+        patiently(context, || self.check_relay_once()).await
+    }
+
+    async fn check_relay_once(&self) -> anyhow::Result<()> {
+        let mut connection = self.relay.acquire().await.context("reach the database of the relay")?;
         let (setting, wanted) = RELAY_PLANS[0];
         let found: String =
             sqlx::query_scalar("select current_setting($1)").bind(setting).fetch_one(&mut *connection).await?;
@@ -143,19 +147,22 @@ fn test_rested(
     })
 }
 
-/// Waits for a connection; a wrong password or a missing database is no reason to wait.
-async fn reach(pool: &PgPool, context: &ServiceContext) -> sqlx::Result<PoolConnection<Postgres>> {
+/// Does a step of the start again while the database is away, or goes away in the middle of it. A wrong password or a missing
+/// database is no reason to wait.
+pub(super) async fn patiently<F>(context: &ServiceContext, step: impl Fn() -> F) -> anyhow::Result<()>
+where
+    F: Future<Output = anyhow::Result<()>>,
+{
     let begun = tokio::time::Instant::now();
     let mut failures = 0;
     loop {
-        match pool.acquire().await {
-            Ok(connection) => return Ok(connection),
-            Err(error) if is_outage(&error) && begun.elapsed() < DATABASE_PATIENCE => {
+        match step().await {
+            Err(error) if database_error(&error).is_some_and(is_outage) && begun.elapsed() < DATABASE_PATIENCE => {
                 failures += 1;
-                tracing::warn!(%error, "the database cannot be reached yet");
+                tracing::warn!(error = describe(&*error), "the database cannot be reached yet");
                 tokio::time::sleep(jittered(CONNECT.delay(failures), &*context.clock)).await;
             }
-            Err(error) => return Err(error),
+            ended => return ended,
         }
     }
 }

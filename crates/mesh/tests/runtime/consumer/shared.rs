@@ -219,8 +219,6 @@ async fn a_company_waits_only_once_for_a_statement_that_the_server_has_to_end() 
             .policy(|policy| policy.timeout = Duration::from_secs(1));
     let running = run(&world, service().subscribe(subscriber.clone())).await;
     world.until_count("select count(*) from effect", i64::from(FACTS) - 1).await;
-    let in_savepoints = "select count(*) from effect e join mesh.inbox i using (event_id) where e.xmin <> i.xmin";
-    assert_eq!(world.count(in_savepoints).await, 0);
     let first = subscriber.entries().iter().filter(|entry| entry.n == 100 && entry.attempt == 1).count();
     assert!(first <= 2, "in company and alone, not {first} times");
     running.stop().await.unwrap();

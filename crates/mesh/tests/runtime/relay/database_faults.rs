@@ -218,3 +218,21 @@ async fn nobody_stays_connected_to_a_standby() {
     until_sent(&world, 20).await;
     running.stop().await.unwrap();
 }
+
+/// A start waits for a database that is away: also for one that goes away while it is looked at.
+#[tokio::test]
+async fn a_start_that_loses_its_session_goes_on_with_another() {
+    let world = World::start().await;
+    let mut held = world.pool().begin().await.unwrap();
+    sqlx::raw_sql("lock table _sqlx_migrations").execute(&mut *held).await.unwrap();
+    let lose_it = async {
+        let end = "select count(pg_terminate_backend(pid, 10000)) from pg_stat_activity
+                   where datname = current_database() and application_name = 'probe work' and wait_event_type = 'Lock'";
+        world.until_count(end, 1).await;
+        held.rollback().await.unwrap();
+    };
+    let (running, ()) = tokio::join!(world.run(service()), lose_it);
+    running.publish(&facts(0..1)).await.unwrap();
+    world.until_published().await;
+    running.stop().await.unwrap();
+}
