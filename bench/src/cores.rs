@@ -1,5 +1,6 @@
 //! How much time of the cores a measurement took, together and by program: what a rate on busy cores cannot exceed.
 
+use std::str::SplitWhitespace;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -39,10 +40,7 @@ impl Shares {
     /// Read from `/proc/PID/stat`. Servers are known by their names: nothing else may run beside a benchmark anyway.
     pub(crate) fn now() -> anyhow::Result<Self> {
         let (mut shares, own) = (Self::default(), std::process::id());
-        for entry in std::fs::read_dir("/proc").context("read /proc")? {
-            let Some(pid) = entry?.file_name().to_str().and_then(|name| name.parse::<u32>().ok()) else { continue };
-            // It may have ended just now.
-            let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+        for (pid, stat) in processes()? {
             match name_and_ticks(&stat) {
                 Some((_, ticks)) if pid == own => shares.0[0] += ticks,
                 Some(("postgres", ticks)) => shares.0[1] += ticks,
@@ -60,10 +58,25 @@ impl Shares {
     }
 }
 
-/// Field 2, and the sum of fields 14 to 17 of `proc_pid_stat(5)`: the time of a process and of its children that have ended.
-fn name_and_ticks(stat: &str) -> Option<(&str, u64)> {
+/// Every process, with its line of `proc_pid_stat(5)`.
+pub(crate) fn processes() -> anyhow::Result<impl Iterator<Item = (u32, String)>> {
+    let entries = std::fs::read_dir("/proc").context("read /proc")?;
+    // One may have ended just now.
+    Ok(entries.flatten().filter_map(|entry| {
+        Some((entry.file_name().to_str()?.parse().ok()?, std::fs::read_to_string(entry.path().join("stat")).ok()?))
+    }))
+}
+
+/// Field 2 of such a line, and those after it.
+pub(crate) fn name_and_fields(stat: &str) -> Option<(&str, SplitWhitespace<'_>)> {
     let (name, fields) = stat.split_once('(')?.1.rsplit_once(')')?;
-    let ticks = fields.split_whitespace().skip(11).take(4).map(|field| field.parse::<u64>().ok());
+    Some((name, fields.split_whitespace()))
+}
+
+/// Field 2, and the sum of fields 14 to 17: the time of a process and of its children that have ended.
+fn name_and_ticks(stat: &str) -> Option<(&str, u64)> {
+    let (name, fields) = name_and_fields(stat)?;
+    let ticks = fields.skip(11).take(4).map(|field| field.parse::<u64>().ok());
     Some((name, ticks.sum::<Option<u64>>()?))
 }
 

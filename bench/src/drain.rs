@@ -6,6 +6,7 @@ use async_nats::jetstream;
 use tokio::time::MissedTickBehavior;
 
 use crate::cores::Shares;
+use crate::occupancy::Occupancy;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 use crate::textbook;
@@ -21,7 +22,7 @@ pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usi
     for run in 0..=runs {
         eprintln!("P3 run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
         let rig = Rig::start(Sync::Always).await?;
-        let rate = drain(&rig, rows, rows).await?;
+        let rate = drain(&rig, rows, rows).await?.rate;
         let slow = textbook::rate(&rig, 10_000, TEXTBOOK_TIME).await?;
         if run > 0 {
             relay.push(rate);
@@ -36,11 +37,11 @@ pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usi
     Ok(())
 }
 
-/// Facts a second from the start of the relay to the last acknowledged row. `committed` is what the stream holds after it.
-pub(crate) async fn drain(rig: &Rig, rows: usize, committed: usize) -> anyhow::Result<f64> {
-    let rate = unchecked(rig, rows, committed).await?.rate;
+/// Drains a backlog, timed from the start of the relay to the last acknowledged row. `committed` is what the stream holds after it.
+pub(crate) async fn drain(rig: &Rig, rows: usize, committed: usize) -> anyhow::Result<Effort> {
+    let effort = unchecked(rig, rows, committed).await?;
     verify::nothing_lost_or_reordered(rig, committed).await?;
-    Ok(rate)
+    Ok(effort)
 }
 
 /// What draining a backlog took.
@@ -49,6 +50,8 @@ pub(crate) struct Effort {
     pub(crate) rate: f64,
     /// The cores' time, in the order of [`Shares::NAMES`].
     pub(crate) shares: [Duration; 3],
+    /// Per cent of the time, in the order of [`Occupancy::NAMES`].
+    pub(crate) occupancy: [f64; 3],
 }
 
 /// As [`drain`], for whoever looks at something else before the stream is read.
@@ -56,7 +59,7 @@ pub(crate) async fn unchecked(rig: &Rig, rows: usize, committed: usize) -> anyho
     rig.fill(rows).await?;
     anyhow::ensure!(rig.pending().await? == i64::try_from(rows)?, "the backlog was not filled");
     let mut stream = jetstream::new(rig.nats.admin().await?).get_stream(mesh::STREAM).await?;
-    let before = Shares::now()?;
+    let (before, watched) = (Shares::now()?, Occupancy::watch()?);
     let begun = Instant::now();
     let relay = rig.relay().await?;
     let mut look = tokio::time::interval(Duration::from_millis(10));
@@ -67,7 +70,7 @@ pub(crate) async fn unchecked(rig: &Rig, rows: usize, committed: usize) -> anyho
         look.tick().await;
     }
     let rate = rows as f64 / begun.elapsed().as_secs_f64();
-    let shares = before.elapsed()?;
+    let (occupancy, shares) = (watched.finish()?, before.elapsed()?);
     relay.stop().await?;
-    Ok(Effort { rate, shares })
+    Ok(Effort { rate, shares, occupancy })
 }

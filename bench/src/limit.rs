@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use crate::broker::Copies;
 use crate::cores::{Busy, Shares};
 use crate::drain::{self, Effort};
+use crate::occupancy::Occupancy;
+use crate::raw;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
-use crate::{raw, verify};
 
 /// Messages of the raw measurement that is slow where one server syncs each of them.
 const PIPELINED_MESSAGES: usize = 20_000;
@@ -33,8 +34,7 @@ pub(crate) async fn against_bare(
     for run in 0..=runs {
         eprintln!("{name} run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
         let rig = Rig::with(copies, sync).await?;
-        let Effort { rate, shares } = drain::unchecked(&rig, rows, rows).await?;
-        verify::nothing_lost_or_reordered(&rig, rows).await?;
+        let effort = drain::drain(&rig, rows, rows).await?;
         let single = raw::pipelined(&rig, PIPELINED_MESSAGES).await?;
         let busy = Busy::now()?;
         let best = raw::batched(&rig, rows).await?;
@@ -45,8 +45,8 @@ pub(crate) async fn against_bare(
         raw::move_all(&rig).await?;
         let (move_time, move_busy) = (begun.elapsed(), busy.elapsed()?);
         if run > 0 {
-            relay.push(rate);
-            costs.push(rows, shares, [publish, move_busy]);
+            relay.push(effort.rate);
+            costs.push(rows, &effort, [publish, move_busy]);
             batched.push(best);
             pipelined.push(single);
             moved.push(rows as f64 / move_time.as_secs_f64());
@@ -73,18 +73,21 @@ pub(crate) async fn against_bare(
     Ok(())
 }
 
-/// Where the time of the cores goes: while the relay drains, and for the two bare halves of its work.
+/// Where the time goes: while the relay drains, and for the two bare halves of its work.
 struct Costs(Vec<Series>);
 
 impl Costs {
     fn new() -> Self {
         let names = Shares::NAMES.into_iter().chain(["a bare publish in a batch", "a bare move"]);
-        Self(names.map(|name| Series::new(format!("time of a core for a fact: {name}, us"))).collect())
+        let cores = names.map(|name| format!("time of a core for a fact: {name}, us"));
+        let server = Occupancy::NAMES.map(|state| format!("under the relay, nats-server {state}, % of the time"));
+        Self(cores.chain(server).map(Series::new).collect())
     }
 
-    fn push(&mut self, facts: usize, shares: [Duration; 3], bare: [Duration; 2]) {
-        for (series, time) in self.0.iter_mut().zip(shares.into_iter().chain(bare)) {
-            series.push(time.as_secs_f64() * 1e6 / facts as f64);
+    fn push(&mut self, facts: usize, effort: &Effort, bare: [Duration; 2]) {
+        let cores = effort.shares.into_iter().chain(bare).map(|time| time.as_secs_f64() * 1e6 / facts as f64);
+        for (series, figure) in self.0.iter_mut().zip(cores.chain(effort.occupancy)) {
+            series.push(figure);
         }
     }
 }

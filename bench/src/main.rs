@@ -13,6 +13,7 @@ mod latency;
 mod limit;
 mod machine;
 mod memory;
+mod occupancy;
 mod page;
 mod peers;
 mod plot;

@@ -44,7 +44,7 @@ pub(crate) async fn against_peers(report: &mut Report, runs: usize, rows: usize)
     for run in 0..=runs {
         eprintln!("P9 run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
         let rig = Rig::start(Sync::Always).await?;
-        let rate = drain(&rig, facts, facts).await?;
+        let rate = drain(&rig, facts, facts).await?.rate;
         let mut drained = Vec::new();
         for peer in &PEERS {
             drained.push(installed.run(peer, &rig, facts).await?);

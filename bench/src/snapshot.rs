@@ -42,7 +42,7 @@ async fn one(rows: usize, is_held: bool) -> anyhow::Result<f64> {
             .await?;
     }
     drain(&rig, BEFORE, BEFORE).await?;
-    let rate = drain(&rig, rows, BEFORE + rows).await?;
+    let rate = drain(&rig, rows, BEFORE + rows).await?.rate;
     transaction.rollback().await?;
     Ok(rate)
 }
