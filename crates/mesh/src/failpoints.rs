@@ -13,7 +13,7 @@ pub(crate) use armed::{FaultError, Faults, arm, hit};
 /// Every point. The names are a contract with the tests that break things; a listed point that no test ever reaches is a
 /// failure of the suite.
 #[cfg(feature = "failpoints")]
-pub(crate) const NAMES: [&str; 21] = [
+pub(crate) const NAMES: [&str; 18] = [
     "api.before_commit",
     "api.after_commit_before_reply",
     "relay.after_claim",
@@ -28,13 +28,10 @@ pub(crate) const NAMES: [&str; 21] = [
     "consume.before_commit",
     "consume.after_commit_before_ack",
     "consume.after_ack",
-    "gateway.after_charge_before_commit",
-    "gateway.after_refund_before_commit",
     "dead.after_insert_before_term",
     "redrive.after_requeue",
     "janitor.mid_delete",
     "shutdown.drain",
-    "observer.after_apply_before_cursor",
 ];
 
 /// The faults that a configuration asks for. This build knows none, and refuses a configuration that asks.

@@ -1,4 +1,4 @@
-//! Disks that go wrong, seen from one server: slow, or full.
+//! Disks that go wrong, seen from one server: slow, failing, or full.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -17,29 +17,47 @@ const MOUNT_LIMIT: Duration = Duration::from_secs(10);
 /// What a disk is filled with, at a time: a page of memory.
 const PAGE: [u8; 4_096] = [0; 4_096];
 
-/// Delays every flush of one process for as long as it is there. Dropping it lets go of the process at once.
+/// Spoils every flush of one process, of all its threads, and of all that it has made and will make, for as long as it is there.
+/// Dropping it lets go of the process at once.
 #[derive(Debug)]
-pub struct SlowFlushes {
+pub struct BadFlushes {
     tracer: ChildProcess,
 }
 
-impl SlowFlushes {
-    /// Attaches to a process, all its threads, and all that it has made and will make.
+impl BadFlushes {
+    /// Each takes so much longer.
     ///
     /// # Errors
     /// [`Error::Unavailable`] names the command that installs the tracer; [`Error::Unusable`] shows why it was not admitted.
-    pub async fn attach(server: &ChildProcess, delay: Duration) -> Result<SlowFlushes> {
-        let inject = format!("inject=fsync,fdatasync:delay_exit={}", delay.as_micros());
+    pub async fn slow(server: &ChildProcess, delay: Duration) -> Result<BadFlushes> {
+        Self::attach(server, &format!("delay_exit={}", delay.as_micros())).await
+    }
+
+    /// Each fails with `EIO`, after the writes before it have succeeded.
+    ///
+    /// # Errors
+    /// Those of [`slow`](BadFlushes::slow).
+    pub async fn failing(server: &ChildProcess) -> Result<BadFlushes> {
+        Self::attach(server, "error=EIO").await
+    }
+
+    async fn attach(server: &ChildProcess, fault: &str) -> Result<BadFlushes> {
+        let inject = format!("inject=fsync,fdatasync:{fault}");
         let program = Program::new("strace", "strace").args(["-f", "-e", "trace=fsync,fdatasync", "-e", &inject, "-p"]);
         let pids = std::iter::once(server.pid().to_string()).chain(server.children());
         let tracer = ChildProcess::spawn(program.args([pids.collect::<Vec<_>>().join(",")]))?;
         if says(&tracer, "attached", TRACER_LIMIT).await? {
-            return Ok(SlowFlushes { tracer });
+            return Ok(BadFlushes { tracer });
         }
         if is_missing(&tracer) {
             return Err(Error::Unavailable("strace is missing: `apt-get install strace` installs it".to_owned()));
         }
         Err(Error::Unusable(format!("strace cannot trace {}: {}", server.name(), tracer.log_tail(3))))
+    }
+
+    /// Whether a flush has failed so far.
+    pub fn has_failed(&self) -> bool {
+        self.tracer.log_tail(usize::MAX).contains("(INJECTED)")
     }
 
     /// Lets go of the process.

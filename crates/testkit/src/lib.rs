@@ -11,7 +11,8 @@
 //! | [`Pooler`] | a PgBouncer before it |
 //! | [`Nats`], [`NatsCluster`] | one nats-server or three, with users, streams and consumers from files |
 //! | [`StoreCopy`] | a nats-server that comes back with an older history |
-//! | [`SlowFlushes`], [`SmallDisk`] | a server whose disk is slow, or full |
+//! | [`BadFlushes`], [`SmallDisk`] | a server whose disk is slow, fails, or is full |
+//! | [`AdjustableClock`] | a program whose machine has the wrong time |
 //! | [`ChildProcess`] | any program, with its output kept, to be stopped, killed, asked to finish |
 //! | [`Proxy`] | a link that is slow, silent, cut or refused |
 //! | [`bodies::variations`] | request bodies that are wrong in every place |
@@ -42,6 +43,7 @@
 
 mod account;
 pub mod bodies;
+mod clock;
 mod disk;
 mod error;
 pub mod install;
@@ -55,7 +57,8 @@ pub mod smtp;
 mod tls;
 pub mod wait;
 
-pub use disk::{SlowFlushes, SmallDisk};
+pub use clock::AdjustableClock;
+pub use disk::{BadFlushes, SmallDisk};
 pub use error::{Error, Result};
 pub use nats::{Nats, NatsCluster, NatsIdentity, NatsOptions, NatsUser, StoreCopy};
 pub use postgres::{Pooler, Postgres, PostgresOptions, TestDatabase, database};

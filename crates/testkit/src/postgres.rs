@@ -27,7 +27,6 @@ use crate::process::{ChildProcess, tree};
 use crate::tls::TlsFiles;
 use crate::wait;
 
-mod clock;
 mod data;
 mod database;
 mod launcher;

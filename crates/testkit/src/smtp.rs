@@ -14,7 +14,7 @@ use std::fs;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -47,6 +47,34 @@ pub struct Mail {
     pub to: Vec<String>,
     /// Headers and text.
     pub content: String,
+    /// How long the server waited before it said so; `None` when it hung up instead.
+    pub answered_after: Option<Duration>,
+}
+
+/// What a server does with a mail, in place of taking it and saying so at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Conduct {
+    /// Says nothing to the recipient for so long, before it has the text.
+    Stalls(Duration),
+    /// Takes the mail, and says so after so long.
+    AnswersAfter(Duration),
+    /// Takes the mail, and hangs up without saying so.
+    HangsUp,
+    /// Has the text, and refuses it with these words after so long.
+    RefusesAfter(Duration, &'static str),
+}
+
+impl Conduct {
+    fn json(self) -> Value {
+        match self {
+            Conduct::Stalls(time) => json!({ "step": "RCPT", "seconds": time.as_secs_f64() }),
+            Conduct::AnswersAfter(time) => json!({ "step": "DATA", "seconds": time.as_secs_f64() }),
+            Conduct::HangsUp => json!({ "step": "DATA", "seconds": null }),
+            Conduct::RefusesAfter(time, words) => {
+                json!({ "step": "DATA", "seconds": time.as_secs_f64(), "refusal": words })
+            }
+        }
+    }
 }
 
 impl Mail {
@@ -116,17 +144,24 @@ impl Smtp {
         self.answer_recipients(Some(&format!("{reply}\n{mails}")))
     }
 
-    /// Takes mails and hangs up without saying so, or says so again.
+    /// Does this with every mail from now on; nothing but take it and say so with `None`.
     ///
     /// # Errors
     /// When the file cannot be written.
-    pub fn hang_up_on_mails(&self, hang_up: bool) -> Result<()> {
-        let file = self.home.path().join("silent");
-        if hang_up {
-            fs::write(&file, "").map_err(Error::io("tell the mail server to hang up"))
-        } else {
-            fs::remove_file(&file).map_err(Error::io("let the mail server answer"))
-        }
+    pub fn behave(&self, conduct: Option<Conduct>) -> Result<()> {
+        let (file, next) = (self.home.path().join("conduct"), self.home.path().join("conduct.next"));
+        let told = match conduct {
+            // The server never reads half of it.
+            Some(conduct) => fs::write(&next, conduct.json().to_string()).and_then(|()| fs::rename(&next, &file)),
+            None if file.exists() => fs::remove_file(&file),
+            None => Ok(()),
+        };
+        told.map_err(Error::io("tell the mail server how to behave"))
+    }
+
+    /// How many conversations have met a [`Conduct`] so far.
+    pub fn mishandled(&self) -> u64 {
+        fs::metadata(self.home.path().join("mishandled")).map_or(0, |file| file.len())
     }
 
     /// Everything that it took, in order.
@@ -151,6 +186,7 @@ fn read(mail: &Value) -> Mail {
         from: text(&mail["from"]),
         to: mail["to"].as_array().into_iter().flatten().map(text).collect(),
         content: text(&mail["content"]),
+        answered_after: mail["answered_after"].as_f64().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()),
     }
 }
 

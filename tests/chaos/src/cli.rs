@@ -10,6 +10,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, Parser, Subcommand};
 use tokio::time::Instant;
 
+use crate::coverage::Required;
 use crate::driver::{Bench, Versions};
 use crate::generate;
 use crate::outcome::Outcome;
@@ -28,7 +29,7 @@ use everything::Everything;
 const SHOP: &str = "shop-under-chaos";
 /// The same in a build that breaks promises.
 const BROKEN: &str = "broken-shop";
-/// From so many runs on, a random suite has to pass every fail-point.
+/// From so many runs on, a random suite has to pass every fail-point that it can.
 const WHOLE_RUNS: usize = 100;
 /// Exit code when the suite could not run at all.
 const HARNESS: u8 = 8;
@@ -155,24 +156,27 @@ impl Cli {
         let place = &self.place;
         let plan = Plan { minimise: place.minimise, until: None, jobs: place.jobs.get(), versions: place.versions() };
         let profile = self.place.profile;
-        let (outcomes, whole) = match self.verb {
+        let (outcomes, required) = match self.verb {
             Verb::Sweep { only } => {
                 let schedules = sweep::all(profile).into_iter();
                 let chosen = schedules.filter(|run| only.is_empty() || only.iter().any(|only| run.name.contains(only)));
-                (suite::run(&bench, chosen, &plan).await, only.is_empty())
+                (
+                    suite::run(&bench, chosen, &plan).await,
+                    if only.is_empty() { Required::All } else { Required::Nothing },
+                )
             }
-            Verb::Everything(chosen) => (chosen.run(&bench, &plan, profile).await, chosen.is_whole()),
+            Verb::Everything(chosen) => (chosen.run(&bench, &plan, profile).await, chosen.required()),
             Verb::Random { seeds } => {
                 let outcomes = suite::run(&bench, seeds.map(|seed| generate::random(seed, profile)), &plan).await;
-                let whole = outcomes.len() >= WHOLE_RUNS;
-                (outcomes, whole)
+                let required = if outcomes.len() >= WHOLE_RUNS { Required::Anywhere } else { Required::Nothing };
+                (outcomes, required)
             }
             Verb::Rerun { seed, schedule, times } => {
                 let schedule = again(seed, schedule, profile)?;
                 let plan = Plan { minimise: false, ..plan };
                 let outcomes = suite::run(&bench, std::iter::repeat_n(schedule, times), &plan).await;
                 println!("{}", report::rate(&outcomes));
-                (outcomes, false)
+                (outcomes, Required::Nothing)
             }
             // Has returned already.
             Verb::Teeth { .. } => return Ok(HARNESS),
@@ -180,10 +184,13 @@ impl Cli {
                 let until = Instant::now() + Duration::from_secs(minutes * 60);
                 let plan = Plan { until: Some(until), ..plan };
                 println!("seeds from {seed}");
-                (suite::run(&bench, (seed..).map(|seed| generate::random(seed, profile)), &plan).await, false)
+                (
+                    suite::run(&bench, (seed..).map(|seed| generate::random(seed, profile)), &plan).await,
+                    Required::Nothing,
+                )
             }
         };
-        let code = self.place.told(command, &outcomes, whole)?;
+        let code = self.place.told(command, &outcomes, required)?;
         Ok(if code == 0 { caught } else { code })
     }
 }
@@ -220,8 +227,8 @@ impl Place {
         or_any(&self.nats).into_iter().flat_map(with).collect()
     }
 
-    fn told(&self, command: String, outcomes: &[Outcome], whole: bool) -> Result<u8> {
-        let report = Report::of(command, outcomes, whole);
+    fn told(&self, command: String, outcomes: &[Outcome], required: Required) -> Result<u8> {
+        let report = Report::of(command, outcomes, required);
         report.write(&self.out)?;
         println!("{}\nthe report is in {}", report.summary(), self.out.display());
         Ok(report.exit_code)

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use crate::outcome::{Outcome, Tally};
-use crate::schedule::{Fault, Schedule};
+use crate::schedule::Schedule;
 
-/// Every point that a service of this shop can pass without an operator and within the time of a run.
-pub(crate) const REACHABLE: [&str; 15] = [
+/// The points that every service with a database passes in some random schedules.
+pub(crate) const ANYWHERE: [&str; 15] = [
     "api.before_commit",
     "api.after_commit_before_reply",
     "relay.after_claim",
@@ -23,30 +23,44 @@ pub(crate) const REACHABLE: [&str; 15] = [
     "consume.after_ack",
     "shutdown.drain",
 ];
-/// The other points, and why not every schedule can pass them.
-pub(crate) const UNREACHABLE: [(&str, &str); 6] = [
-    ("gateway.after_charge_before_commit", "payments keep their own ledger: there is no gateway outside"),
-    ("gateway.after_refund_before_commit", "payments keep their own ledger: there is no gateway outside"),
-    ("dead.after_insert_before_term", "only a service without a database: crates/mesh/tests/kv/crashes.rs"),
-    ("redrive.after_requeue", "only where an operator redrives: one run of the sweep, and tests/e2e/redrive.rs"),
-    ("janitor.mid_delete", "what is past its retention is days old: tests/e2e/retention.rs"),
-    ("observer.after_apply_before_cursor", "the shop of this suite runs no observer"),
-];
+/// The others, which take a schedule of their own: a letter without a database, an operator, rows past their retention.
+const AIMED_AT: [&str; 3] = ["dead.after_insert_before_term", "redrive.after_requeue", "janitor.mid_delete"];
 
-/// The reachable points that no run has passed.
+/// Which points the runs of a suite have to pass between them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Required {
+    /// None: it is a part of a set.
+    Nothing,
+    /// Those that random schedules come by.
+    Anywhere,
+    /// All that the runtime has.
+    All,
+}
+
+impl Required {
+    /// Whether it fails a suite that this point was not passed.
+    pub(crate) fn includes(self, point: &str) -> bool {
+        self == Required::All || (self == Required::Anywhere && ANYWHERE.contains(&point))
+    }
+}
+
+/// Every point of the runtime.
+pub(crate) fn all() -> impl Iterator<Item = &'static str> {
+    ANYWHERE.into_iter().chain(AIMED_AT)
+}
+
+/// The points that no run has passed.
 pub(crate) fn missed(outcomes: &[Outcome]) -> Vec<&'static str> {
     let passed: BTreeSet<&str> =
         outcomes.iter().flat_map(|outcome| outcome.tally.points.iter().map(String::as_str)).collect();
-    REACHABLE.into_iter().filter(|point| !passed.contains(point)).collect()
+    all().filter(|point| !passed.contains(point)).collect()
 }
 
 /// Where an aimed schedule had processes of a service fail, and none did. One is enough: a point is armed in both, since nobody
 /// knows which of them gets the work, and again in those that take their place.
 pub(crate) fn not_struck(schedule: &Schedule, tally: &Tally) -> Vec<String> {
-    let armed = schedule.events.iter().filter_map(|event| match &event.what {
-        Fault::FailPoint { process, point, .. } => Some((process.service.of_shop().to_string(), point.clone())),
-        _ => None,
-    });
+    let armed = schedule.events.iter().filter_map(|event| event.what.armed());
+    let armed = armed.map(|(service, point)| (service.to_owned(), point.to_owned()));
     let missed: BTreeSet<_> = armed.filter(|point| schedule.aimed && !tally.struck.contains(point)).collect();
     missed.into_iter().map(|(service, point)| format!("{service} at {point}")).collect()
 }
@@ -58,12 +72,11 @@ mod tests {
     use crate::sweep;
 
     #[test]
-    fn every_point_of_the_runtime_is_reached_or_has_a_reason() {
+    fn every_point_of_the_runtime_has_to_be_passed() {
         let source = include_str!("../../../crates/mesh/src/failpoints.rs");
         let list = source.split_once("NAMES: [&str;").unwrap().1.split_once("];").unwrap().0;
         let named: BTreeSet<&str> = list.split('"').skip(1).step_by(2).collect();
-        let known = REACHABLE.into_iter().chain(UNREACHABLE.into_iter().map(|(point, _)| point));
-        assert_eq!(named, known.collect());
+        assert_eq!(named, all().collect());
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use crate::dice::Dice;
 use crate::schedule::{
-    Action, Break, Cut, End, Event, Fault, Hearer, Load, Process, Profile, Schedule, Service, Spoilt, Trigger,
+    Action, Break, Cut, End, Event, Fault, Hearer, Load, Mishap, Process, Profile, Schedule, Service, Spoilt, Trigger,
 };
 
 /// Faults of one run.
@@ -66,7 +66,7 @@ pub(crate) fn random(seed: u64, profile: Profile) -> Schedule {
     if events.iter().any(loses) {
         events.retain(|event| !matches!(event.what, Fault::Poison { .. }));
     }
-    Schedule { seed, name: format!("random {seed}"), profile, load, events, aimed: false, default_sync: false }
+    Schedule { aimed: false, ..Schedule::aimed(seed, format!("random {seed}"), profile, load, events) }
 }
 
 fn fault(dice: &mut Dice, profile: Profile) -> Fault {
@@ -118,11 +118,11 @@ fn fault(dice: &mut Dice, profile: Profile) -> Fault {
     }
 }
 
-/// What only the larger shop has: nats-servers that replicate to each other, and a service that writes mails.
+/// What only the larger shop has: nats-servers that replicate to each other, a service that writes mails, and its server.
 fn of_the_full_shop(dice: &mut Dice) -> Fault {
     let leads = dice.between(0, 1) == 1;
     let cut_off = |how, dice: &mut Dice| Fault::NodeIsolated { leads, how, millis: dice.between(1_000, 15_000) };
-    match dice.between(1, 13) {
+    match dice.between(1, 17) {
         1..=4 => Fault::NodeKill { leads, millis: dice.between(0, 8_000) },
         5 => cut_off(Cut::BothWays, dice),
         6 => cut_off(Cut::OneWay, dice),
@@ -134,7 +134,8 @@ fn of_the_full_shop(dice: &mut Dice) -> Fault {
         }
         10 => Fault::NodeDamaged { millis: dice.between(0, 3_000) },
         11..=12 => Fault::MailerKill { replica: usize::from(leads) },
-        _ => Fault::NodesRolledBack { nodes: dice.pick(&[1, 2]), millis: dice.between(200, 3_000) },
+        13 => Fault::NodesRolledBack { nodes: dice.pick(&[1, 2]), millis: dice.between(200, 3_000) },
+        _ => Fault::MailServer { how: dice.pick(&Mishap::ALL), millis: dice.between(500, 8_000) },
     }
 }
 
@@ -195,8 +196,8 @@ mod tests {
             }
             kinds.len()
         };
-        // All but slow disks, which take a tool that not every machine has; the larger shop has seven of its own.
-        assert_eq!((kinds(Profile::Small), kinds(Profile::Full)), (25, 32));
+        // Not those that take a tool, or a shop in which nothing else goes wrong; the larger shop has eight of its own.
+        assert_eq!((kinds(Profile::Small), kinds(Profile::Full)), (25, 33));
         let events: Vec<Event> = of(Profile::Small).collect();
         let points: BTreeSet<&str> = events
             .iter()

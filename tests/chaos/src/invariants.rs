@@ -9,7 +9,7 @@ use acceptance::shop::{End, Placed, Service, Shop};
 use anyhow::Result;
 use testkit::{NatsCluster, wait};
 
-use crate::driver;
+use crate::driver::{self, History};
 use crate::outcome::Looked;
 
 /// Which invariants a check of the acceptance checker looks at.
@@ -193,6 +193,27 @@ pub(crate) async fn replicas(cluster: &NatsCluster) -> Own {
     check
 }
 
+/// Every node of a cluster holds the same message at each place of the stream. A node that cannot show them has failed.
+pub(crate) fn histories(of_each_node: Result<Vec<History>>) -> Own {
+    let mut check = Own { name: "histories", invariants: &["I16"], ..Own::default() };
+    let histories = match of_each_node {
+        Ok(histories) => histories,
+        Err(error) => return Own { violations: vec![format!("{error:#}")], ..check },
+    };
+    check.items = histories.iter().map(Vec::len).sum();
+    for (node, pair) in histories.windows(2).enumerate() {
+        let places = 0..pair[0].len().max(pair[1].len());
+        let mut apart = places.filter(|place| pair[0].get(*place) != pair[1].get(*place));
+        if let Some(first) = apart.next() {
+            let (next, count, first) = (node + 1, 1 + apart.count(), first + 1);
+            check
+                .violations
+                .push(format!("nodes {node} and {next} differ at {count} places, from sequence {first} on"));
+        }
+    }
+    check
+}
+
 /// What every check looked at.
 pub(crate) fn looked(report: &Report, own: &[Own]) -> Vec<Looked> {
     let shared = report.checks().iter().map(|check| {
@@ -249,6 +270,15 @@ mod tests {
         let crashes = ["orders-0: exit status: 1".to_owned()];
         assert!(processes(6, &[], false).is_clean() && processes(6, &crashes, true).is_clean());
         assert!(!processes(6, &crashes, false).is_clean());
+    }
+
+    #[test]
+    fn nodes_with_as_many_messages_and_other_ones_are_found() {
+        let of = |nodes: [&str; 3]| histories(Ok(nodes.map(|node| node.bytes().map(Into::into).collect()).into()));
+        assert!(of(["abc", "abc", "abc"]).is_clean());
+        assert_eq!(of(["abc", "abc", "axy"]).violations, ["nodes 1 and 2 differ at 2 places, from sequence 2 on"]);
+        assert!(!of(["ab", "abc", "abc"]).is_clean() && !of(["", "", ""]).is_clean());
+        assert!(!histories(Err(anyhow::anyhow!("it does not lead"))).is_clean());
     }
 
     #[test]

@@ -42,6 +42,8 @@ pub(crate) struct Tally {
     /// Messages in the stream, and how many of them are repeats.
     pub(crate) messages: usize,
     pub(crate) repeats_in_stream: usize,
+    /// Deliveries beyond the first of each message, as counted by the durables that were there at the end.
+    pub(crate) redeliveries: u64,
     /// As counted by the processes that were there at the end.
     pub(crate) duplicates_absorbed: u64,
     pub(crate) republished: u64,

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::Serialize;
 
-use crate::coverage;
+use crate::coverage::{self, Required};
 use crate::invariants;
 use crate::outcome::{Outcome, Verdict};
 
@@ -25,13 +25,11 @@ pub(crate) struct Report<'a> {
     pub(crate) invariants: BTreeMap<&'static str, usize>,
     pub(crate) unchecked: BTreeMap<&'static str, &'static str>,
     pub(crate) points_missed: Vec<&'static str>,
-    pub(crate) points_unreachable: BTreeMap<&'static str, &'static str>,
     pub(crate) outcomes: &'a [Outcome],
 }
 
 impl<'a> Report<'a> {
-    /// `whole` is whether every reachable fail-point has to be passed.
-    pub(crate) fn of(command: String, outcomes: &'a [Outcome], whole: bool) -> Report<'a> {
+    pub(crate) fn of(command: String, outcomes: &'a [Outcome], required: Required) -> Report<'a> {
         let mut recovery: Vec<u64> = outcomes.iter().filter_map(|outcome| outcome.recovery_millis).collect();
         recovery.sort_unstable();
         let mut looked = BTreeMap::new();
@@ -43,7 +41,7 @@ impl<'a> Report<'a> {
         let points_missed = coverage::missed(outcomes);
         Report {
             command,
-            exit_code: exit_code(outcomes, whole && !points_missed.is_empty()),
+            exit_code: exit_code(outcomes, points_missed.iter().any(|point| required.includes(point))),
             runs: outcomes.len(),
             failed: outcomes.iter().filter(|outcome| !outcome.passed()).count(),
             recovery_millis_p50: percentile(&recovery, 50),
@@ -51,7 +49,6 @@ impl<'a> Report<'a> {
             unchecked: invariants::UNCHECKED.into_iter().filter(|(id, _)| !looked.contains_key(id)).collect(),
             invariants: looked,
             points_missed,
-            points_unreachable: coverage::UNREACHABLE.into(),
             outcomes,
         }
     }
@@ -93,13 +90,14 @@ pub(crate) fn line(outcome: &Outcome) -> String {
     let orders: usize = tally.orders.values().sum();
     let recovery = outcome.recovery_millis.map_or_else(|| "-".to_owned(), |millis| format!("{millis} ms"));
     format!(
-        "{:<10} {:<44} {:>2} faults {:>2} at points {orders:>4} orders {:>3} repeats {:>4} absorbed {:>3} republished \
-         {:>2} dead  recovery {recovery:>8}  {:>3} s",
+        "{:<10} {:<44} {:>2} faults {:>2} at points {orders:>4} orders {:>3} repeats {:>3} redelivered \
+         {:>4} absorbed {:>3} republished {:>2} dead  recovery {recovery:>8}  {:>3} s",
         outcome.verdict.word(),
         outcome.schedule.name,
         outcome.schedule.events.len(),
         tally.injected,
         tally.repeats_in_stream,
+        tally.redeliveries,
         tally.duplicates_absorbed,
         tally.republished,
         tally.dead_letters,

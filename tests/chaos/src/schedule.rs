@@ -6,9 +6,11 @@ use acceptance::shop;
 use serde::{Deserialize, Serialize};
 
 mod fault;
+mod mail;
 mod poison;
 
 pub(crate) use fault::{Action, Break, Cut, End, Fault};
+pub(crate) use mail::Mishap;
 pub(crate) use poison::{Hearer, Spoilt};
 
 /// How much of a shop is started.
@@ -82,9 +84,18 @@ pub(crate) struct Schedule {
     /// Whether nats-server acknowledges before it has flushed, as one does that somebody else has set up.
     #[serde(default)]
     pub(crate) default_sync: bool,
+    /// Whether a wrong clock of a process is that of its machine, which its libraries go by too. It takes libfaketime.
+    #[serde(default)]
+    pub(crate) machine_clocks: bool,
 }
 
 impl Schedule {
+    /// A run of these faults in this shop, or in the larger one that they need. Every fail-point that it arms has to strike.
+    pub(crate) fn aimed(seed: u64, name: String, profile: Profile, load: Load, events: Vec<Event>) -> Schedule {
+        let profile = events.iter().map(|event| event.what.needs()).fold(profile, Profile::max);
+        Schedule { seed, name, profile, load, events, aimed: true, default_sync: false, machine_clocks: false }
+    }
+
     /// The same run with other faults.
     pub(crate) fn with_events(&self, events: Vec<Event>) -> Schedule {
         Schedule { events, ..self.clone() }
@@ -152,15 +163,7 @@ mod tests {
         };
         let events = [what, link].map(|what| Event { when: Trigger::in_the_recovery(4, 5), what });
         let load = Load { orders: 10, clients: 2, per_second: 30 };
-        let schedule = Schedule {
-            seed: 7,
-            name: "seven".to_owned(),
-            profile: Profile::Small,
-            load,
-            events: events.into(),
-            aimed: true,
-            default_sync: false,
-        };
+        let schedule = Schedule::aimed(7, "seven".to_owned(), Profile::Small, load, events.into());
         let text = serde_json::to_string(&schedule).unwrap();
         assert_eq!(serde_json::from_str::<Schedule>(&text).unwrap(), schedule);
     }

@@ -87,6 +87,7 @@ impl Set {
     fn fitted(self, schedule: Schedule) -> Schedule {
         match self {
             Set::Stalls => Schedule { load: stalls::LOAD, ..schedule },
+            Set::Clocks => Schedule { machine_clocks: true, ..schedule },
             // Such a server is the one that loses what it has acknowledged.
             Set::Losses if schedule.seed % 2 == 1 => {
                 Schedule { name: format!("{}, default sync", schedule.name), default_sync: true, ..schedule }

@@ -1,7 +1,10 @@
 //! The sweep: every single fault once, so that no gap is left to luck.
 
-use crate::coverage::REACHABLE;
+use crate::coverage::ANYWHERE;
 use crate::schedule::{Action, Break, Cut, End, Event, Fault, Load, Process, Profile, Schedule, Service, Trigger};
+
+mod mails;
+mod order;
 
 /// A little load: every kind of order several times.
 const LOAD: Load = Load { orders: 40, clients: 6, per_second: 40 };
@@ -24,17 +27,21 @@ pub(crate) fn all(profile: Profile) -> Vec<Schedule> {
     stores(&mut lists);
     of_the_full_shop(&mut lists);
     lists.push(("the goods are locked".to_owned(), vec![at(12, Fault::StockLocked { millis: 5_000 })]));
+    mails::all(&mut lists);
+    order::all(&mut lists);
+    lists.extend(Service::ALL.map(janitor));
+    let flushes = [
+        ("flushes of the broker fail", Fault::FlushesFail { millis: 3_000 }),
+        ("flushes of PostgreSQL fail", Fault::DatabaseFlushesFail { service: Service::Payments, millis: 3_000 }),
+    ];
+    lists.extend(flushes.map(|(name, fault)| (name.to_owned(), vec![at(15, fault)])));
     numbered(SEEDS, profile, lists)
 }
 
 /// Schedules of these faults with the load of the sweep, and with seeds from the first one on, each in this shop or in the
 /// larger one that its faults need.
 pub(crate) fn numbered(first: u64, profile: Profile, lists: Lists) -> Vec<Schedule> {
-    let schedule = |(seed, (name, events)): (u64, (String, Vec<Event>))| {
-        let profile = events.iter().map(|event| event.what.needs()).fold(profile, Profile::max);
-        Schedule { seed, name, profile, load: LOAD, events, aimed: true, default_sync: false }
-    };
-    (first..).zip(lists).map(schedule).collect()
+    (first..).zip(lists).map(|(seed, (name, events))| Schedule::aimed(seed, name, profile, LOAD, events)).collect()
 }
 
 /// What happens in each run of a set, with a name.
@@ -50,7 +57,7 @@ pub(crate) fn armed(process: Process, point: &str, hit: u32, action: Action) -> 
 
 /// The fail-points that every service passes while nothing goes wrong.
 pub(crate) fn ordinary_points() -> impl Iterator<Item = &'static str> {
-    REACHABLE.into_iter().filter(|point| !SPECIAL.contains(point))
+    ANYWHERE.into_iter().filter(|point| !SPECIAL.contains(point))
 }
 
 fn points(service: Service, lists: &mut Lists) {
@@ -91,6 +98,13 @@ fn points(service: Service, lists: &mut Lists) {
     // Long enough for every service to say something that is lost.
     events.push(at(10, Fault::StoreRolledBack { millis: 2_500 }));
     lists.push((format!("{name} dies while it puts lost facts back"), events));
+}
+
+/// The first statement of a round removes published facts, of which none is old; the second leaves old replies for a third.
+fn janitor(service: Service) -> (String, Vec<Event>) {
+    let mut events = vec![at(0, Fault::Expired { service })];
+    events.extend([0, 1].map(|replica| armed(Process::new(service, replica), "janitor.mid_delete", 2, Action::Kill)));
+    (format!("{} dies while it removes what is old", service.of_shop()), events)
 }
 
 fn processes(service: Service, lists: &mut Lists) {
@@ -227,9 +241,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_reachable_point_is_struck_in_every_service() {
+    fn what_any_run_may_pass_is_struck_in_every_service() {
         let all = all(Profile::Small);
-        for point in REACHABLE {
+        for point in ANYWHERE {
             for service in Service::ALL {
                 let struck = all.iter().flat_map(|schedule| &schedule.events).any(|event| {
                     matches!(&event.what, Fault::FailPoint { process, point: at, .. }
@@ -238,6 +252,13 @@ mod tests {
                 assert!(struck, "{point} of {service:?}");
             }
         }
+    }
+
+    #[test]
+    fn every_point_is_struck() {
+        let all = all(Profile::Small);
+        let armed = all.iter().flat_map(|schedule| &schedule.events).filter_map(|event| event.what.armed());
+        assert_eq!(armed.map(|(_, point)| point).collect::<BTreeSet<_>>(), crate::coverage::all().collect());
     }
 
     #[test]
@@ -256,8 +277,9 @@ mod tests {
         let names = |all: &[(String, Profile)]| all.iter().map(|(name, _)| name.clone()).collect::<Vec<_>>();
         assert_eq!(names(&small), names(&full));
         let larger = small.iter().filter(|(_, profile)| *profile == Profile::Full).count();
-        // Four fates of two kinds of nodes, a damaged store, two histories, and the processes that write mails.
-        assert_eq!(larger, 12);
+        // Four fates of two kinds of nodes, a damaged store, two histories; seven deaths of the processes that write mails, and
+        // seven mishaps of their server.
+        assert_eq!(larger, 8 + 1 + 2 + 7 + 7);
     }
 
     #[test]

@@ -7,9 +7,7 @@ use crate::driver::{self, Bench};
 use crate::generate;
 use crate::outcome::{Outcome, Verdict};
 use crate::report;
-use crate::schedule::{
-    Action, Break, End, Event, Fault, Hearer, Load, Process, Profile, Schedule, Service, Spoilt, Trigger,
-};
+use crate::schedule::{Action, Event, Fault, Hearer, Load, Process, Profile, Schedule, Service, Spoilt, Trigger};
 
 /// A promise that is not caught within so many runs is not looked after.
 const RUNS_MAX: usize = 30;
@@ -112,26 +110,12 @@ fn made_for(promise: &str, profile: Profile) -> Vec<Schedule> {
     let at = |accepted, then_millis, what| Event { when: Trigger { then_millis, ..Trigger::after(accepted) }, what };
     let events = match promise {
         // Rows of a transaction that is committed late, behind later ones of its neighbours.
-        "cursor" => {
-            let process = Process::new(Service::Orders, 0);
-            let action = Action::Sleep { millis: 1_500 };
-            vec![at(0, 0, Fault::FailPoint { process, point: "api.before_commit".to_owned(), hit: 4, action })]
-        }
+        "cursor" => vec![at(5, 0, Fault::LateCommits { service: Service::Orders, commits: 5, delay_millis: 1_500 })],
         "no-republish" => vec![at(10, 0, Fault::StoreRolledBack { millis: 800 })],
         // A backlog that holds several facts of a key.
         "rows-shared" => vec![at(5, 0, Fault::BrokerKill { millis: 4_000 })],
-        // The same, and a link that breaks while it goes out.
-        "key-not-held-back" => {
-            let mut events = vec![at(5, 0, Fault::BrokerKill { millis: 4_000 })];
-            let cut = |bytes| Fault::Link {
-                service: Service::Orders,
-                end: End::Nats,
-                how: Break::CutRequests { bytes },
-                millis: 600,
-            };
-            events.extend((0..8).map(|turn| at(5, 4_000 + turn * 700, cut(3_000 + turn * 1_700))));
-            events
-        }
+        // An order is cancelled while its creation cannot be stored.
+        "key-not-held-back" => vec![at(5, 0, Fault::FirstFactsRefused { millis: 3_000 })],
         // A reply that does not arrive, so that its request comes again.
         "key-ignored" => {
             let point = "api.after_commit_before_reply".to_owned();
@@ -163,15 +147,7 @@ fn made_for(promise: &str, profile: Profile) -> Vec<Schedule> {
         _ => return Vec::new(),
     };
     let load = Load { orders: 80, clients: 10, per_second: 60 };
-    vec![Schedule {
-        seed: SEEDS,
-        name: format!("made for {promise}"),
-        profile,
-        load,
-        events,
-        aimed: true,
-        default_sync: false,
-    }]
+    vec![Schedule::aimed(SEEDS, format!("made for {promise}"), profile, load, events)]
 }
 
 #[cfg(test)]

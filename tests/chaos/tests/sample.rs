@@ -40,8 +40,9 @@ fn of_three_nats_servers_one_may_die_or_be_damaged() {
     let arguments = ["--profile", "full", "--jobs", "2", "sweep"].into_iter().chain(only).collect::<Vec<_>>();
     let report = suite(out.path(), &arguments);
     assert_eq!((&report["runs"], &report["failed"]), (&2.into(), &0.into()));
-    // Three nodes in each run hold the same stream.
-    assert_eq!(report["invariants"]["I16"], 6);
+    // Each of three nodes has told its numbers, and shown every message.
+    let messages = report["outcomes"].as_array().unwrap().iter().map(|run| run["messages"].as_u64().unwrap());
+    assert_eq!(report["invariants"]["I16"], messages.map(|messages| 3 * (1 + messages)).sum::<u64>());
 }
 
 /// One schedule of a set, the one that this seed chooses: PostgreSQL dies because its log has no room.

@@ -146,6 +146,8 @@ pub struct Mail {
     pub to: Vec<String>,
     /// Headers and text.
     pub content: String,
+    /// Whether the mail server said that it has taken it while its sender still listened.
+    pub answered: bool,
 }
 
 /// A delivery that was given up.

@@ -20,8 +20,8 @@ const NEWS: [(&str, &str); 3] = [
     ("payments.refund_issued.v1", "we gave you back"),
 ];
 
-/// A mail may be there again, with not a letter of it changed, once for each process that was killed: nobody can tell
-/// whether the mail server had taken it.
+/// A mail may be there again, with not a letter of it changed, once for each time that the mail server did not say that it had
+/// taken it, and once for each process that was killed: nobody can tell whether it had.
 pub(super) fn check(taken: &[Mail], facts: &Facts<'_>, expected: &Expected) -> Check {
     let mut check = Check::new("mails");
     let mut by_id: BTreeMap<&str, Vec<&Mail>> = BTreeMap::new();
@@ -34,10 +34,12 @@ pub(super) fn check(taken: &[Mail], facts: &Facts<'_>, expected: &Expected) -> C
         let id = format!("<{}@notifications.{SHOP_DOMAIN}>", fact.header("ce-id").unwrap_or_default());
         let name = || format!("{} of order {}", fact.kind(), fact.key());
         let mails = by_id.remove(id.as_str()).unwrap_or_default();
-        check.ensure((1..=1 + expected.killed_mailers).contains(&mails.len()), || {
-            format!("{} mails tell of {}; {} may be repeats", mails.len(), name(), expected.killed_mailers)
+        let repeats = expected.killed_mailers + mails.iter().filter(|mail| !mail.answered).count();
+        check.ensure((1..=1 + repeats).contains(&mails.len()), || {
+            format!("{} mails tell of {}; {repeats} may be repeats", mails.len(), name())
         });
-        check.ensure(mails.windows(2).all(|pair| pair[0] == pair[1]), || format!("the mails about {} differ", name()));
+        let same = mails.windows(2).all(|pair| (&pair[0].to, &pair[0].content) == (&pair[1].to, &pair[1].content));
+        check.ensure(same, || format!("the mails about {} differ", name()));
         if let Some(mail) = mails.first() {
             check.ensure(says(mail, fact.key(), words), || format!("the mail about {} says {}", name(), mail.content));
             let to = customer(facts, fact).map(|customer| format!("{customer}@{CUSTOMER_DOMAIN}"));

@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::Result;
-use testkit::{NatsOptions, PostgresOptions, Smtp};
+use testkit::{AdjustableClock, NatsOptions, PostgresOptions, Smtp};
 
 use super::logs::Logs;
 use super::mails;
@@ -28,6 +28,7 @@ pub struct ShopBuilder {
     name: String,
     replicas: usize,
     mailing: usize,
+    machine_clocks: bool,
     layout: Layout,
     declarations: Declarations,
     environment: Vec<(String, String)>,
@@ -40,6 +41,7 @@ impl ShopBuilder {
             name: name.into(),
             replicas: 1,
             mailing: 0,
+            machine_clocks: false,
             layout: Layout::default(),
             declarations: Declarations::default(),
             environment: Vec::new(),
@@ -103,6 +105,14 @@ impl ShopBuilder {
         self
     }
 
+    /// Has [`Replica::put_clock`] put wrong what the whole process takes for the time, its libraries too, and not only the clock
+    /// that the service is given. It takes libfaketime.
+    #[must_use]
+    pub fn machine_clocks(mut self) -> ShopBuilder {
+        self.machine_clocks = true;
+        self
+    }
+
     /// Writes to customers, from so many processes.
     #[must_use]
     pub fn mailing(mut self, replicas: usize) -> ShopBuilder {
@@ -159,7 +169,7 @@ impl ShopBuilder {
     fn replica(&self, service: Service, index: usize, servers: &Servers, logs: &Logs) -> Result<Replica> {
         let mut environment = servers.environment(service)?;
         environment.push(("ORDERS_FLOW_DEADLINE_SECONDS".to_owned(), FLOW_DEADLINE_SECONDS.to_owned()));
-        Ok(self.launch(service.name(), index, environment, logs))
+        self.launch(service.name(), index, environment, logs)
     }
 
     async fn mails(&self, servers: &Servers, logs: &Logs) -> Result<Mails> {
@@ -167,16 +177,23 @@ impl ShopBuilder {
         let mut environment = servers.nats_environment(mails::SERVICE, servers.broker().url())?;
         environment.extend(mails::environment(&smtp));
         let launch = |index| self.launch(mails::SERVICE, index, environment.clone(), logs);
-        Ok(Mails::new((0..self.mailing).map(launch).collect(), smtp))
+        Ok(Mails::new((0..self.mailing).map(launch).collect::<Result<_>>()?, smtp))
     }
 
-    fn launch(&self, service: &'static str, index: usize, mut environment: Environment, logs: &Logs) -> Replica {
+    fn launch(
+        &self,
+        service: &'static str,
+        index: usize,
+        mut environment: Environment,
+        logs: &Logs,
+    ) -> Result<Replica> {
         let name = format!("{service}-{index}");
         let log = logs.file(&name);
         let fixed = [("MESH_LISTEN", "127.0.0.1:0"), ("MESH_LOG_FORMAT", "json")];
         environment.extend(fixed.map(|(name, value)| (name.to_owned(), value.to_owned())));
         environment.extend(self.environment.iter().cloned());
-        Replica::start(service, name, PathBuf::from(self.bed.program), log, environment)
+        let clock = self.machine_clocks.then(|| AdjustableClock::new(log.with_extension("clock"))).transpose()?;
+        Ok(Replica::start(service, name, PathBuf::from(self.bed.program), log, environment, clock))
     }
 
     async fn migrate(&self, service: Service, servers: &Servers, logs: &Logs) -> Result<()> {

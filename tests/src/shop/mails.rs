@@ -1,5 +1,7 @@
 //! The service that writes to customers, and the mail server behind it.
 
+use std::time::Duration;
+
 use anyhow::{Result, anyhow};
 use async_nats::jetstream;
 use futures_util::TryStreamExt;
@@ -17,7 +19,7 @@ pub(super) const SERVICE: &str = "notifications";
 /// delivery waits for a process that was killed in the middle of it.
 const STEP_SECONDS: &str = "1";
 /// How long the mail server may take to answer to a mail: with less, a slow machine sends one twice.
-const ANSWER_SECONDS: &str = "9";
+const ANSWER: Duration = Duration::from_secs(9);
 
 /// The processes that write, and the mail server that takes what they write.
 #[derive(Debug)]
@@ -38,14 +40,24 @@ impl Mails {
         &self.replicas
     }
 
+    /// The mail server.
+    #[must_use]
+    pub fn server(&self) -> &Smtp {
+        &self.smtp
+    }
+
     /// Everything that the mail server has taken so far, in order.
     ///
     /// # Errors
     /// When it cannot be read.
     pub fn taken(&self) -> Result<Vec<Mail>> {
-        let mails = self.smtp.mails()?.into_iter();
-        let id = |mail: &testkit::smtp::Mail| mail.header("Message-ID").unwrap_or_default().to_owned();
-        Ok(mails.map(|mail| Mail { message_id: id(&mail), to: mail.to, content: mail.content }).collect())
+        let read = |mail: testkit::smtp::Mail| Mail {
+            message_id: mail.header("Message-ID").unwrap_or_default().to_owned(),
+            answered: mail.answered_after.is_some_and(|waited| waited < ANSWER),
+            to: mail.to,
+            content: mail.content,
+        };
+        Ok(self.smtp.mails()?.into_iter().map(read).collect())
     }
 
     /// Has the mail server refuse every recipient with these words; takes them again with `None`.
@@ -81,7 +93,7 @@ pub(super) fn environment(smtp: &Smtp) -> Environment {
         ("NOTIFICATIONS_FROM", format!("The shop <shop@{SHOP_DOMAIN}>")),
         ("NOTIFICATIONS_CUSTOMER_DOMAIN", CUSTOMER_DOMAIN.to_owned()),
         ("NOTIFICATIONS_SMTP_TIMEOUT_SECONDS", STEP_SECONDS.to_owned()),
-        ("NOTIFICATIONS_SMTP_DATA_TIMEOUT_SECONDS", ANSWER_SECONDS.to_owned()),
+        ("NOTIFICATIONS_SMTP_DATA_TIMEOUT_SECONDS", ANSWER.as_secs().to_string()),
     ];
     variables.map(|(name, value)| (name.to_owned(), value)).into()
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use testkit::{ChildProcess, wait};
+use testkit::{AdjustableClock, ChildProcess, wait};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -61,12 +61,14 @@ impl Replica {
         program: PathBuf,
         log: PathBuf,
         environment: Environment,
+        machine_clock: Option<AdjustableClock>,
     ) -> Replica {
         let supervisor = Arc::new(Supervisor {
             name,
             program,
             log,
             environment,
+            machine_clock,
             wanted: watch::Sender::new(true),
             state: Mutex::new(State { release: service, ..State::default() }),
         });
@@ -248,7 +250,10 @@ impl Replica {
     /// # Errors
     /// When the process cannot be told.
     pub fn put_clock(&self, seconds_ahead: i64) -> Result<()> {
-        Ok(clock::adjust(&self.supervisor.clock_file(), seconds_ahead)?)
+        match &self.supervisor.machine_clock {
+            Some(clock) => Ok(clock.put(seconds_ahead)?),
+            None => Ok(clock::adjust(&self.supervisor.clock_file(), seconds_ahead)?),
+        }
     }
 
     /// How the processes before the current one ended.

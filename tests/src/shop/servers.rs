@@ -174,8 +174,20 @@ impl Servers {
     /// # Errors
     /// When its database does not answer.
     pub async fn unsent(&self, service: Service) -> Result<BTreeSet<Uuid>> {
+        self.ids(service, "select event_id from mesh.outbox").await
+    }
+
+    /// The facts that a subscriber of a service has settled.
+    ///
+    /// # Errors
+    /// When its database does not answer.
+    pub async fn settled(&self, service: Service) -> Result<BTreeSet<Uuid>> {
+        self.ids(service, "select event_id from mesh.inbox").await
+    }
+
+    async fn ids(&self, service: Service, sql: &'static str) -> Result<BTreeSet<Uuid>> {
         let mut database = PgConnection::connect(&self.superuser_url(service)).await?;
-        let ids: Vec<Uuid> = sqlx::query_scalar("select event_id from mesh.outbox").fetch_all(&mut database).await?;
+        let ids: Vec<Uuid> = sqlx::query_scalar(sql).fetch_all(&mut database).await?;
         database.close().await?;
         Ok(ids.into_iter().collect())
     }

@@ -9,10 +9,10 @@ use sqlx::{ConnectOptions, Connection, PgConnection};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use super::clock::AdjustableClock;
 use super::data::{self, SUPERUSER};
 use super::options::PostgresOptions;
 use crate::account::{self, Account};
+use crate::clock::AdjustableClock;
 use crate::disk::SmallDisk;
 use crate::error::{Error, Result};
 use crate::install::{self, PostgresPrograms};
@@ -74,7 +74,7 @@ impl Launcher {
             data::own(home.path(), account.as_ref()).map_err(hand_over())?;
         }
         let tls = home.path().join("tls");
-        let clock = options.adjustable_clock.then(|| AdjustableClock::new(home.path())).transpose()?;
+        let clock = options.adjustable_clock.then(|| AdjustableClock::new(home.path().join("clock"))).transpose()?;
         let port = Port::given_or_reserved(options.port)?;
         let mut launcher = Launcher { programs, account, options, port, socket, disk, clock, home, tls: None };
         let (account, mutual_tls) = (launcher.account.as_ref(), launcher.options.mutual_tls);

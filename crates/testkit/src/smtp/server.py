@@ -2,7 +2,7 @@
 
 Usage: server.py PORT DIRECTORY. Each mail that was taken is a line of JSON in DIRECTORY/mails.jsonl. While there is a file
 DIRECTORY/reply, every recipient gets its first line for an answer, once as many mails were taken as its second line says. While
-there is a file DIRECTORY/silent, mails are taken, and their clients are hung up on without an answer.
+there is a file DIRECTORY/conduct, its JSON says what is done otherwise with a mail, and DIRECTORY/mishandled gets a byte for each.
 """
 
 import asyncio
@@ -17,9 +17,23 @@ class Keeper:
     def __init__(self, directory):
         self.mails = os.path.join(directory, "mails.jsonl")
         self.reply = os.path.join(directory, "reply")
-        self.silent = os.path.join(directory, "silent")
+        self.conduct = os.path.join(directory, "conduct")
+        self.mishandled = os.path.join(directory, "mishandled")
+
+    def conduct_at(self, step):
+        try:
+            with open(self.conduct, encoding="utf-8") as file:
+                conduct = json.load(file)
+        except FileNotFoundError:
+            return {}
+        if conduct["step"] != step:
+            return {}
+        with open(self.mishandled, "ab") as file:
+            file.write(b".")
+        return conduct
 
     async def handle_RCPT(self, server, session, envelope, address, options):
+        await asyncio.sleep(self.conduct_at("RCPT").get("seconds", 0))
         try:
             with open(self.reply, encoding="utf-8") as file:
                 reply, after = file.readline().strip(), int(file.readline() or 0)
@@ -37,17 +51,25 @@ class Keeper:
             return sum(1 for _ in file)
 
     async def handle_DATA(self, server, session, envelope):
+        conduct = self.conduct_at("DATA")
+        seconds = conduct.get("seconds", 0)
+        if "refusal" in conduct:
+            await asyncio.sleep(seconds)
+            return conduct["refusal"]
         mail = {
             "from": envelope.mail_from,
             "to": envelope.rcpt_tos,
             "content": envelope.content.decode("utf-8", "replace"),
+            "answered_after": seconds,
         }
         with open(self.mails, "a", encoding="utf-8") as file:
             file.write(json.dumps(mail) + "\n")
             file.flush()
             os.fsync(file.fileno())
-        if os.path.exists(self.silent):
+        if seconds is None:
             server.transport.abort()
+        else:
+            await asyncio.sleep(seconds)
         return "250 kept"
 
 

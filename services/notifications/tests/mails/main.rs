@@ -153,7 +153,7 @@ async fn a_mail_that_is_taken_without_an_answer_is_sent_again_and_its_attempts_a
     let running = world.run(&smtp).await;
     world.publish(&created(), CREATED, "a").await;
     world.until_acknowledged().await;
-    smtp.hang_up_on_mails(true).unwrap();
+    smtp.behave(Some(testkit::smtp::Conduct::HangsUp)).unwrap();
     world.publish(&confirmed(), CONFIRMED, "a").await;
     wait::until("a failed attempt", PATIENCE, || async {
         match world.entry("mail-confirmation", CONFIRMED).await {
@@ -163,7 +163,7 @@ async fn a_mail_that_is_taken_without_an_answer_is_sent_again_and_its_attempts_a
     })
     .await
     .unwrap();
-    smtp.hang_up_on_mails(false).unwrap();
+    smtp.behave(None).unwrap();
     world.until_acknowledged().await;
     let sent = ids(&smtp);
     // Twice until an attempt was counted, and once with an answer.

@@ -5,6 +5,7 @@ use std::ops::Range;
 use clap::Args;
 
 use super::seeds;
+use crate::coverage::Required;
 use crate::driver::Bench;
 use crate::outcome::Outcome;
 use crate::schedule::Profile;
@@ -26,9 +27,9 @@ pub(super) struct Everything {
 }
 
 impl Everything {
-    /// Whether every reachable fail-point has to be passed.
-    pub(super) fn is_whole(&self) -> bool {
-        self.sample.is_none() && self.has(Set::Sweep)
+    /// The fail-points that have to be passed.
+    pub(super) fn required(&self) -> Required {
+        if self.sample.is_none() && self.has(Set::Sweep) { Required::All } else { Required::Nothing }
     }
 
     /// Whether builds that break a promise have to be caught. They are not there unless somebody asks for them.

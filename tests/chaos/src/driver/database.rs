@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use testkit::{Postgres, SlowFlushes, wait};
+use testkit::{BadFlushes, Postgres, wait};
 
+use super::disk;
 use super::run::{Run, hold};
 use crate::schedule::Service;
 
@@ -13,6 +14,13 @@ const FILL_LOG: &str =
     "select pg_logical_emit_message(true, 'full', repeat('x', 1000000)) from generate_series(1, 300)";
 /// How long it may take until every process of a server is slow: one that began meanwhile may still flush for the others.
 const SLOW_WITHIN: Duration = Duration::from_secs(30);
+/// Replies of a month ago: more than two statements of the janitor remove.
+const EXPIRE: &str =
+    "insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body, created_at)
+    select 'of-the-past', n::text, '', gen_random_uuid(), 201, '[]', '', now() - interval '30 days'
+    from generate_series(1, 2500) n";
+/// A janitor looks about once a minute, and two of them may die first.
+const REMOVED_WITHIN: Duration = Duration::from_secs(300);
 
 impl Run<'_> {
     pub(super) async fn crash_database(&self, service: Service, millis: u64) -> Result<()> {
@@ -83,7 +91,7 @@ impl Run<'_> {
     pub(super) async fn slow_database_disk(&self, service: Service, delay_millis: u64, millis: u64) -> Result<()> {
         let delay = Duration::from_millis(delay_millis);
         self.alone(service, async |postgres| {
-            let slow = SlowFlushes::attach(&postgres.process(), delay).await?;
+            let slow = BadFlushes::slow(&postgres.process(), delay).await?;
             // A server that does not flush would be as fast as before, and the run would show nothing.
             wait::until("a commit to wait for the slow disk", SLOW_WITHIN, || async {
                 let commit = self.shop.servers().commit_time(service.of_shop()).await;
@@ -95,6 +103,42 @@ impl Run<'_> {
             Ok(slow.detach().await?)
         })
         .await
+    }
+
+    /// Has the flushes of a server fail. It cannot know what is on its disk then, and dies.
+    pub(super) async fn fail_database_flushes(&self, service: Service, millis: u64) -> Result<()> {
+        self.alone(service, async |postgres| {
+            disk::fail_flushes_of(&postgres.process(), millis).await?;
+            Ok(postgres.recovered().await?)
+        })
+        .await
+    }
+
+    pub(super) async fn expire(&self, service: Service) -> Result<()> {
+        self.shop.servers().execute(service.of_shop(), EXPIRE.to_owned()).await
+    }
+
+    /// Waits until what was [made old](Run::expire) is gone. Nobody helps.
+    pub(super) async fn until_removed(&self, service: Service) -> Result<()> {
+        const OLD: &str = "select count(*) from mesh.idempotency where operation = 'of-the-past'";
+        self.until_none(service, "replies past their retention", OLD, REMOVED_WITHIN).await
+    }
+
+    /// Waits until a statement counts nothing in the database of a service.
+    pub(super) async fn until_none(
+        &self,
+        service: Service,
+        what: &str,
+        sql: &'static str,
+        limit: Duration,
+    ) -> Result<()> {
+        let awaited = format!("no more {what}");
+        let none = wait::until(&awaited, limit, || async {
+            let count =
+                self.shop.servers().count(service.of_shop(), sql).await.map_err(|error| format!("{error:#}"))?;
+            if count == 0 { Ok(()) } else { Err(format!("there are {count}")) }
+        });
+        Ok(none.await?)
     }
 
     /// Leaves a server no room; with `log`, not even for the log of what it would still change in place.

@@ -4,11 +4,23 @@ use std::time::Duration;
 
 use acceptance::shop;
 use anyhow::Result;
-use testkit::{Nats, SlowFlushes};
+use testkit::{BadFlushes, ChildProcess, Nats, wait};
 
 use super::broker::BROKER;
 use super::cluster;
 use super::run::{Run, hold};
+
+/// How long it may take until a server under load flushes.
+const FLUSH_WITHIN: Duration = Duration::from_secs(30);
+
+/// Has the flushes of a server fail, for so long after the first that did.
+pub(super) async fn fail_flushes_of(server: &ChildProcess, millis: u64) -> Result<()> {
+    let failing = BadFlushes::failing(server).await?;
+    let failed = || async { if failing.has_failed() { Ok(()) } else { Err("there was none") } };
+    wait::until("a flush to fail", FLUSH_WITHIN, failed).await?;
+    hold(millis).await;
+    Ok(failing.detach().await?)
+}
 
 impl Run<'_> {
     /// Delays every flush of a nats-server.
@@ -16,7 +28,7 @@ impl Run<'_> {
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
         let nats = self.writer().await?;
-        let slow = SlowFlushes::attach(&nats.process(), Duration::from_millis(delay_millis)).await?;
+        let slow = BadFlushes::slow(&nats.process(), Duration::from_millis(delay_millis)).await?;
         hold(millis).await;
         Ok(slow.detach().await?)
     }
@@ -41,6 +53,16 @@ impl Run<'_> {
         nats.process().fail_writes(true)?;
         hold(millis).await;
         nats.process().fail_writes(false)?;
+        nats.restart().await?;
+        self.shop.servers().broker().ready().await
+    }
+
+    /// Has the disk of a nats-server take every write, and report an error when it is to keep it.
+    pub(super) async fn fail_flushes(&self, millis: u64) -> Result<()> {
+        let lock = self.lock(BROKER);
+        let _held = lock.lock().await;
+        let nats = self.writer().await?;
+        fail_flushes_of(&nats.process(), millis).await?;
         nats.restart().await?;
         self.shop.servers().broker().ready().await
     }

@@ -21,6 +21,9 @@ impl Run<'_> {
             }
             Fault::KillBoth { service } => self.kill_both(*service).await,
             Fault::MailerKill { replica } => self.kill_mailer(*replica).await,
+            // They do it to themselves.
+            Fault::MailersDie { .. } => Ok(()),
+            Fault::MailServer { how, millis } => self.spoil_mail_server(*how, *millis).await,
             Fault::Terminate { process } => {
                 let lock = self.lock(&process.to_string());
                 let _held = lock.lock().await;
@@ -48,6 +51,11 @@ impl Run<'_> {
             Fault::StockLocked { millis } => self.lock_stock(*millis).await,
             Fault::SessionsUsedUp { service, millis } => self.use_up_sessions(*service, *millis).await,
             Fault::TransactionOpen { service, millis } => self.stay_in_transaction(*service, *millis).await,
+            Fault::LateCommits { service, commits, delay_millis } => {
+                self.delay_commits(*service, *commits, *delay_millis).await
+            }
+            Fault::Expired { service } => self.until_removed(*service).await,
+            Fault::DatabaseFlushesFail { service, millis } => self.fail_database_flushes(*service, *millis).await,
             Fault::DatabaseDiskFull { service, log, millis } => self.fill_database_disk(*service, *log, *millis).await,
             Fault::DatabaseDiskSlow { service, delay_millis, millis } => {
                 self.slow_database_disk(*service, *delay_millis, *millis).await
@@ -55,6 +63,9 @@ impl Run<'_> {
             Fault::SlowDisk { delay_millis, millis } => self.slow_disk(*delay_millis, *millis).await,
             Fault::DiskFull { millis } => self.fill_disk(*millis).await,
             Fault::WritesFail { millis } => self.fail_writes(*millis).await,
+            Fault::FlushesFail { millis } => self.fail_flushes(*millis).await,
+            Fault::FirstFactsRefused { millis } => self.refuse_first_facts(*millis).await,
+            Fault::Reversed { service } => self.reverse(*service).await,
             Fault::Duplicates { copies } => self.store_again(*copies).await,
             Fault::Burst { copies } => self.store_in_masses(*copies).await,
             Fault::Poison { heard_by, how } => self.poison(*heard_by, *how).await,
@@ -76,18 +87,6 @@ impl Run<'_> {
         try_join(self.replica(first).kill9(), self.replica(second).kill9()).await.map(drop)
     }
 
-    async fn kill_mailer(&self, replica: usize) -> Result<()> {
-        let lock = self.lock(&format!("notifications#{replica}"));
-        let _held = lock.lock().await;
-        self.mails_may_repeat();
-        self.shop.mails()?.replicas()[replica].kill9().await
-    }
-
-    /// Notes that the record of a mail may be gone while the mail is not.
-    pub(super) fn mails_may_repeat(&self) {
-        self.shop.expected().killed_mailers += 1;
-    }
-
     pub(super) fn replica(&self, process: Process) -> &Replica {
         // Every service was started with two.
         &self.shop.replicas(process.service.of_shop())[process.replica]
@@ -97,15 +96,21 @@ impl Run<'_> {
     pub(super) async fn arm(&self) -> Result<()> {
         let mut armed: BTreeMap<(Service, usize), Vec<String>> = BTreeMap::new();
         for event in &self.schedule.events {
-            if let Fault::FailPoint { process, point, hit, action } = &event.what {
-                let action = match action {
-                    Action::Kill => "kill".to_owned(),
-                    Action::Panic => "panic".to_owned(),
-                    Action::Sleep { millis } => format!("sleep:{millis}"),
-                    Action::Stop { .. } | Action::CutOff { .. } => "stop".to_owned(),
-                };
-                let place = (process.service, process.replica);
-                armed.entry(place).or_default().push(format!("{point}={hit}:{action}"));
+            match &event.what {
+                Fault::FailPoint { process, point, hit, action } => {
+                    let action = match action {
+                        Action::Kill => "kill".to_owned(),
+                        Action::Panic => "panic".to_owned(),
+                        Action::Sleep { millis } => format!("sleep:{millis}"),
+                        Action::Stop { .. } | Action::CutOff { .. } => "stop".to_owned(),
+                    };
+                    let place = (process.service, process.replica);
+                    armed.entry(place).or_default().push(format!("{point}={hit}:{action}"));
+                }
+                Fault::MailersDie { point, hit } => self.arm_mailers(point, *hit).await?,
+                // A process removes what is old when it starts.
+                Fault::Expired { service } => self.expire(*service).await?,
+                _ => {}
             }
         }
         let restarts = armed.into_iter().map(|((service, replica), faults)| {

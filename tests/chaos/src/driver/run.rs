@@ -14,11 +14,11 @@ use futures_util::future::try_join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use super::{books, keep, load, tally, topology};
+use super::{books, histories, keep, load, tally, topology};
 use crate::coverage;
 use crate::invariants::{self, Own};
 use crate::outcome::{Fired, Outcome, Tally, Verdict};
-use crate::schedule::{Event, Fault, Schedule};
+use crate::schedule::{Event, Schedule};
 
 /// No run may hang: a load with faults and a recovery, each several times over.
 const RUN_LIMIT: Duration = Duration::from_secs(420);
@@ -184,8 +184,13 @@ impl Run<'_> {
         books.look(self.shop).await;
         let mut own = vec![ends, bounded, books, invariants::answers(&self.shop.answers(), panics)];
         own.push(invariants::processes(self.shop.all_replicas().count(), &seen.tally.crashes, panics));
+        tally::of_evidence(&mut seen.tally, &evidence);
+        tally::of_durables(&mut seen.tally, self.shop, &evidence).await?;
+        tally::of_metrics(&mut seen.tally, self.shop).await?;
+        // Last, since the stream changes its leader for it.
         if let Broker::Cluster(cluster) = self.shop.servers().broker() {
             own.push(invariants::replicas(cluster).await);
+            own.push(invariants::histories(histories::of_each_node(cluster).await));
         }
         seen.looked = invariants::looked(&report, &own);
         let broken: Vec<String> = own.iter().filter(|check| !check.is_clean()).map(ToString::to_string).collect();
@@ -195,8 +200,7 @@ impl Run<'_> {
         } else if !not_struck.is_empty() {
             seen.verdict = Verdict::NotStruck(format!("armed, and never struck: {}", not_struck.join(", ")));
         }
-        tally::of_evidence(&mut seen.tally, &evidence);
-        tally::of_metrics(&mut seen.tally, self.shop).await
+        Ok(())
     }
 
     /// What is wrong while something still moves: among what is only late, it names what is lost.
@@ -222,7 +226,7 @@ impl Run<'_> {
         let begun = self.begun.elapsed();
         self.strike(&event.what).await.with_context(|| event.to_string())?;
         // What is armed has not happened yet.
-        if !matches!(event.what, Fault::FailPoint { .. }) {
+        if event.what.armed().is_none() {
             let fired = Fired {
                 begun_millis: millis(begun),
                 healed_millis: millis(self.begun.elapsed()),

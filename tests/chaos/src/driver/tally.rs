@@ -1,13 +1,17 @@
 //! What a run did, in numbers.
 
 use std::collections::BTreeSet;
+use std::future::ready;
 use std::os::unix::process::ExitStatusExt;
 
 use acceptance::checker::Evidence;
 use acceptance::shop::Shop;
 use anyhow::Result;
+use async_nats::jetstream;
+use futures_util::TryStreamExt;
 use serde_json::Value;
 
+use super::broker::STREAM;
 use crate::outcome::Tally;
 
 /// How the processes ended, and which fail-points they passed, by their logs.
@@ -45,6 +49,19 @@ pub(super) fn of_evidence(tally: &mut Tally, evidence: &Evidence) {
     tally.messages = evidence.stream.len();
     tally.repeats_in_stream = evidence.stream.iter().filter(|stored| stored.id().is_some()).count() - ids.len();
     tally.dead_letters = evidence.mesh.values().map(|tables| tables.dead.len()).sum();
+}
+
+/// How much more the durables have delivered than the stream holds for them.
+pub(super) async fn of_durables(tally: &mut Tally, shop: &Shop, evidence: &Evidence) -> Result<()> {
+    let stream = jetstream::new(shop.nats().admin().await?).get_stream(STREAM).await?;
+    let mut durables = stream.consumers().try_filter(|durable| ready(durable.config.durable_name.is_some()));
+    while let Some(durable) = durables.try_next().await? {
+        let filters = &durable.config.filter_subjects;
+        let hears = |subject: &str| filters.iter().any(|filter| subject.starts_with(filter.trim_end_matches('*')));
+        let once = evidence.stream.iter().filter(|stored| hears(&stored.subject)).count();
+        tally.redeliveries += durable.delivered.consumer_sequence.saturating_sub(once as u64);
+    }
+    Ok(())
 }
 
 /// What the processes of the end have counted.

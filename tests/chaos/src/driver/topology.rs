@@ -39,8 +39,11 @@ pub(super) fn builder(bench: &Bench, schedule: &Schedule) -> ShopBuilder {
         postgres = postgres.adjustable_clock();
     }
     let mut builder = Shop::builder(bench.bed, format!("chaos-{}", schedule.seed)).nats(nats).postgres(postgres);
-    if has(|fault| matches!(fault, Fault::DatabaseDiskSlow { .. })) {
+    if has(|fault| matches!(fault, Fault::DatabaseDiskSlow { .. } | Fault::DatabaseFlushesFail { .. })) {
         builder = builder.durable();
+    }
+    if schedule.machine_clocks {
+        builder = builder.machine_clocks();
     }
     let builder = bench.environment.iter().fold(builder, |builder, (name, value)| builder.env(name, value));
     let builder = builder.replicas(REPLICAS).linked().ack_wait(ACK_WAIT);

@@ -26,12 +26,9 @@ pub(super) fn render(report: &Report<'_>) -> String {
     }
     html += "</table><h2>Fail-points</h2>";
     let missed = if report.points_missed.is_empty() { "none".to_owned() } else { report.points_missed.join(", ") };
-    html += &format!("<p>Reachable and never passed: {missed}</p><ul>");
-    for (point, why) in &report.points_unreachable {
-        html += &format!("<li>{point}: {}", escaped(why));
-    }
-    html += "</ul><h2>Runs</h2><table><tr><th>run<th>seed<th>verdict<th>orders<th>messages<th>repeats<th>absorbed\
-             <th>republished<th>dead letters<th>recovery<th>servers<th>faults";
+    html += &format!("<p>Never passed: {missed}</p>");
+    html += "<h2>Runs</h2><table><tr><th>run<th>seed<th>verdict<th>orders<th>messages<th>repeats<th>redelivered\
+             <th>absorbed<th>republished<th>dead letters<th>recovery<th>servers<th>faults";
     report.outcomes.iter().for_each(|outcome| html += &row(outcome));
     html + "</table></html>\n"
 }
@@ -44,13 +41,14 @@ fn row(outcome: &Outcome) -> String {
     let recovery = outcome.recovery_millis.map_or_else(String::new, |millis| format!("{millis} ms"));
     let mut html = format!(
         "<tr><td>{}<td class=n>{}<td{class}>{}<td>{}<td class=n>{}<td class=n>{}<td class=n>{}<td class=n>{}\
-         <td class=n>{}<td class=n>{recovery}<td>{}<td>{}",
+         <td class=n>{}<td class=n>{}<td class=n>{recovery}<td>{}<td>{}",
         escaped(&outcome.schedule.name),
         outcome.schedule.seed,
         outcome.verdict.word(),
         escaped(&orders.join(", ")),
         tally.messages,
         tally.repeats_in_stream,
+        tally.redeliveries,
         tally.duplicates_absorbed,
         tally.republished,
         tally.dead_letters,
@@ -58,7 +56,7 @@ fn row(outcome: &Outcome) -> String {
         faults.join("<br>"),
     );
     if let Some(why) = outcome.verdict.why() {
-        html += &format!("<tr><td colspan=12><pre>{}</pre>", escaped(why));
+        html += &format!("<tr><td colspan=13><pre>{}</pre>", escaped(why));
     }
     html
 }

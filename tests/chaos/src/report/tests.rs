@@ -10,7 +10,7 @@ fn outcome(seed: u64, verdict: Verdict) -> Outcome {
         servers: String::new(),
         fired: Vec::new(),
         looked: vec![Looked { check: "money".to_owned(), invariants: vec!["I1", "I4"], items: 7, violations: 0 }],
-        tally: Tally { points: coverage::REACHABLE.map(str::to_owned).into(), ..Tally::default() },
+        tally: Tally { points: coverage::all().map(str::to_owned).collect(), ..Tally::default() },
         recovery_millis: Some(seed * 100),
         took_millis: 1,
         kept: None,
@@ -18,22 +18,22 @@ fn outcome(seed: u64, verdict: Verdict) -> Outcome {
     }
 }
 
-fn code(verdicts: Vec<Verdict>, whole: bool) -> u8 {
+fn code(verdicts: Vec<Verdict>, required: Required) -> u8 {
     let outcomes: Vec<Outcome> = (1..).zip(verdicts).map(|(seed, verdict)| outcome(seed, verdict)).collect();
-    Report::of("random".to_owned(), &outcomes, whole).exit_code
+    Report::of("random".to_owned(), &outcomes, required).exit_code
 }
 
 #[test]
 fn the_worst_run_decides_the_exit_code() {
     let (broken, not_quiet, harness) =
         (Verdict::Broken("b".to_owned()), Verdict::NotQuiet("n".to_owned()), Verdict::Harness("h".to_owned()));
-    assert_eq!(code(vec![Verdict::Passed, Verdict::Passed], true), 0);
-    assert_eq!(code(vec![harness.clone(), not_quiet.clone(), broken, Verdict::Passed], true), 1);
-    assert_eq!(code(vec![harness.clone(), not_quiet], true), 4);
+    assert_eq!(code(vec![Verdict::Passed, Verdict::Passed], Required::All), 0);
+    assert_eq!(code(vec![harness.clone(), not_quiet.clone(), broken, Verdict::Passed], Required::All), 1);
+    assert_eq!(code(vec![harness.clone(), not_quiet], Required::All), 4);
     let not_struck = Verdict::NotStruck("s".to_owned());
-    assert_eq!(code(vec![not_struck.clone(), harness, Verdict::Passed], true), 8);
-    assert_eq!(code(vec![Verdict::Passed, not_struck], false), 9);
-    assert_eq!(code(Vec::new(), false), 9);
+    assert_eq!(code(vec![not_struck.clone(), harness, Verdict::Passed], Required::All), 8);
+    assert_eq!(code(vec![Verdict::Passed, not_struck], Required::Nothing), 9);
+    assert_eq!(code(Vec::new(), Required::Nothing), 9);
 }
 
 #[test]
@@ -41,15 +41,26 @@ fn a_point_that_was_never_passed_fails_a_whole_suite_and_is_only_named_by_a_part
     let mut one = outcome(1, Verdict::Passed);
     one.tally.points.remove("relay.mid_batch");
     let outcomes = [one];
-    let part = Report::of("random".to_owned(), &outcomes, false);
+    let part = Report::of("random".to_owned(), &outcomes, Required::Nothing);
     assert_eq!((part.exit_code, part.points_missed), (0, vec!["relay.mid_batch"]));
-    assert_eq!(Report::of("sweep".to_owned(), &outcomes, true).exit_code, 9);
+    assert_eq!(Report::of("sweep".to_owned(), &outcomes, Required::All).exit_code, 9);
+}
+
+#[test]
+fn random_schedules_need_not_pass_what_takes_an_operator() {
+    let without = |point| {
+        let mut one = outcome(1, Verdict::Passed);
+        one.tally.points.remove(point);
+        [Required::Anywhere, Required::All]
+            .map(|required| Report::of(String::new(), &[one.clone()], required).exit_code)
+    };
+    assert_eq!((without("redrive.after_requeue"), without("relay.mid_batch")), ([0, 9], [9, 9]));
 }
 
 #[test]
 fn what_was_looked_at_is_added_up_by_invariant() {
     let outcomes = [1, 2].map(|seed| outcome(seed, Verdict::Passed));
-    let report = Report::of("random".to_owned(), &outcomes, true);
+    let report = Report::of("random".to_owned(), &outcomes, Required::All);
     assert_eq!((report.invariants["I1"], report.invariants["I4"]), (14, 14));
     assert_eq!((report.recovery_millis_p50, report.recovery_millis_p99), (Some(100), Some(200)));
 }
@@ -57,7 +68,7 @@ fn what_was_looked_at_is_added_up_by_invariant() {
 #[test]
 fn the_page_and_the_summary_say_what_failed_and_carry_no_markup_of_others() {
     let outcomes = [outcome(1, Verdict::Broken("<b>lost</b>".to_owned()))];
-    let report = Report::of("random --seeds 1..2".to_owned(), &outcomes, false);
+    let report = Report::of("random --seeds 1..2".to_owned(), &outcomes, Required::Nothing);
     let page = page::render(&report);
     assert!(page.contains("&lt;b&gt;lost&lt;/b&gt;") && !page.contains("<b>lost"), "{page}");
     let told = failure(&outcomes[0]);

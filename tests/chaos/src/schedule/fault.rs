@@ -1,10 +1,10 @@
 //! What can go wrong.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
-use super::{Hearer, Process, Profile, Service, Spoilt};
+use super::{Hearer, Mishap, Process, Profile, Service, Spoilt};
+
+mod words;
 
 /// What happens to a process at a fail-point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +79,10 @@ pub(crate) enum Fault {
     KillBoth { service: Service },
     /// SIGKILL for a process that writes mails.
     MailerKill { replica: usize },
+    /// Both processes that write mails die at their n-th hit of a fail-point.
+    MailersDie { point: String, hit: u32 },
+    /// The mail server goes wrong for a while.
+    MailServer { how: Mishap, millis: u64 },
     /// SIGTERM, as in a deployment.
     Terminate { process: Process },
     /// SIGSTOP, and SIGCONT later.
@@ -126,6 +130,12 @@ pub(crate) enum Fault {
     SessionsUsedUp { service: Service, millis: u64 },
     /// Somebody else at the database of a service is in the middle of a transaction all the time.
     TransactionOpen { service: Service, millis: u64 },
+    /// So many commits of a service take so much longer, after their facts have got their places in the outbox.
+    LateCommits { service: Service, commits: u32, delay_millis: u64 },
+    /// A service has more rows that are past their retention than one statement removes, from before its processes are armed.
+    Expired { service: Service },
+    /// The flushes of a PostgreSQL server fail, until it dies of it.
+    DatabaseFlushesFail { service: Service, millis: u64 },
     /// The disk of a PostgreSQL server is full; `log` has it write to its log until it dies of it.
     DatabaseDiskFull { service: Service, log: bool, millis: u64 },
     /// Every flush of a PostgreSQL server to its disk takes so much longer, for a while.
@@ -136,6 +146,12 @@ pub(crate) enum Fault {
     DiskFull { millis: u64 },
     /// Every write of a nats-server to its disk fails; it is restarted.
     WritesFail { millis: u64 },
+    /// Every flush of a nats-server fails, and its writes do not; it is restarted.
+    FlushesFail { millis: u64 },
+    /// The stream takes no `OrderCreated` for a while, and every fact that follows one.
+    FirstFactsRefused { millis: u64 },
+    /// A service hears the facts of some orders from the last to the first.
+    Reversed { service: Service },
     /// Stored facts are stored again, under their ids, in the order of this seed.
     Duplicates { copies: u32 },
     /// One stored fact is stored again so many times, as fast as the server takes it.
@@ -166,6 +182,15 @@ impl Fault {
         matches!(self, Fault::FailPoint { action: Action::Panic, .. })
     }
 
+    /// The service whose processes it arms, and at which fail-point.
+    pub(crate) fn armed(&self) -> Option<(&'static str, &str)> {
+        match self {
+            Fault::FailPoint { process, point, .. } => Some((process.service.of_shop().name(), point)),
+            Fault::MailersDie { point, .. } => Some(("notifications", point)),
+            _ => None,
+        }
+    }
+
     /// The least shop that has what it breaks: only the larger one has nodes of a cluster, and writes mails.
     pub(crate) fn needs(&self) -> Profile {
         match self {
@@ -173,93 +198,11 @@ impl Fault {
             | Fault::NodeIsolated { .. }
             | Fault::NodeDamaged { .. }
             | Fault::NodesRolledBack { .. }
-            | Fault::MailerKill { .. } => Profile::Full,
+            | Fault::MailerKill { .. }
+            | Fault::MailersDie { .. }
+            | Fault::MailServer { .. } => Profile::Full,
             Fault::Poison { heard_by, .. } => heard_by.needs(),
             _ => Profile::Small,
         }
     }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Fault::FailPoint { process, point, hit, action } => {
-                write!(out, "{process} at hit {hit} of {point}: {action:?}")
-            }
-            Fault::Kill { process } => write!(out, "SIGKILL {process}"),
-            Fault::KillBoth { service } => write!(out, "SIGKILL {}#*", service.of_shop()),
-            Fault::MailerKill { replica } => write!(out, "SIGKILL notifications#{replica}"),
-            Fault::Terminate { process } => write!(out, "SIGTERM {process}"),
-            Fault::Pause { process, millis } => write!(out, "SIGSTOP {process} for {millis} ms"),
-            Fault::Link { service, end, how, millis } => {
-                write!(out, "link {} to {end:?}: {how:?} for {millis} ms", service.of_shop())
-            }
-            Fault::Clock { process, seconds, millis } => {
-                write!(out, "clock of {process} wrong by {seconds} s for {millis} ms")
-            }
-            Fault::FilesLimited { process, millis } => write!(out, "no more files for {process} for {millis} ms"),
-            Fault::MemoryLimited { process, millis } => write!(out, "no more memory for {process} for {millis} ms"),
-            Fault::RedeliveryStorm { service, millis } => {
-                write!(out, "everything comes to {} again and again for {millis} ms", service.of_shop())
-            }
-            Fault::BrokerKill { millis } => write!(out, "SIGKILL nats-server, down for {millis} ms"),
-            Fault::BrokerRestart => write!(out, "restart nats-server"),
-            Fault::NodeKill { leads, millis } => write!(out, "SIGKILL {}, down for {millis} ms", node(*leads)),
-            Fault::NodeIsolated { leads, how, millis } => {
-                write!(out, "{} cut off for {millis} ms: {how:?}", node(*leads))
-            }
-            Fault::NodeDamaged { millis } => {
-                write!(out, "SIGKILL a following nats-server, down for {millis} ms, the end of its store cut off")
-            }
-            Fault::NodesRolledBack { nodes, millis } => {
-                write!(out, "{nodes} of three nats-servers forget what they stored in {millis} ms")
-            }
-            Fault::DatabaseCrash { service, millis } => {
-                write!(out, "SIGKILL PostgreSQL of {}, down for {millis} ms", service.of_shop())
-            }
-            Fault::DatabaseRestart { service } => write!(out, "restart PostgreSQL of {}", service.of_shop()),
-            Fault::DatabaseClock { service, seconds, millis } => {
-                write!(out, "clock of PostgreSQL of {} wrong by {seconds} s for {millis} ms", service.of_shop())
-            }
-            Fault::SessionsEnded { service } => write!(out, "end every session of {}", service.of_shop()),
-            Fault::OutboxLocked { service, millis } => {
-                write!(out, "lock the outbox of {} for {millis} ms", service.of_shop())
-            }
-            Fault::StockLocked { millis } => write!(out, "lock the rows of all goods for {millis} ms"),
-            Fault::SessionsUsedUp { service, millis } => {
-                write!(out, "no session left for {} for {millis} ms", service.of_shop())
-            }
-            Fault::TransactionOpen { service, millis } => {
-                write!(out, "a transaction beside {} is open for {millis} ms", service.of_shop())
-            }
-            Fault::DatabaseDiskFull { service, log, millis } => {
-                let what = if *log { "disk and log" } else { "disk" };
-                write!(out, "{what} of PostgreSQL of {} full for {millis} ms", service.of_shop())
-            }
-            Fault::DatabaseDiskSlow { service, delay_millis, millis } => {
-                let name = service.of_shop();
-                write!(out, "flushes of PostgreSQL of {name} take {delay_millis} ms longer for {millis} ms")
-            }
-            Fault::SlowDisk { delay_millis, millis } => {
-                write!(out, "flushes of nats-server take {delay_millis} ms longer for {millis} ms")
-            }
-            Fault::DiskFull { millis } => write!(out, "the disk of nats-server is full for {millis} ms"),
-            Fault::WritesFail { millis } => write!(out, "writes of nats-server fail for {millis} ms"),
-            Fault::Duplicates { copies } => write!(out, "{copies} stored facts stored again"),
-            Fault::Burst { copies } => write!(out, "a stored fact stored {copies} times more"),
-            Fault::Poison { heard_by, how } => write!(out, "{heard_by} hear {how}"),
-            Fault::Hopeless => write!(out, "a fact that fails at every try"),
-            Fault::Deadly => write!(out, "a fact that ends every process that tries it"),
-            Fault::Stuck => write!(out, "a fact whose handler does not return"),
-            Fault::Redriven => write!(out, "a fact that is given up, and redriven"),
-            Fault::DurableRecreated { service } => write!(out, "durable of {} made anew", service.of_shop()),
-            Fault::StoreRolledBack { millis } => write!(out, "the broker forgets what it acknowledged in {millis} ms"),
-            Fault::FactsDeleted { facts } => write!(out, "{facts} stored facts deleted"),
-            Fault::StreamRecreated => write!(out, "the stream is made anew"),
-        }
-    }
-}
-
-fn node(leads: bool) -> &'static str {
-    if leads { "the leading nats-server" } else { "a following nats-server" }
 }

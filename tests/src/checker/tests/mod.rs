@@ -207,6 +207,18 @@ fn a_mail_may_be_there_again_once_for_each_process_that_was_killed_and_says_the_
 }
 
 #[test]
+fn a_mail_that_the_server_did_not_answer_may_be_there_again_and_no_other() {
+    let World { mut evidence, record, expected } = World::whole();
+    let [first, second] = [0, 1].map(|place| mails(&mut evidence)[place].clone());
+    mails(&mut evidence)[0].answered = false;
+    mails(&mut evidence).push(first);
+    let report = check(&evidence, &record, &expected);
+    assert!(report.is_clean(), "{report}");
+    mails(&mut evidence).push(second);
+    assert_eq!(check(&evidence, &record, &expected).broken(), ["mails"]);
+}
+
+#[test]
 fn what_came_back_after_a_loss_is_in_the_order_in_which_it_was_before() {
     let World { mut evidence, record, mut expected } = World::whole();
     let before = evidence.stream.clone();

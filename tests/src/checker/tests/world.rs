@@ -61,7 +61,7 @@ impl World {
             };
             let message_id = format!("<{}@notifications.shop.example>", stored.id()?);
             let content = words.replace("{}", stored.key());
-            Some(Mail { message_id, to: vec![format!("{CUSTOMER}@customers.example")], content })
+            Some(Mail { message_id, to: vec![format!("{CUSTOMER}@customers.example")], content, answered: true })
         };
         self.evidence.mails = Some(self.evidence.stream.iter().filter_map(mail).collect());
     }

@@ -7,7 +7,7 @@ use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde_json::Value;
-use testkit::{ChildProcess, Program, wait};
+use testkit::{AdjustableClock, ChildProcess, Program, wait};
 use tokio::sync::watch;
 
 use super::{Ended, Environment, READY_LIMIT};
@@ -22,6 +22,8 @@ pub(super) struct Supervisor {
     pub(super) program: PathBuf,
     pub(super) log: PathBuf,
     pub(super) environment: Environment,
+    /// The clock of its machine, where that can be put wrong. Else only the one that the service is given can.
+    pub(super) machine_clock: Option<AdjustableClock>,
     pub(super) wanted: watch::Sender<bool>,
     pub(super) state: Mutex<State>,
 }
@@ -88,7 +90,10 @@ impl Supervisor {
     fn spawn(&self, additional: &Environment) -> testkit::Result<Arc<ChildProcess>> {
         let mut state = self.state();
         let program = Program::new(&self.name, &self.program).args([state.release, "serve"]).clear_env();
-        let program = program.env(clock::VARIABLE, self.clock_file());
+        let program = match &self.machine_clock {
+            Some(clock) => clock.given_to(program),
+            None => program.env(clock::VARIABLE, self.clock_file()),
+        };
         let variables = self.environment.iter().chain(additional);
         let program = variables.fold(program, |program, (name, value)| program.env(name, value)).log_to(&self.log);
         let process = Arc::new(ChildProcess::spawn(program)?);
