@@ -109,7 +109,9 @@ impl Run<'_> {
     pub(super) async fn fail_database_flushes(&self, service: Service, millis: u64) -> Result<()> {
         self.alone(service, async |postgres| {
             disk::fail_flushes_of(&postgres.process(), millis).await?;
-            Ok(postgres.recovered().await?)
+            // Where its recovery has died too, 18.6 says "in recovery mode" for good, and does not end when it is asked to.
+            postgres.kill9().await;
+            Ok(postgres.restart().await?)
         })
         .await
     }
