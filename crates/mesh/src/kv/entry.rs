@@ -98,10 +98,8 @@ pub(super) enum Requeue {
 /// What a claim meets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Claim {
-    /// Nothing: this is to be written.
+    /// Nothing, or the claim of this very execution: this is to be written.
     Write(Entry),
-    /// The claim of this very execution.
-    Ours,
     /// The delivery was settled or kept.
     Duplicate,
     /// Something that has to be counted first.
@@ -170,7 +168,7 @@ pub(super) fn claim(found: Option<&Entry>, attempt: u32, instance: Uuid) -> Clai
         None => Claim::Write(Entry::claimed(attempt, instance, Vec::new())),
         Some(entry) if entry.is_concluded() => Claim::Duplicate,
         Some(entry) if entry.state == State::Claimed && entry.instance == instance && entry.attempt == attempt => {
-            Claim::Ours
+            Claim::Write(entry.clone())
         }
         Some(_) => Claim::Recount,
     }

@@ -113,8 +113,20 @@ impl KvInbox {
         }
     }
 
-    /// Claims the delivery. Answers the claim, if it was written just now.
-    async fn claim(&self, execution: &Execution) -> Result<Result<Option<Found<Entry>>, Ended>, KvError> {
+    /// Writes the claim under which the handler is entered, over what was read; nothing when somebody else wrote first.
+    ///
+    /// Also one that is there already: others take a claim over that has stood for as long as an execution takes, and after an
+    /// outage it has stood for much longer before this one begins.
+    async fn stake(&self, key: &str, claim: Entry, revision: u64) -> Result<Option<Found<Entry>>, KvError> {
+        match self.write(key, &claim, revision).await {
+            Ok(revision) => Ok(Some(Found { value: claim, revision })),
+            Err(KvError::Conflict { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Claims the delivery, and answers the claim.
+    async fn claim(&self, execution: &Execution) -> Result<Result<Found<Entry>, Ended>, KvError> {
         let (event_id, subscriber) = (execution.incoming.id(), execution.name);
         let key = entry_key(event_id, subscriber);
         let waits_behind = self.letters.last_of_key(subscriber, execution.incoming.key()).await?;
@@ -134,13 +146,13 @@ impl KvInbox {
                     return Ok(Err(Ended::Settled(Verdict::Duplicate)));
                 }
                 (_, Some(event)) => return Ok(Err(Ended::Behind(event))),
-                (Claim::Ours, None) => return Ok(Ok(None)),
                 (Claim::Recount, None) => return Ok(Err(Ended::Elsewhere)),
-                (Claim::Write(entry), None) => match self.write(&key, &entry, 0).await {
-                    Ok(revision) => return Ok(Ok(Some(Found { value: entry, revision }))),
-                    Err(KvError::Conflict { .. }) => found = self.entries.get(&key).await?,
-                    Err(error) => return Err(error),
-                },
+                (Claim::Write(entry), None) => {
+                    match self.stake(&key, entry, found.map_or(0, |found| found.revision)).await? {
+                        Some(claim) => return Ok(Ok(claim)),
+                        None => found = self.entries.get(&key).await?,
+                    }
+                }
             }
         }
         Ok(Err(Ended::Elsewhere))
@@ -248,7 +260,7 @@ impl Inbox for KvInbox {
         }
         let claimed = match execution.letter {
             None => self.claim(&execution).await,
-            Some(_) => self.claimed_before(&execution).await.map(|claimed| claimed.map(|()| None)),
+            Some(_) => self.claimed_before(&execution).await,
         };
         let claim = match claimed {
             Ok(Ok(claim)) => claim,

@@ -1,4 +1,4 @@
-//! The broker goes away, and with it the bucket: deliveries wait, no attempt is used up, no effect is repeated.
+//! The broker goes away, and with it the bucket; or what a handler needs: deliveries wait, no attempt is used up, no effect is repeated.
 
 use mesh::{Failure, Handled, Kv, Lifetime, Received, Service, Subscriber};
 use serde_json::json;
@@ -33,6 +33,29 @@ async fn an_effect_whose_record_could_not_be_written_is_recorded_later_and_not_r
     }
     assert_eq!(world.letters().await.len(), 0);
     running.stop().await.unwrap();
+}
+
+/// The other replica has a copy of the fact in hand all the while. Were it to take the claim for one that was left behind, both
+/// would be in the handler when the outage ends.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_claim_is_not_taken_over_from_a_replica_that_waits_out_an_outage() {
+    let world = World::start().await;
+    let (is_back, seen) = watch::channel(false);
+    let subscriber = SendNote::script(move |_| if *seen.borrow() { Act::Done } else { Act::Away });
+    let replicas = [world.run(service(subscriber.clone())).await, world.run(service(subscriber.clone())).await];
+    let id = Uuid::from_u128(0xF1);
+    // Of so many copies each replica receives some.
+    for copy in 0..40 {
+        world.publish(&fact(1, 0), id, &copy.to_string()).await;
+    }
+    // Half a second at least is between two tries: twice as long as an execution may take.
+    subscriber.until(20).await;
+    is_back.send_replace(true);
+    world.until_acknowledged().await;
+    assert!(subscriber.notes().iter().all(|note| note.attempt == 1), "{:?}", subscriber.notes());
+    for replica in replicas {
+        replica.stop().await.unwrap();
+    }
 }
 
 /// Remembers each fact in a bucket, and returns when the test says so.

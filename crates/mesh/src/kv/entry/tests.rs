@@ -49,7 +49,7 @@ fn only_a_claim_of_this_execution_lets_it_in() {
     use State::{Claimed, Failed, Kept, Settled};
     assert_eq!(claim(None, 1, ME), Claim::Write(entry(Claimed, 1, ME)));
     for (state, attempt, instance, expected) in [
-        (Claimed, 2, ME, Claim::Ours),
+        (Claimed, 2, ME, Claim::Write(entry(Claimed, 2, ME))),
         (Claimed, 1, ME, Claim::Recount),
         (Claimed, 2, OTHER, Claim::Recount),
         (Failed, 2, ME, Claim::Recount),

@@ -14,8 +14,8 @@ pub(super) struct Done {
     pub(super) writes: Writes,
     /// How often the connection had been lost when it began.
     pub(super) disconnects: u64,
-    /// Its claim, if that was written just before.
-    pub(super) claim: Option<Found<Entry>>,
+    /// Its claim, as it was written just before.
+    pub(super) claim: Found<Entry>,
 }
 
 /// What became of the record of an effect.
@@ -55,11 +55,7 @@ impl KvInbox {
         let (attempt, instance) = (execution.attempt, self.context.instance);
         let no_effect = if let Handled::NoEffect(reason) = done.handled { Some(reason) } else { None };
         let entry = entry_key(execution.incoming.id(), execution.name);
-        let known = match &done.claim {
-            Some(claim) => Some(claim.clone()),
-            None => self.entries.get(&entry).await?,
-        };
-        let is_settled = self.change_from(known, &entry, |found| match found {
+        let is_settled = self.change_from(Some(done.claim.clone()), &entry, |found| match found {
             Some(entry) if entry.state == State::Settled => (None, true),
             // There is a letter of it now, which stays until it is run again. What ran for the letter is its end.
             Some(entry) if entry.is_concluded() && execution.letter.is_none() => (None, false),

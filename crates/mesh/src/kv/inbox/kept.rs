@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{Entry, KvInbox, RACES_MAX, State, entry_key};
 use crate::delivery::{Ended, Execution, Verdict};
-use crate::kv::bucket::KvError;
+use crate::kv::bucket::{Found, KvError};
 use crate::kv::entry::{self, Redrive, Requeue};
 
 /// A delivery that is to be run again.
@@ -114,11 +114,14 @@ impl KvInbox {
     }
 
     /// A letter's execution was claimed before it began.
-    pub(super) async fn claimed_before(&self, execution: &Execution) -> Result<Result<(), Ended>, KvError> {
-        let found = self.entry(execution.incoming.id(), execution.name).await?;
-        Ok(match found {
-            Some(entry) if entry.is_redrive(execution.attempt) && entry.instance == self.context.instance => Ok(()),
-            Some(entry) if entry.state == State::Settled => Err(Ended::Settled(Verdict::Duplicate)),
+    pub(super) async fn claimed_before(&self, execution: &Execution) -> Result<Result<Found<Entry>, Ended>, KvError> {
+        let key = entry_key(execution.incoming.id(), execution.name);
+        let is_ours = |entry: &Entry| entry.is_redrive(execution.attempt) && entry.instance == self.context.instance;
+        Ok(match self.entries.get::<Entry>(&key).await? {
+            Some(Found { value, revision }) if is_ours(&value) => {
+                self.stake(&key, value, revision).await?.ok_or(Ended::Elsewhere)
+            }
+            Some(found) if found.value.state == State::Settled => Err(Ended::Settled(Verdict::Duplicate)),
             _ => Err(Ended::Elsewhere),
         })
     }
