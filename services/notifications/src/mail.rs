@@ -2,9 +2,9 @@
 
 mod server;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use anyhow::Context;
@@ -32,6 +32,8 @@ pub struct Post {
     /// The facts whose mails the server had whole when it broke off. One stays here when its mail is given up: there is a
     /// dead letter of it, which is larger.
     unanswered: Mutex<HashSet<Uuid>>,
+    /// The held-back mails that are out, by order, until all of that order are. The bucket may not have taken the note of one.
+    released: Mutex<HashMap<Uuid, HashSet<Uuid>>>,
 }
 
 #[derive(Debug)]
@@ -55,7 +57,8 @@ impl Post {
             }
             Transport::Files(directory) => Outgoing::Files(directory),
         };
-        Ok(Self { transport, from, customer_domain: settings.customer_domain, unanswered: Mutex::default() })
+        let (unanswered, released) = Default::default();
+        Ok(Self { transport, from, customer_domain: settings.customer_domain, unanswered, released })
     }
 
     /// How long sending one mail may take.
@@ -83,6 +86,24 @@ impl Post {
         }
     }
 
+    /// Sends a mail that was held back, unless this process has sent it since [`all_released`](Self::all_released).
+    ///
+    /// # Errors
+    /// Those of [`send`](Self::send).
+    pub async fn release(&self, customer_id: Uuid, notice: &Notice) -> Result<(), Failure> {
+        let is_out = lock(&self.released).get(&notice.order_id).is_some_and(|out| out.contains(&notice.event_id));
+        if !is_out {
+            self.send(customer_id, notice).await?;
+            lock(&self.released).entry(notice.order_id).or_default().insert(notice.event_id);
+        }
+        Ok(())
+    }
+
+    /// Forgets which mails of an order were [released](Self::release): none is left.
+    pub fn all_released(&self, order_id: Uuid) {
+        lock(&self.released).remove(&order_id);
+    }
+
     /// Whether mails can leave.
     ///
     /// # Errors
@@ -99,7 +120,7 @@ impl Post {
 
     /// What the end of a conversation is to the delivery of the fact.
     fn conclude(&self, event_id: Uuid, sent: Result<(), Unsent>) -> Result<(), Failure> {
-        let mut unanswered = self.unanswered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unanswered = lock(&self.unanswered);
         let Err(Unsent { end, error }) = sent else {
             unanswered.remove(&event_id);
             return Ok(());
@@ -124,6 +145,10 @@ impl Post {
             .body(body(notice))?;
         Ok(message)
     }
+}
+
+fn lock<T>(memory: &Mutex<T>) -> MutexGuard<'_, T> {
+    memory.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn address(customer_id: Uuid, domain: &str) -> Result<Address, lettre::address::AddressError> {

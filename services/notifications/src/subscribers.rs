@@ -118,7 +118,7 @@ async fn hear(post: &Post, kv: &Kv, order_id: Uuid, heard: Heard) -> Result<Hand
             // From here on nothing more is held back, so that nobody writes this entry but who sends.
             let mut revision = recipients::remember(kv, order_id, &recipient, known.revision).await?;
             while let (Some(customer), Some(notice)) = (recipient.customer_id, recipient.held.first()) {
-                post.send(customer, notice).await?;
+                post.release(customer, notice).await?;
                 recipient.held.remove(0);
                 // The mail is out, and must not go out again because the next one is refused or this cannot be written. Once the
                 // delivery is settled, nobody looks at what is still noted here.
@@ -129,6 +129,7 @@ async fn hear(post: &Post, kv: &Kv, order_id: Uuid, heard: Heard) -> Result<Hand
                     }
                 }
             }
+            post.all_released(order_id);
             Ok(Handled::Effect)
         }
         Decision::Keep => Ok(Handled::NoEffect("already_known")),

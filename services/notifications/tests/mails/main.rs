@@ -5,9 +5,12 @@
 mod slow;
 mod world;
 
+use std::time::Duration;
+
 use events::{CancelReason, Currency, Money, OrderCancelled, OrderConfirmed, OrderCreated, OrderLine, RefundIssued};
 use events::{RefundReason, Sku};
 use serde_json::json;
+use testkit::smtp::Conduct;
 use testkit::{Smtp, wait};
 use uuid::Uuid;
 
@@ -97,13 +100,30 @@ async fn a_mail_waits_for_the_fact_that_says_whose_the_order_is() {
 /// What waited with it is out by then.
 #[tokio::test]
 async fn a_held_back_mail_that_is_refused_sends_no_other_again() {
+    second_of_two_held_back_mails_is_refused(async |_, _| {}).await;
+}
+
+#[tokio::test]
+async fn nor_does_it_when_the_note_of_the_other_could_not_be_written() {
+    second_of_two_held_back_mails_is_refused(async |world, smtp| {
+        let sent = || async { if ids(smtp).is_empty() { Err("none") } else { Ok(()) } };
+        wait::until("the first mail", PATIENCE, sent).await.unwrap();
+        world.touch_recipient(ORDER).await;
+    })
+    .await;
+}
+
+/// The server takes its time over the first; `meanwhile` begins before it.
+async fn second_of_two_held_back_mails_is_refused(meanwhile: impl AsyncFnOnce(&World, &Smtp)) {
     let (world, smtp) = (World::start().await, Smtp::start().await.unwrap());
     let running = world.run(&smtp).await;
     world.publish(&cancelled(), CANCELLED, "a").await;
     world.publish(&refunded(), REFUNDED, "a").await;
     world.until_acknowledged().await;
     smtp.answer_recipients_after(1, "451 come back later").unwrap();
+    smtp.behave(Some(Conduct::AnswersAfter(Duration::from_secs(2)))).unwrap();
     world.publish(&created(), CREATED, "a").await;
+    meanwhile(&world, &smtp).await;
     wait::until("two failed attempts", PATIENCE, || async {
         let entry = world.entry("remember-customer", CREATED).await;
         if entry["history"].as_array().is_some_and(|history| history.len() >= 2) {
@@ -135,7 +155,7 @@ async fn a_mail_server_that_is_away_costs_no_attempt_and_no_mail() {
     world.publish(&refunded(), REFUNDED, "a").await;
     world.until_claimed("mail-confirmation", CONFIRMED).await;
     // Several probes.
-    world::elapse(std::time::Duration::from_secs(4)).await;
+    world::elapse(Duration::from_secs(4)).await;
     smtp.restart().await.unwrap();
     world.until_acknowledged().await;
     assert_eq!(ids(&smtp), [id(CONFIRMED), id(REFUNDED)]);
@@ -153,7 +173,7 @@ async fn a_mail_that_is_taken_without_an_answer_is_sent_again_and_its_attempts_a
     let running = world.run(&smtp).await;
     world.publish(&created(), CREATED, "a").await;
     world.until_acknowledged().await;
-    smtp.behave(Some(testkit::smtp::Conduct::HangsUp)).unwrap();
+    smtp.behave(Some(Conduct::HangsUp)).unwrap();
     world.publish(&confirmed(), CONFIRMED, "a").await;
     wait::until("a failed attempt", PATIENCE, || async {
         match world.entry("mail-confirmation", CONFIRMED).await {

@@ -93,6 +93,13 @@ impl World {
         value.map(|value| serde_json::from_slice(&value).unwrap()).unwrap_or_default()
     }
 
+    /// Writes what is known about an order once more, so that the next write of whoever has read it before fails.
+    pub(crate) async fn touch_recipient(&self, order: Uuid) {
+        let store = self.jetstream().await.get_key_value("recipients_notifications").await.unwrap();
+        let entry = store.entry(order.to_string()).await.unwrap().unwrap();
+        store.update(entry.key, entry.value, entry.revision).await.unwrap();
+    }
+
     /// Waits until an execution of the delivery has begun.
     pub(crate) async fn until_claimed(&self, subscriber: &str, fact: Uuid) {
         wait::until("a claim", PATIENCE, || async {
