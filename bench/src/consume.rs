@@ -14,6 +14,7 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use crate::bare;
+use crate::cores::Shares;
 use crate::fact::Happened;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
@@ -88,21 +89,30 @@ pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usi
     let mut single = Series::new("Subscriber, messages/s");
     let mut batch = Series::new("BatchSubscriber, messages/s");
     let mut limit = Series::new("bare sets of 240, four workers, messages/s");
+    let mut costs = ["Subscriber", "BatchSubscriber", "bare sets"].map(|way| {
+        let parties = ["the consumer", "PostgreSQL", "nats-server"];
+        parties.map(|party| Series::new(format!("time of a core for a message, {way}: {party}, us")))
+    });
     for run in 0..=runs {
         eprintln!("P5 run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
         let rig = Rig::start(Sync::Always).await?;
         prepare(&rig, rows).await?;
         let (seen, slow) = textbook_rate(&rig).await?;
         each_once(&rig.pool, seen).await?;
+        let before = Shares::now()?;
         let (heard, bare) = bare::rate(&rig, rows).await?;
+        let of_bare = before.elapsed()?;
         each_once(&rig.pool, seen + heard).await?;
-        let one = service_rate(&rig, service().subscribe(Note), "note", rows, 0).await?;
-        let many = service_rate(&rig, service().subscribe_batch(NoteMany), "note-many", rows, 0).await?;
+        let (one, of_one) = service_rate(&rig, service().subscribe(Note), "note", rows, 0).await?;
+        let (many, of_many) = service_rate(&rig, service().subscribe_batch(NoteMany), "note-many", rows, 0).await?;
         if run > 0 {
             textbook.push(slow);
             single.push(one);
             batch.push(many);
             limit.push(bare);
+            for (series, time) in costs.iter_mut().flatten().zip([of_one, of_many, of_bare].concat()) {
+                series.push(time.as_secs_f64() * 1e6 / rows as f64);
+            }
         }
     }
     report.section("P5: consuming a backlog, same PostgreSQL and nats-server, synchronous commit");
@@ -110,7 +120,7 @@ pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usi
     report.ratio("BatchSubscriber / textbook consumer with one worker", &batch, &textbook, Goal::AtLeast(25.0));
     report.limit("bare sets / textbook consumer with one worker", &limit, &textbook);
     report.limit("BatchSubscriber / bare sets", &batch, &limit);
-    for series in [&textbook, &single, &batch, &limit] {
+    for series in [&textbook, &single, &batch, &limit].into_iter().chain(costs.iter().flatten()) {
         report.series(series);
     }
     Ok(())
@@ -120,7 +130,7 @@ pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usi
 pub(crate) async fn batch_rate(rig: &Rig, rows: usize) -> anyhow::Result<f64> {
     prepare(rig, rows).await?;
     let before: i64 = sqlx::query_scalar("select count(*) from mesh.inbox").fetch_one(&rig.pool).await?;
-    service_rate(rig, service().subscribe_batch(NoteMany), "note-many", rows, before).await
+    Ok(service_rate(rig, service().subscribe_batch(NoteMany), "note-many", rows, before).await?.0)
 }
 
 fn service() -> Service {
@@ -191,21 +201,21 @@ async fn textbook_message(pool: &PgPool, message: &jetstream::Message) -> anyhow
     Ok(())
 }
 
-/// Messages a second from the start of the service to the last settled message.
+/// Messages a second from the start of the service to the last settled message, and the [`Shares`] of the cores meanwhile.
 async fn service_rate(
     rig: &Rig,
     service: Service,
     subscriber: &str,
     rows: usize,
     remembered: i64,
-) -> anyhow::Result<f64> {
+) -> anyhow::Result<(f64, [Duration; 3])> {
     let mut durable: PullConsumer = rig.durable("bench").await?;
     let balance = || async {
         let sum: i64 = sqlx::query_scalar("select sum(balance)::bigint from account").fetch_one(&rig.pool).await?;
         anyhow::Ok(usize::try_from(sum)?)
     };
     let before = (balance().await?, rig.pending().await?);
-    let begun = Instant::now();
+    let (cores, begun) = (Shares::now()?, Instant::now());
     let running = rig.consumer(service).await?;
     // What the server knows of the acknowledgements costs nothing to ask; counting the inbox would take a core.
     loop {
@@ -216,6 +226,7 @@ async fn service_rate(
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let rate = rows as f64 / begun.elapsed().as_secs_f64();
+    let shares = cores.elapsed()?;
     running.stop().await?;
     let settled: i64 = sqlx::query_scalar("select count(*) from mesh.inbox where subscriber = $1")
         .bind(subscriber)
@@ -226,5 +237,5 @@ async fn service_rate(
     let after = (balance().await?, rig.pending().await?);
     ensure!(after.0 == before.0 + rows, "{rows} messages changed the balances by {}", after.0 - before.0);
     ensure!(after.1 == before.1 + i64::try_from(rows)?, "{rows} messages left {} facts", after.1 - before.1);
-    Ok(rate)
+    Ok((rate, shares))
 }

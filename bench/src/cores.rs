@@ -29,12 +29,12 @@ impl Busy {
     }
 }
 
-/// The cores' time of those who take part in publishing, in ticks.
+/// The cores' time of this process, of PostgreSQL and of nats-server, in ticks.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Shares([u64; 3]);
 
 impl Shares {
-    /// Whose they are. The relay runs in this process.
+    /// Whose they are while a relay runs in this process.
     pub(crate) const NAMES: [&str; 3] = ["the relay", "PostgreSQL", "nats-server"];
 
     /// Read from `/proc/PID/stat`. Servers are known by their names: nothing else may run beside a benchmark anyway.
