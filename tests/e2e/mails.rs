@@ -87,7 +87,7 @@ fn a_kill_between_a_letter_and_the_note_of_it_leaves_one_letter_and_holds_up_nob
         // Nobody with a database hears it.
         shop.poison(&Forged::fact(ORDER, "orders", "order_confirmed", 1, ORDER, "{}"), &[]).await?;
         wait_for_death(replica, KEEP).await?;
-        shop.expected().killed_mailers += 1;
+        shop.expected().mail_repeats += 1;
         shop.end(&workload.place_each(&shop).await?).await?;
         shop.mailed().await?;
         let letters = shop.mail_letters().await?;
@@ -106,7 +106,7 @@ async fn strike(shop: &Shop, workload: &Workload) -> Result<Vec<Placed>> {
     for point in HARMLESS {
         placed.extend(workload.place_many(shop, 8, 4).await?);
         wait_for_death(replica, point).await?;
-        shop.expected().killed_mailers += 1;
+        shop.expected().mail_repeats += 1;
     }
     Ok(placed)
 }
@@ -122,6 +122,6 @@ async fn strike_a_mail(shop: &Shop, workload: &Workload) -> Result<Vec<Placed>> 
     replica.restart_with([("MESH_FAILPOINT", format!("{SENT}=1:kill"))]).await?;
     payments.up();
     wait_for_death(replica, SENT).await?;
-    shop.expected().killed_mailers += 1;
+    shop.expected().mail_repeats += 1;
     Ok(placed)
 }

@@ -1,12 +1,13 @@
 //! The promises by their numbers, and the checks that look at them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use acceptance::checker::{Evidence, Report};
 use acceptance::shop::{End, Placed, Service, Shop};
 use anyhow::Result;
+use serde_json::Value;
 use testkit::{NatsCluster, wait};
 
 use crate::driver::{self, History};
@@ -140,6 +141,23 @@ pub(crate) fn processes(replicas: usize, crashes: &[String], panics: bool) -> Ow
     Own { name: "processes", invariants: &[], items: replicas, violations }
 }
 
+/// No subscriber has said twice that it has handled a fact, in whichever of the processes that wrote these logs. A table can only
+/// show that it has done so once at least.
+pub(crate) fn handled_once(logs: impl Iterator<Item = String>) -> Own {
+    let mut check = Own { name: "once", invariants: &["I8"], ..Own::default() };
+    let mut handled = BTreeSet::new();
+    for log in logs {
+        let lines = log.lines().filter(|line| line.contains("delivered"));
+        let lines = lines.filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        for line in lines.filter(|line| line["verdict"] == "handled") {
+            check.items += 1;
+            let said = format!("{} has handled {}", line["subscriber"], line["event"]);
+            check.violations.extend(handled.replace(said).map(|said| format!("{said} again")));
+        }
+    }
+    check
+}
+
 /// Nothing is held on to: no unsent row, no lock, no session beyond the pools, no transaction left open, no room for rows that
 /// are gone.
 pub(crate) async fn bounded(shop: &Shop) -> Result<Own> {
@@ -236,8 +254,6 @@ pub(crate) fn looked(report: &Report, own: &[Own]) -> Vec<Looked> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use acceptance::checker::{self, OrderRow, Record};
     use uuid::Uuid;
 
@@ -270,6 +286,17 @@ mod tests {
         let crashes = ["orders-0: exit status: 1".to_owned()];
         assert!(processes(6, &[], false).is_clean() && processes(6, &crashes, true).is_clean());
         assert!(!processes(6, &crashes, false).is_clean());
+    }
+
+    #[test]
+    fn a_fact_that_two_processes_have_handled_for_one_subscriber_is_found() {
+        let line = |subscriber: &str, verdict: &str| {
+            serde_json::json!({ "message": "delivered", "verdict": verdict, "subscriber": subscriber, "event": "1" })
+                .to_string()
+        };
+        let beside = |other| handled_once([line("charge", "handled"), other].into_iter()).is_clean();
+        assert!(beside(line("charge", "duplicate")) && beside(line("reserve", "handled")));
+        assert!(!beside(line("charge", "handled")));
     }
 
     #[test]

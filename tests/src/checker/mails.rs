@@ -20,8 +20,8 @@ const NEWS: [(&str, &str); 3] = [
     ("payments.refund_issued.v1", "we gave you back"),
 ];
 
-/// A mail may be there again, with not a letter of it changed, once for each time that the mail server did not say that it had
-/// taken it, and once for each process that was killed: nobody can tell whether it had.
+/// Only a mail that the server has answered counts: its sender cannot tell whether it has taken any other. It may be there again,
+/// with not a letter of it changed, as often as the run has killed somebody at it.
 pub(super) fn check(taken: &[Mail], facts: &Facts<'_>, expected: &Expected) -> Check {
     let mut check = Check::new("mails");
     let mut by_id: BTreeMap<&str, Vec<&Mail>> = BTreeMap::new();
@@ -34,9 +34,9 @@ pub(super) fn check(taken: &[Mail], facts: &Facts<'_>, expected: &Expected) -> C
         let id = format!("<{}@notifications.{SHOP_DOMAIN}>", fact.header("ce-id").unwrap_or_default());
         let name = || format!("{} of order {}", fact.kind(), fact.key());
         let mails = by_id.remove(id.as_str()).unwrap_or_default();
-        let repeats = expected.killed_mailers + mails.iter().filter(|mail| !mail.answered).count();
-        check.ensure((1..=1 + repeats).contains(&mails.len()), || {
-            format!("{} mails tell of {}; {repeats} may be repeats", mails.len(), name())
+        let answered = mails.iter().filter(|mail| mail.answered).count();
+        check.ensure((1..=1 + expected.mail_repeats).contains(&answered), || {
+            format!("{answered} answered mails tell of {}; {} may be repeats", name(), expected.mail_repeats)
         });
         let same = mails.windows(2).all(|pair| (&pair[0].to, &pair[0].content) == (&pair[1].to, &pair[1].content));
         check.ensure(same, || format!("the mails about {} differ", name()));

@@ -40,6 +40,6 @@ pub struct Expected {
     /// What the stream held, in its order, before it came back without some of it. What happened in which order is to be
     /// seen here: what comes back comes back when its service has noticed.
     pub before_loss: Vec<Stored>,
-    /// Processes that were killed while they may have been sending mails: as often may a mail have been sent again.
-    pub killed_mailers: usize,
+    /// How often a mail may have been sent again: a process or the mail server was killed at it, or its record was lost.
+    pub mail_repeats: usize,
 }

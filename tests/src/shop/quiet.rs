@@ -35,6 +35,7 @@ impl Shop {
         let poll = || async {
             let before = idle_at(&jetstream, &durables).await?;
             self.nothing_to_send().await?;
+            self.no_mail_waits().await?;
             let after = idle_at(&jetstream, &durables).await?;
             if before == after { Ok(()) } else { Err(format!("the stream grew from {before} to {after}")) }
         };
@@ -65,6 +66,21 @@ impl Shop {
             if body["order_id"] == order_id.to_string() { Ok(()) } else { Err(body.to_string()) }
         };
         Ok(wait::until(&format!("{kind} about order {order_id}"), SAID_LIMIT, poll).await?)
+    }
+
+    /// What waits as a letter is acknowledged, and still goes on by itself unless it is behind one that waits for a person.
+    async fn no_mail_waits(&self) -> Result<(), String> {
+        if self.mails.is_none() {
+            return Ok(());
+        }
+        let letters = self.mail_letters().await.map_err(|error| format!("{error:#}"))?;
+        let by_itself = |letter: &&Value| letter["reason"] == "retrying" || letter["reason"] == "behind";
+        let lane = |letter: &Value| (letter["subscriber"].clone(), letter["partition_key"].clone());
+        let (moving, kept): (Vec<_>, Vec<_>) = letters.iter().partition(by_itself);
+        match moving.into_iter().filter(|letter| kept.iter().all(|kept| lane(kept) != lane(letter))).count() {
+            0 => Ok(()),
+            waiting => Err(format!("{waiting} mails wait for their next try")),
+        }
     }
 
     async fn nothing_to_send(&self) -> Result<(), String> {

@@ -55,6 +55,14 @@ impl Run<'_> {
                 Cut::OneWay => cluster.mute(node),
             }
             hold(apart).await;
+            if self.schedule.aimed && how == Cut::BothWays {
+                // Nodes that had found a way round the proxies would still agree, and the run would show nothing.
+                let differ = || async {
+                    let held = held(cluster).await?;
+                    if is_the_same(&held) { Err(format!("all hold {:?}", held.first())) } else { Ok(()) }
+                };
+                wait::until("the two others to go on without it", LEADER_LIMIT, differ).await?;
+            }
             cluster.rejoin(node).await?;
             hold(together).await;
         }
@@ -178,6 +186,20 @@ async fn together(broker: &Broker) -> Result<()> {
 
 /// Whether every node holds the same messages of the stream, as each of them says itself.
 pub(crate) async fn agree(cluster: &NatsCluster) -> Result<usize, String> {
+    let held = held(cluster).await?;
+    if is_the_same(&held) {
+        Ok(held.len())
+    } else {
+        Err(format!("messages, first and last sequence of the nodes are {held:?}"))
+    }
+}
+
+fn is_the_same(held: &[[u64; 3]]) -> bool {
+    held.windows(2).all(|pair| pair[0] == pair[1])
+}
+
+/// Number of messages, first and last sequence of each node.
+async fn held(cluster: &NatsCluster) -> Result<Vec<[u64; 3]>, String> {
     let mut held = Vec::new();
     for node in cluster.nodes() {
         let state = node.monitor("/jsz?streams=true").await.map_err(|error| format!("{error:?}"))?;
@@ -187,9 +209,5 @@ pub(crate) async fn agree(cluster: &NatsCluster) -> Result<usize, String> {
         let stream = stream.ok_or_else(|| format!("{} has no stream", node.url()))?;
         held.push(["messages", "first_seq", "last_seq"].map(|number| stream[number].as_u64().unwrap_or_default()));
     }
-    if held.windows(2).all(|pair| pair[0] == pair[1]) {
-        Ok(held.len())
-    } else {
-        Err(format!("messages, first and last sequence of the nodes are {held:?}"))
-    }
+    Ok(held)
 }

@@ -17,17 +17,17 @@ const TOO_LATE: Duration = Duration::from_secs(11);
 /// How long it may take until there is a mail to send, with other shops on the same two cores.
 const MAIL_WITHIN: Duration = Duration::from_secs(60);
 
-/// What the server is told to do; nothing when it is killed instead.
-fn conduct(how: Mishap) -> Option<Conduct> {
-    Some(match how {
+/// What the server is told to do.
+fn conduct(how: Mishap) -> Conduct {
+    match how {
         Mishap::Slow => Conduct::AnswersAfter(IN_TIME),
-        Mishap::LateAnswer => Conduct::AnswersAfter(TOO_LATE),
+        // So that it dies with a mail in hand.
+        Mishap::LateAnswer | Mishap::Death => Conduct::AnswersAfter(TOO_LATE),
         Mishap::HangUp => Conduct::HangsUp,
         Mishap::Stall => Conduct::Stalls(TOO_LATE),
         Mishap::LateRefusal => Conduct::RefusesAfter(IN_TIME, "452 no room for it"),
         Mishap::Errors => Conduct::RefusesAfter(Duration::ZERO, "451 local error"),
-        Mishap::Death => return None,
-    })
+    }
 }
 
 impl Run<'_> {
@@ -36,21 +36,23 @@ impl Run<'_> {
         let lock = self.lock("mail server");
         let _held = lock.lock().await;
         let server = self.shop.mails()?.server();
-        let Some(conduct) = conduct(how) else {
-            // It may have taken a mail and not said so.
-            self.mails_may_repeat();
-            server.kill9().await;
-            hold(millis).await;
-            return Ok(server.restart().await?);
-        };
         let before = server.mishandled();
-        server.behave(Some(conduct))?;
+        server.behave(Some(conduct(how)))?;
         if self.schedule.aimed {
             let met = || async { if server.mishandled() > before { Ok(()) } else { Err("none has come") } };
             wait::until("a mail", MAIL_WITHIN, met).await?;
         }
+        if how == Mishap::Death {
+            // It may have been about to answer an earlier one.
+            self.mails_may_repeat();
+            server.kill9().await;
+        }
         hold(millis).await;
-        Ok(server.behave(None)?)
+        server.behave(None)?;
+        if how == Mishap::Death {
+            server.restart().await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn kill_mailer(&self, replica: usize) -> Result<()> {
@@ -71,6 +73,6 @@ impl Run<'_> {
 
     /// Notes that the record of a mail may be gone while the mail is not.
     pub(super) fn mails_may_repeat(&self) {
-        self.shop.expected().killed_mailers += 1;
+        self.shop.expected().mail_repeats += 1;
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use acceptance::shop::Replica;
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use futures_util::future::{try_join, try_join_all};
 
 use super::run::{Run, hold};
@@ -155,6 +155,12 @@ impl Run<'_> {
         // Whoever dies meanwhile leaves the next process the same clock: it is that of the machine.
         let lock = self.lock(&format!("clock of {process}"));
         let _held = lock.lock().await;
+        if self.schedule.machine_clocks {
+            // A library that cannot be loaded costs a process only a warning, and leaves it the right time.
+            let loaded =
+                std::fs::read_to_string(format!("/proc/{}/maps", self.replica(process).process().await?.pid()))?;
+            ensure!(loaded.contains("libfaketime"), "{process} does not go by the clock that it was given");
+        }
         self.replica(process).put_clock(seconds)?;
         hold(millis).await;
         self.replica(process).put_clock(0)

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use acceptance::checker;
-use acceptance::shop::{Bed, Broker, Placed, Service, Shop, Workload};
+use acceptance::shop::{Bed, Broker, Placed, Replica, Service, Shop, Workload};
 use anyhow::{Context, Result, anyhow};
 use futures_util::future::try_join_all;
 use tokio::sync::watch;
@@ -184,6 +184,7 @@ impl Run<'_> {
         books.look(self.shop).await;
         let mut own = vec![ends, bounded, books, invariants::answers(&self.shop.answers(), panics)];
         own.push(invariants::processes(self.shop.all_replicas().count(), &seen.tally.crashes, panics));
+        own.push(invariants::handled_once(self.logs_of_those_that_remember()));
         tally::of_evidence(&mut seen.tally, &evidence);
         tally::of_durables(&mut seen.tally, self.shop, &evidence).await?;
         tally::of_metrics(&mut seen.tally, self.shop).await?;
@@ -201,6 +202,13 @@ impl Run<'_> {
             seen.verdict = Verdict::NotStruck(format!("armed, and never struck: {}", not_struck.join(", ")));
         }
         Ok(())
+    }
+
+    /// All but those that write mails where the broker has lost something: what they have settled is in the same store.
+    fn logs_of_those_that_remember(&self) -> impl Iterator<Item = String> {
+        let has_lost = !self.shop.expected().before_loss.is_empty();
+        let remembers = move |replica: &&Replica| !(has_lost && replica.name().starts_with("notifications"));
+        self.shop.all_replicas().filter(remembers).map(|replica| replica.log_tail(usize::MAX))
     }
 
     /// What is wrong while something still moves: among what is only late, it names what is lost.

@@ -45,6 +45,8 @@ pub(super) fn losses(profile: Profile) -> Lists {
 
 /// Five clocks, each with four fates of the process that goes by it.
 pub(super) fn clocks() -> Lists {
+    // When the process has noticed the jump, which takes up to two seconds.
+    let later = |what| Event { when: Trigger { then_millis: 2_500, ..Trigger::after(15) }, what };
     let mut lists = Vec::new();
     let services = Service::ALL.into_iter().cycle();
     let fates = WRONG_BY.into_iter().flat_map(|seconds| (0..4).map(move |fate| (seconds, fate)));
@@ -54,20 +56,20 @@ pub(super) fn clocks() -> Lists {
         let mut events = vec![at(0, clock(0, seconds))];
         let fate = match fate {
             0 => {
-                events.push(at(15, Fault::Kill { process: first }));
+                events.push(later(Fault::Kill { process: first }));
                 "it is killed"
             }
             1 => {
-                events.push(at(15, Fault::Pause { process: first, millis: 12_000 }));
+                events.push(later(Fault::Pause { process: first, millis: 12_000 }));
                 "it stands still"
             }
             2 => {
                 events.push(at(0, clock(1, -seconds)));
-                events.push(at(15, Fault::Kill { process: other }));
+                events.push(later(Fault::Kill { process: other }));
                 "the other is as wrong the other way, and is killed"
             }
             _ => {
-                events.push(at(15, Fault::BrokerKill { millis: 1_500 }));
+                events.push(later(Fault::BrokerKill { millis: 1_500 }));
                 "the broker is killed"
             }
         };

@@ -11,7 +11,7 @@ const POINTS: [&str; 5] = [
     "consume.after_commit_before_ack",
     "consume.after_ack",
 ];
-/// A hit by which a process has heard more than whose orders they are.
+/// By then a process sends mails, beside those deliveries that only tell it whose an order is; one of either kind is struck.
 const HIT: u32 = 15;
 
 /// Every mishap of the mail server, and a death at every fail-point of those that write to it.

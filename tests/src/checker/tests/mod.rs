@@ -196,7 +196,7 @@ fn a_mail_may_be_there_again_once_for_each_process_that_was_killed_and_says_the_
     let World { mut evidence, record, mut expected } = World::whole();
     let again = mails(&mut evidence)[0].clone();
     mails(&mut evidence).push(again.clone());
-    expected.killed_mailers = 1;
+    expected.mail_repeats = 1;
     let report = check(&evidence, &record, &expected);
     assert!(report.is_clean(), "{report}");
     mails(&mut evidence).push(again);
@@ -207,10 +207,11 @@ fn a_mail_may_be_there_again_once_for_each_process_that_was_killed_and_says_the_
 }
 
 #[test]
-fn a_mail_that_the_server_did_not_answer_may_be_there_again_and_no_other() {
+fn a_mail_that_the_server_did_not_answer_has_to_be_there_again_and_no_other() {
     let World { mut evidence, record, expected } = World::whole();
     let [first, second] = [0, 1].map(|place| mails(&mut evidence)[place].clone());
     mails(&mut evidence)[0].answered = false;
+    assert_eq!(check(&evidence, &record, &expected).broken(), ["mails"]);
     mails(&mut evidence).push(first);
     let report = check(&evidence, &record, &expected);
     assert!(report.is_clean(), "{report}");
