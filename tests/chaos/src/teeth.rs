@@ -109,13 +109,14 @@ fn first_line(outcome: &Outcome) -> String {
 fn made_for(promise: &str, profile: Profile) -> Vec<Schedule> {
     let at = |accepted, then_millis, what| Event { when: Trigger { then_millis, ..Trigger::after(accepted) }, what };
     let events = match promise {
-        // Rows of a transaction that is committed late, behind later ones of its neighbours.
-        "cursor" => vec![at(5, 0, Fault::LateCommits { service: Service::Orders, commits: 5, delay_millis: 1_500 })],
+        // Rows of a transaction that is committed late, behind later ones of its neighbours; so many that some have a later
+        // fact of their own key.
+        "cursor" => vec![at(5, 0, Fault::LateCommits { service: Service::Orders, commits: 30, delay_millis: 1_500 })],
         "no-republish" => vec![at(10, 0, Fault::StoreRolledBack { millis: 800 })],
         // A backlog that holds several facts of a key.
         "rows-shared" => vec![at(5, 0, Fault::BrokerKill { millis: 4_000 })],
-        // An order is cancelled while its creation cannot be stored.
-        "key-not-held-back" => vec![at(5, 0, Fault::FirstFactsRefused { millis: 3_000 })],
+        // No stream answers for the creation of an order, and its cancellation follows.
+        "key-not-held-back" | "unknown-is-sent" => vec![at(5, 0, Fault::FirstFactsRefused { millis: 3_000 })],
         // A reply that does not arrive, so that its request comes again.
         "key-ignored" => {
             let point = "api.after_commit_before_reply".to_owned();
