@@ -114,6 +114,11 @@ impl AnswerOpened {
         self
     }
 
+    /// The same, with this wait before each further attempt. The first one alone would be cut to the longest.
+    pub(crate) fn waiting(self, wait: Duration) -> Self {
+        self.policy(|policy| policy.backoff = Backoff { first: wait, longest: wait })
+    }
+
     /// Every entry into the body so far, in order.
     pub(crate) fn entries(&self) -> Vec<Entry> {
         self.entries.lock().unwrap().clone()

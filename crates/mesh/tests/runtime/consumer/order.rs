@@ -21,7 +21,7 @@ async fn later_facts_of_a_key_wait_for_a_failing_one_and_other_keys_go_on() {
         let failing = received.event.id == Uuid::from_u128(1) && received.event.n == 2 && received.attempt < 3;
         if failing { Act::Fail("not yet") } else { Act::Answer }
     })
-    .policy(|policy| policy.backoff.first = Duration::from_millis(300));
+    .waiting(Duration::from_millis(300));
     let running = world.run(service().subscribe(subscriber.clone())).await;
     let facts: Vec<Opened> = (1..=5).flat_map(|n| [1, 2, 3].map(|key| opened(key, n))).collect();
     running.publish(&facts).await.unwrap();
@@ -72,11 +72,8 @@ async fn more_failing_facts_than_the_broker_lets_out_hold_back_their_own_keys_on
         let fails = received.event.id.as_u128() <= FAILING && !mended.load(Ordering::Relaxed);
         if fails { Act::Fail("not yet") } else { Act::Answer }
     })
-    .policy(|policy| {
-        policy.attempts_max = 100;
-        policy.backoff.first = Duration::from_secs(30);
-        policy.backoff.longest = Duration::from_secs(30);
-    });
+    .policy(|policy| policy.attempts_max = 100)
+    .waiting(Duration::from_secs(30));
     let running = world.run(service().subscribe(subscriber.clone())).await;
     let first = (1..=FAILING).map(|key| opened(key, 1));
     let second = (FAILING - 50..=FAILING).map(|key| opened(key, 2));
@@ -88,7 +85,8 @@ async fn more_failing_facts_than_the_broker_lets_out_hold_back_their_own_keys_on
 
     is_mended.store(true, Ordering::Relaxed);
     // Nobody waits for the back-off of half a minute in a test. One that failed before the mending may be kept after it.
-    wait::until("kept retries to be handled", PATIENCE, || async {
+    // A thousand letters of one subscriber go one after the other, each with a commit.
+    wait::until("kept retries to be handled", 3 * PATIENCE, || async {
         sqlx::query("update mesh.dead_letter set retry_at = now() where retry_at > now()")
             .execute(world.pool())
             .await

@@ -54,7 +54,7 @@ async fn a_service_stops_in_time_while_nats_is_away_and_the_next_one_goes_on() {
         1 => Act::Fail("waits in its lane"),
         _ => Act::Answer,
     })
-    .policy(|policy| policy.backoff.first = Duration::from_secs(60));
+    .waiting(Duration::from_secs(60));
     let running = world.run(service().subscribe(subscriber.clone())).await;
     let opened = |n: u32| Opened { id: Uuid::from_u128(u128::from(n) + 1), n };
     running.publish(&(0..100).map(opened).collect::<Vec<_>>()).await.unwrap();
@@ -111,7 +111,7 @@ async fn what_was_failing_when_a_process_stopped_comes_before_later_facts_of_its
     let world = World::start().await;
     let failing =
         AnswerOpened::script(|received| if received.event.n == 1 { Act::Fail("not yet") } else { Act::Answer })
-            .policy(|policy| policy.backoff.first = Duration::from_secs(60));
+            .waiting(Duration::from_secs(60));
     let stopping = world.run(service().subscribe(failing.clone())).await;
     // So few that each is entered by itself, and not once more after others.
     let keys = || (1..=8).map(Uuid::from_u128);
