@@ -7,10 +7,14 @@ use async_nats::jetstream;
 use async_nats::jetstream::message::{AckKind, Acker};
 use envelope::{RawMessage, Timestamp};
 
+use super::puller::Source;
 use crate::delivery::{Delivery, ErasedSubscriber, Inbox, Incoming, Next};
 
 /// How long an answer may wait for room in the client, which has none left after a long disconnection.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
+
+/// After which a place is delivered again that could not be acknowledged. Nobody waits for it but the durable's window.
+const ONCE_MORE_AFTER: Duration = Duration::from_millis(100);
 
 /// One message and the subscribers that have not settled it.
 pub(super) struct Pending<Context> {
@@ -19,6 +23,7 @@ pub(super) struct Pending<Context> {
     /// Whether a subscriber hears it at all.
     pub(super) is_heard: bool,
     acker: Arc<Acker>,
+    source: Source,
 }
 
 /// Why a message could not be taken over.
@@ -33,6 +38,7 @@ impl<Context> Pending<Context> {
     /// Takes over a message; `hearing` finds its subscribers.
     pub(super) fn new(
         message: jetstream::Message,
+        source: Source,
         hearing: impl FnOnce(&Incoming) -> Vec<Arc<dyn ErasedSubscriber<Context>>>,
     ) -> Result<Self, NoMetadata> {
         let (sequence, delivered, stored_at) = match message.info() {
@@ -43,7 +49,7 @@ impl<Context> Pending<Context> {
         let incoming = Arc::new(Incoming::new(raw(&message), sequence, stored_at, delivered > 1));
         let next = Next::on_arrival(&incoming);
         let open: Vec<_> = hearing(&incoming).into_iter().map(|subscriber| (subscriber, next)).collect();
-        Ok(Self { is_heard: !open.is_empty(), incoming, open, acker: Arc::new(acker) })
+        Ok(Self { is_heard: !open.is_empty(), incoming, open, acker: Arc::new(acker), source })
     }
 
     /// Whether every subscriber that has not settled it has failed here. One that took too long and has not ended still has the
@@ -67,8 +73,11 @@ impl<Context> Pending<Context> {
     }
 
     /// The message needs no further delivery. Only after everything about it is committed.
+    ///
+    /// Where its place may be another's by now, whatever is there is asked for once more: the inbox tells a repeat, and that is
+    /// acknowledged.
     pub(super) async fn acknowledge(&self) {
-        self.answer(AckKind::Ack).await;
+        self.answer(if self.source.is_current() { AckKind::Ack } else { AckKind::Nak(Some(ONCE_MORE_AFTER)) }).await;
     }
 
     /// What keeps the message alive while a worker has it.

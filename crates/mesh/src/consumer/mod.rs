@@ -2,7 +2,7 @@
 //!
 //! Everything that was received and is not yet answered is kept alive with progress acknowledgements. A message that has to
 //! be tried again waits here, at the head of its lane, so that order per key survives the retry; it goes back to the
-//! broker only when the process stops.
+//! broker only when the process stops. What came by a pull that has ended is not acknowledged ([`Source`]).
 
 mod durable;
 mod gate;
@@ -32,6 +32,7 @@ use gate::Gate;
 use lanes::Lanes;
 use message::Pending;
 use pin::Pin;
+use puller::Source;
 use pulling::{NextStep, Pull, next};
 use sharing::Sharing;
 use workers::Workers;
@@ -125,21 +126,21 @@ impl<I: Inbox> Consumer<I> {
 
     async fn follow(&mut self, next: NextStep) {
         match next {
-            NextStep::Message(message) => self.take(*message),
+            NextStep::Message(message, source) => self.take(*message, source),
             NextStep::Trouble(trouble) => self.rebuild(&trouble),
             NextStep::BuildDue => self.build().await,
         }
     }
 
     /// Takes a message into its lane.
-    fn take(&mut self, message: jetstream::Message) {
+    fn take(&mut self, message: jetstream::Message, source: Source) {
         self.last_message = Instant::now();
         self.fruitless = 0;
         let registry = &self.registry;
         let hearing = |incoming: &crate::delivery::Incoming| {
             incoming.subject_type().map(|event_type| registry.hearing(&event_type)).unwrap_or_default()
         };
-        match Pending::new(message, hearing) {
+        match Pending::new(message, source, hearing) {
             Ok(pending) => {
                 let key = pending.incoming.key().to_owned();
                 self.lanes.push(&key, pending);

@@ -3,6 +3,7 @@
 //! Requests are made here and not by the client's own message stream, because that can only be dropped: the server would
 //! go on sending for a request until it notices, and each such message would come again only after `ack_wait`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::jetstream;
@@ -13,6 +14,7 @@ use futures_util::StreamExt;
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use super::pin::Pin;
 use crate::broker::{BrokerEvents, Connection, STREAM};
@@ -48,6 +50,22 @@ struct Request<'a> {
     id: Option<&'a str>,
 }
 
+/// The pull by which a message came. An acknowledgement names a place in the stream and no fact: once the pull or its connection
+/// has ended, the stream may have been restored or made anew, and another message may be at that place.
+#[derive(Clone)]
+pub(super) struct Source {
+    ended: CancellationToken,
+    events: Arc<BrokerEvents>,
+    disconnects: u64,
+}
+
+impl Source {
+    /// Whether the places of its messages still mean what they did.
+    pub(super) fn is_current(&self) -> bool {
+        !self.ended.is_cancelled() && self.events.disconnects() == self.disconnects
+    }
+}
+
 /// A running pull on a durable.
 pub(super) struct Puller {
     pub(super) consumer: PullConsumer,
@@ -62,6 +80,13 @@ pub(super) struct Puller {
     heard: Instant,
     /// How often the connection had been lost when the pull began.
     disconnects: u64,
+    ended: CancellationToken,
+}
+
+impl Drop for Puller {
+    fn drop(&mut self) {
+        self.ended.cancel();
+    }
 }
 
 impl Puller {
@@ -87,7 +112,13 @@ impl Puller {
             outstanding: 0,
             heard: Instant::now(),
             disconnects,
+            ended: CancellationToken::new(),
         })
+    }
+
+    /// Of the messages that it yields.
+    pub(super) fn source(&self, events: &Arc<BrokerEvents>) -> Source {
+        Source { ended: self.ended.clone(), events: Arc::clone(events), disconnects: self.disconnects }
     }
 
     /// Waits for the next message. Nothing is lost when the wait is cancelled.

@@ -4,7 +4,7 @@ use async_nats::jetstream;
 use tokio::time::Instant;
 
 use super::durable::{DurableError, verify};
-use super::puller::{Puller, Trouble};
+use super::puller::{Puller, Source, Trouble};
 use super::{Consumer, REBUILD, REBUILDS_BEFORE_CLIENT, WATCHDOG_EVERY};
 use crate::broker::Broker;
 use crate::clock::jittered;
@@ -20,7 +20,7 @@ pub(super) enum Pull {
 
 /// What comes next from the pull.
 pub(super) enum NextStep {
-    Message(Box<jetstream::Message>),
+    Message(Box<jetstream::Message>, Source),
     Trouble(Trouble),
     BuildDue,
 }
@@ -28,7 +28,7 @@ pub(super) enum NextStep {
 pub(super) async fn next(pull: &mut Pull, broker: &Broker) -> NextStep {
     match pull {
         Pull::Open(puller) => match puller.next(broker.events()).await {
-            Ok(message) => NextStep::Message(Box::new(message)),
+            Ok(message) => NextStep::Message(Box::new(message), puller.source(broker.events())),
             Err(trouble) => NextStep::Trouble(trouble),
         },
         Pull::Closed { due, .. } => {
@@ -54,8 +54,8 @@ impl<I: Inbox> Consumer<I> {
         if let Pull::Open(puller) = &mut self.pull
             && self.broker.events().is_connected()
         {
-            let rest = puller.finish().await;
-            rest.into_iter().for_each(|message| self.take(message));
+            let (rest, source) = (puller.finish().await, puller.source(self.broker.events()));
+            rest.into_iter().for_each(|message| self.take(message, source.clone()));
         }
     }
 

@@ -2,12 +2,12 @@
 
 use mesh::{Failure, Handled, Kv, Lifetime, Received, Service, Subscriber};
 use serde_json::json;
-use testkit::StoreCopy;
+use testkit::{StoreCopy, wait};
 use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::probe::{Act, Happened, SERVICE, SendNote, fact, service};
-use crate::world::{World, bucket, dead, inbox};
+use crate::world::{PATIENCE, World, bucket, dead, inbox};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_effect_whose_record_could_not_be_written_is_recorded_later_and_not_repeated() {
@@ -56,6 +56,38 @@ async fn a_claim_is_not_taken_over_from_a_replica_that_waits_out_an_outage() {
     for replica in replicas {
         replica.stop().await.unwrap();
     }
+}
+
+/// Acknowledged in its place, the second would be lost with a process that dies before it has handled it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_end_of_a_fact_that_the_stream_has_lost_does_not_acknowledge_the_one_in_its_place() {
+    let world = World::start().await;
+    let empty = StoreCopy::take(&world.nats).await.unwrap();
+    world.nats.restart().await.unwrap();
+    let [(first, first_ends), (second, second_ends)] = [false; 2].map(watch::channel);
+    let ends = [first_ends, second_ends];
+    let subscriber = SendNote::script(move |received| Act::Wait(ends[received.event.n as usize].clone())).patient();
+    let running = world.run(service(subscriber.clone())).await;
+    world.publish(&fact(1, 0), Uuid::from_u128(0xF1), "1").await;
+    subscriber.until(1).await;
+    empty.put_back(&world.nats).await.unwrap();
+    world.nats.restart().await.unwrap();
+    world.publish(&fact(2, 1), Uuid::from_u128(0xF2), "2").await;
+    subscriber.until(2).await;
+
+    first.send_replace(true);
+    let stream = world.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
+    let open = wait::until("an answer about the first place", PATIENCE, || async {
+        let durable = stream.consumer_info(SERVICE).await.unwrap();
+        match (durable.num_ack_pending, durable.delivered.consumer_sequence) {
+            (1, 1) => Err("none"),
+            (open, _) => Ok(open),
+        }
+    });
+    assert_eq!(open.await.unwrap(), 1, "the second is still in its handler");
+    second.send_replace(true);
+    world.until_acknowledged().await;
+    running.stop().await.unwrap();
 }
 
 /// Remembers each fact in a bucket, and returns when the test says so.
