@@ -18,7 +18,7 @@ pub(crate) struct BrokerEvents {
     connected: watch::Sender<bool>,
     /// Whether it ever was.
     was_connected: AtomicBool,
-    /// How often the connection was lost.
+    /// How often the connection was lost, or left for that of a new client.
     disconnects: watch::Sender<u64>,
     lame_duck: AtomicBool,
     /// A server told the client the address of another that is none, and the client will not connect to it for that.
@@ -52,7 +52,7 @@ impl BrokerEvents {
             }
             Event::Disconnected | Event::Closed => {
                 self.connected.send_replace(false);
-                self.disconnects.send_modify(|count| *count += 1);
+                self.count_disconnect();
                 tracing::warn!(%event, "the NATS connection is gone");
             }
             Event::LameDuckMode => {
@@ -85,6 +85,11 @@ impl BrokerEvents {
     pub(super) fn listen_to(&self, generation: u64, is_connected: bool) {
         self.generation.store(generation, Ordering::Release);
         self.connected.send_replace(is_connected);
+    }
+
+    /// Tells those who rely on the connection of until now that it is gone.
+    pub(super) fn count_disconnect(&self) {
+        self.disconnects.send_modify(|count| *count += 1);
     }
 
     pub(crate) fn is_connected(&self) -> bool {

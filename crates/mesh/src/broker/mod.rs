@@ -139,7 +139,8 @@ impl Broker {
         &self.events
     }
 
-    /// Replaces the client of `generation`; does nothing when another caller already has.
+    /// Replaces the client of `generation`; does nothing when another caller already has. That counts as a lost connection, since
+    /// nobody would hear when the client of before loses its own.
     pub(crate) async fn replace(&self, generation: u64) -> Result<(), BrokerError> {
         let _one_at_a_time = self.replacing.lock().await;
         if self.current.borrow().generation != generation {
@@ -152,6 +153,8 @@ impl Broker {
         match open(&self.options, &self.context, &self.events, generation + 1, named_only).await {
             Ok(connection) => {
                 self.current.send_replace(connection);
+                // Only now: whoever reads the new count gets the new client.
+                self.events.count_disconnect();
                 Ok(())
             }
             Err(error) => {

@@ -92,6 +92,18 @@ async fn a_client_that_cannot_be_replaced_stays_in_use() {
     assert!(orders.is_alive().await);
 }
 
+/// Nobody hears of it when the client of before loses its connection. A pull that stayed with it would take its places in the stream
+/// for the same after a restore, and acknowledge them.
+#[tokio::test]
+async fn whoever_stays_with_a_replaced_client_is_told_that_its_connection_is_lost() {
+    let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    let orders = broker(options(&nats, NatsTls::default())).await;
+    orders.events().connected().await;
+    let (seen, _kept_open) = (orders.events().disconnects(), orders.connection());
+    orders.replace(0).await.unwrap();
+    assert!(orders.events().disconnects() > seen);
+}
+
 /// The server may cut a user off before its new file has arrived: Kubernetes takes a minute to bring one.
 #[tokio::test]
 async fn whose_token_was_revoked_comes_back_with_the_next_file() {
