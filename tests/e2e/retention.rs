@@ -4,15 +4,14 @@
 use std::time::Duration;
 
 use acceptance::shop::{Method, Reply, Request, Service, Shop, Workload, order_request};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
 use serde_json::json;
-use testkit::wait;
 
 use crate::kills::{DELETE, wait_for_death};
 use crate::{run, shop};
 
-/// Replies of the day before yesterday: more than one statement removes, in each service.
+/// Replies past their retention: more than one statement removes, in each service.
 const OLD: i64 = 2_500;
 const COUNT_OLD: &str = "select count(*) from mesh.idempotency where created_at < now() - interval '1 day'";
 const COUNT_YOUNG: &str = "select count(*) from mesh.idempotency where created_at >= now() - interval '1 day'";
@@ -69,12 +68,7 @@ async fn answers(shop: &Shop, requests: &[Request; 3]) -> Result<[Reply; 3]> {
 async fn armed(shop: &Shop, service: Service, action: &str) -> Result<()> {
     let replica = shop.replica(service);
     replica.down().await?;
-    let old = format!(
-        "insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body, created_at)
-         select 'of-the-past', n::text, '', gen_random_uuid(), 201, '[]', '', now() - interval '2 days'
-         from generate_series(1, {OLD}) n"
-    );
-    shop.servers().execute(service, old).await?;
+    shop.servers().add_old_replies(service, OLD).await?;
     replica.arm([("MESH_FAILPOINT", format!("{DELETE}={HIT}:{action}"))]);
     replica.up();
     Ok(())
@@ -118,21 +112,12 @@ fn a_process_that_lost_the_task_while_it_stood_still_removes_nothing_more() -> R
 
 async fn removed(shop: &Shop, service: Service) -> Result<()> {
     let young = shop.servers().count(service, COUNT_YOUNG).await?;
-    until_none(shop, service, HELD).await?;
+    shop.servers().until_none(service, "leases of the janitor", HELD, PATIENCE).await?;
     let status = shop.replica(service).term().await?;
     ensure!(status.success(), "{service} ended with {status}");
-    until_none(shop, service, COUNT_OLD).await?;
+    shop.servers().until_none(service, "old replies", COUNT_OLD, PATIENCE).await?;
     shop.replica(service).ready().await?;
     let left = shop.servers().count(service, COUNT_YOUNG).await?;
     ensure!(left == young, "{service} had {young} young replies and has {left}");
     Ok(())
-}
-
-async fn until_none(shop: &Shop, service: Service, sql: &'static str) -> Result<()> {
-    wait::until(sql, PATIENCE, || async {
-        let count = shop.servers().count(service, sql).await.map_err(|error| format!("{error:#}"))?;
-        if count == 0 { Ok(()) } else { Err(count.to_string()) }
-    })
-    .await
-    .with_context(|| format!("at {service}"))
 }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow};
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
-use testkit::{NatsOptions, NatsUser, Postgres, PostgresOptions, Proxy};
+use testkit::{NatsOptions, NatsUser, Postgres, PostgresOptions, Proxy, wait};
 use uuid::Uuid;
 
 use super::replica::Environment;
@@ -126,6 +126,32 @@ impl Servers {
         let count = sqlx::query_scalar(sql).fetch_one(&mut database).await?;
         database.close().await?;
         Ok(count)
+    }
+
+    /// Waits until a statement [counts](Self::count) nothing; `what` names what it counts.
+    ///
+    /// # Errors
+    /// When there is still something after `limit`, or no answer.
+    pub async fn until_none(&self, service: Service, what: &str, sql: &'static str, limit: Duration) -> Result<()> {
+        let awaited = format!("no more {what} at {service}");
+        let none = wait::until(&awaited, limit, || async {
+            let count = self.count(service, sql).await.map_err(|error| format!("{error:#}"))?;
+            if count == 0 { Ok(()) } else { Err(format!("there are {count}")) }
+        });
+        Ok(none.await?)
+    }
+
+    /// Gives a service `count` replies of a month ago, to the operation `of-the-past`.
+    ///
+    /// # Errors
+    /// When its database does not take them.
+    pub async fn add_old_replies(&self, service: Service, count: i64) -> Result<()> {
+        let old = format!(
+            "insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body, created_at)
+             select 'of-the-past', n::text, '', gen_random_uuid(), 201, '[]', '', now() - interval '30 days'
+             from generate_series(1, {count}) n"
+        );
+        self.execute(service, old).await
     }
 
     /// The relays that hold leases of a service now: owner, label, and how many bucket groups.

@@ -14,11 +14,8 @@ const FILL_LOG: &str =
     "select pg_logical_emit_message(true, 'full', repeat('x', 1000000)) from generate_series(1, 300)";
 /// How long it may take until every process of a server is slow: one that began meanwhile may still flush for the others.
 const SLOW_WITHIN: Duration = Duration::from_secs(30);
-/// Replies of a month ago: more than two statements of the janitor remove.
-const EXPIRE: &str =
-    "insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body, created_at)
-    select 'of-the-past', n::text, '', gen_random_uuid(), 201, '[]', '', now() - interval '30 days'
-    from generate_series(1, 2500) n";
+/// More than two statements of the janitor remove.
+const OLD_REPLIES: i64 = 2_500;
 /// A janitor looks about once a minute, and two of them may die first.
 const REMOVED_WITHIN: Duration = Duration::from_secs(300);
 
@@ -117,30 +114,13 @@ impl Run<'_> {
     }
 
     pub(super) async fn expire(&self, service: Service) -> Result<()> {
-        self.shop.servers().execute(service.of_shop(), EXPIRE.to_owned()).await
+        self.shop.servers().add_old_replies(service.of_shop(), OLD_REPLIES).await
     }
 
     /// Waits until what was [made old](Run::expire) is gone. Nobody helps.
     pub(super) async fn until_removed(&self, service: Service) -> Result<()> {
         const OLD: &str = "select count(*) from mesh.idempotency where operation = 'of-the-past'";
-        self.until_none(service, "replies past their retention", OLD, REMOVED_WITHIN).await
-    }
-
-    /// Waits until a statement counts nothing in the database of a service.
-    pub(super) async fn until_none(
-        &self,
-        service: Service,
-        what: &str,
-        sql: &'static str,
-        limit: Duration,
-    ) -> Result<()> {
-        let awaited = format!("no more {what}");
-        let none = wait::until(&awaited, limit, || async {
-            let count =
-                self.shop.servers().count(service.of_shop(), sql).await.map_err(|error| format!("{error:#}"))?;
-            if count == 0 { Ok(()) } else { Err(format!("there are {count}")) }
-        });
-        Ok(none.await?)
+        self.shop.servers().until_none(service.of_shop(), "replies past their retention", OLD, REMOVED_WITHIN).await
     }
 
     /// Leaves a server no room; with `log`, not even for the log of what it would still change in place.

@@ -53,7 +53,10 @@ impl Run<'_> {
              union all select from pg_stat_activity where datname = current_database() and wait_event = 'PgSleep'"
         );
         self.shop.servers().execute(service.of_shop(), linger).await?;
-        self.until_none(service, "commits that are to be late", "select count(*) from lingering", delay + PATIENCE)
+        let lingering = "select count(*) from lingering";
+        self.shop
+            .servers()
+            .until_none(service.of_shop(), "commits that are to be late", lingering, delay + PATIENCE)
             .await
     }
 
