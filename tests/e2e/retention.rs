@@ -13,6 +13,8 @@ use crate::{run, shop};
 
 /// Replies past their retention: more than one statement removes, in each service.
 const OLD: i64 = 2_500;
+/// Their age: past the retention that is set here and within the default, so that they stay if the setting is ignored.
+const OLD_DAYS: u32 = 2;
 const COUNT_OLD: &str = "select count(*) from mesh.idempotency where created_at < now() - interval '1 day'";
 const COUNT_YOUNG: &str = "select count(*) from mesh.idempotency where created_at >= now() - interval '1 day'";
 const HELD: &str = "select count(*) from mesh.task_lease where task = 'janitor' and expires_at > clock_timestamp()";
@@ -68,7 +70,7 @@ async fn answers(shop: &Shop, requests: &[Request; 3]) -> Result<[Reply; 3]> {
 async fn armed(shop: &Shop, service: Service, action: &str) -> Result<()> {
     let replica = shop.replica(service);
     replica.down().await?;
-    shop.servers().add_old_replies(service, OLD).await?;
+    shop.servers().add_old_replies(service, OLD, OLD_DAYS).await?;
     replica.arm([("MESH_FAILPOINT", format!("{DELETE}={HIT}:{action}"))]);
     replica.up();
     Ok(())

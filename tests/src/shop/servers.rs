@@ -141,14 +141,14 @@ impl Servers {
         Ok(none.await?)
     }
 
-    /// Gives a service `count` replies of a month ago, to the operation `of-the-past`.
+    /// Gives a service `count` replies that are `days` old, to the operation `of-the-past`.
     ///
     /// # Errors
     /// When its database does not take them.
-    pub async fn add_old_replies(&self, service: Service, count: i64) -> Result<()> {
+    pub async fn add_old_replies(&self, service: Service, count: i64, days: u32) -> Result<()> {
         let old = format!(
             "insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body, created_at)
-             select 'of-the-past', n::text, '', gen_random_uuid(), 201, '[]', '', now() - interval '30 days'
+             select 'of-the-past', n::text, '', gen_random_uuid(), 201, '[]', '', now() - interval '{days} days'
              from generate_series(1, {count}) n"
         );
         self.execute(service, old).await

@@ -16,6 +16,8 @@ const FILL_LOG: &str =
 const SLOW_WITHIN: Duration = Duration::from_secs(30);
 /// More than two statements of the janitor remove.
 const OLD_REPLIES: i64 = 2_500;
+/// Their age: past the default retention.
+const OLD_DAYS: u32 = 30;
 /// A janitor looks about once a minute, and two of them may die first.
 const REMOVED_WITHIN: Duration = Duration::from_secs(300);
 
@@ -114,7 +116,7 @@ impl Run<'_> {
     }
 
     pub(super) async fn expire(&self, service: Service) -> Result<()> {
-        self.shop.servers().add_old_replies(service.of_shop(), OLD_REPLIES).await
+        self.shop.servers().add_old_replies(service.of_shop(), OLD_REPLIES, OLD_DAYS).await
     }
 
     /// Waits until what was [made old](Run::expire) is gone. Nobody helps.
