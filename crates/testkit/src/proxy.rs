@@ -45,7 +45,7 @@ pub struct Proxy {
     links: Arc<Links>,
     /// `None` while connections are refused.
     accepting: Mutex<Option<JoinHandle<()>>>,
-    /// Counts resets; a connection ends when it changes, or when the proxy is gone.
+    /// Sent for each reset: how many of the first connections it spares. All end when the proxy is gone.
     resets: watch::Sender<u64>,
 }
 
@@ -124,7 +124,12 @@ impl Proxy {
 
     /// Resets all connections that exist. New ones are accepted.
     pub fn reset(&self) {
-        self.resets.send_modify(|resets| *resets += 1);
+        self.reset_after(0);
+    }
+
+    /// The same for those that were accepted after the first `spared`.
+    pub fn reset_after(&self, spared: u64) {
+        self.resets.send_replace(spared);
     }
 
     /// Refuses new connections, as a machine does on which nothing listens. Those that exist go on.
@@ -181,9 +186,9 @@ impl Proxy {
             // An error here is about one connection that was gone before it was taken.
             loop {
                 if let Ok((client, _)) = listener.accept().await {
-                    links.accepted.fetch_add(1, Ordering::Relaxed);
+                    let earlier = links.accepted.fetch_add(1, Ordering::Relaxed);
                     resets.mark_unchanged();
-                    tokio::spawn(Arc::clone(&links).carry(client, resets.clone()));
+                    tokio::spawn(Arc::clone(&links).carry(client, earlier, resets.clone()));
                 }
             }
         });
@@ -201,16 +206,17 @@ impl Drop for Proxy {
 }
 
 impl Links {
-    /// Carries one connection to its end.
-    async fn carry(self: Arc<Links>, mut client: TcpStream, mut resets: watch::Receiver<u64>) {
+    /// Carries one connection, which came after so many `earlier` ones, to its end.
+    async fn carry(self: Arc<Links>, mut client: TcpStream, earlier: u64, mut resets: watch::Receiver<u64>) {
         self.open.fetch_add(1, Ordering::Relaxed);
         if let Ok(mut server) = TcpStream::connect(self.server).await {
             // Nagle's algorithm would add delays that no test has asked for. A socket that refuses has been closed.
             let _ = (client.set_nodelay(true), server.set_nodelay(true));
             let lanes = [&self.to_server, &self.to_client];
+            let is_reset = async { while resets.changed().await.is_ok() && earlier < *resets.borrow() {} };
             let finished = tokio::select! {
                 carried = link::carry(&mut client, &mut server, lanes) => carried.is_ok(),
-                _ = resets.changed() => false,
+                () = is_reset => false,
             };
             if !finished {
                 reset(&server);

@@ -1,5 +1,7 @@
 //! The connection to NATS: one client per process, its events, its replacement when it dies silently.
+//! Acknowledgements have a connection of their own.
 
+mod acks;
 mod answer;
 pub(crate) mod batch;
 mod credentials;
@@ -15,6 +17,7 @@ use async_nats::jetstream::{self, context::ContextBuilder};
 use async_nats::{Client, ConnectOptions, ServerAddr};
 use tokio::sync::{Mutex, watch};
 
+pub(crate) use acks::AckConnection;
 pub(crate) use answer::{passes, server_error};
 pub(crate) use credentials::CredentialsError;
 pub(crate) use events::{BrokerEvents, Since};
@@ -64,6 +67,17 @@ impl BrokerOptions {
         }
         // Whoever names files of TLS must not speak without it because of a slip in the address.
         Ok(options.require_tls(self.tls.is_wanted()))
+    }
+
+    /// What every client of a process has in common.
+    fn client(&self, context: &ServiceContext) -> Result<ConnectOptions, CredentialsError> {
+        Ok(self
+            .identity()?
+            // Replies and pulled messages of one service are never visible to another.
+            .custom_inbox_prefix(format!("_INBOX_{}", context.name))
+            .ping_interval(Duration::from_secs(5))
+            .connection_timeout(Duration::from_secs(5))
+            .request_timeout(Some(ACK_TIMEOUT)))
     }
 }
 
@@ -221,17 +235,12 @@ async fn open(
 ) -> Result<Connection, BrokerError> {
     let jitter = Arc::clone(&context.clock);
     let seen = Arc::clone(events);
-    let mut identity = options.identity()?;
+    let mut identity = options.client(context)?;
     if named_only {
         identity = identity.ignore_discovered_servers();
     }
     let client = identity
         .name(format!("{}/{}", context.name, context.instance))
-        // Replies and pulled messages of one service are never visible to another.
-        .custom_inbox_prefix(format!("_INBOX_{}", context.name))
-        .ping_interval(Duration::from_secs(5))
-        .connection_timeout(Duration::from_secs(5))
-        .request_timeout(Some(ACK_TIMEOUT))
         .reconnect_delay_callback(move |attempts| reconnect_delay(attempts, &jitter))
         .event_callback(move |event| {
             seen.record(generation, &event);

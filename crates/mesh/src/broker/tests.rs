@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use testkit::nats::Operator;
-use testkit::{Nats, NatsCluster, NatsOptions, wait};
+use testkit::{Nats, NatsCluster, NatsOptions, Proxy, wait};
 
 use super::*;
 
@@ -92,8 +92,8 @@ async fn a_client_that_cannot_be_replaced_stays_in_use() {
     assert!(orders.is_alive().await);
 }
 
-/// Nobody hears of it when the client of before loses its connection. A pull that stayed with it would take its places in the stream
-/// for the same after a restore, and acknowledge them.
+/// Nobody hears of it when the client of before loses its connection. Whoever stayed with it would not know that the server may have
+/// forgotten what it was told.
 #[tokio::test]
 async fn whoever_stays_with_a_replaced_client_is_told_that_its_connection_is_lost() {
     let nats = Nats::start(NatsOptions::new()).await.unwrap();
@@ -102,6 +102,26 @@ async fn whoever_stays_with_a_replaced_client_is_told_that_its_connection_is_los
     let (seen, _kept_open) = (orders.events().disconnects(), orders.connection());
     orders.replace(0).await.unwrap();
     assert!(orders.events().disconnects() > seen);
+}
+
+#[tokio::test]
+async fn a_connection_for_acknowledgements_is_not_made_again() {
+    let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    let proxy = Proxy::start(nats.address()).await.unwrap();
+    let orders = broker(BrokerOptions { url: proxy.through(&nats.url()), ..options(&nats, NatsTls::default()) }).await;
+    orders.events().connected().await;
+    let acks = AckConnection::open(&orders).await.unwrap();
+    assert!(acks.acknowledge("place".into()).await && !acks.is_ending());
+
+    proxy.reset();
+    wait::until("its end, and the return of the other", Duration::from_secs(20), || async {
+        let is_refused = !acks.acknowledge("place".into()).await;
+        let is_back = orders.events().disconnects() > 0 && orders.is_alive().await;
+        if is_refused && acks.is_ending() && is_back { Ok(()) } else { Err(format!("{is_refused}, {is_back}")) }
+    })
+    .await
+    .unwrap();
+    assert_eq!(proxy.accepted(), 3, "two at first, and the client of the process once more");
 }
 
 /// The server may cut a user off before its new file has arrived: Kubernetes takes a minute to bring one.

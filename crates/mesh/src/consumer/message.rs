@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_nats::jetstream;
 use async_nats::jetstream::message::{AckKind, Acker};
+use async_nats::{Subject, jetstream};
 use envelope::{RawMessage, Timestamp};
+use tokio::time::timeout;
 
 use super::puller::Source;
 use crate::delivery::{Delivery, ErasedSubscriber, Inbox, Incoming, Next};
@@ -22,7 +23,9 @@ pub(super) struct Pending<Context> {
     pub(super) open: Vec<(Arc<dyn ErasedSubscriber<Context>>, Next)>,
     /// Whether a subscriber hears it at all.
     pub(super) is_heard: bool,
+    /// For every answer that settles nothing, and so may reach any stream.
     acker: Arc<Acker>,
+    reply: Subject,
     source: Source,
 }
 
@@ -41,15 +44,16 @@ impl<Context> Pending<Context> {
         source: Source,
         hearing: impl FnOnce(&Incoming) -> Vec<Arc<dyn ErasedSubscriber<Context>>>,
     ) -> Result<Self, NoMetadata> {
-        let (sequence, delivered, stored_at) = match message.info() {
-            Ok(info) => (info.stream_sequence, info.delivered, Timestamp::from_offset(info.published)),
-            Err(error) => return Err(NoMetadata { subject: message.subject.to_string(), why: error.to_string() }),
-        };
+        let without = |why: String| NoMetadata { subject: message.subject.to_string(), why };
+        let reply = message.reply.clone().ok_or_else(|| without("it asks for no answer".to_owned()))?;
+        let info = message.info().map_err(|error| without(error.to_string()))?;
+        let (sequence, delivered) = (info.stream_sequence, info.delivered);
+        let stored_at = Timestamp::from_offset(info.published);
         let (message, acker) = message.split();
         let incoming = Arc::new(Incoming::new(raw(&message), sequence, stored_at, delivered > 1));
         let next = Next::on_arrival(&incoming);
         let open: Vec<_> = hearing(&incoming).into_iter().map(|subscriber| (subscriber, next)).collect();
-        Ok(Self { is_heard: !open.is_empty(), incoming, open, acker: Arc::new(acker), source })
+        Ok(Self { is_heard: !open.is_empty(), incoming, open, acker: Arc::new(acker), reply, source })
     }
 
     /// Whether every subscriber that has not settled it has failed here. One that took too long and has not ended still has the
@@ -77,7 +81,11 @@ impl<Context> Pending<Context> {
     /// Where its place may be another's by now, whatever is there is asked for once more: the inbox tells a repeat, and that is
     /// acknowledged.
     pub(super) async fn acknowledge(&self) {
-        self.answer(if self.source.is_current() { AckKind::Ack } else { AckKind::Nak(Some(ONCE_MORE_AFTER)) }).await;
+        match timeout(ANSWER_PATIENCE, self.source.acknowledge(self.reply.clone())).await {
+            Ok(true) => {}
+            Ok(false) => self.hand_back(ONCE_MORE_AFTER).await,
+            Err(_) => tracing::debug!(event = %self.incoming.id(), "the client has no room for an acknowledgement"),
+        }
     }
 
     /// What keeps the message alive while a worker has it.
@@ -86,13 +94,10 @@ impl<Context> Pending<Context> {
     }
 
     /// The message goes back to the broker, for whoever asks next.
-    pub(super) async fn hand_back(&self, delay: Duration) {
-        self.answer(AckKind::Nak(Some(delay))).await;
-    }
-
+    ///
     /// A lost answer is repaired by redelivery and the inbox, so it is no error of the delivery.
-    async fn answer(&self, kind: AckKind) {
-        match tokio::time::timeout(ANSWER_PATIENCE, self.acker.ack_with(kind)).await {
+    pub(super) async fn hand_back(&self, delay: Duration) {
+        match timeout(ANSWER_PATIENCE, self.acker.ack_with(AckKind::Nak(Some(delay)))).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::debug!(%error, event = %self.incoming.id(), "an answer was not sent"),
             Err(_) => tracing::debug!(event = %self.incoming.id(), "the client has no room for an answer"),

@@ -185,12 +185,18 @@ impl<I: Inbox> Consumer<I> {
             }
         }
         self.hand_back().await;
+        self.leave_pull().await;
+    }
+
+    /// Gives up the pin, and sends what would otherwise be lost with the process in the buffers of its clients.
+    async fn leave_pull(&self) {
+        let mut are_acks_out = true;
         if let Pull::Open(puller) = &self.pull {
+            are_acks_out = puller.flush_acks().await;
             puller.release().await;
         }
-        // Acknowledgements still in the client's buffer would otherwise be lost with the process.
         let flushed = tokio::time::timeout(Duration::from_secs(2), self.broker.connection().client.flush()).await;
-        if !matches!(flushed, Ok(Ok(()))) {
+        if !(are_acks_out && matches!(flushed, Ok(Ok(())))) {
             tracing::warn!("the last acknowledgements may not have reached the broker; the inbox absorbs the repeats");
         }
     }

@@ -3,7 +3,7 @@
 //! Requests are made here and not by the client's own message stream, because that can only be dropped: the server would
 //! go on sending for a request until it notices, and each such message would come again only after `ack_wait`.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_nats::jetstream;
@@ -14,10 +14,9 @@ use futures_util::StreamExt;
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
-use tokio_util::sync::CancellationToken;
 
 use super::pin::Pin;
-use crate::broker::{BrokerEvents, Connection, STREAM};
+use crate::broker::{AckConnection, BrokerEvents, Connection, STREAM};
 
 /// How long a request waits at the server. Short, because a process that stops has to wait for its requests to end; so short that
 /// their ends are heartbeat enough.
@@ -53,16 +52,15 @@ struct Request<'a> {
 /// The pull by which a message came. An acknowledgement names a place in the stream and no fact: once the pull or its connection
 /// has ended, the stream may have been restored or made anew, and another message may be at that place.
 #[derive(Clone)]
-pub(super) struct Source {
-    ended: CancellationToken,
-    events: Arc<BrokerEvents>,
-    disconnects: u64,
-}
+pub(super) struct Source(Weak<AckConnection>);
 
 impl Source {
-    /// Whether the places of its messages still mean what they did.
-    pub(super) fn is_current(&self) -> bool {
-        !self.ended.is_cancelled() && self.events.disconnects() == self.disconnects
+    /// Acknowledges the delivery that asked for its answer at `reply`. False when its place may be another's by now.
+    pub(super) async fn acknowledge(&self, reply: Subject) -> bool {
+        match self.0.upgrade() {
+            Some(acks) => acks.acknowledge(reply).await,
+            None => false,
+        }
     }
 }
 
@@ -80,13 +78,8 @@ pub(super) struct Puller {
     heard: Instant,
     /// How often the connection had been lost when the pull began.
     disconnects: u64,
-    ended: CancellationToken,
-}
-
-impl Drop for Puller {
-    fn drop(&mut self) {
-        self.ended.cancel();
-    }
+    /// Older than every message of the pull, and closed with it.
+    acks: Arc<AckConnection>,
 }
 
 impl Puller {
@@ -94,6 +87,7 @@ impl Puller {
     /// before.
     pub(super) async fn begin(
         connection: &Connection,
+        acks: AckConnection,
         consumer: PullConsumer,
         disconnects: u64,
         pin: Option<Pin>,
@@ -112,19 +106,24 @@ impl Puller {
             outstanding: 0,
             heard: Instant::now(),
             disconnects,
-            ended: CancellationToken::new(),
+            acks: Arc::new(acks),
         })
     }
 
     /// Of the messages that it yields.
-    pub(super) fn source(&self, events: &Arc<BrokerEvents>) -> Source {
-        Source { ended: self.ended.clone(), events: Arc::clone(events), disconnects: self.disconnects }
+    pub(super) fn source(&self) -> Source {
+        Source(Arc::downgrade(&self.acks))
     }
 
     /// Waits for the next message. Nothing is lost when the wait is cancelled.
     pub(super) async fn next(&mut self, events: &BrokerEvents) -> Result<jetstream::Message, Trouble> {
         loop {
-            self.request().await?;
+            // What was asked for is taken first: left behind, it would come again behind newer messages of its keys.
+            match (self.acks.is_ending(), self.outstanding) {
+                (false, _) => self.request().await?,
+                (true, 0) => return Err(trouble("disconnected", "the connection for acknowledgements has ended")),
+                (true, _) => {}
+            }
             let silent_at = self.heard + SILENCE_MAX;
             let received = tokio::select! {
                 // What has arrived is read before anything else is believed.
@@ -215,6 +214,11 @@ impl Puller {
             }
         }
         rest
+    }
+
+    /// Whether the acknowledgements so far have left the process.
+    pub(super) async fn flush_acks(&self) -> bool {
+        self.acks.flush().await
     }
 
     /// Has the server choose the next replica at once instead of after `priority_timeout`.

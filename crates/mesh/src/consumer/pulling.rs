@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use super::durable::{DurableError, verify};
 use super::puller::{Puller, Source, Trouble};
 use super::{Consumer, REBUILD, REBUILDS_BEFORE_CLIENT, WATCHDOG_EVERY};
-use crate::broker::Broker;
+use crate::broker::{AckConnection, Broker};
 use crate::clock::jittered;
 use crate::delivery::Inbox;
 use crate::lifecycle::Check;
@@ -28,7 +28,7 @@ pub(super) enum NextStep {
 pub(super) async fn next(pull: &mut Pull, broker: &Broker) -> NextStep {
     match pull {
         Pull::Open(puller) => match puller.next(broker.events()).await {
-            Ok(message) => NextStep::Message(Box::new(message), puller.source(broker.events())),
+            Ok(message) => NextStep::Message(Box::new(message), puller.source()),
             Err(trouble) => NextStep::Trouble(trouble),
         },
         Pull::Closed { due, .. } => {
@@ -54,7 +54,7 @@ impl<I: Inbox> Consumer<I> {
         if let Pull::Open(puller) = &mut self.pull
             && self.broker.events().is_connected()
         {
-            let (rest, source) = (puller.finish().await, puller.source(self.broker.events()));
+            let (rest, source) = (puller.finish().await, puller.source());
             rest.into_iter().for_each(|message| self.take(message, source.clone()));
         }
     }
@@ -82,15 +82,7 @@ impl<I: Inbox> Consumer<I> {
                 tracing::warn!(error = &error as &dyn std::error::Error, "the NATS client could not be replaced");
             }
         }
-        let disconnects = self.broker.events().disconnects();
-        let connection = self.broker.connection();
-        let built = match verify(&connection, self.name, &self.registry).await {
-            Ok(consumer) => Puller::begin(&connection, consumer, disconnects, self.pin.clone())
-                .await
-                .map_err(|error| DurableError::Pull { name: self.name, why: error.to_string() }),
-            Err(error) => Err(error),
-        };
-        match built {
+        match self.begin().await {
             Ok(puller) => {
                 tracing::info!(consumer = self.name, "pulling");
                 self.readiness.holds(Check::Consumer);
@@ -104,6 +96,17 @@ impl<I: Inbox> Consumer<I> {
                 self.closed(failures.saturating_add(1));
             }
         }
+    }
+
+    async fn begin(&self) -> Result<Puller, DurableError> {
+        let failed = |why| DurableError::Pull { name: self.name, why };
+        let disconnects = self.broker.events().disconnects();
+        let connection = self.broker.connection();
+        let consumer = verify(&connection, self.name, &self.registry).await?;
+        let acks = AckConnection::open(&self.broker).await;
+        let acks = acks.map_err(|error| failed(format!("no connection for acknowledgements: {error}")))?;
+        let begun = Puller::begin(&connection, acks, consumer, disconnects, self.pin.clone()).await;
+        begun.map_err(|error| failed(error.to_string()))
     }
 
     /// Compares a silent pull with what the server says: messages that wait while nothing comes mean a stalled pull.

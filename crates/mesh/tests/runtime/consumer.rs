@@ -9,6 +9,7 @@ mod late;
 mod order;
 mod pinned;
 mod poison;
+mod restored;
 mod shared;
 mod slow;
 mod stopping;

@@ -1,0 +1,110 @@
+//! The broker comes back with an older stream: an acknowledgement from before settles nothing that has taken its place.
+
+use async_nats::jetstream::consumer::PullConsumer;
+use envelope::Event;
+use futures_util::StreamExt;
+use mesh::testing::{Running, message};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use testkit::{Direction, Proxy, StoreCopy, wait};
+use uuid::Uuid;
+
+use super::faults::until_entered;
+use crate::probe::{Act, AnswerOpened, LOCK, Opened, SERVICE, service};
+use crate::world::{self, PATIENCE, World};
+
+/// A fact that nobody hears, and that takes its time on a slow link.
+#[derive(Serialize, Deserialize)]
+struct Bulky {
+    id: Uuid,
+    text: String,
+}
+
+impl Event for Bulky {
+    const DOMAIN: &'static str = SERVICE;
+    const NAME: &'static str = "bulky";
+    const MAJOR: u16 = 1;
+    const REVISION: u16 = 0;
+
+    fn key(&self) -> String {
+        self.id.to_string()
+    }
+}
+
+async fn open(world: &World, n: u32) {
+    let id = Uuid::from_u128(n.into());
+    world.publish(&message(&Opened { id, n }, id).unwrap(), &n.to_string()).await;
+}
+
+/// Has the relay send more than the sockets of a slow link hold, so that whatever follows it waits in the client.
+async fn congest(running: &Running, proxy: &Proxy) {
+    let facts: Vec<_> = (100..300).map(|n| Bulky { id: Uuid::from_u128(n), text: "x".repeat(50_000) }).collect();
+    let before = proxy.passed_bytes(Direction::ToServer);
+    proxy.throttle(Direction::ToServer, 200_000);
+    running.publish(&facts).await.unwrap();
+    wait::until("the first of those facts", PATIENCE, || async {
+        if proxy.passed_bytes(Direction::ToServer) - before > 100_000 { Ok(()) } else { Err("not yet") }
+    })
+    .await
+    .unwrap();
+}
+
+/// Another replica receives the next fact, and dies with it.
+async fn receive_and_die(world: &World) {
+    let stream = world.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
+    let durable: PullConsumer = stream.get_consumer(SERVICE).await.unwrap();
+    let mut batch = durable.batch().max_messages(1).expires(PATIENCE).messages().await.unwrap();
+    assert_eq!(batch.next().await.unwrap().unwrap().info().unwrap().stream_sequence, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_acknowledgement_that_was_on_its_way_does_not_settle_the_fact_in_its_place() {
+    let mut durable = world::durable();
+    durable["filter_subject"] = json!("evt.probe.opened.>");
+    let world = World::declared(&world::stream(), &durable).await;
+    let empty = StoreCopy::take(&world.nats).await.unwrap();
+    world.nats.restart().await.unwrap();
+    let proxy = Proxy::start(world.nats.address()).await.unwrap();
+    let config = world::config(&world.database_url, &proxy.through(&world.nats.url()));
+    let subscriber = AnswerOpened::script(|_| Act::Lock);
+    let running = Running::start(service().subscribe(subscriber.clone()), config).await.unwrap();
+
+    let mut holding = world.pool().begin().await.unwrap();
+    sqlx::query(LOCK).execute(&mut *holding).await.unwrap();
+    open(&world, 1).await;
+    until_entered(&subscriber, 1).await;
+    congest(&running, &proxy).await;
+    holding.rollback().await.unwrap();
+    world.until_count("select count(*) from effect", 1).await;
+
+    proxy.refuse().await;
+    empty.put_back(&world.nats).await.unwrap();
+    proxy.reset();
+    world.nats.restart().await.unwrap();
+    open(&world, 2).await;
+    receive_and_die(&world).await;
+    proxy.heal().await.unwrap();
+
+    // After `ack_wait`, 10 s.
+    world.until_count("select count(*) from effect where n = 2", 1).await;
+    running.stop().await.unwrap();
+}
+
+/// Were the pull to go on, everything would come again for ever.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pull_that_has_lost_only_its_connection_for_acknowledgements_is_built_again() {
+    let world = World::start().await;
+    let proxy = Proxy::start(world.nats.address()).await.unwrap();
+    let config = world::config(&world.database_url, &proxy.through(&world.nats.url()));
+    let subscriber = AnswerOpened::always();
+    let running = Running::start(service().subscribe(subscriber.clone()), config).await.unwrap();
+    open(&world, 1).await;
+    world.until_acknowledged(2).await;
+
+    assert_eq!(proxy.accepted(), 2, "the client of the process, and then that for acknowledgements");
+    proxy.reset_after(1);
+    open(&world, 2).await;
+    world.until_acknowledged(4).await;
+    assert_eq!((subscriber.entries().len(), proxy.accepted()), (2, 3));
+    running.stop().await.unwrap();
+}
