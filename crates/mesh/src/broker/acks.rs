@@ -2,7 +2,8 @@
 //!
 //! An acknowledgement names a place in the stream and no fact. The client of the process keeps what it could not send and sends it
 //! over its next connection, to a server that may have come back with an older stream and another fact at that place. A connection
-//! that was there before the delivery and has no next one reaches no server that was started since.
+//! that was there before the delivery and has no next one ends with its server. In a cluster that is one node, which
+//! passes on what it gets to whoever leads by then.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -10,9 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_nats::jetstream::message::AckKind;
+use async_nats::jetstream::response::Response;
 use async_nats::{Client, ConnectOptions, Event, ReconnectToServer, Server, ServerAddr, ServerInfo, Subject};
+use serde::de::IgnoredAny;
+use tokio::time::timeout;
 
-use super::{ACK_TIMEOUT, Broker, CredentialsError, PATIENCE};
+use super::{ACK_TIMEOUT, Broker, CredentialsError, PATIENCE, STREAM};
 
 /// Nothing can listen on port 0. `async_nats` cannot be told not to reconnect, but it can be left without a server.
 const NOWHERE: &str = "127.0.0.1:0";
@@ -33,18 +37,15 @@ pub(crate) enum AckConnectionError {
     Connect(#[from] async_nats::ConnectError),
     #[error("it was lost at once")]
     Lost,
-    #[error("no answer within {ACK_TIMEOUT:?}")]
-    Silent,
+    #[error("the client of the process does not tell its servers")]
+    NoServers,
 }
 
 impl AckConnection {
     /// Connects to a server that has taken the client of the process.
     pub(crate) async fn open(broker: &Broker) -> Result<Self, AckConnectionError> {
-        tokio::time::timeout(ACK_TIMEOUT, Self::connect(broker)).await.unwrap_or(Err(AckConnectionError::Silent))
-    }
-
-    async fn connect(broker: &Broker) -> Result<Self, AckConnectionError> {
-        let pool = broker.connection().client.server_pool().await.map_err(|_| AckConnectionError::Lost)?;
+        let pool = timeout(ACK_TIMEOUT, broker.connection().client.server_pool()).await;
+        let Ok(Ok(pool)) = pool else { return Err(AckConnectionError::NoServers) };
         let is_proven = |server: &Server| server.did_connect && server.failed_attempts == 0;
         let servers: Vec<ServerAddr> = pool.into_iter().filter(is_proven).map(|server| server.addr).collect();
         let is_ending = Arc::new(AtomicBool::new(false));
@@ -61,9 +62,23 @@ impl AckConnection {
         Ok(Self { client, is_ending })
     }
 
-    /// Whether it is lost, or its server has announced that it shuts down.
+    /// Whether it is lost or of no use, or its server has announced that it shuts down.
     pub(crate) fn is_ending(&self) -> bool {
         self.is_ending.load(Ordering::Acquire)
+    }
+
+    /// Counts as ending unless the durable answers over it. Nothing answers an acknowledgement, and a node that is cut off from
+    /// its cluster takes them all.
+    pub(crate) fn probe(&self, durable: &str) -> impl Future<Output = ()> + use<> {
+        let (client, is_ending) = (self.client.clone(), Arc::clone(&self.is_ending));
+        let subject = format!("$JS.API.CONSUMER.INFO.{STREAM}.{durable}");
+        async move {
+            let answer = client.request(subject, "".into()).await;
+            let answer = answer.ok().and_then(|answer| serde_json::from_slice(&answer.payload).ok());
+            if !matches!(answer, Some(Response::Ok(IgnoredAny))) {
+                is_ending.store(true, Ordering::Release);
+            }
+        }
     }
 
     /// Acknowledges the delivery that asked for its answer at `reply`. False when the connection is known to be lost.
@@ -73,7 +88,7 @@ impl AckConnection {
 
     /// Whether everything was written within two seconds.
     pub(crate) async fn flush(&self) -> bool {
-        matches!(tokio::time::timeout(PATIENCE, self.client.flush()).await, Ok(Ok(())))
+        matches!(timeout(PATIENCE, self.client.flush()).await, Ok(Ok(())))
     }
 }
 
@@ -93,7 +108,9 @@ fn once(options: ConnectOptions, servers: usize) -> ConnectOptions {
 fn record(is_ending: &AtomicBool, event: &Event) {
     match event {
         Event::Disconnected | Event::Closed | Event::LameDuckMode => is_ending.store(true, Ordering::Release),
-        Event::ServerError(error) => tracing::error!(%error, "the NATS server refused an acknowledgement"),
+        Event::ServerError(error) => {
+            tracing::error!(%error, "the NATS server complains on the connection for acknowledgements");
+        }
         Event::Connected | Event::Draining | Event::SlowConsumer(_) | Event::ClientError(_) => {}
     }
 }

@@ -124,6 +124,26 @@ async fn a_connection_for_acknowledgements_is_not_made_again() {
     assert_eq!(proxy.accepted(), 3, "two at first, and the client of the process once more");
 }
 
+#[tokio::test]
+async fn a_connection_for_acknowledgements_is_left_when_its_node_is_cut_off_from_the_cluster() {
+    let cluster = NatsCluster::start(3, NatsOptions::new().linked()).await.unwrap();
+    cluster.apply(concat!(env!("CARGO_MANIFEST_DIR"), "/../../nats")).await.unwrap();
+    let orders = broker(options(cluster.node(0), NatsTls::default())).await;
+    orders.events().connected().await;
+    let acks = AckConnection::open(&orders).await.unwrap();
+    acks.probe("orders").await;
+    assert!(!acks.is_ending());
+
+    cluster.isolate(0);
+    wait::until("a probe that fails", Duration::from_secs(60), || async {
+        acks.probe("orders").await;
+        if acks.is_ending() { Ok(()) } else { Err("the durable answers") }
+    })
+    .await
+    .unwrap();
+    assert!(acks.acknowledge("place".into()).await, "the node itself would take them all");
+}
+
 /// The server may cut a user off before its new file has arrived: Kubernetes takes a minute to bring one.
 #[tokio::test]
 async fn whose_token_was_revoked_comes_back_with_the_next_file() {

@@ -52,6 +52,9 @@ const WATCHDOG_EVERY: Duration = Duration::from_secs(10);
 /// The delay with which unworked messages go back at shutdown: long enough for this process to be gone.
 const HAND_BACK_DELAY: Duration = Duration::from_millis(100);
 
+/// How long a process that stops waits for its last answers to leave.
+const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
+
 /// The consumer of one process.
 pub(crate) struct Consumer<I: Inbox> {
     name: &'static str,
@@ -129,6 +132,7 @@ impl<I: Inbox> Consumer<I> {
             NextStep::Message(message, source) => self.take(*message, source),
             NextStep::Trouble(trouble) => self.rebuild(&trouble),
             NextStep::BuildDue => self.build().await,
+            NextStep::Built(built, failures) => self.built(built, failures),
         }
     }
 
@@ -192,10 +196,10 @@ impl<I: Inbox> Consumer<I> {
     async fn leave_pull(&self) {
         let mut are_acks_out = true;
         if let Pull::Open(puller) = &self.pull {
-            are_acks_out = puller.flush_acks().await;
+            are_acks_out = puller.acks.flush().await;
             puller.release().await;
         }
-        let flushed = tokio::time::timeout(Duration::from_secs(2), self.broker.connection().client.flush()).await;
+        let flushed = tokio::time::timeout(FLUSH_PATIENCE, self.broker.connection().client.flush()).await;
         if !(are_acks_out && matches!(flushed, Ok(Ok(())))) {
             tracing::warn!("the last acknowledgements may not have reached the broker; the inbox absorbs the repeats");
         }

@@ -52,12 +52,17 @@ struct Request<'a> {
 /// The pull by which a message came. An acknowledgement names a place in the stream and no fact: once the pull or its connection
 /// has ended, the stream may have been restored or made anew, and another message may be at that place.
 #[derive(Clone)]
-pub(super) struct Source(Weak<AckConnection>);
+pub(super) struct Source {
+    acks: Weak<AckConnection>,
+    events: Arc<BrokerEvents>,
+    disconnects: u64,
+}
 
 impl Source {
     /// Acknowledges the delivery that asked for its answer at `reply`. False when its place may be another's by now.
     pub(super) async fn acknowledge(&self, reply: Subject) -> bool {
-        match self.0.upgrade() {
+        // In a cluster the two connections may be to different nodes, and the pull may not have been looked at since.
+        match self.acks.upgrade().filter(|_| self.events.disconnects() == self.disconnects) {
             Some(acks) => acks.acknowledge(reply).await,
             None => false,
         }
@@ -79,7 +84,7 @@ pub(super) struct Puller {
     /// How often the connection had been lost when the pull began.
     disconnects: u64,
     /// Older than every message of the pull, and closed with it.
-    acks: Arc<AckConnection>,
+    pub(super) acks: Arc<AckConnection>,
 }
 
 impl Puller {
@@ -111,8 +116,8 @@ impl Puller {
     }
 
     /// Of the messages that it yields.
-    pub(super) fn source(&self) -> Source {
-        Source(Arc::downgrade(&self.acks))
+    pub(super) fn source(&self, events: &Arc<BrokerEvents>) -> Source {
+        Source { acks: Arc::downgrade(&self.acks), events: Arc::clone(events), disconnects: self.disconnects }
     }
 
     /// Waits for the next message. Nothing is lost when the wait is cancelled.
@@ -121,7 +126,10 @@ impl Puller {
             // What was asked for is taken first: left behind, it would come again behind newer messages of its keys.
             match (self.acks.is_ending(), self.outstanding) {
                 (false, _) => self.request().await?,
-                (true, 0) => return Err(trouble("disconnected", "the connection for acknowledgements has ended")),
+                (true, 0) => {
+                    self.acks.flush().await;
+                    return Err(trouble("disconnected", "the connection for acknowledgements has ended"));
+                }
                 (true, _) => {}
             }
             let silent_at = self.heard + SILENCE_MAX;
@@ -214,11 +222,6 @@ impl Puller {
             }
         }
         rest
-    }
-
-    /// Whether the acknowledgements so far have left the process.
-    pub(super) async fn flush_acks(&self) -> bool {
-        self.acks.flush().await
     }
 
     /// Has the server choose the next replica at once instead of after `priority_timeout`.

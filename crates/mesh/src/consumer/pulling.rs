@@ -1,41 +1,73 @@
 //! The pull in use: what it yields, and when the next one is built.
 
+use std::sync::Arc;
+
 use async_nats::jetstream;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::durable::{DurableError, verify};
+use super::pin::Pin;
 use super::puller::{Puller, Source, Trouble};
 use super::{Consumer, REBUILD, REBUILDS_BEFORE_CLIENT, WATCHDOG_EVERY};
 use crate::broker::{AckConnection, Broker};
 use crate::clock::jittered;
-use crate::delivery::Inbox;
+use crate::delivery::{Inbox, Registry};
 use crate::lifecycle::Check;
 use crate::telemetry::metrics;
 
 /// The pull in use, or when the next one is built.
 pub(super) enum Pull {
     Open(Box<Puller>),
-    Closed { failures: u32, due: Instant },
+    Closed {
+        failures: u32,
+        due: Instant,
+    },
+    /// By a task: a silent server takes seconds to give up on, and what is in hand has to be kept alive meanwhile.
+    Opening {
+        failures: u32,
+        task: AbortOnDropHandle<Built>,
+    },
 }
+
+type Built = Result<Box<Puller>, DurableError>;
 
 /// What comes next from the pull.
 pub(super) enum NextStep {
     Message(Box<jetstream::Message>, Source),
     Trouble(Trouble),
     BuildDue,
+    /// And how many failures came before.
+    Built(Built, u32),
 }
 
 pub(super) async fn next(pull: &mut Pull, broker: &Broker) -> NextStep {
     match pull {
         Pull::Open(puller) => match puller.next(broker.events()).await {
-            Ok(message) => NextStep::Message(Box::new(message), puller.source()),
+            Ok(message) => NextStep::Message(Box::new(message), puller.source(broker.events())),
             Err(trouble) => NextStep::Trouble(trouble),
         },
         Pull::Closed { due, .. } => {
             tokio::time::sleep_until(*due).await;
             NextStep::BuildDue
         }
+        Pull::Opening { failures, task } => match task.await {
+            Ok(built) => NextStep::Built(built, *failures),
+            Err(error) => NextStep::Trouble(Trouble { reason: "error", detail: error.to_string() }),
+        },
     }
+}
+
+/// Verifies the durable and begins a pull, which asks for nothing before it is looked at.
+async fn begin<C>(name: &'static str, broker: Arc<Broker>, registry: Registry<C>, pin: Option<Pin>) -> Built {
+    let failed = |why| DurableError::Pull { name, why };
+    let disconnects = broker.events().disconnects();
+    let connection = broker.connection();
+    let consumer = verify(&connection, name, &registry).await?;
+    let acks = AckConnection::open(&broker).await;
+    let acks = acks.map_err(|error| failed(format!("no connection for acknowledgements: {error}")))?;
+    let begun = Puller::begin(&connection, acks, consumer, disconnects, pin).await;
+    begun.map(Box::new).map_err(|error| failed(error.to_string()))
 }
 
 impl<I: Inbox> Consumer<I> {
@@ -54,7 +86,7 @@ impl<I: Inbox> Consumer<I> {
         if let Pull::Open(puller) = &mut self.pull
             && self.broker.events().is_connected()
         {
-            let (rest, source) = (puller.finish().await, puller.source());
+            let (rest, source) = (puller.finish().await, puller.source(self.broker.events()));
             rest.into_iter().for_each(|message| self.take(message, source.clone()));
         }
     }
@@ -67,7 +99,7 @@ impl<I: Inbox> Consumer<I> {
         self.pull = Pull::Closed { failures, due: Instant::now() + pause };
     }
 
-    /// Verifies the durable and starts a pull; after several failures with a fresh client.
+    /// Starts to build a pull; after several failures with a fresh client.
     pub(super) async fn build(&mut self) {
         let Pull::Closed { failures, .. } = self.pull else { return };
         if !self.broker.events().is_connected() {
@@ -82,13 +114,18 @@ impl<I: Inbox> Consumer<I> {
                 tracing::warn!(error = &error as &dyn std::error::Error, "the NATS client could not be replaced");
             }
         }
-        match self.begin().await {
+        let task = tokio::spawn(begin(self.name, Arc::clone(&self.broker), self.registry.clone(), self.pin.clone()));
+        self.pull = Pull::Opening { failures, task: AbortOnDropHandle::new(task) };
+    }
+
+    pub(super) fn built(&mut self, built: Built, failures: u32) {
+        match built {
             Ok(puller) => {
                 tracing::info!(consumer = self.name, "pulling");
                 self.readiness.holds(Check::Consumer);
                 self.last_message = Instant::now();
                 self.fruitless = self.fruitless.saturating_add(1);
-                self.pull = Pull::Open(Box::new(puller));
+                self.pull = Pull::Open(puller);
             }
             Err(error) => {
                 tracing::warn!(%error, failures, "the consumer waits");
@@ -96,17 +133,6 @@ impl<I: Inbox> Consumer<I> {
                 self.closed(failures.saturating_add(1));
             }
         }
-    }
-
-    async fn begin(&self) -> Result<Puller, DurableError> {
-        let failed = |why| DurableError::Pull { name: self.name, why };
-        let disconnects = self.broker.events().disconnects();
-        let connection = self.broker.connection();
-        let consumer = verify(&connection, self.name, &self.registry).await?;
-        let acks = AckConnection::open(&self.broker).await;
-        let acks = acks.map_err(|error| failed(format!("no connection for acknowledgements: {error}")))?;
-        let begun = Puller::begin(&connection, acks, consumer, disconnects, self.pin.clone()).await;
-        begun.map_err(|error| failed(error.to_string()))
     }
 
     /// Compares a silent pull with what the server says: messages that wait while nothing comes mean a stalled pull.
@@ -123,6 +149,8 @@ impl<I: Inbox> Consumer<I> {
             Err(error) => return tracing::debug!(%error, "the durable could not be looked at"),
         };
         metrics::consumer_pending(waiting);
+        // It ends by itself, with the time limit of a request.
+        tokio::spawn(puller.acks.probe(self.name));
         let silent = self.last_message.elapsed() >= WATCHDOG_EVERY && self.lanes.len() == 0;
         if waiting > 0 && is_expected && silent {
             let detail = format!("{waiting} messages wait at the server and none comes");
