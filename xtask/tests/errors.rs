@@ -28,7 +28,12 @@ const SHOWN: [(&str, &str); 11] = [
 ];
 
 /// Errors that are told elsewhere, and where.
-const ELSEWHERE: [(&str, &str, &str); 20] = [
+const ELSEWHERE: [(&str, &str, &str); 21] = [
+    (
+        "crates/mesh/src/broker/acks.rs",
+        "AckConnectionError",
+        "a cause, on the page with the pull that it keeps from beginning",
+    ),
     ("crates/mesh/src/cli.rs", "Refused", "carries the text of another error"),
     ("crates/mesh/src/config/check.rs", "ConfigErrors", "its problems are rows of the page"),
     ("crates/mesh/src/consumer/message.rs", "NoMetadata", "kept as `unroutable`, with this as detail"),
