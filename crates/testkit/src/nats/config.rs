@@ -45,7 +45,8 @@ pub(super) fn build(node: &Launcher) -> Value {
     }
     let users: Vec<Value> = node.identities.iter().filter_map(Identity::entry).collect();
     if !users.is_empty() {
-        config["authorization"] = json!({ "users": users });
+        // In seconds. The server's own two are less than a client may wait for a core beside other tests.
+        config["authorization"] = json!({ "users": users, "timeout": 20 });
     }
     if let Some(Routes { port, peers, advertised }) = &node.routes {
         let routes: Vec<String> = peers.iter().map(|peer| format!("nats://{host}:{peer}")).collect();
