@@ -92,7 +92,7 @@ impl AckConnection {
     }
 }
 
-/// Options of a client that tries each of so many servers at once, and gives up when the only one that it has left refuses.
+/// Options of a client that tries each of so many servers without a pause, and gives up when the only one that it has left refuses.
 fn once(options: ConnectOptions, servers: usize) -> ConnectOptions {
     options
         .ignore_discovered_servers()
