@@ -16,7 +16,7 @@ use async_nats::{Client, ConnectOptions, Event, ReconnectToServer, Server, Serve
 use serde::de::IgnoredAny;
 use tokio::time::timeout;
 
-use super::{ACK_TIMEOUT, Broker, CredentialsError, PATIENCE, STREAM};
+use super::{ACK_TIMEOUT, Broker, CredentialsError, STREAM, flushes};
 
 /// Nothing can listen on port 0. `async_nats` cannot be told not to reconnect, but it can be left without a server.
 const NOWHERE: &str = "127.0.0.1:0";
@@ -88,7 +88,7 @@ impl AckConnection {
 
     /// Whether everything was written within two seconds.
     pub(crate) async fn flush(&self) -> bool {
-        matches!(timeout(PATIENCE, self.client.flush()).await, Ok(Ok(())))
+        flushes(&self.client).await
     }
 }
 

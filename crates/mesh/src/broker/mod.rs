@@ -215,9 +215,13 @@ impl Broker {
     /// Whether a round trip to the server succeeds within two seconds. `connection_state()` would not tell: it stays
     /// `Connected` when the connection task is dead.
     pub(crate) async fn is_alive(&self) -> bool {
-        let client = self.connection().client;
-        matches!(tokio::time::timeout(PATIENCE, client.flush()).await, Ok(Ok(()))) && self.events.is_connected()
+        flushes(&self.connection().client).await && self.events.is_connected()
     }
+}
+
+/// Whether the client writes all that it was given within two seconds.
+pub(crate) async fn flushes(client: &Client) -> bool {
+    matches!(tokio::time::timeout(PATIENCE, client.flush()).await, Ok(Ok(())))
 }
 
 /// The servers of a cluster, separated by commas.

@@ -22,7 +22,7 @@ use async_nats::jetstream;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use crate::broker::Broker;
+use crate::broker::{Broker, flushes};
 use crate::delivery::{Delivery, Inbox, Registry};
 use crate::failure::Backoff;
 use crate::lifecycle::Readiness;
@@ -51,9 +51,6 @@ const WATCHDOG_EVERY: Duration = Duration::from_secs(10);
 
 /// The delay with which unworked messages go back at shutdown: long enough for this process to be gone.
 const HAND_BACK_DELAY: Duration = Duration::from_millis(100);
-
-/// How long a process that stops waits for its last answers to leave.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The consumer of one process.
 pub(crate) struct Consumer<I: Inbox> {
@@ -199,8 +196,8 @@ impl<I: Inbox> Consumer<I> {
             are_acks_out = puller.acks.flush().await;
             puller.release().await;
         }
-        let flushed = tokio::time::timeout(FLUSH_PATIENCE, self.broker.connection().client.flush()).await;
-        if !(are_acks_out && matches!(flushed, Ok(Ok(())))) {
+        let is_rest_out = flushes(&self.broker.connection().client).await;
+        if !(are_acks_out && is_rest_out) {
             tracing::warn!("the last acknowledgements may not have reached the broker; the inbox absorbs the repeats");
         }
     }
