@@ -326,7 +326,8 @@ async def run(arguments):
     while True:
         try:
             messages = await durable.fetch(64, timeout=5)
-        except nats.errors.TimeoutError:
+        # Not nats.errors.TimeoutError: where the server is the first to say that nothing came, the client raises its base class.
+        except TimeoutError:
             if arguments.until_idle:
                 break
             continue

@@ -47,6 +47,16 @@ def ended(occurrence, key):
 print(json.dumps([ended("a", "k"), ended("a", "k"), ended(None, "k"), ended("b", None), ended("b", "k")]))
 "#;
 
+/// Runs the subscriber with a timer that is late, so that the server is the first to say that nothing came.
+/// Left alone, the two are 0.1 ms apart.
+const LATE_TIMER: &str = r#"
+import subscriber
+from nats.aio.subscription import Subscription
+next_msg = Subscription.next_msg
+Subscription.next_msg = lambda self, timeout: next_msg(self, timeout + 30)
+subscriber.main()
+"#;
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
@@ -86,8 +96,13 @@ async fn publish(nats: &Nats, case: &Value, n: usize) {
 
 /// The subscriber of the guide as an audit, until nothing comes any more.
 async fn audit(nats: &Nats, state: &Path) -> Command {
+    audit_by(&["docs/guides/subscriber.py"], nats, state).await
+}
+
+/// The same, started by another `program`.
+async fn audit_by(program: &[&str], nats: &Nats, state: &Path) -> Command {
     let mut subscriber = python().await;
-    subscriber.args(["docs/guides/subscriber.py", "--durable", "audit", "--fact", "orders.order_cancelled"]);
+    subscriber.args(program).args(["--durable", "audit", "--fact", "orders.order_cancelled"]);
     subscriber.args(["--until-idle", "--nats", &nats.url(), "--state"]).arg(state);
     subscriber
 }
@@ -152,6 +167,14 @@ async fn the_subscriber_of_the_guide_settles_facts_once_and_parks_what_it_cannot
     let stream = jetstream::new(nats.admin().await.unwrap()).get_stream_no_info("EVT").await.unwrap();
     let info = stream.consumer_info("audit").await.unwrap();
     assert_eq!((info.num_pending, info.num_ack_pending), (0, 0), "everything is acknowledged");
+}
+
+/// nats-py raises another error then than when its own timer is the first.
+#[tokio::test]
+async fn the_subscriber_of_the_guide_outlives_a_fetch_that_the_server_ends_empty() {
+    let nats = nats(NatsOptions::new()).await;
+    let state = testkit::scratch::dir("audit").unwrap();
+    output(&mut audit_by(&["-c", LATE_TIMER], &nats, &state.path().join("audit.db")).await).await;
 }
 
 /// What a broken constraint says is looked at: only the id that is there already is a repeat.
