@@ -13,13 +13,19 @@ use std::time::Duration;
 use async_nats::jetstream::message::AckKind;
 use async_nats::jetstream::response::Response;
 use async_nats::{Client, ConnectOptions, Event, ReconnectToServer, Server, ServerAddr, ServerInfo, Subject};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use serde::de::IgnoredAny;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{ACK_TIMEOUT, Broker, CredentialsError, STREAM, flushes};
 
 /// Nothing can listen on port 0. `async_nats` cannot be told not to reconnect, but it can be left without a server.
 const NOWHERE: &str = "127.0.0.1:0";
+
+/// How long a server is ahead of the next one that is tried, as RFC 8305 has it for addresses. One that is silent takes five seconds to
+/// give up on, and the client of the process never forgets a server that it was told of.
+const HEAD_START: Duration = Duration::from_millis(250);
 
 /// Carries acknowledgements until its connection is lost or it is dropped. What is not sent by then is not sent at all.
 #[derive(Debug)]
@@ -37,29 +43,53 @@ pub(crate) enum AckConnectionError {
     Connect(#[from] async_nats::ConnectError),
     #[error("it was lost at once")]
     Lost,
+    #[error("the durable does not answer over it")]
+    Unanswered,
     #[error("the client of the process does not tell its servers")]
     NoServers,
 }
 
 impl AckConnection {
-    /// Connects to a server that has taken the client of the process.
-    pub(crate) async fn open(broker: &Broker) -> Result<Self, AckConnectionError> {
+    /// Connects to the first server over which `durable` answers, of all that the client of the process knows. Its own may take nobody
+    /// else: it is full, or shuts down.
+    ///
+    /// # Errors
+    /// That of the server which was tried first, when all have failed.
+    pub(crate) async fn open(broker: &Broker, durable: &str) -> Result<Self, AckConnectionError> {
         let pool = timeout(ACK_TIMEOUT, broker.connection().client.server_pool()).await;
-        let Ok(Ok(pool)) = pool else { return Err(AckConnectionError::NoServers) };
-        let is_proven = |server: &Server| server.did_connect && server.failed_attempts == 0;
-        let servers: Vec<ServerAddr> = pool.into_iter().filter(is_proven).map(|server| server.addr).collect();
+        let Ok(Ok(mut pool)) = pool else { return Err(AckConnectionError::NoServers) };
+        pool.sort_by_key(|server| (server.failed_attempts, !server.did_connect));
+        let attempt = |(server, turn): (Server, u32)| async move {
+            sleep(HEAD_START * turn).await;
+            Self::connect(broker, server.addr, durable).await.map_err(|error| (turn, error))
+        };
+        let mut attempts: FuturesUnordered<_> = pool.into_iter().zip(0..).map(attempt).collect();
+        let mut failure = AckConnectionError::NoServers;
+        while let Some(attempt) = attempts.next().await {
+            match attempt {
+                Ok(connection) => return Ok(connection),
+                Err((0, error)) => failure = error,
+                Err((_, error)) => tracing::debug!(%error, "a server is of no use for acknowledgements"),
+            }
+        }
+        Err(failure)
+    }
+
+    async fn connect(broker: &Broker, server: ServerAddr, durable: &str) -> Result<Self, AckConnectionError> {
         let is_ending = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&is_ending);
-        let client = once(broker.options.client(&broker.context)?, servers.len())
+        let client = once(broker.options.client(&broker.context)?)
             .name(format!("{}/{}/acks", broker.context.name, broker.context.instance))
             .event_callback(move |event| {
                 record(&seen, &event);
                 ready(())
             })
-            .connect(servers)
+            .connect(server)
             .await?;
         client.set_server_pool(NOWHERE).await.map_err(|_| AckConnectionError::Lost)?;
-        Ok(Self { client, is_ending })
+        let connection = Self { client, is_ending };
+        connection.probe(durable).await;
+        if connection.is_ending() { Err(AckConnectionError::Unanswered) } else { Ok(connection) }
     }
 
     /// Whether it is lost or of no use, or its server has announced that it shuts down.
@@ -92,11 +122,11 @@ impl AckConnection {
     }
 }
 
-/// Options of a client that tries each of so many servers without a pause, and gives up when the only one that it has left refuses.
-fn once(options: ConnectOptions, servers: usize) -> ConnectOptions {
+/// Options of a client that gives up when its only server refuses.
+fn once(options: ConnectOptions) -> ConnectOptions {
     options
         .ignore_discovered_servers()
-        .max_reconnects(servers.max(1))
+        .max_reconnects(1)
         .reconnect_delay_callback(|_| Duration::ZERO)
         // The client's own choice would come to the same end, and log it as an error.
         .reconnect_to_server_callback(|pool: Vec<Server>, last: ServerInfo| {

@@ -1,9 +1,11 @@
 use std::time::Duration;
 
 use testkit::nats::Operator;
-use testkit::{Nats, NatsCluster, NatsOptions, Proxy, wait};
+use testkit::{Direction, Nats, NatsCluster, NatsOptions, Proxy, wait};
 
 use super::*;
+
+const DECLARATIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../nats");
 
 fn options(nats: &Nats, tls: NatsTls) -> BrokerOptions {
     BrokerOptions { url: nats.url(), credentials: None, tls }
@@ -107,10 +109,11 @@ async fn whoever_stays_with_a_replaced_client_is_told_that_its_connection_is_los
 #[tokio::test]
 async fn a_connection_for_acknowledgements_is_not_made_again() {
     let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    nats.apply(DECLARATIONS).await.unwrap();
     let proxy = Proxy::start(nats.address()).await.unwrap();
     let orders = broker(BrokerOptions { url: proxy.through(&nats.url()), ..options(&nats, NatsTls::default()) }).await;
     orders.events().connected().await;
-    let acks = AckConnection::open(&orders).await.unwrap();
+    let acks = AckConnection::open(&orders, "orders").await.unwrap();
     assert!(acks.acknowledge("place".into()).await && !acks.is_ending());
 
     proxy.reset();
@@ -124,15 +127,63 @@ async fn a_connection_for_acknowledgements_is_not_made_again() {
     assert_eq!(proxy.accepted(), 3, "two at first, and the client of the process once more");
 }
 
+/// Proxies to one server stand for the nodes of a cluster.
+#[tokio::test]
+async fn a_connection_for_acknowledgements_is_made_although_the_node_of_the_process_takes_nobody_else() {
+    let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    nats.apply(DECLARATIONS).await.unwrap();
+    let nodes = [Proxy::start(nats.address()).await.unwrap(), Proxy::start(nats.address()).await.unwrap()];
+    let url = nodes.each_ref().map(|node| node.through(&nats.url())).join(",");
+    let orders = broker(BrokerOptions { url, ..options(&nats, NatsTls::default()) }).await;
+    orders.events().connected().await;
+    nodes.iter().find(|node| node.accepted() == 1).unwrap().refuse().await;
+
+    AckConnection::open(&orders, "orders").await.unwrap();
+    assert_eq!(nodes.each_ref().map(Proxy::accepted), [1, 1]);
+}
+
+#[tokio::test]
+async fn a_connection_for_acknowledgements_does_not_wait_until_a_silent_node_is_given_up() {
+    let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    nats.apply(DECLARATIONS).await.unwrap();
+    let orders = broker(options(&nats, NatsTls::default())).await;
+    orders.events().connected().await;
+    let [first, second] = [Proxy::start(nats.address()).await.unwrap(), Proxy::start(nats.address()).await.unwrap()];
+    let pool = [&first, &second].map(|node| node.through(&nats.url()));
+    orders.connection().client.set_server_pool(pool.to_vec()).await.unwrap();
+    first.blackhole(Direction::ToClient);
+    second.blackhole(Direction::ToClient);
+
+    // Only the first ever answers, and only once the second is being tried: one after the other, neither would do.
+    let (acks, ()) = tokio::join!(AckConnection::open(&orders, "orders"), async {
+        wait::until("the second to be tried", Duration::from_secs(20), || async {
+            if second.accepted() == 1 { Ok(()) } else { Err("not yet") }
+        })
+        .await
+        .unwrap();
+        first.heal().await.unwrap();
+    });
+    acks.unwrap();
+}
+
+#[tokio::test]
+async fn a_connection_for_acknowledgements_is_of_no_use_where_the_durable_does_not_answer() {
+    let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    let orders = broker(options(&nats, NatsTls::default())).await;
+    orders.events().connected().await;
+    let refused = AckConnection::open(&orders, "orders").await.unwrap_err();
+    assert_eq!(refused.to_string(), "the durable does not answer over it");
+}
+
 #[tokio::test]
 async fn a_connection_for_acknowledgements_is_left_when_its_node_is_cut_off_from_the_cluster() {
     let cluster = NatsCluster::start(3, NatsOptions::new().linked()).await.unwrap();
-    cluster.apply(concat!(env!("CARGO_MANIFEST_DIR"), "/../../nats")).await.unwrap();
+    cluster.apply(DECLARATIONS).await.unwrap();
     let orders = broker(options(cluster.node(0), NatsTls::default())).await;
     orders.events().connected().await;
-    let acks = AckConnection::open(&orders).await.unwrap();
-    acks.probe("orders").await;
-    assert!(!acks.is_ending());
+    // Another node may be quicker to answer.
+    orders.connection().client.set_server_pool(cluster.node(0).url()).await.unwrap();
+    let acks = AckConnection::open(&orders, "orders").await.unwrap();
 
     cluster.isolate(0);
     wait::until("a probe that fails", Duration::from_secs(60), || async {

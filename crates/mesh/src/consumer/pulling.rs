@@ -64,7 +64,7 @@ async fn begin<C>(name: &'static str, broker: Arc<Broker>, registry: Registry<C>
     let disconnects = broker.events().disconnects();
     let connection = broker.connection();
     let consumer = verify(&connection, name, &registry).await?;
-    let acks = AckConnection::open(&broker).await;
+    let acks = AckConnection::open(&broker, name).await;
     let acks = acks.map_err(|error| failed(format!("no connection for acknowledgements: {error}")))?;
     let begun = Puller::begin(&connection, acks, consumer, disconnects, pin).await;
     begun.map(Box::new).map_err(|error| failed(error.to_string()))

@@ -1,14 +1,18 @@
 //! The broker comes back with an older stream: an acknowledgement from before settles nothing that has taken its place.
 
+use std::net::SocketAddr;
+
+use async_nats::jetstream;
 use async_nats::jetstream::consumer::PullConsumer;
 use envelope::Event;
 use futures_util::StreamExt;
 use mesh::testing::{Running, message};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use testkit::{Direction, Proxy, StoreCopy, wait};
+use testkit::{Direction, Nats, NatsOptions, Proxy, StoreCopy, wait};
 use uuid::Uuid;
 
+use super::durable::until_trouble;
 use super::faults::until_entered;
 use crate::probe::{Act, AnswerOpened, LOCK, Opened, SERVICE, service};
 use crate::world::{self, PATIENCE, World};
@@ -90,21 +94,82 @@ async fn an_acknowledgement_that_was_on_its_way_does_not_settle_the_fact_in_its_
     running.stop().await.unwrap();
 }
 
+/// A service that pulls through a proxy, and has acknowledged a fact and its answer.
+async fn pulling(world: &World, subscriber: &AnswerOpened) -> (Running, Proxy) {
+    let proxy = Proxy::start(world.nats.address()).await.unwrap();
+    let config = world::config(&world.database_url, &proxy.through(&world.nats.url()));
+    let running = Running::start(service().subscribe(subscriber.clone()), config).await.unwrap();
+    open(world, 1).await;
+    world.until_acknowledged(2).await;
+    assert_eq!(proxy.accepted(), 2, "the client of the process, and then that for acknowledgements");
+    (running, proxy)
+}
+
+/// Takes over the port of `proxy` for `server`, as a load balancer does. The connections that exist go on.
+async fn divert(proxy: &Proxy, server: SocketAddr) -> Proxy {
+    proxy.refuse().await;
+    Proxy::start_on(proxy.address().port(), server).await.unwrap()
+}
+
+async fn until_accepted(proxy: &Proxy, connections: u64) {
+    wait::until("a connection", PATIENCE, || async {
+        if proxy.accepted() >= connections { Ok(()) } else { Err(proxy.accepted()) }
+    })
+    .await
+    .unwrap();
+}
+
 /// Were the pull to go on, everything would come again for ever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pull_that_has_lost_only_its_connection_for_acknowledgements_is_built_again() {
-    let world = World::start().await;
-    let proxy = Proxy::start(world.nats.address()).await.unwrap();
-    let config = world::config(&world.database_url, &proxy.through(&world.nats.url()));
-    let subscriber = AnswerOpened::always();
-    let running = Running::start(service().subscribe(subscriber.clone()), config).await.unwrap();
-    open(&world, 1).await;
-    world.until_acknowledged(2).await;
+    let (world, subscriber) = (World::start().await, AnswerOpened::always());
+    let (running, proxy) = pulling(&world, &subscriber).await;
 
-    assert_eq!(proxy.accepted(), 2, "the client of the process, and then that for acknowledgements");
     proxy.reset_after(1);
     open(&world, 2).await;
     world.until_acknowledged(4).await;
     assert_eq!((subscriber.entries().len(), proxy.accepted()), (2, 3));
+    running.stop().await.unwrap();
+}
+
+/// That server still answers every ping and takes every acknowledgement, as a node does that is cut off from its cluster.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pull_that_acknowledges_to_a_server_which_has_lost_its_durable_is_built_again() {
+    let (world, subscriber) = (World::start().await, AnswerOpened::always());
+    let apart = Nats::start(NatsOptions::new()).await.unwrap();
+    world::declare_stream(&apart, &world::stream(), &world::durable()).await;
+    let (running, proxy) = pulling(&world, &subscriber).await;
+
+    let astray = divert(&proxy, apart.address()).await;
+    proxy.reset_after(1);
+    until_accepted(&astray, 1).await;
+    open(&world, 2).await;
+    world.until_count("select count(*) from effect", 2).await;
+    astray.refuse().await;
+    proxy.heal().await.unwrap();
+    jetstream::new(apart.admin().await.unwrap()).delete_stream(mesh::STREAM).await.unwrap();
+
+    until_accepted(&proxy, 3).await;
+    world.until_acknowledged(4).await;
+    assert_eq!(subscriber.entries().len(), 2);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_service_that_gets_no_connection_for_acknowledgements_says_so_and_pulls_nothing_meanwhile() {
+    let (world, subscriber) = (World::start().await, AnswerOpened::always());
+    let (running, proxy) = pulling(&world, &subscriber).await;
+
+    let silent = divert(&proxy, world.nats.address()).await;
+    silent.blackhole(Direction::ToClient);
+    proxy.reset_after(1);
+    until_accepted(&silent, 1).await;
+    open(&world, 2).await;
+    until_trouble(&running, "no connection for acknowledgements").await;
+    assert_eq!(subscriber.entries().len(), 1);
+
+    silent.heal().await.unwrap();
+    world.until_acknowledged(4).await;
+    until_trouble(&running, "").await;
     running.stop().await.unwrap();
 }
