@@ -23,7 +23,12 @@ impl Writes {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(write);
     }
 
-    /// Whether the buckets hold all of it, or what was written over it. A server that came back with an older store does not.
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+
+    /// Whether the buckets hold all of it, or a later revision. A server that came back with an older store does not, until somebody
+    /// writes those keys there.
     pub(super) async fn are_held(&self, broker: &Arc<Broker>) -> Result<bool, KvError> {
         let writes = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         for Write { bucket, key, revision } in writes {

@@ -131,3 +131,44 @@ async fn a_handler_whose_writes_were_lost_runs_again() {
     assert_eq!(*writes.borrow(), 2);
     running.stop().await.unwrap();
 }
+
+/// Revisions are given out anew after a loss: a later one does not say that the handler's was ever there.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_handler_whose_writes_were_lost_runs_again_although_another_has_written_the_key_since() {
+    let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
+    world.publish(&fact(1, 7), Uuid::from_u128(0xF1), "0").await;
+    let before = StoreCopy::take(&world.nats).await.unwrap();
+    world.nats.restart().await.unwrap();
+    let ((written, writes), (go_on, told)) = (watch::channel(0), watch::channel(false));
+    let subscriber = Remember { written, go_on: told };
+    let running = world.run(Service::without_database(SERVICE, "test").bucket("memory").subscribe(subscriber)).await;
+    writes.clone().wait_for(|written| *written == 1).await.unwrap();
+    before.put_back(&world.nats).await.unwrap();
+    world.nats.restart().await.unwrap();
+    let key = Uuid::from_u128(1).to_string();
+    world.put("memory_probe", &key, &json!(8)).await;
+    world.put("memory_probe", &key, &json!(9)).await;
+    go_on.send_replace(true);
+    world.until_acknowledged().await;
+    assert_eq!(world.entries("memory_probe").await, [(key, json!(7))]);
+    running.stop().await.unwrap();
+}
+
+/// The price of the test above is not paid for a mere restart.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_handler_whose_writes_were_only_written_over_does_not_run_again() {
+    let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
+    world.publish(&fact(1, 7), Uuid::from_u128(0xF1), "0").await;
+    let ((written, writes), (go_on, told)) = (watch::channel(0), watch::channel(false));
+    let subscriber = Remember { written, go_on: told };
+    let running = world.run(Service::without_database(SERVICE, "test").bucket("memory").subscribe(subscriber)).await;
+    writes.clone().wait_for(|written| *written == 1).await.unwrap();
+    world.nats.kill9().await;
+    world.nats.restart().await.unwrap();
+    let key = Uuid::from_u128(1).to_string();
+    world.put("memory_probe", &key, &json!(8)).await;
+    go_on.send_replace(true);
+    world.until_acknowledged().await;
+    assert_eq!(world.entries("memory_probe").await, [(key, json!(8))]);
+    running.stop().await.unwrap();
+}

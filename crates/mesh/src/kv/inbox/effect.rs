@@ -55,17 +55,21 @@ impl KvInbox {
         let (attempt, instance) = (execution.attempt, self.context.instance);
         let no_effect = if let Handled::NoEffect(reason) = done.handled { Some(reason) } else { None };
         let entry = entry_key(execution.incoming.id(), execution.name);
-        let is_settled = self.change_from(Some(done.claim.clone()), &entry, |found| match found {
-            Some(entry) if entry.state == State::Settled => (None, true),
-            // There is a letter of it now, which stays until it is run again. What ran for the letter is its end.
-            Some(entry) if entry.is_concluded() && execution.letter.is_none() => (None, false),
-            _ => (Some(Entry::settled(attempt, instance, no_effect).over(found)), true),
-        });
-        if !is_settled.await? {
-            return Ok(Recorded::Kept);
-        }
         // Without a disconnection the server is the one that has acknowledged the handler's writes.
-        if done.disconnects == self.broker.events().disconnects() || done.writes.are_held(&self.broker).await? {
+        let may_be_lost = || !done.writes.is_empty() && done.disconnects != self.broker.events().disconnects();
+        let recorded = self.change_from(Some(done.claim.clone()), &entry, |found| match found {
+            Some(entry) if entry.state == State::Settled => (None, Recorded::Settled),
+            // There is a letter of it now, which stays until it is run again. What ran for the letter is its end.
+            Some(entry) if entry.is_concluded() && execution.letter.is_none() => (None, Recorded::Kept),
+            // The claim is older than the writes, and gone. Their revisions would not tell: those are given out anew.
+            _ if found.is_none_or(|entry| self.is_foreign_claim(entry)) && may_be_lost() => (None, Recorded::Lost),
+            _ => (Some(Entry::settled(attempt, instance, no_effect).over(found)), Recorded::Settled),
+        });
+        match recorded.await? {
+            Recorded::Settled => {}
+            other => return Ok(other),
+        }
+        if !may_be_lost() || done.writes.are_held(&self.broker).await? {
             return Ok(Recorded::Settled);
         }
         self.change(&entry, |found| (Some(Entry::claimed(attempt, instance, Vec::new()).over(found)), ())).await?;
