@@ -1,5 +1,6 @@
 //! The broker goes away, and with it the bucket; or what a handler needs: deliveries wait, no attempt is used up, no effect is repeated.
 
+use mesh::testing::RunningKv;
 use mesh::{Failure, Handled, Kv, Lifetime, Received, Service, Subscriber};
 use serde_json::json;
 use testkit::{StoreCopy, wait};
@@ -110,6 +111,15 @@ impl Subscriber<Kv> for Remember {
     }
 }
 
+/// A service whose handler has written once and waits; how often it has written; and what lets it return.
+async fn remembering(world: &World) -> (RunningKv, watch::Receiver<u32>, watch::Sender<bool>) {
+    let ((written, mut writes), (go_on, told)) = (watch::channel(0), watch::channel(false));
+    let subscriber = Remember { written, go_on: told };
+    let running = world.run(Service::without_database(SERVICE, "test").bucket("memory").subscribe(subscriber)).await;
+    writes.wait_for(|written| *written == 1).await.unwrap();
+    (running, writes, go_on)
+}
+
 /// Its record cannot be written; when the server is back, it has forgotten what the handler wrote.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_whose_writes_were_lost_runs_again() {
@@ -117,11 +127,7 @@ async fn a_handler_whose_writes_were_lost_runs_again() {
     world.publish(&fact(1, 7), Uuid::from_u128(0xF1), "0").await;
     let before = StoreCopy::take(&world.nats).await.unwrap();
     world.nats.restart().await.unwrap();
-    let ((written, writes), (go_on, told)) = (watch::channel(0), watch::channel(false));
-    let subscriber = Remember { written, go_on: told };
-    let service = Service::without_database(SERVICE, "test").bucket("memory").subscribe(subscriber);
-    let running = world.run(service).await;
-    writes.clone().wait_for(|written| *written == 1).await.unwrap();
+    let (running, writes, go_on) = remembering(&world).await;
     before.put_back(&world.nats).await.unwrap();
     go_on.send_replace(true);
     world.nats.restart().await.unwrap();
@@ -139,10 +145,7 @@ async fn a_handler_whose_writes_were_lost_runs_again_although_another_has_writte
     world.publish(&fact(1, 7), Uuid::from_u128(0xF1), "0").await;
     let before = StoreCopy::take(&world.nats).await.unwrap();
     world.nats.restart().await.unwrap();
-    let ((written, writes), (go_on, told)) = (watch::channel(0), watch::channel(false));
-    let subscriber = Remember { written, go_on: told };
-    let running = world.run(Service::without_database(SERVICE, "test").bucket("memory").subscribe(subscriber)).await;
-    writes.clone().wait_for(|written| *written == 1).await.unwrap();
+    let (running, _, go_on) = remembering(&world).await;
     before.put_back(&world.nats).await.unwrap();
     world.nats.restart().await.unwrap();
     let key = Uuid::from_u128(1).to_string();
@@ -159,10 +162,7 @@ async fn a_handler_whose_writes_were_lost_runs_again_although_another_has_writte
 async fn a_handler_whose_writes_were_only_written_over_does_not_run_again() {
     let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
     world.publish(&fact(1, 7), Uuid::from_u128(0xF1), "0").await;
-    let ((written, writes), (go_on, told)) = (watch::channel(0), watch::channel(false));
-    let subscriber = Remember { written, go_on: told };
-    let running = world.run(Service::without_database(SERVICE, "test").bucket("memory").subscribe(subscriber)).await;
-    writes.clone().wait_for(|written| *written == 1).await.unwrap();
+    let (running, _, go_on) = remembering(&world).await;
     world.nats.kill9().await;
     world.nats.restart().await.unwrap();
     let key = Uuid::from_u128(1).to_string();
