@@ -177,11 +177,6 @@ impl Bucket {
         }
     }
 
-    /// Which write of the bucket the newest entry of this key is, or the mark that it was deleted.
-    pub(super) async fn revision(&self, key: &str) -> Result<u64, KvError> {
-        Ok(self.last(key).await?.map_or(ABSENT, |message| message.sequence))
-    }
-
     /// The same, when the newest message is the mark of a deletion.
     async fn any_before(&self, pattern: &str, mark: u64) -> Result<Option<String>, KvError> {
         let mut from = 1;
@@ -197,7 +192,8 @@ impl Bucket {
         Ok(None)
     }
 
-    async fn last(&self, pattern: &str) -> Result<Option<StreamMessage>, KvError> {
+    /// The newest message that the pattern takes: an entry, or the mark that one was deleted.
+    pub(super) async fn last(&self, pattern: &str) -> Result<Option<StreamMessage>, KvError> {
         let stream = self.stream().await?;
         let last = stream.raw_message_builder().last_by_subject(self.subject(pattern)).send().await;
         self.found(last.map_err(|error| (error.kind(), error.to_string())))
@@ -214,7 +210,14 @@ impl Bucket {
         }
     }
 
-    async fn put(&self, key: &str, value: Bytes, headers: HeaderMap, revision: u64) -> Result<u64, KvError> {
+    async fn put(&self, key: &str, value: Bytes, mut headers: HeaderMap, revision: u64) -> Result<u64, KvError> {
+        if let Some(writes) = &self.writes {
+            // This write would hide the loss of an earlier one, or replace what has its revision now.
+            if !writes.are_held(&self.broker).await? {
+                return Err(self.unavailable("it may have come back without an earlier write of this handler"));
+            }
+            writes.sign(&mut headers);
+        }
         let write = Write::new(self.subject(key), headers, value, revision);
         let written = match &self.together {
             Some(together) => together.store(write).await,

@@ -131,8 +131,7 @@ impl Entry {
         Self { state: State::Settled, attempt, instance, history: Vec::new(), no_effect, redrive: None }
     }
 
-    /// The same with the history of what was `found`, and what that was run for: a server that comes back with an older store
-    /// may have lost the effect, and then the claim is to be as it was.
+    /// The same with the history of what was `found`, and what that was run for.
     pub(super) fn over(self, found: Option<&Self>) -> Self {
         let (history, redrive) = found.map(|found| (found.history.clone(), found.redrive)).unwrap_or_default();
         Self { history, redrive, ..self }

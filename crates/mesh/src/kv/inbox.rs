@@ -268,12 +268,11 @@ impl Inbox for KvInbox {
             Err(error) => return Ended::Outage(error.to_string()),
         };
         failpoints::hit("consume.after_inbox_insert");
-        let disconnects = self.broker.events().disconnects();
         let mut kv = Kv::new(Arc::clone(&self.broker), Arc::clone(&self.context));
         match handler.run(&mut kv).await {
             Ok(handled) => {
                 failpoints::hit("consume.before_commit");
-                self.settle(&execution, Done { handled, writes: kv.writes, disconnects, claim }).await
+                self.settle(&execution, Done { handled, writes: kv.writes, claim }).await
             }
             Err(failure) => Ended::Failed(failure),
         }

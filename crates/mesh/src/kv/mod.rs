@@ -6,9 +6,10 @@
 //! a settlement. Each write replaces exactly the revision that was read.
 //!
 //! An effect therefore happens **at least once**, and twice only when a process ends, or is cut off from the bucket for
-//! longer than an execution may take, between the effect and its record, or when the server came back without it. Whoever
-//! receives it can tell: the id of the fact is the same each time. A claim that a process left behind is an execution like
-//! any other: it is counted, and the delivery is tried again when the claim has stood for longer than an execution takes.
+//! longer than an execution may take, between the effect and its record; or when the connection was lost there, and a key
+//! that the handler wrote has no longer what it wrote. Whoever receives it can tell: the id of the fact is the same each time.
+//! A claim that a process left behind is an execution like any other: it is counted, and the delivery is tried again when the
+//! claim has stood for longer than an execution takes.
 
 pub(crate) mod bucket;
 pub(crate) mod dead;
@@ -49,7 +50,8 @@ pub struct Kv {
 
 impl Kv {
     pub(crate) fn new(broker: Arc<Broker>, context: Arc<ServiceContext>) -> Self {
-        Self { broker, context, writes: Writes::default() }
+        let writes = Writes::of(context.clock.draw_id(), &broker);
+        Self { broker, context, writes }
     }
 
     /// The service's own bucket `<name>_<service>`.

@@ -8,6 +8,7 @@ mod crashes;
 mod dead_letters;
 mod deliveries;
 mod kept;
+mod lost_writes;
 mod outages;
 mod probe;
 mod world;

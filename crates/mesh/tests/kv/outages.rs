@@ -1,14 +1,12 @@
 //! The broker goes away, and with it the bucket; or what a handler needs: deliveries wait, no attempt is used up, no effect is repeated.
 
-use mesh::testing::RunningKv;
-use mesh::{Failure, Handled, Kv, Lifetime, Received, Service, Subscriber};
 use serde_json::json;
 use testkit::{StoreCopy, wait};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::probe::{Act, Happened, SERVICE, SendNote, fact, service};
-use crate::world::{PATIENCE, World, bucket, dead, inbox};
+use crate::probe::{Act, SERVICE, SendNote, fact, service};
+use crate::world::{PATIENCE, World};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_effect_whose_record_could_not_be_written_is_recorded_later_and_not_repeated() {
@@ -88,87 +86,5 @@ async fn the_end_of_a_fact_that_the_stream_has_lost_does_not_acknowledge_the_one
     assert_eq!(open.await.unwrap(), 1, "the second is still in its handler");
     second.send_replace(true);
     world.until_acknowledged().await;
-    running.stop().await.unwrap();
-}
-
-/// Remembers each fact in a bucket, and returns when the test says so.
-struct Remember {
-    written: watch::Sender<u32>,
-    go_on: watch::Receiver<bool>,
-}
-
-impl Subscriber<Kv> for Remember {
-    type Event = Happened;
-    const NAME: &'static str = "remember";
-
-    async fn handle(&self, kv: &mut Kv, received: Received<Happened>) -> Result<Handled, Failure> {
-        let (memory, key) = (kv.bucket("memory"), received.event.id.to_string());
-        let known = memory.get::<u32>(&key).await?.map_or(0, |found| found.revision);
-        memory.update(&key, &received.event.n, known, Lifetime::OfBucket).await?;
-        self.written.send_modify(|written| *written += 1);
-        drop(self.go_on.clone().wait_for(|told| *told).await);
-        Ok(Handled::Effect)
-    }
-}
-
-/// A service whose handler has written once and waits; how often it has written; and what lets it return.
-async fn remembering(world: &World) -> (RunningKv, watch::Receiver<u32>, watch::Sender<bool>) {
-    let ((written, mut writes), (go_on, told)) = (watch::channel(0), watch::channel(false));
-    let subscriber = Remember { written, go_on: told };
-    let running = world.run(Service::without_database(SERVICE, "test").bucket("memory").subscribe(subscriber)).await;
-    writes.wait_for(|written| *written == 1).await.unwrap();
-    (running, writes, go_on)
-}
-
-/// Its record cannot be written; when the server is back, it has forgotten what the handler wrote.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_whose_writes_were_lost_runs_again() {
-    let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
-    world.publish(&fact(1, 7), Uuid::from_u128(0xF1), "0").await;
-    let before = StoreCopy::take(&world.nats).await.unwrap();
-    world.nats.restart().await.unwrap();
-    let (running, writes, go_on) = remembering(&world).await;
-    before.put_back(&world.nats).await.unwrap();
-    go_on.send_replace(true);
-    world.nats.restart().await.unwrap();
-    world.until_acknowledged().await;
-    let key = Uuid::from_u128(1).to_string();
-    assert_eq!(world.entries("memory_probe").await, [(key, json!(7))]);
-    assert_eq!(*writes.borrow(), 2);
-    running.stop().await.unwrap();
-}
-
-/// Revisions are given out anew after a loss: a later one does not say that the handler's was ever there.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_whose_writes_were_lost_runs_again_although_another_has_written_the_key_since() {
-    let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
-    world.publish(&fact(1, 7), Uuid::from_u128(0xF1), "0").await;
-    let before = StoreCopy::take(&world.nats).await.unwrap();
-    world.nats.restart().await.unwrap();
-    let (running, _, go_on) = remembering(&world).await;
-    before.put_back(&world.nats).await.unwrap();
-    world.nats.restart().await.unwrap();
-    let key = Uuid::from_u128(1).to_string();
-    world.put("memory_probe", &key, &json!(8)).await;
-    world.put("memory_probe", &key, &json!(9)).await;
-    go_on.send_replace(true);
-    world.until_acknowledged().await;
-    assert_eq!(world.entries("memory_probe").await, [(key, json!(7))]);
-    running.stop().await.unwrap();
-}
-
-/// The price of the test above is not paid for a mere restart.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_whose_writes_were_only_written_over_does_not_run_again() {
-    let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
-    world.publish(&fact(1, 7), Uuid::from_u128(0xF1), "0").await;
-    let (running, _, go_on) = remembering(&world).await;
-    world.nats.kill9().await;
-    world.nats.restart().await.unwrap();
-    let key = Uuid::from_u128(1).to_string();
-    world.put("memory_probe", &key, &json!(8)).await;
-    go_on.send_replace(true);
-    world.until_acknowledged().await;
-    assert_eq!(world.entries("memory_probe").await, [(key, json!(8))]);
     running.stop().await.unwrap();
 }

@@ -12,8 +12,6 @@ use crate::subscriber::Handled;
 pub(super) struct Done {
     pub(super) handled: Handled,
     pub(super) writes: Writes,
-    /// How often the connection had been lost when it began.
-    pub(super) disconnects: u64,
     /// Its claim, as it was written just before.
     pub(super) claim: Found<Entry>,
 }
@@ -23,7 +21,7 @@ enum Recorded {
     Settled,
     /// There is a dead letter, which is a record of its own.
     Kept,
-    /// The server came back with an older store, and the handler has to run again.
+    /// The server may have come back with an older store, and the handler has to run again.
     Lost,
 }
 
@@ -41,7 +39,9 @@ impl KvInbox {
                         tracing::warn!(subscriber = key.1, event = %key.0, "handled after it was kept as a dead letter");
                         Ended::Settled(Verdict::Duplicate)
                     }
-                    Recorded::Lost => Ended::Outage("the server came back without what the handler wrote".to_owned()),
+                    Recorded::Lost => {
+                        Ended::Outage("the server may have come back without what the handler wrote".to_owned())
+                    }
                 }
             }
             Err(error) => {
@@ -52,27 +52,30 @@ impl KvInbox {
     }
 
     async fn record(&self, execution: &Execution, done: &Done) -> Result<Recorded, KvError> {
+        let entry = entry_key(execution.incoming.id(), execution.name);
+        // Before, so that no settlement of what is lost stands, should the process end. And after: the server may go in between.
+        let at_the_look = self.broker.events().disconnects();
+        if done.writes.are_held(&self.broker).await? {
+            match self.write_settlement(execution, done, &entry).await? {
+                Recorded::Settled if !done.writes.are_held_since(at_the_look, &self.broker).await? => {}
+                recorded => return Ok(recorded),
+            }
+        }
+        // Also the settlement of an earlier try, which had no answer. That of another replica is of an execution of its own.
+        let is_ours = |entry: &Entry| entry.state == State::Settled && entry.instance == self.context.instance;
+        self.change(&entry, |found| (found.is_some_and(is_ours).then(|| done.claim.value.clone()), Recorded::Lost))
+            .await
+    }
+
+    async fn write_settlement(&self, execution: &Execution, done: &Done, entry: &str) -> Result<Recorded, KvError> {
         let (attempt, instance) = (execution.attempt, self.context.instance);
         let no_effect = if let Handled::NoEffect(reason) = done.handled { Some(reason) } else { None };
-        let entry = entry_key(execution.incoming.id(), execution.name);
-        // Without a disconnection the server is the one that has acknowledged the handler's writes.
-        let may_be_lost = || !done.writes.is_empty() && done.disconnects != self.broker.events().disconnects();
-        let recorded = self.change_from(Some(done.claim.clone()), &entry, |found| match found {
+        self.change_from(Some(done.claim.clone()), entry, |found| match found {
             Some(entry) if entry.state == State::Settled => (None, Recorded::Settled),
             // There is a letter of it now, which stays until it is run again. What ran for the letter is its end.
             Some(entry) if entry.is_concluded() && execution.letter.is_none() => (None, Recorded::Kept),
-            // The claim is older than the writes, and gone. Their revisions would not tell: those are given out anew.
-            _ if found.is_none_or(|entry| self.is_foreign_claim(entry)) && may_be_lost() => (None, Recorded::Lost),
             _ => (Some(Entry::settled(attempt, instance, no_effect).over(found)), Recorded::Settled),
-        });
-        match recorded.await? {
-            Recorded::Settled => {}
-            other => return Ok(other),
-        }
-        if !may_be_lost() || done.writes.are_held(&self.broker).await? {
-            return Ok(Recorded::Settled);
-        }
-        self.change(&entry, |found| (Some(Entry::claimed(attempt, instance, Vec::new()).over(found)), ())).await?;
-        Ok(Recorded::Lost)
+        })
+        .await
     }
 }

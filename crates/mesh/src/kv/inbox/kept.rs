@@ -54,6 +54,8 @@ impl KvInbox {
                         Err(error) => return Err(error),
                     }
                 }
+                // Its letter stays until it is known that the server has what the handler wrote.
+                Requeue::Settled if self.is_unrecorded(read_as, subscriber) => return Ok(Requeue::Ours(counted + 1)),
                 met => return Ok(met),
             }
         }

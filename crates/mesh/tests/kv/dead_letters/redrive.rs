@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use mesh::{Failure, Handled, Kv, Received, Subscriber};
 use serde_json::json;
 use testkit::wait;
@@ -11,8 +12,9 @@ use uuid::Uuid;
 
 use super::asking::Operator;
 use super::{Fault, id, publish, reasons, run_until_kept, since, until_left};
+use crate::lost_writes::{declare_memory, lose_memory, remember};
 use crate::probe::{Act, Happened, SendNote, fact, service};
-use crate::world::{PATIENCE, World};
+use crate::world::{PATIENCE, World, bucket, dead, inbox};
 
 /// Another subscriber of the same fact.
 #[derive(Debug, Clone, Default)]
@@ -220,5 +222,35 @@ async fn what_the_inbox_has_forgotten_is_not_redriven() {
     let preview = Operator::of(&world).await.preview("redrive", json!({})).await;
     assert_eq!((&preview["eligible"], &preview["too_old"], &preview["blocked"]), (&json!(0), &json!(1), &json!(1)));
     assert_eq!(preview["token"], json!(null), "there is nothing to do");
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_letter_whose_settlement_was_kept_and_whose_writes_were_lost_runs_again() {
+    let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
+    run_until_kept(&world, &Fault::new().rejecting(), &[(1, 1)], 1).await.stop().await.unwrap();
+    let (running, mut writes, go_on) = remember(&world).await;
+    let operator = Operator::of(&world).await;
+    tokio::select! {
+        done = operator.redrive(json!({}), 1) => panic!("it ended while its handler waits: {done}"),
+        written = writes.wait_for(|written| *written == 1) => drop(written.unwrap()),
+    }
+    // As after a settlement that was stored and not answered; and what the handler wrote cannot be asked for.
+    let mut settled = world.entry(id(1, 1)).await;
+    settled["state"] = json!("settled");
+    world.put("inbox_probe", &format!("send-note.{}", id(1, 1)), &settled).await;
+    lose_memory(&world).await;
+    world.nats.restart().await.unwrap();
+    let client = world.jetstream().await.client();
+    let mut looks = client.subscribe("$JS.API.STREAM.MSG.GET.KV_memory_probe").await.unwrap();
+    client.flush().await.unwrap();
+    go_on.send_replace(true);
+    // The second look is of a later try.
+    for _ in 0..2 {
+        tokio::time::timeout(PATIENCE, looks.next()).await.unwrap().unwrap();
+    }
+    declare_memory(&world).await;
+    until_left(&world, 0).await;
+    assert_eq!(*writes.borrow(), 2);
     running.stop().await.unwrap();
 }
