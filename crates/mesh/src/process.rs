@@ -3,6 +3,7 @@
 pub(crate) mod check;
 mod outage;
 mod pools;
+mod stranded;
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -217,7 +218,7 @@ fn spawn(
 }
 
 /// Starts what looks after the past: comparing what was published with the stream and removing what is no longer needed, which
-/// one replica does for all, and telling what keeps PostgreSQL from removing dead rows.
+/// one replica does for all, telling what keeps PostgreSQL from removing dead rows, and ending what its clock has left behind.
 fn look_after_the_past(config: &Config, mesh: &Mesh, broker: &Arc<Broker>) {
     let (lifecycle, retention) = (mesh.lifecycle(), config.retention);
     let parts = || (mesh.pool().clone(), Arc::clone(mesh.context()), Arc::clone(broker), lifecycle.soft().clone());
@@ -227,6 +228,7 @@ fn look_after_the_past(config: &Config, mesh: &Mesh, broker: &Arc<Broker>) {
     let (pool, context, connection, soft) = parts();
     lifecycle.spawn("janitor", Janitor::new(pool, context, connection, soft, retention).run());
     lifecycle.spawn("vacuum", vacuum::watch(mesh.pool().clone(), lifecycle.soft().clone()));
+    lifecycle.spawn("stranded", stranded::watch(mesh.pool().clone(), lifecycle.soft().clone()));
 }
 
 /// Answers control requests over whatever client is in use.

@@ -18,6 +18,7 @@ mod probe;
 mod reconcile;
 mod relay;
 mod roles;
+mod stranded;
 mod timers;
 mod versions;
 mod world;

@@ -42,18 +42,7 @@ impl Run<'_> {
         let _held = lock.lock().await;
         postgres.put_clock(seconds)?;
         hold(millis).await;
-        postgres.put_clock(0)?;
-        if seconds > 0 { self.end_waits_from_the_future(service).await } else { Ok(()) }
-    }
-
-    /// Time-outs and the search for deadlocks are due by the server's clock. Under libfaketime none comes while that is ahead, and once
-    /// it is put back they are half an hour away: a deadlock of that time stands until an operator ends it.
-    async fn end_waits_from_the_future(&self, service: Service) -> Result<()> {
-        const END: &str = "select pg_terminate_backend(pid) from pg_stat_activity
-                           where wait_event_type = 'Lock' and xact_start > clock_timestamp() and usename <> current_user";
-        // Until every process of the server has seen the clock.
-        hold(2_000).await;
-        self.alone(service, async |_| self.shop.servers().execute(service.of_shop(), END.to_owned()).await).await
+        Ok(postgres.put_clock(0)?)
     }
 
     pub(super) async fn end_sessions(&self, service: Service) -> Result<()> {

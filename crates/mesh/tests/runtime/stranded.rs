@@ -1,0 +1,66 @@
+//! The clock of the database is put back under open transactions, whose time-outs are far away then.
+
+use std::str::FromStr;
+
+use mesh::testing::{Running, message};
+use sqlx::postgres::PgConnectOptions;
+use sqlx::{AssertSqlSafe, Connection, PgConnection};
+use testkit::wait;
+use uuid::Uuid;
+
+use crate::probe::{AnswerOpened, Opened, service};
+use crate::world::{PATIENCE, World};
+
+/// What the sessions of the service's handlers are called.
+const WORK: &str = "probe work";
+
+async fn run(session: &mut PgConnection, sql: impl Into<String>) -> sqlx::Result<()> {
+    sqlx::raw_sql(AssertSqlSafe(sql.into())).execute(session).await.map(drop)
+}
+
+async fn in_transaction(world: &World, name: &str) -> PgConnection {
+    let options = PgConnectOptions::from_str(&world.database_url).unwrap().application_name(name);
+    let mut session = PgConnection::connect_with(&options).await.unwrap();
+    run(&mut session, "begin").await.unwrap();
+    session
+}
+
+/// The server's own clock takes libfaketime, as in the chaos suite. Here a function of that name comes first on the path.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transactions_of_the_service_that_are_left_in_the_future_are_ended_and_no_others() {
+    let world = World::start().await;
+    let mut operator = world.pool().acquire().await.unwrap();
+    let path = "execute format('alter database %I set search_path = public, pg_catalog', current_database())";
+    run(&mut operator, format!("do $$ begin {path}; end $$")).await.unwrap();
+    let mut config = world.config();
+    // The delivery that waits has the only one.
+    config.database_connections_max = 1;
+    let running = Running::start(service().subscribe(AnswerOpened::always()), config).await.unwrap();
+
+    let mut near = in_transaction(&world, WORK).await;
+    // A step that leaves this one less than five seconds ahead, and the next ones more.
+    let before = "select (clock_timestamp() - interval '5 seconds')::text";
+    let put_back: String = sqlx::query_scalar(before).fetch_one(world.pool()).await.unwrap();
+    let mut silent = in_transaction(&world, WORK).await;
+    let mut report = in_transaction(&world, "monthly report").await;
+    run(&mut report, "lock table effect").await.unwrap();
+    world.publish(&message(&Opened { id: Uuid::from_u128(1), n: 1 }, Uuid::from_u128(0xF1)).unwrap(), "0").await;
+    let waits = "select pid from pg_stat_activity where datname = current_database() and wait_event = 'relation'";
+    let session = async |sql: &str| {
+        sqlx::query_scalar::<_, i32>(AssertSqlSafe(sql.to_owned())).fetch_optional(world.pool()).await.unwrap()
+    };
+    let waiting = wait::until("a delivery to wait", PATIENCE, || async { session(waits).await.ok_or("none does") });
+    let there = format!("select pid from pg_stat_activity where pid = {}", waiting.await.unwrap());
+
+    let clock =
+        format!("create function public.clock_timestamp() returns timestamptz return '{put_back}'::timestamptz");
+    run(&mut operator, clock).await.unwrap();
+    let ended = || async { session(&there).await.map_or(Ok(()), |_| Err("it is there")) };
+    wait::until("its session to be ended", 2 * PATIENCE, ended).await.unwrap();
+    run(&mut operator, "drop function public.clock_timestamp()").await.unwrap();
+    assert!(run(&mut silent, "commit").await.is_err());
+    run(&mut near, "commit").await.unwrap();
+    run(&mut report, "commit").await.unwrap();
+    world.until_count("select count(*) from effect", 1).await;
+    running.stop().await.unwrap();
+}
