@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use together::Together;
 use write::{Write, WriteError};
 
-use super::writes::Writes;
+use super::writes::{Stored, Writes};
 use crate::broker::Broker;
 use crate::clock::SharedClock;
 
@@ -73,7 +73,8 @@ pub enum KvError {
         /// The entry.
         key: String,
     },
-    /// Nobody knows whether it was done. As a handler's error it is an outage.
+    /// Nobody knows whether it was done, or whether an earlier write of the same handler is still there. As a handler's error it is
+    /// an outage.
     #[error("the bucket `{bucket}` does not answer: {why}")]
     Unavailable {
         /// The bucket.
@@ -218,6 +219,7 @@ impl Bucket {
             }
             writes.sign(&mut headers);
         }
+        let disconnects = self.broker.events().disconnects();
         let write = Write::new(self.subject(key), headers, value, revision);
         let written = match &self.together {
             Some(together) => together.store(write).await,
@@ -228,7 +230,7 @@ impl Bucket {
             WriteError::Unavailable(why) => self.unavailable(why),
         })?;
         if let Some(writes) = &self.writes {
-            writes.note(&self.name, key, revision);
+            writes.note(&self.name, key, Stored { revision, disconnects });
         }
         Ok(revision)
     }

@@ -8,6 +8,7 @@
 //! An effect therefore happens **at least once**, and twice only when a process ends, or is cut off from the bucket for
 //! longer than an execution may take, between the effect and its record; or when the connection was lost there, and a key
 //! that the handler wrote has no longer what it wrote. Whoever receives it can tell: the id of the fact is the same each time.
+//! Such a repeat may come after another replica has handled later facts of its key.
 //! A claim that a process left behind is an execution like any other: it is counted, and the delivery is tried again when the
 //! claim has stood for longer than an execution takes.
 
@@ -50,7 +51,7 @@ pub struct Kv {
 
 impl Kv {
     pub(crate) fn new(broker: Arc<Broker>, context: Arc<ServiceContext>) -> Self {
-        let writes = Writes::of(context.clock.draw_id(), &broker);
+        let writes = Writes::of(context.clock.draw_id());
         Self { broker, context, writes }
     }
 

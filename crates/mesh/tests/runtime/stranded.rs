@@ -42,6 +42,7 @@ async fn transactions_of_the_service_that_are_left_in_the_future_are_ended_and_n
     let before = "select (clock_timestamp() - interval '5 seconds')::text";
     let put_back: String = sqlx::query_scalar(before).fetch_one(world.pool()).await.unwrap();
     let mut silent = in_transaction(&world, WORK).await;
+    let pid: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut silent).await.unwrap();
     let mut report = in_transaction(&world, "monthly report").await;
     run(&mut report, "lock table effect").await.unwrap();
     world.publish(&message(&Opened { id: Uuid::from_u128(1), n: 1 }, Uuid::from_u128(0xF1)).unwrap(), "0").await;
@@ -50,15 +51,14 @@ async fn transactions_of_the_service_that_are_left_in_the_future_are_ended_and_n
         sqlx::query_scalar::<_, i32>(AssertSqlSafe(sql.to_owned())).fetch_optional(world.pool()).await.unwrap()
     };
     let waiting = wait::until("a delivery to wait", PATIENCE, || async { session(waits).await.ok_or("none does") });
-    let there = format!("select pid from pg_stat_activity where pid = {}", waiting.await.unwrap());
+    let there = format!("select pid from pg_stat_activity where pid in ({pid}, {})", waiting.await.unwrap());
 
     let clock =
         format!("create function public.clock_timestamp() returns timestamptz return '{put_back}'::timestamptz");
     run(&mut operator, clock).await.unwrap();
-    let ended = || async { session(&there).await.map_or(Ok(()), |_| Err("it is there")) };
-    wait::until("its session to be ended", 2 * PATIENCE, ended).await.unwrap();
+    let ended = || async { session(&there).await.map_or(Ok(()), |_| Err("one is there")) };
+    wait::until("both sessions to be ended", 2 * PATIENCE, ended).await.unwrap();
     run(&mut operator, "drop function public.clock_timestamp()").await.unwrap();
-    assert!(run(&mut silent, "commit").await.is_err());
     run(&mut near, "commit").await.unwrap();
     run(&mut report, "commit").await.unwrap();
     world.until_count("select count(*) from effect", 1).await;

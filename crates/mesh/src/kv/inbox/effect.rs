@@ -54,10 +54,9 @@ impl KvInbox {
     async fn record(&self, execution: &Execution, done: &Done) -> Result<Recorded, KvError> {
         let entry = entry_key(execution.incoming.id(), execution.name);
         // Before, so that no settlement of what is lost stands, should the process end. And after: the server may go in between.
-        let at_the_look = self.broker.events().disconnects();
         if done.writes.are_held(&self.broker).await? {
             match self.write_settlement(execution, done, &entry).await? {
-                Recorded::Settled if !done.writes.are_held_since(at_the_look, &self.broker).await? => {}
+                Recorded::Settled if !done.writes.are_held(&self.broker).await? => {}
                 recorded => return Ok(recorded),
             }
         }

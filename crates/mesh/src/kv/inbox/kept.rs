@@ -54,7 +54,7 @@ impl KvInbox {
                         Err(error) => return Err(error),
                     }
                 }
-                // Its letter stays until it is known that the server has what the handler wrote.
+                // This process does not take the letter away before it knows that the server has what the handler wrote.
                 Requeue::Settled if self.is_unrecorded(read_as, subscriber) => return Ok(Requeue::Ours(counted + 1)),
                 met => return Ok(met),
             }
