@@ -6,11 +6,11 @@
 //! a settlement. Each write replaces exactly the revision that was read.
 //!
 //! An effect therefore happens **at least once**, and twice only when a process ends, or is cut off from the bucket for
-//! longer than an execution may take, between the effect and its record; or when the connection was lost there, and a key
-//! that the handler wrote has no longer what it wrote. Whoever receives it can tell: the id of the fact is the same each time.
-//! Such a repeat may come after another replica has handled later facts of its key.
-//! A claim that a process left behind is an execution like any other: it is counted, and the delivery is tried again when the
-//! claim has stood for longer than an execution takes.
+//! longer than an execution may take, between the effect and its record; when the server came back without that record; or
+//! when the connection was lost before it, and a key that the handler wrote no longer has its write. Such a repeat may come
+//! after later facts of its key. Whoever receives it can tell: the id of the fact is the same each time. A claim that a process
+//! left behind is an execution like any other: it is counted, and the delivery is tried again when the claim has stood for
+//! longer than an execution takes.
 
 pub(crate) mod bucket;
 pub(crate) mod dead;
