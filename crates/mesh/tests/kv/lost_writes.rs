@@ -36,6 +36,13 @@ impl Subscriber<Kv> for Remember {
     }
 }
 
+/// With the subscriber's bucket, and one fact of this number for the key 1.
+async fn world_with_fact(n: u32) -> World {
+    let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
+    world.publish(&fact(1, n), Uuid::from_u128(0xF1), "0").await;
+    world
+}
+
 /// A service with that subscriber; how often it has written; and what lets it return.
 pub(crate) async fn remember(world: &World) -> (RunningKv, watch::Receiver<u32>, watch::Sender<bool>) {
     let ((written, writes), (go_on, told)) = (watch::channel(0), watch::channel(false));
@@ -64,8 +71,7 @@ pub(crate) async fn declare_memory(world: &World) {
 /// Its record cannot be written; when the server is back, it has forgotten what the handler wrote.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_whose_writes_were_lost_runs_again() {
-    let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
-    world.publish(&fact(1, 7), Uuid::from_u128(0xF1), "0").await;
+    let world = world_with_fact(7).await;
     let before = StoreCopy::take(&world.nats).await.unwrap();
     world.nats.restart().await.unwrap();
     let (running, writes, go_on) = remembering(&world).await;
@@ -82,8 +88,7 @@ async fn a_handler_whose_writes_were_lost_runs_again() {
 /// Revisions are given out anew after a loss: a later one does not say that the handler's was ever there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_whose_writes_were_lost_runs_again_although_another_has_written_the_key_since() {
-    let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
-    world.publish(&fact(1, 7), Uuid::from_u128(0xF1), "0").await;
+    let world = world_with_fact(7).await;
     let before = StoreCopy::take(&world.nats).await.unwrap();
     world.nats.restart().await.unwrap();
     let (running, _, go_on) = remembering(&world).await;
@@ -101,8 +106,7 @@ async fn a_handler_whose_writes_were_lost_runs_again_although_another_has_writte
 /// The claim is there, and the key has a revision like the handler's, with the same value: all but the write itself says that it is held.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_whose_writes_were_lost_runs_again_although_its_claim_is_kept_and_another_has_written_the_same() {
-    let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
-    world.publish(&fact(1, 7), Uuid::from_u128(0xF1), "0").await;
+    let world = world_with_fact(7).await;
     let (running, writes, go_on) = remembering(&world).await;
     lose_memory(&world).await;
     declare_memory(&world).await;
@@ -118,8 +122,7 @@ async fn a_handler_whose_writes_were_lost_runs_again_although_its_claim_is_kept_
 /// The price of the tests above is not paid for a mere restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_whose_writes_have_outlived_a_restart_does_not_run_again() {
-    let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
-    world.publish(&fact(1, 7), Uuid::from_u128(0xF1), "0").await;
+    let world = world_with_fact(7).await;
     let (running, writes, go_on) = remembering(&world).await;
     world.nats.kill9().await;
     go_on.send_replace(true);
@@ -132,8 +135,7 @@ async fn a_handler_whose_writes_have_outlived_a_restart_does_not_run_again() {
 /// The revision that the handler knows is that of somebody else's write by now, which it has never read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_whose_write_was_lost_does_not_go_on_over_what_has_its_revision() {
-    let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
-    world.publish(&fact(1, TWICE), Uuid::from_u128(0xF1), "0").await;
+    let world = world_with_fact(TWICE).await;
     let (running, writes, go_on) = remembering(&world).await;
     lose_memory(&world).await;
     declare_memory(&world).await;
