@@ -1,7 +1,7 @@
 //! What a running service answers over NATS: `mesh.ctl.<service>.<verb>`, in the services framework, so that
 //! `nats micro` finds it too. Tools ask here and never look into the database of a service.
 //!
-//! One request has one reply: the permissions of a service allow no more, and whatever takes long is an operation that is
+//! One request has one reply, and whatever takes long is an operation that is
 //! written down, done by whichever replica comes to it, and asked about with `operation.show`.
 
 mod dead;

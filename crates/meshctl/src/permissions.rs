@@ -75,9 +75,12 @@ fn service<'a>(entry: &ServiceEntry, stream: &str, buckets: impl Iterator<Item =
     }
     publish.push(format!("mesh.ops.{name}"));
     publish.push(format!("mesh.ops.{name}.events"));
+    // Control requests are answered to the operator's inboxes: its own, and the default of other tools.
+    publish.push(format!("{}.>", inbox_prefix(OPERATOR)));
+    publish.push("_INBOX.>".to_owned());
     subscribe.push(format!("mesh.ctl.{name}.>"));
     subscribe.push("$SRV.>".to_owned());
-    user(name, publish, subscribe, true)
+    user(name, publish, subscribe)
 }
 
 /// To look at a bucket, read its entries from the leader, and write them. Neither to change nor to purge it.
@@ -91,10 +94,12 @@ fn operator() -> User {
     // consumers and streams could pass over facts, or replace them, without it, too.
     let publish = ["$JS.API.>", "$JS.ACK.>", "$JS.FC.>", "$JS.SNAPSHOT.>", "$SRV.>", "mesh.ctl.>"];
     // Everything, the client's usual inbox included, so that any tool works with these credentials as it comes.
-    user(OPERATOR, publish.map(str::to_owned).into(), vec![">".to_owned()], false)
+    user(OPERATOR, publish.map(str::to_owned).into(), vec![">".to_owned()])
 }
 
-fn user(name: &str, publish: Vec<String>, subscribe: Vec<String>, allow_responses: bool) -> User {
+fn user(name: &str, publish: Vec<String>, subscribe: Vec<String>) -> User {
+    // It would allow any subject that a received message names for its reply, and a service can send itself such a message.
+    let allow_responses = false;
     let permissions =
         Permissions { publish: Rule { allow: publish }, subscribe: Rule { allow: subscribe }, allow_responses };
     User { name: name.to_owned(), inbox_prefix: inbox_prefix(name), permissions }

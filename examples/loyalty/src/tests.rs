@@ -87,7 +87,6 @@ fn user() -> NatsUser {
         .publish(subjects("publish"))
         .subscribe(subjects("subscribe"))
         .inbox_prefix(user["inbox_prefix"].as_str().unwrap())
-        .allow_responses()
 }
 
 /// A server with the stream of the shop and the durable of this service.

@@ -69,7 +69,6 @@ fn user(missing: Option<&str>) -> NatsUser {
         .publish(subjects("publish"))
         .subscribe(subjects("subscribe"))
         .inbox_prefix(user["inbox_prefix"].as_str().unwrap())
-        .allow_responses()
 }
 
 /// A server with the stream of the shop and this durable, if any.
