@@ -6,7 +6,7 @@ there. What has no word would be lost without a trace, so it is refused.
 {{- $spec := dict "preventDelete" true -}}
 {{- range $member, $value := .config -}}
 {{- $word := get $.words $member -}}
-{{- if and $word (has $member (list "max_age" "duplicate_window" "ack_wait")) -}}
+{{- if and $word (has $member (list "max_age" "duplicate_window" "ack_wait" "subject_delete_marker_ttl")) (not (kindIs "string" $value)) -}}
 {{- $_ := set $spec $word (printf "%dns" (int64 $value)) -}}
 {{- else if $word -}}
 {{- $_ := set $spec $word $value -}}
@@ -40,6 +40,7 @@ num_replicas: replicas
 republish: republish
 retention: retention
 storage: storage
+subject_delete_marker_ttl: subjectDeleteMarkerTtl
 subjects: subjects
 {{- end }}
 
