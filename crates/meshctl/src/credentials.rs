@@ -29,6 +29,7 @@ impl Credentials {
     }
 
     fn parse(text: &str) -> Option<Self> {
+        let text = text.trim_start_matches('\u{feff}');
         let jwt = section(text, "NATS USER JWT").map(str::to_owned);
         let seed = match jwt {
             Some(_) => section(text, "USER NKEY SEED")?,
@@ -61,6 +62,13 @@ mod tests {
         );
         let creds = Credentials::parse(&document).unwrap();
         assert_eq!((creds.jwt.as_deref(), creds.key.public_key()), (Some("aa.bb.cc"), public_key));
+    }
+
+    #[test]
+    fn a_seed_that_was_saved_on_windows_is_read() {
+        let pair = KeyPair::new_user();
+        let saved = Credentials::parse(&format!("\u{feff}{}\r\n", pair.seed().unwrap())).unwrap();
+        assert_eq!(saved.key.public_key(), pair.public_key());
     }
 
     #[test]

@@ -1,7 +1,10 @@
 //! What a verb prints: text for people or JSON for programs on standard output, progress on standard error.
 //!
 //! Much of it is in the words of others: bodies and headers of facts, errors of services and servers. People's terminals get
-//! them without the characters that a terminal obeys.
+//! them without the characters that a terminal obeys. A report wraps such text in [`Escaped`], so that it cannot begin a line
+//! of its own either.
+
+mod escape;
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
@@ -10,6 +13,9 @@ use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
+
+pub use escape::Escaped;
+use escape::{harmless, harmless_json};
 
 /// How often a verb that waits looks whether anybody still reads.
 const READER_SOUGHT_EVERY: Duration = Duration::from_millis(500);
@@ -43,29 +49,16 @@ impl Format {
     fn whole<R: Serialize + Display>(self, report: &R) -> serde_json::Result<String> {
         match self {
             Self::Text => Ok(harmless(&report.to_string())),
-            Self::Json => serde_json::to_string_pretty(report),
+            Self::Json => serde_json::to_string_pretty(report).map(|json| harmless_json(&json)),
         }
     }
 
     fn single<R: Serialize + Display>(self, report: &R) -> serde_json::Result<String> {
         match self {
             Self::Text => Ok(harmless(&report.to_string()).trim_end_matches('\n').replace('\n', "\\n")),
-            Self::Json => serde_json::to_string(report),
+            Self::Json => serde_json::to_string(report).map(|json| harmless_json(&json)),
         }
     }
-}
-
-/// The text with every control character spelled out, but for those that lay it out: line ends and tabs.
-fn harmless(text: &str) -> String {
-    let mut spelled = String::with_capacity(text.len());
-    for letter in text.chars() {
-        if letter.is_control() && !matches!(letter, '\n' | '\t') {
-            spelled.extend(letter.escape_debug());
-        } else {
-            spelled.push(letter);
-        }
-    }
-    spelled
 }
 
 /// Writes `text` and a line end.
@@ -113,7 +106,7 @@ impl Live {
     /// Shows the line.
     pub fn show(&mut self, text: impl Display) {
         if io::stderr().is_terminal() {
-            let _ = write!(io::stderr().lock(), "\r\x1b[K{text}");
+            let _ = write!(io::stderr().lock(), "\r\x1b[K{}", Escaped(text));
             self.shown = true;
         } else if self.told.is_none_or(|told| told.elapsed() >= Self::TOLD_EVERY) {
             self.told = Some(tokio::time::Instant::now());
