@@ -2,12 +2,13 @@
 
 pub mod v1;
 
+use contracts::open_enum;
 use envelope::{Event, Lift, Twin};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{Contract, Outcome, Sku, TwinDeclaration, open_enum::open_enum, twin};
+use crate::{Contract, Outcome, Sku, TwinDeclaration, twin};
 
 /// Every line of an order is set aside in stock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -9,17 +9,13 @@ pub mod catalogue;
 pub mod contract;
 pub mod flow;
 pub mod inventory;
-pub mod money;
-mod open_enum;
 pub mod orders;
-mod outcome;
 pub mod payments;
 mod sku;
 
 pub use contract::{Contract, FactDeclaration, TwinDeclaration, all, declare, fact, published, twin};
+pub use contracts::{Currency, Money, MoneyError, Outcome, OutcomeKind, money};
 pub use inventory::{FailureReason, InventoryFailed, InventoryReleased, InventoryReserved, Shortage, StockLine};
-pub use money::{Currency, Money, MoneyError};
 pub use orders::{CancelReason, OrderCancelled, OrderConfirmed, OrderCreated, OrderLine};
-pub use outcome::{Outcome, OutcomeKind};
 pub use payments::{DeclineReason, PaymentDeclined, PaymentProcessed, RefundIssued, RefundReason};
 pub use sku::{Sku, SkuError};

@@ -1,11 +1,12 @@
 //! What the orders service says.
 
+use contracts::open_enum;
 use envelope::Event;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{Contract, Money, Outcome, Sku, open_enum::open_enum};
+use crate::{Contract, Money, Outcome, Sku};
 
 /// A customer placed an order. It is pending: payment and stock are still to be settled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

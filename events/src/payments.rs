@@ -1,11 +1,12 @@
 //! What the payments service says.
 
+use contracts::open_enum;
 use envelope::Event;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{Contract, Money, Outcome, open_enum::open_enum};
+use crate::{Contract, Money, Outcome};
 
 /// The customer's account was debited for an order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

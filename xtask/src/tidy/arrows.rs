@@ -5,10 +5,11 @@ use super::{Finding, metadata::Package};
 
 /// Which packages of ours a package may use, by its folder. What is not listed here is a finding, so that a new package
 /// gets its line.
-const MAY_USE: [(&str, &[&str]); 16] = [
+const MAY_USE: [(&str, &[&str]); 17] = [
     ("crates/envelope", &[]),
     ("crates/testkit", &[]),
-    ("events", &["envelope"]),
+    ("crates/contracts", &["envelope"]),
+    ("events", &["contracts", "envelope"]),
     ("crates/mesh", &["envelope", "testkit"]),
     ("services/orders", &["envelope", "events", "mesh", "testkit"]),
     ("services/payments", &["envelope", "events", "mesh", "testkit"]),
@@ -18,7 +19,7 @@ const MAY_USE: [(&str, &[&str]); 16] = [
     // What a team in another repository would have.
     ("examples/loyalty", &["envelope", "events", "mesh", "testkit"]),
     // The charts only to run its tests against the server that they configure.
-    ("crates/meshctl", &["charts", "envelope", "events", "mesh", "testkit"]),
+    ("crates/meshctl", &["charts", "contracts", "envelope", "events", "mesh", "testkit"]),
     // The services, and what they are made of, only to build the programs under test; `meshctl` only to do in a test what an
     // operator does.
     (
@@ -35,7 +36,7 @@ const MAY_USE: [(&str, &[&str]); 16] = [
 ];
 
 /// Packages that anybody may use, so that they must not bring a runtime, a database or a broker along.
-const LIGHT: [&str; 2] = ["crates/envelope", "events"];
+const LIGHT: [&str; 3] = ["crates/contracts", "crates/envelope", "events"];
 const HEAVY: [&str; 4] = ["tokio", "sqlx", "sqlx-core", "async-nats"];
 
 /// Features of serde_json that change what every reader and writer of the workspace does.

@@ -3,6 +3,7 @@
 /// Declares an open enum of wire codes: the named values, and `Other` with the text of any value from the future.
 ///
 /// `Other` keeps the text, so that a fact that is stored, forwarded or replayed by an older build is not changed by it.
+#[macro_export]
 macro_rules! open_enum {
     ($(#[$meta:meta])* pub enum $name:ident { $($(#[doc = $doc:literal])+ $variant:ident = $code:literal,)+ }) => {
         $(#[$meta])*
@@ -40,5 +41,3 @@ macro_rules! open_enum {
         }
     };
 }
-
-pub(crate) use open_enum;

@@ -38,7 +38,7 @@ const ROWS: [(&str, Need, &str, &str); 21] = [
         DATASCHEMA,
         "The schema, major and revision that the publisher knew; informational.",
     ),
-    (headers::CE_CORRELATIONID, Always, UUID, "The flow: the order id on every fact of an order."),
+    (headers::CE_CORRELATIONID, Always, UUID, "The flow: the same on all of its events."),
     (headers::CE_CAUSATIONID, Sometimes, UUID, "ce-id of the fact that was reacted to; absent on entry facts."),
     (headers::CE_PARTITIONKEY, Always, KEY, "The key whose bucket is in the subject; equal to ce-subject."),
     (
