@@ -4,6 +4,7 @@
 //! replay. So an id is a function of what caused it, who speaks and how often it spoke before in this handling. The
 //! leading 48 bits are the millisecond of the flow's root, which keeps database indexes in time order.
 
+use sha1_smol::Sha1;
 use sha2::{Digest, Sha256};
 use uuid::{Builder, Uuid};
 
@@ -11,6 +12,9 @@ use uuid::{Builder, Uuid};
 const EVENT_FAMILY: &[u8] = b"mesh.event.1";
 const NAMED_FAMILY: &[u8] = b"mesh.named.1";
 const MAJOR_FAMILY: &[u8] = b"mesh.major.1";
+
+/// Frozen: another prefix would split every stored flow in two.
+const FLOW_PREFIX: &[u8] = b"urn:mesh:flow:";
 
 /// The id of the fact number `ordinal` (from 0) that `emitter` says while it handles the event `cause`.
 ///
@@ -34,6 +38,23 @@ pub fn of_major(occurrence: Uuid, major: u16) -> Uuid {
         0 | 1 => occurrence,
         later => assemble(occurrence, MAJOR_FAMILY, "", &later.to_be_bytes()),
     }
+}
+
+/// The id of the flow that starts from `key`, which its events carry as `ce-correlationid`.
+///
+/// A UUID is its own flow id. Any other key, such as a booking code, gets the UUIDv5 of `urn:mesh:flow:<key>` in the URL
+/// namespace, which every language's UUID library can compute. Either way a later request about the key joins the same flow.
+///
+/// ```
+/// assert_eq!(envelope::ids::flow("BK-7Q2X").to_string(), "c8567ccf-e62e-5ef9-bbcf-b28ef1515996");
+/// ```
+pub fn flow(key: &str) -> Uuid {
+    key.parse().unwrap_or_else(|_| {
+        let name = [Uuid::NAMESPACE_URL.as_bytes().as_slice(), FLOW_PREFIX, key.as_bytes()].concat();
+        let mut bytes = [0; 16];
+        bytes.copy_from_slice(&Sha1::from(name).digest().bytes()[..16]);
+        Builder::from_sha1_bytes(bytes).into_uuid()
+    })
 }
 
 /// The milliseconds since 1970 that a time-ordered id begins with.

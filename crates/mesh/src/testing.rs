@@ -226,7 +226,7 @@ pub fn prepare(service: &Service, raw: RawMessage) -> usize {
 /// The message of a fact as its own service would publish it: first of its key, root of its flow.
 ///
 /// # Errors
-/// When the fact cannot be encoded, or its key is no UUID.
+/// When the fact cannot be encoded, or its key cannot be a header value.
 pub fn message<E: Event>(event: &E, id: Uuid) -> anyhow::Result<RawMessage> {
     let key = event.key();
     let event_type = EventType::of::<E>();
@@ -236,7 +236,7 @@ pub fn message<E: Event>(event: &E, id: Uuid) -> anyhow::Result<RawMessage> {
         source: format!("urn:mesh:{}", E::DOMAIN),
         event_type,
         time: Timestamp::from_offset(time::OffsetDateTime::UNIX_EPOCH),
-        correlation_id: key.parse()?,
+        correlation_id: envelope::ids::flow(&key),
         key,
         revision: E::REVISION,
         causation_id: None,

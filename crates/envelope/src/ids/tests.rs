@@ -73,3 +73,13 @@ proptest! {
         prop_assert_eq!(derive_named(CAUSE, &a.0, &b.0) == derive_named(CAUSE, &joined, ""), b.0.is_empty());
     }
 }
+
+/// Computed independently: `uuid.uuid5(uuid.NAMESPACE_URL, 'urn:mesh:flow:' + key)` in Python.
+#[test]
+fn the_flow_id_of_a_key_is_frozen() {
+    assert_eq!(flow("BK-7Q2X").to_string(), "c8567ccf-e62e-5ef9-bbcf-b28ef1515996");
+    assert_eq!(flow("bk-7q2x").to_string(), "ca1351d2-b4ab-5b35-a5d7-2389742ab1f8");
+    assert_eq!(flow("42").to_string(), "2bf78370-70c1-5fc8-aeef-ba177c64ad09");
+    assert_eq!(flow(&CAUSE.to_string()), CAUSE);
+    assert_eq!(flow(&CAUSE.to_string().to_uppercase()), CAUSE);
+}

@@ -19,9 +19,7 @@ pub enum PublishError {
         service: &'static str,
     },
     /// The first fact of a flow names the flow by its key.
-    #[error(
-        "the key `{key}` of a root fact is no UUID, or the nil one, so it cannot be the correlation id of its flow"
-    )]
+    #[error("the key `{key}` of the first event of a flow is the nil UUID, which cannot be a correlation id")]
     RootKey {
         /// The key as given.
         key: String,

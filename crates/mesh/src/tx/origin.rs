@@ -87,8 +87,8 @@ impl Lineage<'_> {
         let place = match self.origin {
             Origin::Batch => return Err(PublishError::NoCause),
             Origin::Root { id, first } => {
-                // Nobody reads a fact of the flow that has no id.
-                let flow = key.parse().ok().filter(|flow: &Uuid| !flow.is_nil());
+                // Consumers reject an event whose correlation id is nil.
+                let flow = Some(ids::flow(key)).filter(|flow| !flow.is_nil());
                 let correlation_id = flow.ok_or_else(|| PublishError::RootKey { key: key.to_owned() })?;
                 match *first {
                     None => Place { occurrence: *id, correlation_id, causation_id: None, hops: 0 },
@@ -115,5 +115,25 @@ impl Place {
     /// What ties the majors of the occurrence together; nothing while there is only the first one.
     pub(super) fn occurrence_id<E: Event>(&self) -> Option<Uuid> {
         (E::MAJOR > 1).then_some(self.occurrence)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn flow_of(request: u128, key: &str) -> Result<Uuid, PublishError> {
+        let origin = Origin::Root { id: Uuid::from_u128(request), first: None };
+        let lineage = Lineage { origin: &origin, emitter: "trips/request-trip", ordinal: 0, trace: None };
+        lineage.place(key).map(|place| place.correlation_id)
+    }
+
+    #[test]
+    fn requests_about_one_key_share_a_flow_whatever_the_form_of_the_key() {
+        let uuid = Uuid::from_u128(7);
+        assert_eq!(flow_of(1, &uuid.to_string()).unwrap(), uuid);
+        assert_eq!(flow_of(1, "BK-7Q2X").unwrap(), flow_of(2, "BK-7Q2X").unwrap());
+        assert_ne!(flow_of(1, "BK-7Q2X").unwrap(), flow_of(1, "BK-7Q2Y").unwrap());
+        assert!(matches!(flow_of(1, &Uuid::nil().to_string()), Err(PublishError::RootKey { .. })));
     }
 }
