@@ -2,16 +2,16 @@
 
 pub mod v1;
 
-use contracts::open_enum;
-use envelope::{Event, Lift, Twin};
+use contracts::{Event, open_enum};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{Contract, Outcome, Sku, TwinDeclaration, twin};
+use crate::Sku;
 
 /// Every line of an order is set aside in stock.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "inventory", key = order_id, effect(undone_by = InventoryReleased))]
 pub struct InventoryReserved {
     /// The order that it is set aside for.
     pub order_id: Uuid,
@@ -23,7 +23,9 @@ pub struct InventoryReserved {
 }
 
 /// Nothing is set aside for an order, and nothing will be.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "inventory", key = order_id, failure)]
+#[event(major = 2, upcast(from = 1, with = v1::lift_failed), also_publish = v1::InventoryFailed)]
 pub struct InventoryFailed {
     /// The order that gets nothing.
     pub order_id: Uuid,
@@ -34,7 +36,8 @@ pub struct InventoryFailed {
 }
 
 /// What was set aside for an order is free again.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "inventory", key = order_id, undo)]
 pub struct InventoryReleased {
     /// The order that it was set aside for.
     pub order_id: Uuid,
@@ -79,58 +82,4 @@ open_enum! {
         /// The order was cancelled before stock was set aside.
         OrderCancelled = "order_cancelled",
     }
-}
-
-impl Event for InventoryReserved {
-    const DOMAIN: &'static str = "inventory";
-    const NAME: &'static str = "inventory_reserved";
-    const MAJOR: u16 = 1;
-    const REVISION: u16 = 1;
-
-    fn key(&self) -> String {
-        self.order_id.to_string()
-    }
-}
-
-impl Contract for InventoryReserved {
-    const KEY: &'static str = "order_id";
-    const OUTCOMES: &'static [Outcome] = &[Outcome::Effect { undone_by: "inventory.inventory_released" }];
-}
-
-impl Event for InventoryFailed {
-    const DOMAIN: &'static str = "inventory";
-    const NAME: &'static str = "inventory_failed";
-    const MAJOR: u16 = 2;
-    const REVISION: u16 = 1;
-    const LIFTS: &'static [(u16, Lift)] = &[(1, v1::lift_failed)];
-    const TWINS: &'static [Twin<Self>] = &[Twin::of::<v1::InventoryFailed>()];
-
-    fn key(&self) -> String {
-        self.order_id.to_string()
-    }
-}
-
-impl Contract for InventoryFailed {
-    const KEY: &'static str = "order_id";
-    const OUTCOMES: &'static [Outcome] = &[Outcome::Failure];
-
-    fn twins() -> Vec<TwinDeclaration> {
-        vec![twin::<v1::InventoryFailed>()]
-    }
-}
-
-impl Event for InventoryReleased {
-    const DOMAIN: &'static str = "inventory";
-    const NAME: &'static str = "inventory_released";
-    const MAJOR: u16 = 1;
-    const REVISION: u16 = 1;
-
-    fn key(&self) -> String {
-        self.order_id.to_string()
-    }
-}
-
-impl Contract for InventoryReleased {
-    const KEY: &'static str = "order_id";
-    const OUTCOMES: &'static [Outcome] = &[Outcome::Undo];
 }

@@ -1,19 +1,20 @@
 //! What the orders service says.
 
-use contracts::open_enum;
-use envelope::Event;
+use contracts::{Event, open_enum};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{Contract, Money, Outcome, Sku};
+use crate::{Money, Sku};
 
 /// A customer placed an order. It is pending: payment and stock are still to be settled.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "orders", key = order_id, entry, effect(undone_by = OrderCancelled))]
 pub struct OrderCreated {
     /// The order, also the key and the correlation id of its whole flow.
     pub order_id: Uuid,
     /// Who ordered and will be charged.
+    #[event(personal)]
     pub customer_id: Uuid,
     /// What the customer is charged: the sum of quantity times unit price over all lines.
     pub total: Money,
@@ -35,14 +36,16 @@ pub struct OrderLine {
 }
 
 /// The order is paid and its stock is reserved: it will be delivered.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "orders", key = order_id, end)]
 pub struct OrderConfirmed {
     /// The order, also the key and the correlation id.
     pub order_id: Uuid,
 }
 
 /// The order will not be delivered. Whoever charged or reserved for it undoes that.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "orders", key = order_id, undo, end)]
 pub struct OrderCancelled {
     /// The order, also the key and the correlation id.
     pub order_id: Uuid,
@@ -62,52 +65,4 @@ open_enum! {
         /// The flow did not end in time.
         Deadline = "deadline",
     }
-}
-
-impl Event for OrderCreated {
-    const DOMAIN: &'static str = "orders";
-    const NAME: &'static str = "order_created";
-    const MAJOR: u16 = 1;
-    const REVISION: u16 = 1;
-
-    fn key(&self) -> String {
-        self.order_id.to_string()
-    }
-}
-
-impl Contract for OrderCreated {
-    const KEY: &'static str = "order_id";
-    const OUTCOMES: &'static [Outcome] = &[Outcome::Entry, Outcome::Effect { undone_by: "orders.order_cancelled" }];
-}
-
-impl Event for OrderConfirmed {
-    const DOMAIN: &'static str = "orders";
-    const NAME: &'static str = "order_confirmed";
-    const MAJOR: u16 = 1;
-    const REVISION: u16 = 1;
-
-    fn key(&self) -> String {
-        self.order_id.to_string()
-    }
-}
-
-impl Contract for OrderConfirmed {
-    const KEY: &'static str = "order_id";
-    const OUTCOMES: &'static [Outcome] = &[Outcome::End];
-}
-
-impl Event for OrderCancelled {
-    const DOMAIN: &'static str = "orders";
-    const NAME: &'static str = "order_cancelled";
-    const MAJOR: u16 = 1;
-    const REVISION: u16 = 1;
-
-    fn key(&self) -> String {
-        self.order_id.to_string()
-    }
-}
-
-impl Contract for OrderCancelled {
-    const KEY: &'static str = "order_id";
-    const OUTCOMES: &'static [Outcome] = &[Outcome::Undo, Outcome::End];
 }

@@ -1,32 +1,35 @@
 //! What the payments service says.
 
-use contracts::open_enum;
-use envelope::Event;
+use contracts::{Event, open_enum};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{Contract, Money, Outcome};
+use crate::Money;
 
 /// The customer's account was debited for an order.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "payments", key = order_id, effect(undone_by = RefundIssued))]
 pub struct PaymentProcessed {
     /// The order that was paid for.
     pub order_id: Uuid,
     /// The payment, one per order.
     pub payment_id: Uuid,
     /// Whose account was debited.
+    #[event(personal)]
     pub customer_id: Uuid,
     /// What was debited.
     pub amount: Money,
 }
 
 /// The customer's account was not debited, and will not be for this order.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "payments", key = order_id, failure)]
 pub struct PaymentDeclined {
     /// The order that is not paid for.
     pub order_id: Uuid,
     /// Whose account was asked for.
+    #[event(personal)]
     pub customer_id: Uuid,
     /// What should have been debited.
     pub amount: Money,
@@ -35,7 +38,8 @@ pub struct PaymentDeclined {
 }
 
 /// A payment was credited back to the customer's account, once and in full.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "payments", key = order_id, undo)]
 pub struct RefundIssued {
     /// The order whose payment was undone.
     pub order_id: Uuid,
@@ -71,52 +75,4 @@ open_enum! {
         /// The order was cancelled.
         OrderCancelled = "order_cancelled",
     }
-}
-
-impl Event for PaymentProcessed {
-    const DOMAIN: &'static str = "payments";
-    const NAME: &'static str = "payment_processed";
-    const MAJOR: u16 = 1;
-    const REVISION: u16 = 1;
-
-    fn key(&self) -> String {
-        self.order_id.to_string()
-    }
-}
-
-impl Contract for PaymentProcessed {
-    const KEY: &'static str = "order_id";
-    const OUTCOMES: &'static [Outcome] = &[Outcome::Effect { undone_by: "payments.refund_issued" }];
-}
-
-impl Event for PaymentDeclined {
-    const DOMAIN: &'static str = "payments";
-    const NAME: &'static str = "payment_declined";
-    const MAJOR: u16 = 1;
-    const REVISION: u16 = 1;
-
-    fn key(&self) -> String {
-        self.order_id.to_string()
-    }
-}
-
-impl Contract for PaymentDeclined {
-    const KEY: &'static str = "order_id";
-    const OUTCOMES: &'static [Outcome] = &[Outcome::Failure];
-}
-
-impl Event for RefundIssued {
-    const DOMAIN: &'static str = "payments";
-    const NAME: &'static str = "refund_issued";
-    const MAJOR: u16 = 1;
-    const REVISION: u16 = 1;
-
-    fn key(&self) -> String {
-        self.order_id.to_string()
-    }
-}
-
-impl Contract for RefundIssued {
-    const KEY: &'static str = "order_id";
-    const OUTCOMES: &'static [Outcome] = &[Outcome::Undo];
 }

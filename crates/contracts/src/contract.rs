@@ -10,11 +10,17 @@ use crate::{Outcome, OutcomeKind};
 pub use optional::never_null;
 
 /// A fact with a schema and a part to play.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` has no contract",
+    note = "add `#[derive(Serialize, Deserialize, JsonSchema, Event)]` and `#[event(domain = \"...\", key = ...)]`"
+)]
 pub trait Contract: Event + JsonSchema {
     /// The member of the body that [`Event::key`] is taken from.
     const KEY: &'static str;
     /// The parts that the fact plays.
     const OUTCOMES: &'static [Outcome];
+    /// The fields of the body that hold personal data.
+    const PERSONAL: &'static [&'static str] = &[];
 
     /// The older majors that are published beside it: what [`Event::TWINS`] says, with their schemas.
     fn twins() -> Vec<TwinDeclaration> {

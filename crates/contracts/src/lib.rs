@@ -4,13 +4,36 @@
 pub mod asyncapi;
 pub mod catalogue;
 pub mod contract;
+#[doc(hidden)]
+pub mod derived;
+pub mod description;
 pub mod flow;
 pub mod money;
 mod open_enum;
 mod outcome;
 
 pub use contract::{Contract, FactDeclaration, TwinDeclaration, declare, fact, twin};
-pub use envelope::Event;
+/// Implements [`Event`](trait@Event) and [`Contract`]. `docs/events-in-rust.md` lists the attributes.
+///
+/// ```
+/// use contracts::Event;
+/// use schemars::JsonSchema;
+/// use serde::{Deserialize, Serialize};
+///
+/// /// A seat is held for the trip.
+/// #[derive(Serialize, Deserialize, JsonSchema, Event)]
+/// #[event(domain = "flights", key = booking_code, end)]
+/// struct FlightBooked {
+///     booking_code: String,
+///     #[event(personal)]
+///     traveller: String,
+/// }
+///
+/// assert_eq!(contracts::fact::<FlightBooked>(), "flights.flight_booked");
+/// ```
+pub use contracts_derive::Event;
+pub use description::Publishes;
+pub use envelope::{Event, Older};
 pub use flow::{Flow, Step};
 pub use money::{Currency, Money, MoneyError};
 pub use outcome::{Outcome, OutcomeKind};

@@ -3,6 +3,18 @@
 /// Declares an open enum of wire codes: the named values, and `Other` with the text of any value from the future.
 ///
 /// `Other` keeps the text, so that a fact that is stored, forwarded or replayed by an older build is not changed by it.
+///
+/// ```
+/// contracts::open_enum! {
+///     /// Why a flight was refused.
+///     pub enum Refusal {
+///         /// Too few seats are left.
+///         SoldOut = "sold_out",
+///     }
+/// }
+///
+/// assert_eq!(Refusal::from("strike"), Refusal::Other("strike".to_owned()));
+/// ```
 #[macro_export]
 macro_rules! open_enum {
     ($(#[$meta:meta])* pub enum $name:ident { $($(#[doc = $doc:literal])+ $variant:ident = $code:literal,)+ }) => {

@@ -34,6 +34,11 @@ pub trait Event: Serialize + DeserializeOwned + Send + Sync + 'static {
 
     /// What the fact is about. Order is promised between facts of one key.
     fn key(&self) -> String;
+
+    /// The JSON Schema of this type, from which `meshctl sync` tells what a subscriber relies on. `#[derive(Event)]` provides it.
+    fn body_schema() -> Option<Value> {
+        None
+    }
 }
 
 /// Largest major: the subject token is `v` and at most three digits.

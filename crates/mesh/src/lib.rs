@@ -15,6 +15,7 @@ mod context;
 mod control;
 mod dead_letter;
 mod delivery;
+mod description;
 mod failpoints;
 mod failure;
 pub mod http;
@@ -42,6 +43,7 @@ mod wake;
 
 pub use broker::STREAM;
 pub use context::ServiceContext;
+pub use contracts::{Publishes, publishes};
 pub use delivery::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
 pub use failure::{Backoff, Failure, OrReject};
 pub use kv::{Bucket, Found, Kv, KvError, KvService, Lifetime};

@@ -6,11 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use contracts::{Contract, Flow, publishes};
 use sqlx::migrate::Migrator;
 
 use crate::clock::{SharedClock, System};
 use crate::config::IDLE_IN_TRANSACTION;
 use crate::delivery::Registry;
+use crate::description::{Declarations, describe};
+use crate::http::{self, Operation};
 use crate::mesh::Mesh;
 use crate::process;
 use crate::subscriber::{BatchSubscriber, Subscriber};
@@ -29,6 +32,7 @@ pub struct Service {
     pub(crate) openapi: Option<serde_json::Value>,
     pub(crate) timers: Vec<TimerStart>,
     pub(crate) clock: SharedClock,
+    declared: Declarations,
 }
 
 impl Service {
@@ -47,6 +51,7 @@ impl Service {
             openapi: None,
             timers: Vec::new(),
             clock: Arc::new(System),
+            declared: Declarations::default(),
         }
     }
 
@@ -67,6 +72,7 @@ impl Service {
     /// Ticks `timer` about every `period`, jittered, in every replica.
     #[must_use]
     pub fn every<T: Timer>(mut self, period: Duration, timer: T) -> Self {
+        self.declared.actions.push((T::NAME, T::PUBLISHES));
         let timer = Arc::new(timer);
         self.timers.push(Box::new(move |mesh: &Mesh| {
             let lifecycle = mesh.lifecycle();
@@ -74,6 +80,40 @@ impl Service {
                 timer::run(timer, period, mesh.pool().clone(), Arc::clone(mesh.context()), lifecycle.soft().clone());
             lifecycle.spawn(T::NAME, ticks);
         }));
+        self
+    }
+
+    /// Serves `operation` on `POST path`, and declares what it publishes.
+    #[must_use]
+    pub fn post<O: Operation>(self, path: &str, operation: O) -> Self {
+        self.operation::<O>().routes(Router::new().route(path, http::post(operation)))
+    }
+
+    /// Serves `operation` on `PUT path`, and declares what it publishes.
+    #[must_use]
+    pub fn put<O: Operation>(self, path: &str, operation: O) -> Self {
+        self.operation::<O>().routes(Router::new().route(path, http::put(operation)))
+    }
+
+    /// Declares what an operation publishes that is served through [`Service::routes`].
+    #[must_use]
+    pub fn operation<O: Operation>(mut self) -> Self {
+        self.declared.actions.push((O::NAME, O::PUBLISHES));
+        self
+    }
+
+    /// Declares an event of this service that no `publishes![]` lists yet. Its schema is a draft until one does.
+    #[must_use]
+    pub fn event<E: Contract>(mut self) -> Self {
+        self.declared.events.push(publishes![E]);
+        self
+    }
+
+    /// Declares a flow, usually one that this service begins. It changes nothing at run time: `meshctl sync` writes it into
+    /// `flows.json`.
+    #[must_use]
+    pub fn flow(mut self, flow: Flow) -> Self {
+        self.declared.flows.push(flow);
         self
     }
 
@@ -103,22 +143,13 @@ impl Service {
         process::main(self).await
     }
 
-    /// Name, subscribers and facts heard, as `describe` prints them.
+    /// Its subscribers, events and flows, as `describe` prints them.
     #[must_use]
     pub fn description(&self) -> serde_json::Value {
-        describe(self.name, self.build, &self.registry)
+        let mut description = describe(self.name, self.build, &self.registry, &self.declared);
+        description.database = true;
+        serde_json::json!(description)
     }
-}
-
-/// What `describe` prints of a service.
-pub(crate) fn describe<Context>(name: &str, build: &str, registry: &Registry<Context>) -> serde_json::Value {
-    let subscribers: Vec<_> = registry
-        .iter()
-        .map(
-            |subscriber| serde_json::json!({ "name": subscriber.name(), "hears": subscriber.event_type().to_string() }),
-        )
-        .collect();
-    serde_json::json!({ "service": name, "build": build, "subscribers": subscribers })
 }
 
 impl std::fmt::Debug for Service {

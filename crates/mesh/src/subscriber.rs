@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use contracts::Publishes;
 use envelope::{Event, Metadata};
 
 use crate::failure::{Backoff, Failure};
@@ -24,6 +25,10 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
     /// Durable data, not code: the inbox remembers settled facts under this name and the ids of published facts are
     /// derived from it. Renaming it makes every retained fact new to the subscriber; treat it as a migration.
     const NAME: &'static str;
+
+    /// The events that the handler may publish, as [`publishes!`](crate::publishes) lists them. `meshctl sync` derives the
+    /// catalogue and the service's permissions from it.
+    const PUBLISHES: Publishes = Publishes::UNSTATED;
 
     /// How often and how long to try.
     fn policy(&self) -> Policy {
@@ -62,6 +67,9 @@ pub trait BatchSubscriber: Send + Sync + 'static {
 
     /// As [`Subscriber::NAME`].
     const NAME: &'static str;
+
+    /// As [`Subscriber::PUBLISHES`].
+    const PUBLISHES: Publishes = Publishes::UNSTATED;
 
     /// How often and how long to try.
     fn policy(&self) -> Policy {

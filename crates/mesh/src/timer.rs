@@ -4,6 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use contracts::Publishes;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
 
@@ -17,6 +18,9 @@ use crate::tx::Tx;
 pub trait Timer: Send + Sync + 'static {
     /// Part of the derived ids of what a tick publishes, so durable data like the name of a subscriber.
     const NAME: &'static str;
+
+    /// As [`Subscriber::PUBLISHES`](crate::Subscriber::PUBLISHES).
+    const PUBLISHES: Publishes = Publishes::UNSTATED;
 
     /// Does one unit of due work in the transaction, which is committed when this returns `Ok`.
     ///

@@ -4,8 +4,9 @@ use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::anyhow;
+use events::OrderCancelled;
 use mesh::telemetry::metrics;
-use mesh::{Cause, Failure, Progress, Timer, Tx, Verdict};
+use mesh::{Cause, Failure, Progress, Publishes, Timer, Tx, Verdict, publishes};
 use uuid::Uuid;
 
 use crate::domain::Input;
@@ -29,6 +30,7 @@ const RESTS: u32 = 60;
 
 impl Timer for OrderDeadline {
     const NAME: &'static str = "order-deadline";
+    const PUBLISHES: Publishes = publishes![OrderCancelled];
 
     async fn tick(&self, tx: &mut Tx) -> Result<Progress, Failure> {
         let failed: Vec<Uuid> = self.failed().orders.iter().copied().collect();

@@ -39,6 +39,9 @@ pub fn service(settings: Settings) -> Service {
         .every(DEADLINE_PERIOD, deadline::OrderDeadline::default())
         .every(WATCH_PERIOD, deadline::WatchOverdueFlows)
         .routes(http::routes(settings))
+        .operation::<http::PlaceOrder>()
+        .operation::<http::CancelOrder>()
+        .flow(events::flow::order())
         .openapi(http::openapi())
 }
 

@@ -5,12 +5,13 @@ use super::{Finding, metadata::Package};
 
 /// Which packages of ours a package may use, by its folder. What is not listed here is a finding, so that a new package
 /// gets its line.
-const MAY_USE: [(&str, &[&str]); 17] = [
+const MAY_USE: [(&str, &[&str]); 18] = [
     ("crates/envelope", &[]),
     ("crates/testkit", &[]),
-    ("crates/contracts", &["envelope"]),
+    ("crates/contracts-derive", &[]),
+    ("crates/contracts", &["contracts-derive", "envelope"]),
     ("events", &["contracts", "envelope"]),
-    ("crates/mesh", &["envelope", "testkit"]),
+    ("crates/mesh", &["contracts", "envelope", "testkit"]),
     ("services/orders", &["envelope", "events", "mesh", "testkit"]),
     ("services/payments", &["envelope", "events", "mesh", "testkit"]),
     ("services/inventory", &["envelope", "events", "mesh", "testkit"]),

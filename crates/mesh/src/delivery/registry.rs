@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
+use contracts::Publishes;
 use envelope::{DecodeError, Event, EventType, decode_peeked};
 
 use super::{Incoming, Outage, Verdict};
@@ -20,6 +21,8 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
     fn event_type(&self) -> EventType;
     /// The fact in every major that it reads, the oldest first: older ones are lifted.
     fn reads(&self) -> Vec<EventType>;
+    fn body_schema(&self) -> Option<serde_json::Value>;
+    fn publishes(&self) -> Publishes;
     /// Decodes the message; the result runs the handler.
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared<Context>>, DecodeError>;
 
@@ -72,6 +75,14 @@ impl<S: Subscriber<Context>, Context: Send + 'static> ErasedSubscriber<Context> 
         majors::<S::Event>()
     }
 
+    fn body_schema(&self) -> Option<serde_json::Value> {
+        S::Event::body_schema()
+    }
+
+    fn publishes(&self) -> Publishes {
+        S::PUBLISHES
+    }
+
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared<Context>>, DecodeError> {
         let received = received(incoming, attempt)?;
         Ok(Box::new(Pending { subscriber: self, received }))
@@ -110,6 +121,14 @@ impl<S: BatchSubscriber> ErasedSubscriber for TypedBatch<S> {
 
     fn reads(&self) -> Vec<EventType> {
         majors::<S::Event>()
+    }
+
+    fn body_schema(&self) -> Option<serde_json::Value> {
+        S::Event::body_schema()
+    }
+
+    fn publishes(&self) -> Publishes {
+        S::PUBLISHES
     }
 
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared>, DecodeError> {

@@ -11,7 +11,7 @@ use tracing::Instrument;
 
 use super::idempotency::{Claim, Key, fingerprint};
 use super::{Path, Problem, Reply, body, transaction};
-use crate::{Mesh, Tx};
+use crate::{Mesh, Publishes, Tx};
 
 /// One state-changing endpoint.
 ///
@@ -29,6 +29,10 @@ use crate::{Mesh, Tx};
 pub trait Operation: Send + Sync + 'static {
     /// Durable data, not code: stored replies are found by it and the ids of published facts are derived from it.
     const NAME: &'static str;
+
+    /// As [`Subscriber::PUBLISHES`](crate::Subscriber::PUBLISHES). The service learns of it through
+    /// [`Service::post`](crate::Service::post) or [`Service::operation`](crate::Service::operation).
+    const PUBLISHES: Publishes = Publishes::UNSTATED;
 
     /// The parameters of the route: `()` for none, a type for one, a tuple or a struct for several.
     type Path: DeserializeOwned + Clone + Send + Sync + 'static;

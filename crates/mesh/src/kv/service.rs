@@ -4,10 +4,11 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Kv, process};
+use super::{DEAD, INBOX, Kv, bucket_name, process};
 use crate::clock::{SharedClock, System};
 use crate::delivery::Registry;
-use crate::service::{Service, describe};
+use crate::description::{Declarations, describe};
+use crate::service::Service;
 use crate::subscriber::Subscriber;
 
 /// A service without a database before it runs. It hears facts and publishes none: there is nothing that a fact could be
@@ -59,10 +60,13 @@ impl KvService {
         process::main(self).await
     }
 
-    /// Name, subscribers and facts heard, as `describe` prints them.
+    /// Its subscribers and buckets, as `describe` prints them.
     #[must_use]
     pub fn description(&self) -> serde_json::Value {
-        describe(self.name, self.build, &self.registry)
+        let mut description = describe(self.name, self.build, &self.registry, &Declarations::default());
+        let buckets = [INBOX, DEAD].iter().chain(&self.buckets);
+        description.buckets = buckets.map(|bucket| bucket_name(bucket, self.name)).collect();
+        serde_json::json!(description)
     }
 
     /// How long an execution may take, of whatever subscriber.

@@ -1,7 +1,7 @@
 //! When an order is created, its lines are remembered; when it is known to be paid already, they are reserved.
 
-use events::OrderCreated;
-use mesh::{BatchSubscriber, Failure, Handled, OrReject, Received, Tx};
+use events::{InventoryFailed, InventoryReserved, OrderCreated};
+use mesh::{BatchSubscriber, Failure, Handled, OrReject, Publishes, Received, Tx, publishes};
 
 use crate::domain::{Demand, Input};
 use crate::settlement::hear;
@@ -14,6 +14,7 @@ pub struct NoteOrder;
 impl BatchSubscriber for NoteOrder {
     type Event = OrderCreated;
     const NAME: &'static str = "note-order";
+    const PUBLISHES: Publishes = publishes![InventoryReserved, InventoryFailed];
 
     async fn handle(&self, tx: &mut Tx, batch: &[Received<OrderCreated>]) -> Result<Vec<Handled>, Failure> {
         let mut demands = Vec::with_capacity(batch.len());

@@ -1,7 +1,8 @@
 //! `POST /orders/{order_id}/cancel`.
 
-use mesh::Tx;
+use events::OrderCancelled;
 use mesh::http::{NoBody, Operation, Problem, Reply};
+use mesh::{Publishes, Tx, publishes};
 use uuid::Uuid;
 
 use super::read::no_such_order;
@@ -15,6 +16,7 @@ pub struct CancelOrder;
 
 impl Operation for CancelOrder {
     const NAME: &'static str = "cancel-order";
+    const PUBLISHES: Publishes = publishes![OrderCancelled];
     type Path = Uuid;
     type Body = NoBody;
 

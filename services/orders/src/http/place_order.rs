@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use events::OrderCreated;
-use mesh::Tx;
 use mesh::http::{FieldError, Operation, Problem, Reply};
+use mesh::{Publishes, Tx, publishes};
 
 use super::view::OrderView;
 use crate::domain::{Draft, Placement, Violation};
@@ -19,6 +19,7 @@ pub struct PlaceOrder {
 
 impl Operation for PlaceOrder {
     const NAME: &'static str = "place-order";
+    const PUBLISHES: Publishes = publishes![OrderCreated];
     type Path = ();
     type Body = Draft;
 

@@ -1,7 +1,7 @@
 //! When an order is created, its customer is charged, or is not and hears why.
 
-use events::OrderCreated;
-use mesh::{Failure, Handled, OrReject, Received, Subscriber, Tx};
+use events::{OrderCreated, PaymentDeclined, PaymentProcessed};
+use mesh::{Failure, Handled, OrReject, Publishes, Received, Subscriber, Tx, publishes};
 
 use crate::domain::{Bill, Input};
 use crate::settlement::hear;
@@ -13,6 +13,7 @@ pub struct ChargeCustomer;
 impl Subscriber for ChargeCustomer {
     type Event = OrderCreated;
     const NAME: &'static str = "charge-customer";
+    const PUBLISHES: Publishes = publishes![PaymentProcessed, PaymentDeclined];
 
     async fn handle(&self, tx: &mut Tx, received: Received<OrderCreated>) -> Result<Handled, Failure> {
         let OrderCreated { order_id, customer_id, total, .. } = received.event;

@@ -1,0 +1,69 @@
+//! The two implementations that the derive writes.
+
+use proc_macro2::TokenStream;
+use quote::{format_ident, quote, quote_spanned};
+use syn::spanned::Spanned;
+use syn::{DeriveInput, Result};
+
+use crate::attributes::{Attributes, Role};
+use crate::fields;
+
+pub(crate) fn event(input: &DeriveInput) -> Result<TokenStream> {
+    let fields = fields::parse(input)?;
+    let Attributes { domain, name, key, major, revision, roles, upcasts, also_published } = Attributes::parse(input)?;
+    let key = fields::key(&fields, &key)?;
+    let (ident, key_ident, key_name) = (&input.ident, key.ident, &key.json_name);
+    // With the span of the type, a key that is not `Display` is reported at its field.
+    let key_text = quote_spanned!(key.ty.span()=> ::std::string::ToString::to_string);
+    let personal = fields.iter().filter(|field| field.personal).map(|field| &field.json_name);
+    let outcomes = roles.iter().map(outcome);
+    let upcasts = upcasts.iter().map(|(from, with)| quote!((#from, #with)));
+    Ok(quote! {
+        #[automatically_derived]
+        impl ::contracts::Event for #ident {
+            const DOMAIN: &'static str = #domain;
+            const NAME: &'static str = #name;
+            const MAJOR: u16 = #major;
+            const REVISION: u16 = #revision;
+            const LIFTS: &'static [(u16, ::contracts::derived::Lift)] = &[#(#upcasts),*];
+            const TWINS: &'static [::contracts::derived::Twin<Self>] =
+                &[#(::contracts::derived::Twin::of::<#also_published>()),*];
+
+            fn key(&self) -> ::std::string::String {
+                #key_text(&self.#key_ident)
+            }
+
+            fn body_schema() -> ::std::option::Option<::contracts::derived::Value> {
+                ::std::option::Option::Some(::contracts::declare::<Self>().schema)
+            }
+        }
+
+        #[automatically_derived]
+        impl ::contracts::Contract for #ident {
+            const KEY: &'static str = #key_name;
+            const OUTCOMES: &'static [::contracts::Outcome] = &[#(#outcomes),*];
+            const PERSONAL: &'static [&'static str] = &[#(#personal),*];
+
+            fn twins() -> ::std::vec::Vec<::contracts::TwinDeclaration> {
+                ::std::vec![#(::contracts::twin::<#also_published>()),*]
+            }
+        }
+    })
+}
+
+fn outcome(role: &Role) -> TokenStream {
+    match role {
+        Role::Plain(variant) => {
+            let variant = format_ident!("{variant}");
+            quote!(::contracts::Outcome::#variant)
+        }
+        Role::Effect(undo) => quote! {
+            ::contracts::Outcome::Effect {
+                undone_by: {
+                    const NAME: [u8; ::contracts::derived::name_len::<#undo>()] = ::contracts::derived::name::<#undo, _>();
+                    ::contracts::derived::text(&NAME)
+                },
+            }
+        },
+    }
+}

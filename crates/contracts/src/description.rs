@@ -1,0 +1,130 @@
+//! What a service's code declares, as `<service> describe` prints it and `meshctl sync` reads it.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::catalogue::{Action, FactEntry};
+use crate::{Contract, FactDeclaration, Flow, declare};
+
+/// One service.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ServiceDescription {
+    /// Its name.
+    pub service: String,
+    /// The build that answered.
+    pub build: String,
+    /// Whether it has a database.
+    pub database: bool,
+    /// The key-value buckets that it needs, by their full names.
+    pub buckets: Vec<String>,
+    /// Its subscribers.
+    pub subscribers: Vec<SubscriberDescription>,
+    /// The operations and timers that publish.
+    pub actions: Vec<Action>,
+    /// Every major of every event that it may publish.
+    pub events: Vec<EventDescription>,
+    /// The flows that it declares.
+    pub flows: Vec<Flow>,
+}
+
+/// One subscriber.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SubscriberDescription {
+    /// Its durable name.
+    pub name: String,
+    /// The type that it consumes, `<domain>.<event>.v<major>`.
+    pub hears: String,
+    /// The older majors that it upcasts.
+    pub lifts: Vec<u16>,
+    /// The events that it may publish, `<domain>.<event>`; none when its code does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub publishes: Option<Vec<String>>,
+    /// How often it publishes for one key at most.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_most_per_key: Option<u32>,
+    /// The schema of the Rust type that it reads the body into, when the type has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reads: Option<Value>,
+}
+
+/// One major of one event.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct EventDescription {
+    /// Its entry in the catalogue.
+    pub entry: FactEntry,
+    /// The fields that hold personal data.
+    pub personal: Vec<String>,
+    /// JSON Schema of its body.
+    pub schema: Value,
+}
+
+impl EventDescription {
+    /// Every major in which `C` is published, the oldest first.
+    pub fn of<C: Contract>() -> Vec<Self> {
+        let describe = |major: FactDeclaration| Self {
+            entry: FactEntry {
+                revision: major.revision,
+                outcome: major.outcomes.iter().map(|outcome| outcome.kind()).collect(),
+                undone_by: major.undone_by().map(str::to_owned),
+                event_type: major.event_type,
+            },
+            personal: C::PERSONAL.iter().map(|field| (*field).to_owned()).collect(),
+            schema: major.schema,
+        };
+        declare::<C>().majors().into_iter().map(describe).collect()
+    }
+}
+
+/// Describes the majors of one event.
+type Describe = fn() -> Vec<EventDescription>;
+
+/// The events that a subscriber, an operation or a timer may publish. Made by [`publishes!`](crate::publishes).
+#[derive(Debug, Clone, Copy)]
+pub struct Publishes {
+    events: Option<&'static [Describe]>,
+    at_most_per_key: Option<u32>,
+}
+
+impl Publishes {
+    /// The code does not say: `meshctl sync` keeps what the catalogue has.
+    pub const UNSTATED: Self = Self { events: None, at_most_per_key: None };
+
+    #[doc(hidden)]
+    pub const fn new(events: &'static [Describe]) -> Self {
+        Self { events: Some(events), at_most_per_key: None }
+    }
+
+    /// Declares that the subscriber publishes at most `times` for one key. One subscriber of every cycle has to: it is what
+    /// ends the cycle.
+    #[must_use]
+    pub const fn at_most_per_key(self, times: u32) -> Self {
+        Self { at_most_per_key: Some(times), ..self }
+    }
+
+    /// What [`Publishes::at_most_per_key`] declared.
+    pub fn limit_per_key(&self) -> Option<u32> {
+        self.at_most_per_key
+    }
+
+    /// Every major of these events.
+    pub fn events(&self) -> Vec<EventDescription> {
+        self.events.into_iter().flatten().flat_map(|describe| describe()).collect()
+    }
+
+    /// Their names, `<domain>.<event>`; none for [`Publishes::UNSTATED`].
+    pub fn names(&self) -> Option<Vec<String>> {
+        let name = |describe: &Describe| describe().pop().map(|event| event.entry.event_type.fact());
+        self.events.map(|events| events.iter().filter_map(name).collect())
+    }
+}
+
+/// Lists the events that a subscriber, an operation or a timer may publish: `publishes![FlightBooked, FlightRefused]`.
+#[macro_export]
+macro_rules! publishes {
+    ($($event:ty),* $(,)?) => {
+        $crate::Publishes::new(&[$($crate::description::EventDescription::of::<$event>),*])
+    };
+}
