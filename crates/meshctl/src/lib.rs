@@ -32,5 +32,6 @@ pub mod reconcile;
 pub mod selection;
 pub mod services;
 pub mod shop;
+pub mod source;
 pub mod streams;
 pub mod target;
