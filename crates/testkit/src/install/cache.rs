@@ -46,6 +46,11 @@ fn choose(variable: impl Fn(&str) -> Option<PathBuf>, root: bool) -> Result<Path
     }
 }
 
+/// `cache/name`, if [`once`] has made it.
+pub(crate) fn existing(name: &str) -> Option<PathBuf> {
+    Some(directory().ok()?.join(name)).filter(|place| place.exists())
+}
+
 /// Makes `cache/name` once, whichever process comes first: `fill` builds it under another name, and a rename that cannot
 /// be seen half-done puts it in place. The others wait.
 pub(crate) fn once(name: &str, fill: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {

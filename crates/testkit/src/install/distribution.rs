@@ -1,11 +1,10 @@
-//! Programs out of packages of Debian. The packages are unpacked, not installed: that would take root, and may start a server.
+//! Tools that only distributions package: from the `PATH`, or out of a package of Debian.
 
-use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Command;
 
-use super::{Version, cache};
+use super::{Version, cache, debian, entries, path_search};
 use crate::error::{Error, Result};
 use crate::process::Program;
 
@@ -49,10 +48,9 @@ impl Tool {
 impl Packaged {
     /// The one on the `PATH`, or the one of the package where that is missing or too old.
     pub(super) fn find(&self) -> Result<Tool> {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let files = std::env::split_paths(&path).map(|directory| directory.join(self.program));
-        let tools = files.filter(|file| file.is_file()).map(|program| Tool { program, libraries: PathBuf::new() });
-        if let Some(tool) = tools.into_iter().find(|tool| self.check(tool).is_ok()) {
+        let files = path_search::links_on_path(self.program).into_iter();
+        let mut tools = files.map(|program| Tool { program, libraries: PathBuf::new() });
+        if let Some(tool) = tools.find(|tool| self.check(tool).is_ok()) {
             return Ok(tool);
         }
         let place = cache::once(self.program, |partial| {
@@ -79,25 +77,16 @@ impl Packaged {
 
     fn unpack(&self, into: &Path) -> Result<()> {
         let unpacked = tempfile::tempdir().map_err(Error::io("make a directory for the download"))?;
-        let packages = self.packages().or_else(|_| {
-            // A fresh machine has no list of packages yet.
-            self.run(Command::new("apt-get").args(["--quiet", "update"]))?;
-            self.packages()
-        })?;
-        // Root's apt would hand the download to an account that cannot enter the directory.
-        let download = ["-o", "APT::Sandbox::User=root", "download"];
-        self.run(Command::new("apt-get").args(download).args(packages).current_dir(unpacked.path()))?;
-        for archive in files(unpacked.path()).filter(|file| file.extension() == Some(OsStr::new("deb"))) {
-            self.run(Command::new("dpkg-deb").arg("-x").arg(archive).arg(unpacked.path()))?;
-        }
+        let packages = self.packages()?;
+        debian::unpack(&packages, unpacked.path()).map_err(|why| self.unavailable(&why))?;
         let places = ["usr/bin", "usr/sbin"].map(|place| unpacked.path().join(place).join(self.program));
         let program = places.iter().find(|place| place.is_file());
         let program = program.ok_or_else(|| self.unavailable("the package has no such program"))?;
         fs::copy(program, into.join(self.program)).map_err(Error::io(format!("copy {}", program.display())))?;
         let libraries = into.join("lib");
         fs::create_dir(&libraries).map_err(Error::io("make a directory for libraries"))?;
-        let homes = files(&unpacked.path().join("usr/lib")).filter(|home| home.is_dir());
-        for library in homes.flat_map(|home| files(&home).collect::<Vec<_>>()).filter(|file| file.is_file()) {
+        let homes = entries(&unpacked.path().join("usr/lib")).into_iter().filter(|home| home.is_dir());
+        for library in homes.flat_map(|home| entries(&home)).filter(|file| file.is_file()) {
             let name = library.file_name().unwrap_or_default();
             fs::copy(&library, libraries.join(name)).map_err(Error::io(format!("copy {}", library.display())))?;
         }
@@ -106,23 +95,9 @@ impl Packaged {
 
     /// The package, and the libraries of it that the machine does not have.
     fn packages(&self) -> Result<Vec<String>> {
-        let simulate = ["install", "--simulate", "--no-install-recommends", self.package];
-        let output = self.run(Command::new("apt-get").args(simulate))?;
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        let named = said.lines().filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next());
-        let wanted = named.filter(|name| *name == self.package || (self.links && name.starts_with("lib")));
-        let wanted: Vec<String> = wanted.map(str::to_owned).collect();
+        let mut wanted = debian::missing(self.package).map_err(|why| self.unavailable(&why))?;
+        wanted.retain(|name| name == self.package || (self.links && name.starts_with("lib")));
         if wanted.is_empty() { Err(self.unavailable("there is no such package")) } else { Ok(wanted) }
-    }
-
-    fn run(&self, command: &mut Command) -> Result<Output> {
-        let output = command.output().map_err(|_| self.unavailable("apt-get and dpkg-deb are missing"))?;
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        if output.status.success() {
-            Ok(output)
-        } else {
-            Err(self.unavailable(said.trim().lines().last().unwrap_or("?")))
-        }
     }
 
     fn unavailable(&self, why: &str) -> Error {
@@ -132,14 +107,6 @@ impl Packaged {
             self.program, self.package, self.elsewhere
         ))
     }
-}
-
-fn files(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let mut names: Vec<OsString> =
-        fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.file_name()).collect();
-    names.sort();
-    let directory = directory.to_owned();
-    names.into_iter().map(move |name| directory.join(name))
 }
 
 #[cfg(test)]

@@ -1,8 +1,11 @@
-//! Looks for servers that the machine already has.
+//! Looks for programs that the machine already has.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use super::Version;
+use super::origin::{self, Origin};
+use super::{Version, pinned_only};
+use crate::error::Result;
 
 /// The outcome of a search.
 #[derive(Debug, PartialEq, Eq)]
@@ -14,8 +17,17 @@ pub(super) enum Found {
 }
 
 impl Found {
-    pub(super) fn skipped() -> Found {
-        Found::Nothing { why: Some("TESTKIT_SERVERS is \"pinned\"".to_owned()) }
+    /// What the search finds, unless only pinned programs are wanted.
+    pub(super) fn unless_pinned(search: impl FnOnce() -> Found) -> Found {
+        if pinned_only() { Found::Nothing { why: Some("TESTKIT_SERVERS is \"pinned\"".to_owned()) } } else { search() }
+    }
+
+    /// The program that was found, or one of the first origin that yields it.
+    pub(super) fn or_install(self, origins: &[&dyn Origin]) -> Result<PathBuf> {
+        match self {
+            Found::Program { path, .. } => Ok(path),
+            Found::Nothing { why } => origin::first(origins, why.as_deref()),
+        }
     }
 }
 
@@ -23,24 +35,57 @@ pub(super) fn nats_server(oldest: Version) -> Found {
     first_usable(on_path("nats-server"), oldest, |_, _| None)
 }
 
-/// Looks on the `PATH`, then where Debian and Red Hat keep the programs that they do not put there; for any major version, or
-/// for one.
-pub(super) fn postgres(oldest: Version, major: Option<u32>) -> Found {
-    let mut candidates = on_path("postgres");
-    candidates.extend(versioned(Path::new("/usr/lib/postgresql"), "", "bin/postgres"));
-    candidates.extend(versioned(Path::new("/usr"), "pgsql-", "bin/postgres"));
-    first_usable(candidates, oldest, |postgres, version| match major {
-        _ if !postgres.with_file_name("initdb").exists() => Some("has no initdb beside it".to_owned()),
-        Some(major) if major != version.major => Some(format!("is {version}, not {major}")),
-        _ => None,
+/// A program of the same major version as `oldest`, which tells its version when it is given `arguments`.
+pub(super) fn same_major(program: &str, arguments: &[&str], oldest: Version) -> Found {
+    let ask = |path: &Path| {
+        let mut command = Command::new(path);
+        command.args(arguments);
+        Version::printed_by(command)
+    };
+    first_usable_by(ask, links_on_path(program), oldest, |_, version| {
+        (version.major != oldest.major).then(|| format!("is {version}, not {}", oldest.major))
     })
 }
 
-fn on_path(program: &str) -> Vec<PathBuf> {
+/// PostgreSQL of any major version, or of one.
+pub(super) fn postgres(oldest: Version, major: Option<u32>) -> Found {
+    postgres_unless(oldest, |_, version| {
+        major.filter(|major| *major != version.major).map(|major| format!("is {version}, not {major}"))
+    })
+}
+
+/// PostgreSQL that was built with TLS: in any other, the default of `ssl_ciphers` is `none`.
+pub(super) fn postgres_with_tls(oldest: Version) -> Found {
+    postgres_unless(oldest, |postgres, _| {
+        let settings = origin::run(Command::new(postgres).arg("--describe-config")).unwrap_or_default();
+        let has_tls = settings.lines().any(|line| line.starts_with("ssl_ciphers\t") && !line.contains("\tnone\t"));
+        (!has_tls).then(|| "was built without TLS".to_owned())
+    })
+}
+
+/// Looks on the `PATH`, then where Debian and Red Hat keep the programs that they do not put there.
+fn postgres_unless(oldest: Version, flaw: impl Fn(&Path, Version) -> Option<String>) -> Found {
+    let mut candidates = on_path("postgres");
+    candidates.extend(versioned(Path::new("/usr/lib/postgresql"), "", "bin/postgres"));
+    candidates.extend(versioned(Path::new("/usr"), "pgsql-", "bin/postgres"));
+    first_usable(candidates, oldest, |postgres, version| {
+        if postgres.with_file_name("initdb").exists() {
+            flaw(postgres, version)
+        } else {
+            Some("has no initdb beside it".to_owned())
+        }
+    })
+}
+
+/// The programs of this name as the `PATH` has them. A version manager's link works only under its own name.
+pub(super) fn links_on_path(program: &str) -> Vec<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let links = std::env::split_paths(&path).map(|directory| directory.join(program));
+    std::env::split_paths(&path).map(|directory| directory.join(program)).filter(|file| file.is_file()).collect()
+}
+
+fn on_path(program: &str) -> Vec<PathBuf> {
     // The other programs of an installation are beside the file, not beside a link to it.
-    links.filter_map(|link| link.canonicalize().ok()).filter(|file| file.is_file()).collect()
+    links_on_path(program).iter().filter_map(|link| link.canonicalize().ok()).collect()
 }
 
 /// `root/prefixN/program` for every N, newest first.
@@ -59,9 +104,18 @@ fn versioned(root: &Path, prefix: &str, program: &str) -> Vec<PathBuf> {
 }
 
 fn first_usable(candidates: Vec<PathBuf>, oldest: Version, flaw: impl Fn(&Path, Version) -> Option<String>) -> Found {
+    first_usable_by(Version::of, candidates, oldest, flaw)
+}
+
+fn first_usable_by(
+    ask: impl Fn(&Path) -> Result<Version>,
+    candidates: Vec<PathBuf>,
+    oldest: Version,
+    flaw: impl Fn(&Path, Version) -> Option<String>,
+) -> Found {
     let mut passed_over: Vec<String> = Vec::new();
     for path in candidates {
-        let why = match Version::of(&path) {
+        let why = match ask(&path) {
             Ok(version) if version < oldest => format!("is {version}, older than {oldest}"),
             Ok(version) => match flaw(&path, version) {
                 None => return Found::Program { path, version },

@@ -1,7 +1,8 @@
 //! Versions as servers print them.
 
+use std::ffi::OsStr;
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::str::FromStr;
 
@@ -37,17 +38,23 @@ impl Version {
     /// # Errors
     /// Those of [`of`](Version::of).
     pub(crate) fn told_by(mut command: Command) -> Result<Version> {
-        let program = PathBuf::from(command.get_program());
-        let output =
-            command.arg("--version").output().map_err(Error::io(format!("run {} --version", program.display())))?;
+        command.arg("--version");
+        Version::printed_by(command)
+    }
+
+    /// The first version in the output of a command.
+    ///
+    /// # Errors
+    /// Those of [`of`](Version::of).
+    pub(crate) fn printed_by(mut command: Command) -> Result<Version> {
+        let words = std::iter::once(command.get_program()).chain(command.get_args());
+        let asked = words.map(OsStr::to_string_lossy).collect::<Vec<_>>().join(" ");
+        let output = command.output().map_err(Error::io(format!("run {asked}")))?;
         let answer = String::from_utf8_lossy(&output.stdout);
-        answer.split_whitespace().find_map(|word| word.parse().ok()).ok_or_else(|| {
-            Error::Unusable(format!(
-                "{} --version answers {:?}, which names no version",
-                program.display(),
-                answer.trim()
-            ))
-        })
+        answer
+            .split_whitespace()
+            .find_map(|word| word.parse().ok())
+            .ok_or_else(|| Error::Unusable(format!("{asked} answers {:?}, which names no version", answer.trim())))
     }
 }
 
