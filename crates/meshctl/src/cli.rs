@@ -31,9 +31,9 @@ pub struct Cli {
 /// What to do.
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// A whole mesh on this machine: servers, databases, services, customers and goods
+    /// Run the project on this machine: servers, databases and the services of mesh.toml
     Dev(Dev),
-    /// The same for a moment: four orders that end in four ways; ends with 1 unless all end right
+    /// Start the project, send its demo requests and print each flow; ends with 1 unless all finish
     Demo(Demo),
     /// Place an order
     Order(PlaceOrder),
@@ -80,8 +80,8 @@ impl Cli {
         let format = if self.json { Format::Json } else { Format::Text };
         let selection = self.selection;
         match self.verb {
-            Verb::Dev(dev) => dev.run(selection.into_state_dir(), format).await,
-            Verb::Demo(demo) => demo.run(format).await,
+            Verb::Dev(dev) => dev.of_project(selection.project_dir()).run(selection.into_state_dir(), format).await,
+            Verb::Demo(demo) => demo.of_project(selection.project_dir()).run(format).await,
             Verb::Order(order) => order.run(&selection, format).await,
             Verb::Load(load) => load.run(&selection, format).await,
             Verb::Outbox(verb) => outbox::run(verb, &selection.resolve()?, format).await,

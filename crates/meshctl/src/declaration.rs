@@ -1,6 +1,6 @@
 //! The folder `nats/`: stream, buckets, consumers and users as data, in the words of the JetStream API and of the server.
 
-mod folder;
+pub(crate) mod folder;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,18 +1,17 @@
 //! `dev`: a whole mesh on this machine, in the foreground or detached.
 
-mod binaries;
 pub mod demo_data;
 mod detach;
 mod family;
 mod home;
 pub mod mesh;
-mod ports;
-mod replica;
+pub(crate) mod ports;
+pub(crate) mod replica;
 pub mod servers;
 pub mod state;
-mod table;
+pub(crate) mod table;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -21,12 +20,13 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::outcome::Outcome;
 use crate::output::{Format, say};
+use crate::project::Project;
 use crate::streams::Folders;
 use mesh::{DevMesh, Options};
 use state::StateDir;
 use table::Table;
 
-/// The services that a run starts.
+/// The services of the shop.
 pub const SERVICES: [&str; 4] = ["orders", "payments", "inventory", "notifications"];
 
 /// Those of them that have a database, and so an outbox.
@@ -50,7 +50,11 @@ pub struct Dev {
     /// End by itself after so many seconds
     #[arg(long, value_name = "N")]
     seconds: Option<u64>,
-    /// Without customers and goods
+    /// Leave this service out; may be repeated
+    #[arg(long, value_name = "NAME")]
+    without: Vec<String>,
+
+    /// Without the shop's customers and goods
     #[arg(long)]
     empty: bool,
     /// Take the services' programs as they are
@@ -61,6 +65,9 @@ pub struct Dev {
     /// Become independent of the terminal: what --detach starts
     #[arg(long, hide = true)]
     daemon: bool,
+
+    #[arg(skip)]
+    project_dir: Option<PathBuf>,
 }
 
 /// What to do with a run that there is.
@@ -71,6 +78,16 @@ enum Verb {
 }
 
 impl Dev {
+    /// Runs the project in this folder, in place of the one that the working directory is in.
+    #[must_use]
+    pub fn of_project(self, directory: Option<&Path>) -> Self {
+        Self { project_dir: directory.map(Path::to_owned), ..self }
+    }
+
+    fn project(&self) -> anyhow::Result<Project> {
+        Project::find_or_shop(self.project_dir.as_deref())?.without(&self.without)
+    }
+
     /// Runs a mesh until it is told to end.
     ///
     /// # Errors
@@ -92,6 +109,7 @@ impl Dev {
             // Fails only for the leader of a process group, which is independent enough.
             let _ = rustix::process::setsid();
         }
+        let project = self.project()?;
         let mut told = Signals::new()?;
         let lock = state.lock().await?;
         if data.is_none() {
@@ -100,12 +118,12 @@ impl Dev {
         }
         let options = self.options(data, state.logs());
         let mesh = tokio::select! {
-            mesh = DevMesh::start(&options) => mesh?,
+            mesh = DevMesh::start_project(&project, &options) => mesh?,
             () = told.end() => return Ok(Outcome::Yes),
         };
         lock.publish(&mesh.record())?;
         if !self.daemon {
-            format.print(&Table::new(mesh.record(), mesh.logs()))?;
+            format.print(&Table::new(mesh.record(), mesh.logs(), &project))?;
         }
         let end = match self.seconds {
             Some(seconds) => tokio::time::sleep(Duration::from_secs(seconds)).left_future(),

@@ -3,7 +3,7 @@
 pub mod cause;
 pub mod evidence;
 pub mod fact;
-mod list;
+pub(crate) mod list;
 pub mod occurrence;
 pub mod phrase;
 pub mod progress;

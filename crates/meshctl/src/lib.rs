@@ -28,6 +28,7 @@ pub mod outbox;
 pub mod outcome;
 pub mod output;
 pub mod permissions;
+pub mod project;
 pub mod reconcile;
 pub mod selection;
 pub mod services;

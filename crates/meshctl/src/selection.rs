@@ -6,6 +6,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 use crate::dev::state::StateDir;
 use crate::outcome::Failure;
+use crate::project::Project;
 use crate::target::{NatsTls, Target, servers};
 
 /// The mesh that the command line and its variables name.
@@ -20,6 +21,10 @@ pub struct Selection {
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Which mesh")]
 struct Names {
+    /// The project whose mesh.toml is in this folder [default: the working directory or the nearest one above it]
+    #[arg(long, global = true, value_name = "DIR")]
+    project: Option<PathBuf>,
+
     /// The `dev` run that keeps its state here
     #[arg(long, global = true, env = "MESH_STATE_DIR", value_name = "DIR")]
     state_dir: Option<PathBuf>,
@@ -65,7 +70,7 @@ impl Selection {
     /// A usage error when nothing is named and nothing runs, or the address cannot be used; unreachable when the named run
     /// does not run.
     pub fn resolve(&self) -> anyhow::Result<Target> {
-        let Names { state_dir, nats_url, nats_creds, nats_tls } = &self.names;
+        let Names { state_dir, nats_url, nats_creds, nats_tls, .. } = &self.names;
         match (state_dir.as_ref().filter(|_| !self.server_counts), nats_url) {
             (Some(directory), _) => {
                 let dev = StateDir::new(directory).running()?.ok_or_else(|| not_running(directory))?;
@@ -88,6 +93,19 @@ impl Selection {
                 Ok(Target::of_run(dev, &format!("the dev run in {}", directory.display())))
             }
         }
+    }
+
+    /// The project that `--project` names, else the one that the working directory is in.
+    ///
+    /// # Errors
+    /// As [`Project::find`].
+    pub fn project(&self) -> anyhow::Result<Option<Project>> {
+        Project::find(self.project_dir())
+    }
+
+    /// The value of `--project`.
+    pub(crate) fn project_dir(&self) -> Option<&Path> {
+        self.names.project.as_deref()
     }
 
     /// Where a `dev` run is to have its state, if that is said.

@@ -14,7 +14,7 @@ use crate::catalogue::json_files;
 use crate::outcome::Failure;
 
 /// None is declared where there is no such folder.
-pub(super) fn side_streams(directory: &Path) -> anyhow::Result<BTreeMap<String, Config>> {
+pub(crate) fn side_streams(directory: &Path) -> anyhow::Result<BTreeMap<String, Config>> {
     let mut streams = BTreeMap::new();
     if !directory.is_dir() {
         return Ok(streams);
@@ -31,7 +31,7 @@ pub(super) fn side_streams(directory: &Path) -> anyhow::Result<BTreeMap<String, 
 }
 
 /// None when there is no such folder: a mesh may do without.
-pub(super) fn buckets(directory: &Path) -> anyhow::Result<BTreeMap<String, Config>> {
+pub(crate) fn buckets(directory: &Path) -> anyhow::Result<BTreeMap<String, Config>> {
     let mut buckets = BTreeMap::new();
     if !directory.is_dir() {
         return Ok(buckets);
@@ -49,7 +49,7 @@ pub(super) fn buckets(directory: &Path) -> anyhow::Result<BTreeMap<String, Confi
 }
 
 /// None when there is no such folder: a platform may have none of its own.
-pub(super) fn consumers(directory: &Path) -> anyhow::Result<BTreeMap<String, Config>> {
+pub(crate) fn consumers(directory: &Path) -> anyhow::Result<BTreeMap<String, Config>> {
     let mut consumers = BTreeMap::new();
     if !directory.is_dir() {
         return Ok(consumers);
@@ -91,7 +91,7 @@ pub(super) fn name_of(config: &Config) -> anyhow::Result<&str> {
     name.ok_or_else(|| Failure::usage("there is no name in it"))
 }
 
-pub(super) fn read<T: for<'de> Deserialize<'de>>(path: &Path) -> anyhow::Result<T> {
+pub(crate) fn read<T: for<'de> Deserialize<'de>>(path: &Path) -> anyhow::Result<T> {
     let text =
         fs::read_to_string(path).map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
     serde_json::from_str(&text).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))

@@ -3,6 +3,7 @@
 use uuid::Uuid;
 
 use crate::shop::Shop;
+use crate::target::Target;
 
 /// A customer who can pay.
 pub const RICH: Uuid = Uuid::from_u128(0x1111_1111_1111_4111_8111_1111_1111_1111);
@@ -28,12 +29,34 @@ const PLENTY_ON_HAND: i64 = 1_000_000;
 /// # Errors
 /// When a service does not take it.
 pub async fn fill(shop: &Shop) -> anyhow::Result<()> {
+    fill_accounts(shop).await?;
+    fill_stock(shop).await
+}
+
+/// The same for those of the shop's services that the mesh runs.
+pub(super) async fn fill_running(target: Target) -> anyhow::Result<()> {
+    let runs = |service| target.http_url(service).is_ok();
+    let shop = Shop::of(target.clone())?;
+    if runs("payments") {
+        fill_accounts(&shop).await?;
+    }
+    if runs("inventory") {
+        fill_stock(&shop).await?;
+    }
+    Ok(())
+}
+
+async fn fill_accounts(shop: &Shop) -> anyhow::Result<()> {
     for (customer, balance) in [(RICH, RICH_BALANCE), (POOR, POOR_BALANCE)] {
         if shop.account(customer).await?.is_none() {
             shop.open_account(customer, CURRENCY, &format!("demo-data-open-{customer}")).await?;
             shop.deposit(customer, balance, &format!("demo-data-deposit-{customer}")).await?;
         }
     }
+    Ok(())
+}
+
+async fn fill_stock(shop: &Shop) -> anyhow::Result<()> {
     for (sku, on_hand) in [(PLENTY, PLENTY_ON_HAND), (SOLD_OUT, 0)] {
         if shop.stock(sku).await?.is_none() {
             shop.set_stock(sku, on_hand, &format!("demo-data-stock-{sku}")).await?;

@@ -25,6 +25,8 @@ const LOOK: Duration = Duration::from_millis(50);
 
 /// Starts a run that outlives this process, and returns when it is ready.
 pub(super) async fn start(dev: &Dev, state: &StateDir, kept: bool, format: Format) -> anyhow::Result<Outcome> {
+    // Read here too, so that a mistake in it ends this process with its own exit code.
+    let project = dev.project()?;
     if state.is_held()? {
         // Told by the run itself otherwise, but into its log.
         state.lock().await?;
@@ -48,7 +50,7 @@ pub(super) async fn start(dev: &Dev, state: &StateDir, kept: bool, format: Forma
         }
     };
     match record? {
-        Some(record) => format.print(&Table::new(record, state.logs()))?,
+        Some(record) => format.print(&Table::new(record, state.logs(), &project))?,
         None => anyhow::bail!("the run did not come up:\n{}", std::fs::read_to_string(&log_path)?.trim_end()),
     }
     Ok(Outcome::Yes)
@@ -82,6 +84,10 @@ fn command(dev: &Dev, state: &StateDir, kept: bool) -> anyhow::Result<Command> {
     if let Some(seconds) = dev.seconds {
         command.args(["--seconds", &seconds.to_string()]);
     }
+    if let Some(project) = &dev.project_dir {
+        command.arg("--project").arg(project);
+    }
+    command.args(dev.without.iter().flat_map(|service| ["--without", service]));
     for folder in &dev.folders.dir {
         command.arg("--dir").arg(folder);
     }

@@ -1,4 +1,4 @@
-//! The files of a run: data that is kept in a state directory, or goes with the run; logs and mails.
+//! The files of a run: data that is kept in a state directory, or goes with the run; logs.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
@@ -27,14 +27,12 @@ impl Home {
             fs::create_dir_all(directory).with_context(|| format!("cannot make {}", directory.display()))?;
         }
         let data = data.map(Path::canonicalize).transpose().context("cannot find the state directory")?;
-        let home = Self { logs: logs.to_owned(), data };
-        fs::create_dir_all(home.mails()).with_context(|| format!("cannot make {}", home.mails().display()))?;
-        Ok(home)
+        Ok(Self { logs: logs.canonicalize().context("cannot find the directory of the logs")?, data })
     }
 
-    /// The directory of the mails that would have been sent.
-    pub(super) fn mails(&self) -> PathBuf {
-        self.data.as_ref().unwrap_or(&self.logs).join("mails")
+    /// Where services keep files of their own: `{data}` in mesh.toml.
+    pub(super) fn files(&self) -> &Path {
+        self.data.as_ref().unwrap_or(&self.logs)
     }
 
     /// The directory of the logs.

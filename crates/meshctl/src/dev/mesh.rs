@@ -1,29 +1,26 @@
 //! A whole mesh of child processes: servers, databases, services.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::future::{join_all, try_join_all};
 use testkit::{ChildProcess, Nats, Postgres};
 
+use super::demo_data;
 use super::home::Home;
 use super::ports::Port;
-use super::replica::{Plan, Replica};
+use super::replica::{Plan, Replica, probes};
 use super::servers::nats_users;
-use super::{SERVICES, WITH_DATABASE, binaries, demo_data};
 use crate::broker::Broker;
 use crate::declaration::Declaration;
 use crate::output::say;
 use crate::permissions::OPERATOR;
-use crate::shop::Shop;
+use crate::project::Project;
+use crate::project::programs::{self, Launch};
 use crate::streams::{self, Folders};
 use crate::target::{DevRecord, NatsRecord, Target};
-
-/// How long one probe of a service may take.
-const PROBE_WITHIN: Duration = Duration::from_secs(2);
 
 /// What to run.
 #[derive(Debug, Clone)]
@@ -64,13 +61,22 @@ impl Drop for Held {
 }
 
 impl DevMesh {
-    /// Starts everything and returns when every service is ready.
+    /// Starts the shop and returns when every service is ready.
     ///
     /// # Errors
-    /// When a server, a migration or a service does not come up; with what it said last.
+    /// As [`DevMesh::start_project`].
     pub async fn start(options: &Options) -> anyhow::Result<Self> {
-        let declaration = options.declaration.load()?;
-        let programs = binaries::directory(&SERVICES, options.build).await?;
+        Self::start_project(&Project::shop()?, options).await
+    }
+
+    /// Starts a project and returns when every service is ready.
+    ///
+    /// # Errors
+    /// When a build fails, or a server, a migration or a service does not come up; with the end of its log.
+    pub async fn start_project(project: &Project, options: &Options) -> anyhow::Result<Self> {
+        let declaration =
+            if options.declaration.dir.is_empty() { project.declaration()? } else { options.declaration.load()? };
+        let launches = if options.build { programs::build(project).await? } else { programs::find(project).await? };
         let home = Home::open(options.data.as_deref(), &options.logs)?;
         say("starting nats-server and PostgreSQL");
         let (nats_options, postgres_options) = home.server_options()?;
@@ -81,9 +87,9 @@ impl DevMesh {
         let operator_creds = nats.creds_file(OPERATOR)?.to_owned();
         let mut mesh = Self { replicas: Vec::new(), nats, postgres, home, operator_creds };
         mesh.declare(&declaration).await?;
-        mesh.start_services(&programs, options.replicas).await?;
-        if options.demo_data {
-            demo_data::fill(&Shop::of(mesh.target())?).await.context("cannot fill in the demo data")?;
+        mesh.start_services(launches, options.replicas).await?;
+        if options.demo_data && project.demo.is_shop() {
+            demo_data::fill_running(mesh.target()).await.context("cannot fill in the demo data")?;
         }
         Ok(mesh)
     }
@@ -95,14 +101,15 @@ impl DevMesh {
         Ok(())
     }
 
-    async fn start_services(&mut self, programs: &Path, replicas: usize) -> anyhow::Result<()> {
-        say(format_args!("starting {}", SERVICES.join(", ")));
-        let plans = try_join_all(SERVICES.iter().map(|service| self.prepare(service, programs))).await?;
-        let http = reqwest::Client::builder().timeout(PROBE_WITHIN).build().context("cannot make an HTTP client")?;
+    async fn start_services(&mut self, launches: Vec<Launch>, replicas: usize) -> anyhow::Result<()> {
+        let names: Vec<&str> = launches.iter().map(|launch| launch.service.name.as_str()).collect();
+        say(format_args!("starting {}", names.join(", ")));
+        let plans = try_join_all(launches.into_iter().map(|launch| self.prepare(launch))).await?;
+        let http = probes()?;
         let mut starts = Vec::new();
         for plan in plans {
             for index in 0..replicas {
-                let port = Port::take(plan.service, index)?;
+                let port = Port::take(plan.launch.service.port.filter(|_| index == 0))?;
                 starts.push(Plan { index, ..plan.clone() }.start(port, &http));
             }
         }
@@ -111,20 +118,20 @@ impl DevMesh {
     }
 
     /// Makes the database of a service that has one, and brings its tables up to date.
-    async fn prepare(&self, service: &'static str, programs: &Path) -> anyhow::Result<Plan> {
+    async fn prepare(&self, launch: Launch) -> anyhow::Result<Plan> {
+        let name = launch.service.name.clone();
         let mut plan = Plan {
-            service,
+            env: launch.service.dev_environment(self.home.files())?,
+            launch,
             index: 0,
-            executable: programs.join(service),
             database_url: None,
             nats_url: self.nats.url(),
-            nats_creds: self.nats.creds_file(service)?.to_owned(),
+            nats_creds: self.nats.creds_file(&name)?.to_owned(),
             logs: self.home.logs().to_owned(),
-            mails: self.home.mails(),
         };
-        if WITH_DATABASE.contains(&service) {
-            self.postgres.create_role_database(service, service).await?;
-            plan.database_url = Some(self.postgres.url_for(service, service));
+        if plan.launch.service.database {
+            self.postgres.create_role_database(&name, &name).await?;
+            plan.database_url = Some(self.postgres.url_for(&name, &name));
             plan.migrate().await?;
         }
         Ok(plan)
@@ -162,7 +169,7 @@ impl DevMesh {
     /// # Errors
     /// When the directory cannot be read.
     pub fn mails(&self) -> anyhow::Result<usize> {
-        let files = std::fs::read_dir(self.home.mails()).context("cannot look at the mails")?;
+        let files = std::fs::read_dir(self.home.files().join("mails")).context("cannot look at the mails")?;
         let is_mail = |file: &std::fs::DirEntry| file.path().extension().is_some_and(|extension| extension == "eml");
         Ok(files.flatten().filter(is_mail).count())
     }

@@ -14,26 +14,25 @@ const OTHERS: RangeInclusive<u16> = 8_090..=9_999;
 /// The service listens with TCP; the run holds the UDP port of the same number meanwhile, which nobody else wants. It is
 /// free again when this process ends, however it ends.
 #[derive(Debug)]
-pub(super) struct Port {
+pub(crate) struct Port {
     number: u16,
     _held: UdpSocket,
 }
 
 impl Port {
-    /// A port for one replica: the first one gets the known port of the service when it is free, others any free one.
+    /// The preferred port when it is free, else any free one.
     ///
     /// # Errors
     /// When no port is free.
-    pub(super) fn take(service: &str, replica: usize) -> anyhow::Result<Self> {
-        let known = known(service).filter(|_| replica == 0);
-        let free = known.into_iter().chain(OTHERS).find_map(Self::hold);
+    pub(crate) fn take(preferred: Option<u16>) -> anyhow::Result<Self> {
+        let free = preferred.into_iter().chain(OTHERS).find_map(Self::hold);
         free.ok_or_else(|| {
             Failure::usage(format!("no port from {} to {} is free on 127.0.0.1", OTHERS.start(), OTHERS.end()))
         })
     }
 
     /// The address for the service.
-    pub(super) fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.number).into()
     }
 
@@ -45,36 +44,24 @@ impl Port {
     }
 }
 
-/// The port that people know a service by.
-fn known(service: &str) -> Option<u16> {
-    match service {
-        "observer" => Some(8080),
-        "orders" => Some(8081),
-        "payments" => Some(8082),
-        "inventory" => Some(8083),
-        "notifications" => Some(8084),
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_taken_port_gives_way_to_a_free_one() {
-        // Whoever holds the port of the observer here: it, another run, or this.
-        let first = Port::take("observer", 0).unwrap();
-        let second = Port::take("observer", 0).unwrap();
+        // Whoever holds that port here: it, another run, or this.
+        let first = Port::take(Some(8080)).unwrap();
+        let second = Port::take(Some(8080)).unwrap();
         assert_ne!(first.number, second.number);
         assert!(OTHERS.contains(&second.number));
         let _listening = TcpListener::bind(first.address());
         drop(first);
-        assert_ne!(Port::take("observer", 0).unwrap().number, 8080);
+        assert_ne!(Port::take(Some(8080)).unwrap().number, 8080);
     }
 
     #[test]
-    fn only_the_first_replica_gets_the_known_port() {
-        assert!(OTHERS.contains(&Port::take("orders", 1).unwrap().number));
+    fn without_a_preference_it_is_any_free_port() {
+        assert!(OTHERS.contains(&Port::take(None).unwrap().number));
     }
 }

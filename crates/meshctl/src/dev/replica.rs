@@ -1,5 +1,6 @@
 //! One process of one service, kept alive.
 
+use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,6 +12,7 @@ use tokio::time::Instant;
 
 use super::ports::Port;
 use crate::output::say;
+use crate::project::programs::{CommandLine, Launch};
 use crate::target::ServiceRecord;
 
 /// How long a service may take to be ready.
@@ -24,45 +26,38 @@ const RESTART_PAUSE_MAX: Duration = Duration::from_secs(10);
 const GROWN_UP: Duration = Duration::from_secs(30);
 /// Lines of its log that are shown when a service ends.
 const SHOWN_LINES: usize = 15;
-/// Who writes to customers, and where they are.
-const SENDER: &str = "The shop <shop@shop.example>";
-const CUSTOMER_DOMAIN: &str = "customers.example";
-/// Variables of this program, which a service would not know, and those that are set for each service.
-const OURS: [&str; 8] = [
-    "MESH_STATE_DIR",
-    "MESH_ORDERS_URL",
-    "MESH_NATS_URL",
-    "MESH_NATS_CREDS",
-    "MESH_DATABASE_URL",
-    "MESH_MIGRATION_DATABASE_URL",
-    "MESH_RELAY_DATABASE_URL",
-    "MESH_LISTEN",
-];
+/// How long one probe of a service may take.
+const PROBE_WITHIN: Duration = Duration::from_secs(2);
+/// A program that need not serve HTTP counts as started when it has run for so long.
+const STARTED_AFTER: Duration = Duration::from_secs(1);
+
+/// The client that asks services whether they are ready.
+pub(super) fn probes() -> anyhow::Result<reqwest::Client> {
+    reqwest::Client::builder().no_proxy().timeout(PROBE_WITHIN).build().context("cannot make an HTTP client")
+}
 
 /// All that it takes to run one replica, again and again.
 #[derive(Debug, Clone)]
-pub(super) struct Plan {
-    /// The service.
-    pub(super) service: &'static str,
+pub(crate) struct Plan {
+    /// The service and its program.
+    pub(crate) launch: Launch,
     /// Which replica, from 0.
-    pub(super) index: usize,
-    /// The program.
-    pub(super) executable: PathBuf,
+    pub(crate) index: usize,
+    /// Its whole environment, but for the addresses below.
+    pub(crate) env: Vec<(OsString, OsString)>,
     /// Its database, if it has one.
-    pub(super) database_url: Option<String>,
+    pub(crate) database_url: Option<String>,
     /// The broker.
-    pub(super) nats_url: String,
+    pub(crate) nats_url: String,
     /// Its own credentials there.
-    pub(super) nats_creds: PathBuf,
+    pub(crate) nats_creds: PathBuf,
     /// The directory of the logs.
-    pub(super) logs: PathBuf,
-    /// The directory of the mails.
-    pub(super) mails: PathBuf,
+    pub(crate) logs: PathBuf,
 }
 
 /// A running replica.
 #[derive(Debug)]
-pub(super) struct Replica {
+pub(crate) struct Replica {
     plan: Plan,
     port: Port,
     process: Mutex<Arc<ChildProcess>>,
@@ -73,12 +68,11 @@ impl Plan {
     ///
     /// # Errors
     /// With the last lines of its log.
-    pub(super) async fn migrate(&self) -> anyhow::Result<()> {
-        let name = format!("{}-migrate", self.service);
-        let program = self.program(&name).arg("migrate");
-        let child = ChildProcess::spawn(program)?;
+    pub(crate) async fn migrate(&self) -> anyhow::Result<()> {
+        let Some(migrate) = &self.launch.migrate else { return Ok(()) };
+        let service = &self.launch.service.name;
+        let child = ChildProcess::spawn(self.program(&format!("{service}-migrate"), migrate))?;
         let status = child.wait_exit(READY_WITHIN).await?;
-        let service = self.service;
         anyhow::ensure!(status.success(), "{service} migrate ended with {status}:\n{}", child.log_tail(SHOWN_LINES));
         Ok(())
     }
@@ -88,41 +82,37 @@ impl Plan {
     /// # Errors
     /// With the last lines of its log, when it ends before or is not ready in time.
     pub(super) async fn start(self, port: Port, http: &reqwest::Client) -> anyhow::Result<Replica> {
-        let process = Mutex::new(Arc::new(self.spawn(port.address())?));
-        let replica = Replica { plan: self, port, process };
+        let replica = self.begin(port)?;
         replica.ready(http).await.map(|()| replica)
+    }
+
+    /// Starts the replica without waiting for it.
+    pub(crate) fn begin(self, port: Port) -> anyhow::Result<Replica> {
+        let process = Mutex::new(Arc::new(self.spawn(port.address())?));
+        Ok(Replica { plan: self, port, process })
     }
 
     fn spawn(&self, address: SocketAddr) -> anyhow::Result<ChildProcess> {
         let program = self
-            .program(&format!("{}-{}", self.service, self.index))
+            .program(&format!("{}-{}", self.launch.service.name, self.index), &self.launch.serve)
             .env("MESH_NATS_URL", &self.nats_url)
             .env("MESH_NATS_CREDS", &self.nats_creds)
             .env("MESH_LISTEN", address.to_string());
         Ok(ChildProcess::spawn(program)?)
     }
 
-    /// The program with the environment of this process, except for what a service must not see.
-    fn program(&self, name: &str) -> Program {
+    fn program(&self, name: &str, command: &CommandLine) -> Program {
         let log = self.logs.join(format!("{name}.log"));
-        let program = Program::new(name, &self.executable).clear_env().log_to(log);
-        let program = std::env::vars_os()
-            .filter(|(name, _)| !OURS.iter().any(|ours| name == ours))
-            .fold(program, |program, (name, value)| program.env(name, value));
-        match &self.database_url {
-            Some(url) => program.env("MESH_DATABASE_URL", url),
-            None => {
-                let mails = [("NOTIFICATIONS_FROM", SENDER), ("NOTIFICATIONS_CUSTOMER_DOMAIN", CUSTOMER_DOMAIN)];
-                let program = mails.into_iter().fold(program, |program, (name, value)| program.env(name, value));
-                program.env("NOTIFICATIONS_FILE_DIR", &self.mails)
-            }
-        }
+        let program = Program::new(name, &command.program).args(&command.arguments).clear_env().log_to(log);
+        let database = self.database_url.iter().map(|url| ("MESH_DATABASE_URL".into(), url.into()));
+        let env = self.env.iter().cloned().chain(database);
+        env.fold(program.current_dir(&self.launch.directory), |program, (name, value)| program.env(name, value))
     }
 }
 
 impl Replica {
     /// Its entry in `dev.json`.
-    pub(super) fn record(&self) -> ServiceRecord {
+    pub(crate) fn record(&self) -> ServiceRecord {
         ServiceRecord {
             http_url: format!("http://{}", self.port.address()),
             database_url: self.plan.database_url.clone(),
@@ -131,25 +121,29 @@ impl Replica {
     }
 
     /// The service that it is a replica of.
-    pub(super) fn service(&self) -> &'static str {
-        self.plan.service
+    pub(crate) fn service(&self) -> &str {
+        &self.plan.launch.service.name
     }
 
     /// The process of the moment.
-    pub(super) fn process(&self) -> Arc<ChildProcess> {
+    pub(crate) fn process(&self) -> Arc<ChildProcess> {
         Arc::clone(&self.process.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     async fn ready(&self, http: &reqwest::Client) -> anyhow::Result<()> {
         let process = self.process();
         let url = format!("http://{}/readyz", self.port.address());
+        let (begun, service) = (Instant::now(), &self.plan.launch.service);
         let answer = wait::until("an answer of /readyz", READY_WITHIN, || async {
             if let Some(status) = process.exit_status() {
                 return Ok(Err(anyhow::anyhow!("{} ended with {status}:\n{}", process.name(), self.last_words())));
             }
             match http.get(&url).send().await {
                 Ok(response) if response.status().is_success() => Ok(Ok(())),
+                // It serves HTTP, and has no such route.
+                Ok(response) if response.status().is_client_error() => Ok(Ok(())),
                 Ok(response) => Err(format!("{}: {}", response.status(), response.text().await.unwrap_or_default())),
+                Err(_) if !service.serves_http() && begun.elapsed() > STARTED_AFTER => Ok(Ok(())),
                 Err(error) => Err(error.to_string()),
             }
         });
@@ -169,21 +163,26 @@ impl Replica {
             say(format_args!("{} ended with {status}, starting it again:\n{}", process.name(), self.last_words()));
             pause = if since.elapsed() > GROWN_UP { RESTART_PAUSE } else { (pause * 2).min(RESTART_PAUSE_MAX) };
             tokio::time::sleep(pause).await;
-            let next = self
-                .plan
-                .spawn(self.port.address())
-                .with_context(|| format!("cannot start {} again", process.name()))?;
-            *self.process.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+            self.restart()?;
             changed()?;
         }
     }
 
+    /// Puts a new process in the place of one that has ended.
+    pub(crate) fn restart(&self) -> anyhow::Result<()> {
+        let next = self.plan.spawn(self.port.address());
+        let next = next.with_context(|| format!("cannot start {} again", self.service()))?;
+        *self.process.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+        Ok(())
+    }
+
     /// Lets it finish what is in flight, and ends it when it does not.
-    pub(super) async fn stop(&self) {
+    pub(crate) async fn stop(&self) {
         self.process().shutdown(DRAIN_WITHIN).await;
     }
 
-    fn last_words(&self) -> String {
+    /// The end of its log.
+    pub(crate) fn last_words(&self) -> String {
         self.process().log_tail(SHOWN_LINES)
     }
 }

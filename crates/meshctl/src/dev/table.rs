@@ -5,20 +5,28 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use crate::project::Project;
 use crate::target::DevRecord;
 
 /// The record of a run, and for people its addresses and what to do next.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-pub(super) struct Table {
+pub(crate) struct Table {
     record: DevRecord,
     #[serde(skip)]
     logs: PathBuf,
+    #[serde(skip)]
+    next: &'static str,
 }
 
 impl Table {
-    pub(super) fn new(record: DevRecord, logs: PathBuf) -> Self {
-        Self { record, logs }
+    pub(super) fn new(record: DevRecord, logs: PathBuf, project: &Project) -> Self {
+        let next = if project.demo.is_shop() {
+            "place an order:    meshctl order --wait\nsee its timeline:  meshctl flows show ORDER_ID"
+        } else {
+            "watch the events:  meshctl flows tail\nlist the flows:    meshctl flows list"
+        };
+        Self { record, logs, next }
     }
 }
 
@@ -33,7 +41,6 @@ impl fmt::Display for Table {
             writeln!(f, "{name:<13} {url}")?;
         }
         writeln!(f, "{:<13} {}", "logs", self.logs.display())?;
-        writeln!(f, "\nplace an order:  meshctl order --wait")?;
-        write!(f, "see its story:   meshctl flows show ORDER_ID")
+        write!(f, "\n{}", self.next)
     }
 }

@@ -23,7 +23,7 @@ const PAGE: usize = 50;
 
 /// Which flows.
 #[derive(Debug, Clone, Args)]
-pub struct List {
+pub(crate) struct Selector {
     /// Flows that began since then: 15m, 2h, 7d, or an instant like 2026-01-31T09:30:00Z
     #[arg(long, value_name = "TIME", default_value = "1h")]
     since: Since,
@@ -39,6 +39,13 @@ pub struct List {
     /// Only flows in which this service said or owes something
     #[arg(long)]
     service: Option<String>,
+}
+
+/// Which flows, and which page of them.
+#[derive(Debug, Clone, Args)]
+pub struct List {
+    #[command(flatten)]
+    selector: Selector,
     /// Flows on one page, newest first
     #[arg(long, value_name = "N", default_value_t = PAGE)]
     limit: usize,
@@ -81,7 +88,7 @@ pub(super) struct Summary {
 impl List {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let now = clock::now();
-        let scanned = scan::since(broker, self.since.before(now), now).await?;
+        let scanned = scan::since(broker, self.selector.since.before(now), now).await?;
         format.print(&self.page(scanned, now))?;
         Ok(Outcome::Yes)
     }
@@ -89,12 +96,26 @@ impl List {
     fn page(&self, scanned: Scanned, now: Timestamp) -> Page {
         let Scanned { flows, as_of, begun_earlier } = scanned;
         let place = |flow: &Timeline| flow.facts.first().map_or(0, |fact| fact.stream_sequence);
-        let mut flows: Vec<Timeline> = flows.into_iter().filter(|flow| self.wants(flow)).collect();
+        let mut flows: Vec<Timeline> = flows.into_iter().filter(|flow| self.selector.wants(flow)).collect();
         flows.sort_by_key(|flow| std::cmp::Reverse(place(flow)));
         flows.retain(|flow| self.before.is_none_or(|before| place(flow) < before));
         let next = (flows.len() > self.limit).then(|| flows.get(self.limit.saturating_sub(1)).map(place)).flatten();
         flows.truncate(self.limit);
         Page { as_of, flows: flows.iter().map(|flow| Summary::new(flow, now)).collect(), next, begun_earlier }
+    }
+}
+
+impl Selector {
+    #[expect(dead_code, reason = "`capture` selects flows by it")]
+    /// The ids of the selected flows, each with the stream sequence of its first event, oldest first.
+    pub(crate) async fn flows(&self, broker: &Broker) -> anyhow::Result<Vec<(u64, Uuid)>> {
+        let now = clock::now();
+        let scanned = scan::since(broker, self.since.before(now), now).await?;
+        let selected = scanned.flows.iter().filter(|flow| self.wants(flow));
+        let mut flows: Vec<_> =
+            selected.filter_map(|flow| Some((flow.facts.first()?.stream_sequence, flow.flow_id))).collect();
+        flows.sort_unstable();
+        Ok(flows)
     }
 
     fn wants(&self, flow: &Timeline) -> bool {

@@ -1,0 +1,146 @@
+//! A project: the folder with `mesh.toml`, and the services, contracts and NATS declarations that it names.
+
+mod declared;
+mod environment;
+mod file;
+pub mod programs;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+
+use crate::outcome::Failure;
+use crate::output::say;
+pub use file::{Demo, DemoRequest};
+
+/// The file that makes a folder a project.
+pub const FILE: &str = "mesh.toml";
+
+/// A project. Its paths are absolute.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct Project {
+    /// The folder with `mesh.toml`.
+    pub root: PathBuf,
+    /// What it is called.
+    pub name: String,
+    /// The folder with `schemas/`, `catalogue/` and `flows.json`.
+    pub contracts: PathBuf,
+    /// The folder with `stream.json`, `consumers/`, `buckets/` and `users.json`.
+    pub nats: PathBuf,
+    /// Its services, sorted by name.
+    pub services: Vec<Service>,
+    /// What `meshctl demo` does.
+    pub demo: Demo,
+}
+
+/// One service of a project.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Service {
+    /// The domain of its events, its NATS user, its durable consumer and its database.
+    pub name: String,
+    /// How it is run.
+    pub program: Program,
+    /// The port that its first replica gets when that is free.
+    pub port: Option<u16>,
+    /// Whether it gets a database.
+    pub database: bool,
+    /// Variables of its own.
+    pub env: BTreeMap<String, String>,
+    /// Variables that take the place of those in a replay.
+    pub replay_env: BTreeMap<String, String>,
+}
+
+/// What runs a service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Program {
+    /// A binary of the project's Cargo workspace, by name.
+    Cargo(String),
+    /// Any program, started in the project's folder.
+    Command {
+        /// The program and its arguments.
+        serve: Vec<String>,
+        /// What brings its tables up to date, if anything has to.
+        migrate: Option<Vec<String>>,
+    },
+}
+
+impl Project {
+    /// The project in the chosen folder, else the one that the working directory is in.
+    ///
+    /// # Errors
+    /// A usage error when the chosen folder has no `mesh.toml`, or the file has a mistake.
+    pub fn find(chosen: Option<&Path>) -> anyhow::Result<Option<Self>> {
+        if let Some(chosen) = chosen {
+            return Self::load(chosen).map(Some);
+        }
+        let here = std::env::current_dir().context("cannot find the working directory")?;
+        here.ancestors().find(|folder| folder.join(FILE).is_file()).map(Self::load).transpose()
+    }
+
+    /// The same, and the shop when there is no project.
+    ///
+    /// # Errors
+    /// As [`Project::find`].
+    pub fn find_or_shop(chosen: Option<&Path>) -> anyhow::Result<Self> {
+        if let Some(project) = Self::find(chosen)? {
+            return Ok(project);
+        }
+        say(format_args!("there is no {FILE} here or above: taking the shop"));
+        Self::shop()
+    }
+
+    /// The reference project.
+    ///
+    /// # Errors
+    /// When its files cannot be read.
+    pub fn shop() -> anyhow::Result<Self> {
+        Self::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."))
+    }
+
+    /// Reads the project in a folder.
+    ///
+    /// # Errors
+    /// A usage error that names file and line.
+    pub fn load(folder: &Path) -> anyhow::Result<Self> {
+        let path = folder.join(FILE);
+        let unreadable = |error: std::io::Error| Failure::usage(format!("cannot read {}: {error}", path.display()));
+        let text = std::fs::read_to_string(&path).map_err(unreadable)?;
+        file::parse(&text, &folder.canonicalize().map_err(unreadable)?)
+            .map_err(|mistake| Failure::usage(format!("{}:{mistake}", path.display())))
+    }
+
+    /// The service of this name.
+    ///
+    /// # Errors
+    /// A usage error that lists the services.
+    pub fn service(&self, name: &str) -> anyhow::Result<&Service> {
+        self.services.iter().find(|service| service.name == name).ok_or_else(|| {
+            let names: Vec<&str> = self.services.iter().map(|service| service.name.as_str()).collect();
+            Failure::usage(format!("{} has no service `{name}`; its services are {}", self.name, names.join(", ")))
+        })
+    }
+
+    /// The project less these services.
+    ///
+    /// # Errors
+    /// As [`Project::service`].
+    pub fn without(mut self, names: &[String]) -> anyhow::Result<Self> {
+        names.iter().try_for_each(|name| self.service(name).map(drop))?;
+        self.services.retain(|service| !names.contains(&service.name));
+        Ok(self)
+    }
+}
+
+impl Service {
+    /// Whether it is known to listen on `MESH_LISTEN`, so that a start can wait for it.
+    pub(crate) fn serves_http(&self) -> bool {
+        self.port.is_some() || matches!(self.program, Program::Cargo(_))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,197 @@
+//! The text of `mesh.toml`, and the mistakes that it can have.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::environment::SET_FOR_EACH_SERVICE;
+use super::{Program, Project, Service};
+use crate::permissions::OPERATOR;
+
+type Variables = BTreeMap<Spanned<String>, String>;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    project: ProjectTable,
+    #[serde(default)]
+    services: BTreeMap<Spanned<String>, ServiceTable>,
+    #[serde(default)]
+    demo: Demo,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ProjectTable {
+    name: Spanned<String>,
+    contracts: Option<PathBuf>,
+    nats: Option<PathBuf>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ServiceTable {
+    bin: Option<Spanned<String>>,
+    command: Option<Spanned<Vec<String>>>,
+    migrate: Option<Spanned<Vec<String>>>,
+    port: Option<std::num::NonZeroU16>,
+    database: Option<bool>,
+    #[serde(default)]
+    env: Variables,
+    #[serde(default)]
+    replay_env: Variables,
+}
+
+/// What `meshctl demo` does.
+#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Demo {
+    built_in: Option<BuiltIn>,
+    /// Sent one after the other.
+    #[serde(default)]
+    pub requests: Vec<DemoRequest>,
+}
+
+/// A demonstration that takes more than requests, and so is part of this program.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum BuiltIn {
+    Shop,
+}
+
+/// One request of `meshctl demo`.
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct DemoRequest {
+    /// Printed above its flow.
+    pub title: String,
+    service: Spanned<String>,
+    /// `POST` unless another is named.
+    pub method: Option<String>,
+    /// From the first `/` on.
+    pub path: String,
+    /// Sent as JSON.
+    pub body: Option<serde_json::Value>,
+}
+
+impl Demo {
+    /// Whether it is the shop's: four orders, and customers and goods for `dev`.
+    pub fn is_shop(&self) -> bool {
+        self.built_in == Some(BuiltIn::Shop)
+    }
+}
+
+impl DemoRequest {
+    /// The service that gets it.
+    pub fn service(&self) -> &str {
+        self.service.get_ref()
+    }
+}
+
+/// What is wrong, and on which line.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Mistake {
+    line: usize,
+    problem: String,
+}
+
+impl fmt::Display for Mistake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.line, self.problem)
+    }
+}
+
+/// A problem and the bytes that it is about.
+type Located = (Range<usize>, String);
+
+pub(super) fn parse(text: &str, root: &Path) -> Result<Project, Mistake> {
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let file = toml::from_str(text).map_err(|error| (error.span().unwrap_or_default(), explained(error.message())));
+    file.and_then(|file| project(file, root)).map_err(|(span, problem)| {
+        let line = 1 + text.bytes().take(span.start).filter(|byte| *byte == b'\n').count();
+        Mistake { line, problem }
+    })
+}
+
+/// Adds the nearest known key to serde's "unknown field `a`, expected one of `b`, `c`".
+fn explained(message: &str) -> String {
+    let parts = message.strip_prefix("unknown field `").and_then(|rest| rest.rsplit_once("`, expected "));
+    let Some((unknown, expected)) = parts else {
+        return message.trim_end().replace("missing field", "missing key").replace('\n', ": ");
+    };
+    let known: Vec<&str> = expected.split('`').skip(1).step_by(2).collect();
+    let nearest = known.iter().min_by_key(|key| strsim::damerau_levenshtein(key, unknown)).unwrap_or(&"");
+    format!("unknown key `{unknown}`; did you mean `{nearest}`? The keys here are {}", known.join(", "))
+}
+
+fn project(file: File, root: &Path) -> Result<Project, Located> {
+    let File { project, services, demo } = file;
+    let name = project.name.get_ref();
+    if name.is_empty() || !name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter)) {
+        return Err((project.name.span(), format!("{name:?} cannot name a project: use letters, digits, - and _")));
+    }
+    for request in demo.requests.iter().filter(|request| !services.contains_key(&request.service)) {
+        let name = request.service();
+        Err((request.service.span(), format!("there is no service `{name}`: add [services.{name}], or name another")))?;
+    }
+    Ok(Project {
+        root: root.to_owned(),
+        name: project.name.into_inner(),
+        contracts: root.join(project.contracts.unwrap_or_else(|| "contracts".into())),
+        nats: root.join(project.nats.unwrap_or_else(|| "nats".into())),
+        services: services.into_iter().map(|(name, table)| service(name, table)).collect::<Result<_, _>>()?,
+        demo,
+    })
+}
+
+fn service(name: Spanned<String>, table: ServiceTable) -> Result<Service, Located> {
+    let (span, name) = (name.span(), name.into_inner());
+    if !envelope::is_token(&name) {
+        let rule = "begin with a lower-case letter, and use at most 32 lower-case letters, digits and _";
+        return Err((span, format!("{name:?} cannot name a service: {rule}")));
+    }
+    if name == OPERATOR {
+        return Err((span, format!("`{OPERATOR}` is the NATS user of meshctl: give the service another name")));
+    }
+    let program = match (table.bin, table.command, table.migrate) {
+        (Some(bin), Some(_), _) => Err((bin.span(), "a service has `bin` or `command`: remove one".to_owned()))?,
+        (_, None, Some(migrate)) => {
+            Err((migrate.span(), "`migrate` goes with `command`; a Cargo binary migrates by itself".to_owned()))?
+        }
+        (bin, None, None) => Program::Cargo(bin.map_or_else(|| name.clone(), Spanned::into_inner)),
+        (None, Some(serve), migrate) => {
+            Program::Command { serve: command(serve)?, migrate: migrate.map(command).transpose()? }
+        }
+    };
+    Ok(Service {
+        name,
+        program,
+        port: table.port.map(u16::from),
+        database: table.database.unwrap_or(true),
+        env: variables(table.env)?,
+        replay_env: variables(table.replay_env)?,
+    })
+}
+
+fn command(words: Spanned<Vec<String>>) -> Result<Vec<String>, Located> {
+    if words.get_ref().first().is_none_or(String::is_empty) {
+        return Err((words.span(), r#"name the program first, as in ["python3", "audit.py"]"#.to_owned()));
+    }
+    Ok(words.into_inner())
+}
+
+fn variables(table: Variables) -> Result<BTreeMap<String, String>, Located> {
+    let checked = |(name, value): (Spanned<String>, String)| {
+        if SET_FOR_EACH_SERVICE.contains(&name.get_ref().as_str()) {
+            return Err((name.span(), format!("meshctl sets {} for each service: remove it", name.get_ref())));
+        }
+        Ok((name.into_inner(), value))
+    };
+    table.into_iter().map(checked).collect()
+}

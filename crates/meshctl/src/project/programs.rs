@@ -1,0 +1,173 @@
+//! The programs of a project's services: built by Cargo, or named by `command`.
+
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use anyhow::Context;
+use serde::Deserialize;
+use tokio::process::Command;
+
+use super::{FILE, Program, Project, Service};
+use crate::outcome::Failure;
+use crate::output::say;
+
+/// How to run one service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Launch {
+    /// The service.
+    pub service: Service,
+    /// What runs it.
+    pub serve: CommandLine,
+    /// What brings its tables up to date.
+    pub migrate: Option<CommandLine>,
+    /// The working directory of both.
+    pub directory: PathBuf,
+}
+
+/// A program and its arguments.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CommandLine {
+    /// An absolute path, or a name to look for in the `PATH`.
+    pub program: PathBuf,
+    /// What follows it.
+    pub arguments: Vec<String>,
+}
+
+/// Builds the project's Cargo binaries, so that what runs is the code in the working tree.
+///
+/// # Errors
+/// When the build fails; a usage error when the workspace has no such binary.
+pub async fn build(project: &Project) -> anyhow::Result<Vec<Launch>> {
+    let workspace = Workspace::of(project).await?;
+    if let Some(workspace) = &workspace {
+        workspace.build(project).await?;
+    }
+    launches(project, workspace.as_ref())
+}
+
+/// Takes the programs as they are.
+///
+/// # Errors
+/// A usage error when one has not been built.
+pub async fn find(project: &Project) -> anyhow::Result<Vec<Launch>> {
+    // Where there is no Cargo, the programs may still be beside this one.
+    launches(project, Workspace::of(project).await.unwrap_or_default().as_ref())
+}
+
+fn launches(project: &Project, workspace: Option<&Workspace>) -> anyhow::Result<Vec<Launch>> {
+    let directory = match workspace {
+        Some(workspace) => workspace.output()?,
+        None => own_directory()?,
+    };
+    let command = |words: &Vec<String>| {
+        let program = Path::new(&words[0]);
+        let is_path = words[0].contains('/');
+        let program = if is_path { project.root.join(program) } else { program.to_owned() };
+        CommandLine { program, arguments: words[1..].to_vec() }
+    };
+    let launch = |service: &Service| {
+        let (serve, migrate) = match &service.program {
+            Program::Command { serve, migrate } => (command(serve), migrate.as_ref().map(command)),
+            Program::Cargo(bin) => {
+                let program = directory.join(bin);
+                if !program.is_file() {
+                    let place = directory.display();
+                    return Err(Failure::usage(format!("there is no program `{bin}` in {place}: build it first")));
+                }
+                let migrate = CommandLine { program: program.clone(), arguments: vec!["migrate".to_owned()] };
+                (CommandLine { program, arguments: Vec::new() }, Some(migrate))
+            }
+        };
+        Ok(Launch { service: service.clone(), serve, migrate, directory: project.root.clone() })
+    };
+    project.services.iter().map(launch).collect()
+}
+
+fn own_directory() -> anyhow::Result<PathBuf> {
+    let own = std::env::current_exe().context("cannot find this program's own file")?;
+    Ok(own.parent().map(Path::to_owned).unwrap_or_default())
+}
+
+fn binaries(project: &Project) -> Vec<&str> {
+    let programs = project.services.iter().map(|service| &service.program);
+    programs.filter_map(|program| if let Program::Cargo(bin) = program { Some(bin.as_str()) } else { None }).collect()
+}
+
+/// What `cargo metadata` reports.
+#[derive(Debug, Deserialize)]
+struct Workspace {
+    packages: Vec<Package>,
+    target_directory: PathBuf,
+}
+
+#[derive(Debug, Deserialize)]
+struct Package {
+    name: String,
+    targets: Vec<Target>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Target {
+    name: String,
+    kind: Vec<String>,
+}
+
+impl Workspace {
+    /// None for a project that has no Cargo binaries, or no sources of them.
+    async fn of(project: &Project) -> anyhow::Result<Option<Self>> {
+        let has_manifest = project.root.ancestors().any(|folder| folder.join("Cargo.toml").is_file());
+        if binaries(project).is_empty() || !has_manifest {
+            return Ok(None);
+        }
+        let listed = cargo(project).args(["metadata", "--no-deps", "--format-version", "1"]).output().await;
+        let listed = listed.context("cannot run cargo")?;
+        anyhow::ensure!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr).trim_end());
+        serde_json::from_slice(&listed.stdout).context("cannot read what `cargo metadata` printed")
+    }
+
+    /// Where the programs are: beside this one when it was built in the same workspace, so that a release build of it
+    /// runs release builds of them.
+    fn output(&self) -> anyhow::Result<PathBuf> {
+        let own = own_directory()?;
+        let target = self.target_directory.canonicalize().unwrap_or_else(|_| self.target_directory.clone());
+        Ok(if own.parent() == Some(&target) { own } else { target.join("debug") })
+    }
+
+    async fn build(&self, project: &Project) -> anyhow::Result<()> {
+        let (binaries, output) = (binaries(project), self.output()?);
+        // The directory of the profile `dev` is called `debug`; others are called after their profile.
+        let profile = output.file_name().filter(|name| *name != "debug").unwrap_or(OsStr::new("dev"));
+        let mut command = cargo(project);
+        command.arg("build").arg("--profile").arg(profile);
+        for bin in &binaries {
+            command.args(["--package", self.package_of(bin)?, "--bin", bin]);
+        }
+        say(format_args!("building {}", binaries.join(", ")));
+        let status = command.status().await.context("cannot run cargo")?;
+        anyhow::ensure!(status.success(), "the services do not build ({status})");
+        Ok(())
+    }
+
+    fn package_of(&self, bin: &str) -> anyhow::Result<&str> {
+        let is_it = |target: &Target| target.name == bin && target.kind.iter().any(|kind| kind == "bin");
+        let package = self.packages.iter().find(|package| package.targets.iter().any(is_it));
+        package.map(|package| package.name.as_str()).ok_or_else(|| {
+            Failure::usage(format!("the Cargo workspace has no binary `{bin}`: set `bin` or `command` in {FILE}"))
+        })
+    }
+}
+
+fn cargo(project: &Project) -> Command {
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // `cargo run` sets these for our own package. Build scripts that look at them, ring's among them, would take them for a
+    // change, and nearly everything would be built anew.
+    let of_this_package = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(of_this_package)) {
+        command.env_remove(name);
+    }
+    command.current_dir(&project.root).stdin(Stdio::null()).kill_on_drop(true);
+    command
+}
