@@ -23,6 +23,7 @@ use crate::error::{Error, Result};
 use crate::install;
 use crate::port::Port;
 use crate::process::{ChildProcess, Program};
+use crate::tls::TlsFiles;
 use crate::{scratch, wait};
 
 const SERVER: &str = include_str!("smtp/server.py");
@@ -94,8 +95,22 @@ impl Smtp {
     /// # Errors
     /// [`Error::Unavailable`] when it cannot be installed, and whatever keeps it from starting.
     pub async fn start() -> Result<Smtp> {
+        Smtp::start_in(scratch::dir("smtp")?).await
+    }
+
+    /// Starts one that takes no mail before STARTTLS, with the files of the authority that signed its certificate.
+    ///
+    /// # Errors
+    /// Those of [`start`](Smtp::start).
+    pub async fn start_with_starttls() -> Result<(Smtp, TlsFiles)> {
+        let home = scratch::dir("smtp")?;
+        let files = TlsFiles::make(&home.path().join("tls"))?;
+        Ok((Smtp::start_in(home).await?, files))
+    }
+
+    async fn start_in(home: TempDir) -> Result<Smtp> {
         let libraries = install::smtp_libraries().await?;
-        let (port, home) = (Port::reserve()?, scratch::dir("smtp")?);
+        let port = Port::reserve()?;
         fs::write(home.path().join("server.py"), SERVER).map_err(Error::io("write the mail server"))?;
         let process = launch(&port, &home, &libraries).await?;
         Ok(Smtp { process: Mutex::new(Arc::new(process)), port, home, libraries })

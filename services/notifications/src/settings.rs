@@ -42,7 +42,7 @@ pub struct Settings {
 /// Where mails go.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Transport {
-    /// To a mail server, as `smtp://user:password@host:port` or `smtps://..`; `?tls=required` asks for STARTTLS.
+    /// To a mail server, as `smtp://user:password@host:port` or `smtps://..`; `?tls=` and `?ca=` say more about TLS.
     Smtp(String),
     /// Into files of this directory, one for each fact. For local runs.
     Files(PathBuf),

@@ -3,11 +3,13 @@
 Usage: server.py PORT DIRECTORY. Each mail that was taken is a line of JSON in DIRECTORY/mails.jsonl. While there is a file
 DIRECTORY/reply, every recipient gets its first line for an answer, once as many mails were taken as its second line says. While
 there is a file DIRECTORY/conduct, its JSON says what is done otherwise with a mail, and DIRECTORY/mishandled gets a byte for each.
+With DIRECTORY/tls/server.pem and server.key, it takes no mail before STARTTLS.
 """
 
 import asyncio
 import json
 import os
+import ssl
 import sys
 
 from aiosmtpd.controller import Controller
@@ -75,7 +77,11 @@ class Keeper:
 
 async def main():
     port, directory = int(sys.argv[1]), sys.argv[2]
-    factory = Controller(Keeper(directory), hostname="127.0.0.1", port=port).factory
+    certificate, tls = os.path.join(directory, "tls", "server.pem"), None
+    if os.path.exists(certificate):
+        tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+        tls.load_cert_chain(certificate, os.path.join(directory, "tls", "server.key"))
+    factory = Controller(Keeper(directory), hostname="127.0.0.1", port=port, tls_context=tls, require_starttls=bool(tls)).factory
     server = await asyncio.get_running_loop().create_server(factory, "127.0.0.1", port)
     async with server:
         await server.serve_forever()

@@ -1,15 +1,17 @@
 //! A mail server, and one conversation with it for each mail.
 
+mod security;
+
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow};
 use lettre::address::Envelope;
 use lettre::message::Message;
+use lettre::transport::smtp::Error;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
-use lettre::transport::smtp::client::{AsyncSmtpConnection, Tls, TlsParameters};
+use lettre::transport::smtp::client::{AsyncSmtpConnection, Tls};
 use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
 use lettre::transport::smtp::extension::{ClientId, MailBodyParameter, MailParameter};
-use lettre::transport::smtp::{Error, SMTP_PORT, SUBMISSION_PORT, SUBMISSIONS_PORT};
 use percent_encoding::percent_decode_str;
 use tokio::time::timeout;
 use url::Url;
@@ -52,20 +54,12 @@ pub(super) enum End {
 }
 
 impl Server {
-    /// From `smtp://user:password@host:port/name?tls=required` or `smtps://..`, where `name` is whom the client says it is.
+    /// From `smtp://user:password@host:port/name?tls=required&ca=FILE` or `smtps://..`, where `name` is whom the client says it is.
     pub(super) fn new(url: &str, step: Duration, answer: Duration) -> anyhow::Result<Self> {
-        let url = Url::parse(url)?;
-        let host = url.host_str().context("it names no host")?.to_owned();
-        let wanted = url.query_pairs().find(|(name, _)| name == "tls").map(|(_, value)| value.into_owned());
-        let parameters = || TlsParameters::new(host.clone());
-        let (port, tls) = match (url.scheme(), wanted.as_deref()) {
-            ("smtp", None) => (SMTP_PORT, Tls::None),
-            ("smtp", Some("required")) => (SUBMISSION_PORT, Tls::Required(parameters()?)),
-            ("smtp", Some("opportunistic")) => (SUBMISSION_PORT, Tls::Opportunistic(parameters()?)),
-            ("smtps", _) => (SUBMISSIONS_PORT, Tls::Wrapper(parameters()?)),
-            ("smtp", Some(_)) => bail!("`tls` is `required` or `opportunistic`"),
-            _ => bail!("it begins with neither smtp:// nor smtps://"),
-        };
+        let url = Url::parse(url.trim_start_matches('\u{feff}'))?;
+        // An address of IPv6 has its brackets in a URL only.
+        let host = url.host_str().context("it names no host")?.trim_matches(['[', ']']).to_owned();
+        let (port, tls) = security::of(&url, &host)?;
         let name = url.path().trim_matches('/');
         let hello = if name.is_empty() { ClientId::default() } else { ClientId::Domain(name.to_owned()) };
         let credentials = match url.password() {
@@ -173,8 +167,9 @@ mod tests {
     #[test]
     fn a_url_says_where_and_how_and_as_whom() {
         for (url, port, tls) in [
-            ("smtp://mail", 25, "None"),
-            ("smtp://mail:2525", 2525, "None"),
+            ("smtp://mail", 25, "Opportunistic"),
+            ("\u{feff}smtp://mail:2525\r\n", 2525, "Opportunistic"),
+            ("smtp://mail?tls=off", 25, "None"),
             ("smtp://mail?tls=required", 587, "Required"),
             ("smtp://mail?tls=opportunistic", 587, "Opportunistic"),
             ("smtps://mail", 465, "Wrapper"),
@@ -188,9 +183,55 @@ mod tests {
         assert_eq!(named.hello, ClientId::Domain("shop.example".to_owned()));
         let expected = Credentials::new("shop@example.org".to_owned(), "p@ss+word".to_owned());
         assert!(named.credentials == Some(expected));
-        for url in ["mail", "http://mail", "smtp://", "smtp://mail?tls=no", "smtp://shop:%ff@mail"] {
+        for url in [
+            "mail",
+            "http://mail",
+            "smtp://",
+            "smtp://mail?tls=no",
+            "smtp://mail?ssl=true",
+            "smtps://mail?tls=off",
+            "smtp://shop:%ff@mail",
+        ] {
             assert!(server(url).is_err(), "{url}");
         }
+    }
+
+    #[test]
+    fn a_password_leaves_this_machine_over_tls_only_unless_that_is_turned_off() {
+        for (url, host, tls) in [
+            ("smtp://shop:secret@mail", "mail", "Required"),
+            ("smtp://shop:secret@mail?tls=opportunistic", "mail", "Required"),
+            ("smtp://shop:secret@[2001:db8::1]", "2001:db8::1", "Required"),
+            ("smtp://shop:secret@mail?tls=off", "mail", "None"),
+            ("smtp://shop:secret@localhost", "localhost", "Opportunistic"),
+            ("smtp://shop:secret@[::1]:2525", "::1", "Opportunistic"),
+        ] {
+            let server = server(url).unwrap();
+            assert_eq!((server.host.as_str(), format!("{:?}", server.tls).as_str()), (host, tls), "{url}");
+        }
+    }
+
+    /// That server takes no mail before STARTTLS, and has a certificate of a private authority.
+    #[tokio::test]
+    async fn starttls_is_taken_when_offered_and_a_private_authority_can_be_trusted() {
+        let (smtp, files) = testkit::Smtp::start_with_starttls().await.unwrap();
+        let saved_on_windows = files.authority.with_extension("crt");
+        let pem = std::fs::read_to_string(&files.authority).unwrap().replace('\n', "\r\n");
+        std::fs::write(&saved_on_windows, format!("\u{feff}{pem}")).unwrap();
+        let mailbox = || "shop@shop.example".parse().unwrap();
+        let mail = Message::builder().from(mailbox()).to(mailbox()).body(String::new()).unwrap();
+        for (parameters, end) in [
+            (String::new(), None),
+            (format!("?tls=required&ca={}", saved_on_windows.display()), None),
+            ("?tls=required".to_owned(), Some(End::Away)),
+            ("?tls=off".to_owned(), Some(End::Refused(530))),
+        ] {
+            let sent = server(&format!("{}{parameters}", smtp.url())).unwrap().send(&mail).await;
+            assert_eq!(sent.as_ref().err().map(|unsent| unsent.end), end, "{parameters}: {sent:?}");
+        }
+        assert_eq!(smtp.mails().unwrap().len(), 2);
+        let missing = server("smtp://mail?ca=missing.pem").unwrap_err().to_string();
+        assert!(missing.contains("missing.pem"), "{missing}");
     }
 
     /// Nine steps of 20 s, and ten minutes for the answer.
