@@ -66,6 +66,13 @@ payments:
             app.kubernetes.io/name: back-office
     metricsFrom: *prometheus
   metrics: *metrics
+  # A policy knows no paths. This keeps everybody else who is let in, Prometheus too, from deposits.
+  extraEnv:
+    - name: PAYMENTS_API_TOKEN
+      valueFrom:
+        secretKeyRef:
+          name: api-tokens
+          key: payments
 inventory:
   nats:
     existingSecret: inventory-nats
@@ -85,6 +92,13 @@ inventory:
             app.kubernetes.io/name: warehouse
     metricsFrom: *prometheus
   metrics: *metrics
+  # A policy knows no paths. This keeps everybody else who is let in, Prometheus too, from changing the stock.
+  extraEnv:
+    - name: INVENTORY_API_TOKEN
+      valueFrom:
+        secretKeyRef:
+          name: api-tokens
+          key: inventory
 notifications:
   enabled: true
   nats:

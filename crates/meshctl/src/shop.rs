@@ -1,5 +1,7 @@
 //! The shop over HTTP, as one of its clients.
 
+mod token;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
@@ -223,7 +225,7 @@ impl Shop {
         if let Some(body) = body {
             request = request.json(body);
         }
-        let response = request.send().await.map_err(|error| unanswered(service, error))?;
+        let response = token::authorised(request, service).send().await.map_err(|error| unanswered(service, error))?;
         if response.status().is_success() { Ok(response) } else { Err(refusal(service, response).await) }
     }
 

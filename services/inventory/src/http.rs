@@ -8,18 +8,28 @@ mod view;
 use axum::Router;
 use axum::routing::get;
 use mesh::Mesh;
-use mesh::http::{post, put};
+use mesh::http::{BearerToken, post, put};
 use serde_json::Value;
 
 pub use count_stock::CountStock;
 pub use restock::Restock;
 
+/// The token of those who may change the stock; without it everybody may.
+#[must_use]
+pub fn token() -> BearerToken {
+    BearerToken::from_environment("INVENTORY_API_TOKEN")
+}
+
 /// The routes of this service.
 pub fn routes() -> Router<Mesh> {
+    guarded_routes(&token())
+}
+
+fn guarded_routes(token: &BearerToken) -> Router<Mesh> {
     Router::new()
         .route("/stock", get(read::list))
-        .route("/stock/{sku}", put(CountStock).get(read::one))
-        .route("/stock/{sku}/restocks", post(Restock))
+        .route("/stock/{sku}", token.guard(put(CountStock)).get(read::one))
+        .route("/stock/{sku}/restocks", token.guard(post(Restock)))
 }
 
 /// The OpenAPI document of [`routes`].

@@ -8,18 +8,28 @@ mod view;
 use axum::Router;
 use axum::routing::get;
 use mesh::Mesh;
-use mesh::http::post;
+use mesh::http::{BearerToken, post};
 use serde_json::Value;
 
 pub use deposit::Deposit;
 pub use open_account::OpenAccount;
 
+/// The token of those who may open accounts and make deposits; without it everybody may.
+#[must_use]
+pub fn token() -> BearerToken {
+    BearerToken::from_environment("PAYMENTS_API_TOKEN")
+}
+
 /// The routes of this service.
 pub fn routes() -> Router<Mesh> {
+    guarded_routes(&token())
+}
+
+fn guarded_routes(token: &BearerToken) -> Router<Mesh> {
     Router::new()
-        .route("/accounts", post(OpenAccount))
+        .route("/accounts", token.guard(post(OpenAccount)))
         .route("/accounts/{customer_id}", get(read::account))
-        .route("/accounts/{customer_id}/deposits", post(Deposit))
+        .route("/accounts/{customer_id}/deposits", token.guard(post(Deposit)))
         .route("/accounts/{customer_id}/entries", get(read::entries))
 }
 

@@ -1,6 +1,7 @@
 //! The HTTP surface: operations with idempotency keys, problem details, lists with cursors, and what operators ask for.
 
 mod admin;
+mod bearer;
 mod body;
 mod cursor;
 mod idempotency;
@@ -14,6 +15,7 @@ mod reply;
 mod server;
 mod transaction;
 
+pub use bearer::BearerToken;
 pub use body::NoBody;
 pub use cursor::{Cursor, Limit, Page};
 pub use operation::{Operation, post, put};

@@ -207,6 +207,9 @@ impl IntoResponse for Problem {
         if let Some(delay) = self.retry_after {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(delay.as_secs()));
         }
+        if self.kind == Kind::Unauthorized {
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
         // The outermost layer names the instance and logs the cause.
         response.extensions_mut().insert(self);
         response

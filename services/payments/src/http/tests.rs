@@ -207,3 +207,28 @@ async fn accounts_and_entries_have_the_members_that_the_document_promises() {
         assert_eq!(members, promised.keys().collect(), "{schema}: {shown}");
     }
 }
+
+#[tokio::test]
+async fn with_a_token_only_its_holder_opens_accounts_and_deposits() {
+    const TOKEN: &str = "0123456789abcdef";
+    let routes = super::guarded_routes(&mesh::http::BearerToken::new("PAYMENTS_API_TOKEN", Some(TOKEN)));
+    let database = crate::testing::database().await;
+    let service = mesh::Service::new("payments", "test", sqlx::migrate!()).routes(routes);
+    let mut bed = TestBed::new(service, database.pool().clone());
+    let caller = Caller::new(bed.router().unwrap()).await;
+    for (method, path, body) in [
+        ("POST", "/accounts".to_owned(), json!({ "customer_id": CUSTOMER, "currency": "EUR" })),
+        ("POST", deposits(), json!({ "amount": 500 })),
+    ] {
+        let request = || caller.request(method, &path).json(&body);
+        for refused in [request(), request().bearer_auth("fedcba9876543210")] {
+            let refused = refused.send().await.unwrap();
+            assert_eq!(refused.headers()["www-authenticate"], "Bearer");
+            assert_eq!(read(refused, StatusCode::UNAUTHORIZED).await["type"], "urn:mesh:problem:unauthorized");
+        }
+        assert!(request().bearer_auth(TOKEN).send().await.unwrap().status().is_success(), "{path}");
+    }
+    let shown =
+        read(caller.request("GET", &format!("/accounts/{CUSTOMER}")).send().await.unwrap(), StatusCode::OK).await;
+    assert_eq!(shown["balance"], 500, "reading takes no token, and what was refused had no effect");
+}

@@ -5,6 +5,8 @@
 pub(in crate::http) enum Kind {
     /// The request cannot be understood.
     BadRequest,
+    /// The token is missing or wrong.
+    Unauthorized,
     /// Nothing is there.
     NotFound,
     /// The path does not take the method.
@@ -34,6 +36,7 @@ impl Kind {
     pub(super) const fn slug(self) -> &'static str {
         match self {
             Self::BadRequest => "bad-request",
+            Self::Unauthorized => "unauthorized",
             Self::NotFound => "not-found",
             Self::MethodNotAllowed => "method-not-allowed",
             Self::Timeout => "timeout",
