@@ -215,7 +215,7 @@ class Contracts:
         for fact in facts:
             for major in (pathlib.Path(folder) / "schemas" / fact).glob("v*"):
                 revisions = sorted(major.glob("r*.schema.json"), key=lambda path: int(path.name[1:].split(".")[0]))
-                schema = json.loads(revisions[-1].read_text())
+                schema = json.loads(revisions[-1].read_bytes())
                 checker = jsonschema.FormatChecker(formats=["uuid"])
                 self.validators[fact, int(major.name[1:])] = jsonschema.Draft202012Validator(schema, format_checker=checker)
 
@@ -320,7 +320,10 @@ async def run(arguments):
     inbox, contracts = Inbox(arguments.state), Contracts(arguments.contracts, arguments.fact)
     # Every user has an inbox prefix of its own; under the shared one anybody could read its replies.
     prefix = f"_INBOX_{arguments.durable}".encode()
-    client = await nats.connect(arguments.nats, inbox_prefix=prefix, user_credentials=arguments.creds, nkeys_seed=arguments.nkey)
+    # The client would take a byte order mark, or the CR of a line end, for a part of the secret.
+    creds, seed = (path and pathlib.Path(path).read_text(encoding="utf-8-sig") for path in (arguments.creds, arguments.nkey))
+    creds = creds and nats.aio.client.RawCredentials(creds)
+    client = await nats.connect(arguments.nats, inbox_prefix=prefix, user_credentials=creds, nkeys_seed_str=seed)
     # Bound to what exists: a service creates no consumer.
     durable = await client.jetstream().pull_subscribe_bind(durable=arguments.durable, stream=STREAM)
     while True:

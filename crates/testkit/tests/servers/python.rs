@@ -197,7 +197,11 @@ async fn the_subscriber_of_the_guide_is_admitted_with_its_creds_file() {
 
     let state = testkit::scratch::dir("audit").unwrap();
     let file = state.path().join("audit.db");
-    output(audit(&nats, &file).await.arg("--creds").arg(nats.creds_file("audit").unwrap())).await;
+    // As an editor on Windows saves it.
+    let (creds, saved) =
+        (std::fs::read_to_string(nats.creds_file("audit").unwrap()).unwrap(), file.with_extension("creds"));
+    std::fs::write(&saved, format!("\u{feff}{}", creds.replace('\n', "\r\n"))).unwrap();
+    output(audit(&nats, &file).await.arg("--creds").arg(saved)).await;
     let held = output(python().await.args(["-c", STATE]).arg(&file)).await;
     assert_eq!(held["settled"], json!([[1]]));
 }
