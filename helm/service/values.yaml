@@ -64,6 +64,7 @@ database:
     urlKey: uri
   tls:
     # -- How much of TLS is asked for where the address does not say: `disable`, `prefer`, `require`, `verify-ca` or `verify-full`.
+    # With `caSecret`, `require` and no mode are `verify-ca`.
     mode: ""
     # -- Secret with the certificate of the authority that signed the server's. That of CloudNativePG is `<cluster>-ca`.
     caSecret: ""

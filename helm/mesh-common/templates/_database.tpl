@@ -49,7 +49,9 @@
 {{/* The client takes from these variables what the address does not say. */}}
 {{- define "mesh-common.databaseTlsEnv" -}}
 {{- $tls := .root.Values.database.tls }}
-{{- with $tls.mode }}
+{{- /* Whoever names an authority wants the server verified by it; libpq reads `require` beside one as `verify-ca` too. */}}
+{{- $verifies := and $tls.caSecret (eq ($tls.mode | default "require") "require") }}
+{{- with ternary "verify-ca" $tls.mode (not (empty $verifies)) }}
 - name: PGSSLMODE
   value: {{ . }}
 {{- end }}

@@ -158,3 +158,23 @@ fn mutual_tls_with_nats_is_files_that_the_programs_read() {
         }
     }
 }
+
+#[test]
+fn an_authority_of_the_database_is_never_named_in_vain() {
+    for (mode, rendered) in [("", "verify-ca"), ("require", "verify-ca"), ("verify-full", "verify-full")] {
+        let rendering = service(&[&format!("database.tls.mode={mode}"), "database.tls.caSecret=ca"]);
+        let container = rendering.manifest.the("Deployment", "shop").container("serve");
+        assert_eq!(Object::variable(container, "PGSSLMODE")["value"], rendered, "{mode}");
+    }
+}
+
+#[test]
+fn deposits_and_stock_take_a_token_in_production() {
+    let values = charts::Values::new().file("helm/examples/values-shop-production.yaml");
+    let rendering = super::helm().template("shop", &values).unwrap();
+    for service in ["payments", "inventory"] {
+        let container = rendering.manifest.the("Deployment", &format!("shop-{service}")).container("serve");
+        let token = Object::variable(container, &format!("{}_API_TOKEN", service.to_uppercase()));
+        assert_eq!(token["valueFrom"]["secretKeyRef"], json!({ "name": "api-tokens", "key": service }));
+    }
+}
