@@ -63,8 +63,10 @@ provisioning:
   # twice as long then; one in `buckets` has to say so itself, in `max_age`.
   maxAgeDays: null
   # -- Bytes that the stream may hold; beyond them it refuses what is new. As declared in `nats/` when it is not set. The Job refuses a
-  # tighter limit on a stream that is there: set it by hand first, `nats stream edit EVT --max-bytes N`.
+  # limit that the stream has nearly reached, and one that is taken away.
   maxBytes: null
+  # -- Bytes that each bucket without a `max_bytes` of its own may hold, for a NATS account that requires a limit of every stream.
+  bucketMaxBytes: null
   # -- Whether the consumers and buckets of the shop's services are wanted.
   shop: true
   # -- Services of the shop that are not installed, `notifications` for instance: their consumers and buckets are not made. What is

@@ -78,7 +78,8 @@ pub struct KvArguments {
 /// The flags and variables of every process, unchecked.
 #[derive(Clone, Default, clap::Args)]
 pub struct ProcessArguments {
-    /// NATS servers, separated by commas, as nats://host:port, without a user: that is what the credentials are for
+    /// NATS servers, separated by commas, as nats://host:port, without a user: that is what the credentials are for;
+    /// ?domain=NAME names a JetStream domain
     #[arg(long, env = "MESH_NATS_URL", hide_env_values = true, value_name = "URLS", global = true)]
     pub nats_url: Option<String>,
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_nats::jetstream::{self, context::ContextBuilder};
 use async_nats::{Auth, AuthError, Client, ConnectOptions, Event, HeaderMap, Message, Request};
+use nats_rules::Api;
 use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::broadcast::{self, error::RecvError};
@@ -34,6 +35,7 @@ pub struct Broker {
     pub mesh: String,
     /// What the server refuses is told here only: the reply to a refused request never comes.
     refusals: broadcast::Sender<String>,
+    api: Api,
 }
 
 /// Why a request has no answer.
@@ -110,6 +112,8 @@ impl Broker {
     pub async fn connect(target: &Target, user: &str) -> anyhow::Result<Self> {
         let refusals = broadcast::Sender::new(REFUSALS_KEPT);
         let report = refusals.clone();
+        let api =
+            Api::of_servers(&target.nats_url).map_err(|why| Failure::usage(format!("the address of NATS: {why}")))?;
         let options = secured(options(target.credentials.as_deref())?, &target.tls)?
             .name("meshctl")
             // One that is advertised without an address would keep us out. Who is to go on with another server names it.
@@ -132,8 +136,13 @@ impl Broker {
         let client = options.connect(servers(&target.nats_url)?).await.map_err(|error| {
             Failure::unreachable(format!("cannot connect to NATS at {} ({}): {error}", target.nats_url, target.origin))
         })?;
-        let jetstream = ContextBuilder::new().timeout(ANSWER_WITHIN).build(client.clone());
-        Ok(Self { client, jetstream, mesh: target.name().to_owned(), refusals })
+        let jetstream = ContextBuilder::new().timeout(ANSWER_WITHIN).api_prefix(api.prefix()).build(client.clone());
+        Ok(Self { client, jetstream, mesh: target.name().to_owned(), refusals, api })
+    }
+
+    /// The JetStream domain that the address names, if any.
+    pub fn domain(&self) -> Option<&str> {
+        self.api.domain()
     }
 
     /// Sends a request and waits for the answer, or for the refusal.
@@ -180,7 +189,7 @@ impl Broker {
     /// # Errors
     /// See [`RequestError`].
     pub async fn api<B: Serialize + Sync>(&self, subject: &str, body: &B) -> Result<Value, RequestError> {
-        let subject = format!("$JS.API.{subject}");
+        let subject = format!("{}.{subject}", self.api.prefix());
         let unreadable =
             |error: serde_json::Error| RequestError::Unreadable { subject: subject.clone(), why: error.to_string() };
         let body = serde_json::to_vec(body).map_err(unreadable)?;

@@ -3,6 +3,7 @@
 mod checks;
 mod examine;
 mod finding;
+mod replies;
 mod route;
 
 use std::fmt;

@@ -34,6 +34,9 @@ pub struct Permissions {
     /// several are read together [default: the catalogue that this program was built with]
     #[arg(long, value_name = "DIR")]
     catalogue: Vec<PathBuf>,
+    /// Also allow the same in this JetStream domain, for users of a leaf node
+    #[arg(long, value_name = "NAME", value_parser = nats_rules::Api::of_domain)]
+    domain: Option<nats_rules::Api>,
     #[command(flatten)]
     folder: Folder,
 }
@@ -49,12 +52,13 @@ struct Comparison {
 /// # Errors
 /// When the catalogue or the declaration cannot be read.
 pub fn run(verb: Verb, format: Format) -> anyhow::Result<Outcome> {
-    let Permissions { check, catalogue, folder } = match verb {
+    let Permissions { check, catalogue, domain, folder } = match verb {
         Verb::Permissions(permissions) => permissions,
         Verb::Keys(keys) => return keys::run(&keys),
     };
     let declaration = streams::load(folder.dir.as_deref())?;
-    let users = derived(&catalogue, &declaration)?;
+    let mut users = derived(&catalogue, &declaration)?;
+    permissions::extend_to_domain(&mut users, &domain.unwrap_or_default());
     let Some(committed) = check else {
         // A file for the server's operators either way.
         Format::Json.print(&users)?;

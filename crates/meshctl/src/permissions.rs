@@ -4,8 +4,12 @@
 //! durable, wake its own replicas, use its own buckets and answer requests. It may not create a consumer, read another's, or
 //! say another's fact. The operator reads everything and
 //! administers JetStream, and may not say a fact at all.
+//!
+//! NATS checks no reply subject, so the server itself can be made to publish where a user may not: `docs/security.md` says what
+//! follows from that.
 
 use events::catalogue::ServiceEntry;
+use nats_rules::Api;
 
 use crate::declaration::{Permissions, Rule, User, Users};
 
@@ -23,6 +27,15 @@ pub fn users(services: &[ServiceEntry], stream: &str, buckets: &[String]) -> Use
     users.sort_by(|a, b| a.name.cmp(&b.name));
     users.push(operator());
     Users { users }
+}
+
+/// Lets the users do the same in a JetStream domain, from a leaf node. A server of the domain itself checks the plain subjects.
+pub fn extend_to_domain(users: &mut Users, domain: &Api) {
+    for allow in users.users.iter_mut().map(|user| &mut user.permissions.publish.allow) {
+        let routed = allow.iter().map(|subject| domain.route(subject.clone()));
+        let routed: Vec<String> = routed.filter(|subject| !allow.contains(subject)).collect();
+        allow.extend(routed);
+    }
 }
 
 /// The subjects that a service hears, one for each fact and major that reaches it, sorted.

@@ -28,7 +28,8 @@ struct Names {
     /// The `dev` run that keeps its state here
     #[arg(long, global = true, env = "MESH_STATE_DIR", value_name = "DIR")]
     state_dir: Option<PathBuf>,
-    /// NATS servers, separated by commas, as nats://host:port, without a user: that is what the credentials are for
+    /// NATS servers, separated by commas, as nats://host:port, without a user: that is what the credentials are for;
+    /// ?domain=NAME names a JetStream domain
     #[arg(long, global = true, env = "MESH_NATS_URL", hide_env_values = true, value_name = "URLS")]
     nats_url: Option<String>,
     /// File with the nkey seed, or .creds file, of the operator

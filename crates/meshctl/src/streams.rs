@@ -1,8 +1,13 @@
 //! `streams`: makes the server what `nats/` declares, and tells where it is not.
 
+mod account;
+mod compare;
 mod copies;
+mod fields;
 mod listed;
 pub mod plan;
+mod requirements;
+mod review;
 pub mod rewind;
 mod rules;
 
@@ -124,7 +129,7 @@ pub fn load(directory: Option<&Path>) -> anyhow::Result<Declaration> {
 /// When the server cannot be asked.
 pub async fn plan(broker: &Broker, declaration: &Declaration) -> anyhow::Result<Plan> {
     let live = live(broker, declaration).await?;
-    Ok(Plan::new(&copies::kept(declaration, &live), &live))
+    review::plan(broker, &copies::kept(&fields::normalised(declaration), &live), &live).await
 }
 
 /// Makes the server what is declared, or does nothing when a part of it would lose something.
@@ -133,8 +138,8 @@ pub async fn plan(broker: &Broker, declaration: &Declaration) -> anyhow::Result<
 /// When the server refuses, or is not as declared afterwards.
 pub async fn apply(broker: &Broker, declaration: &Declaration) -> anyhow::Result<Applied> {
     let live = live(broker, declaration).await?;
-    let declaration = &copies::kept(declaration, &live);
-    let plan = Plan::new(declaration, &live);
+    let declaration = &copies::kept(&fields::normalised(declaration), &live);
+    let plan = review::plan(broker, declaration, &live).await?;
     if plan.refused().next().is_some() {
         return Ok(Applied { applied: false, plan });
     }

@@ -1,6 +1,11 @@
 //! `streams` and the declared permissions against a real server.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
+#[path = "server/declarations.rs"]
+mod declarations;
+#[path = "server/replies.rs"]
+mod replies;
+
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;

@@ -39,6 +39,7 @@ mod cluster;
 mod config;
 mod keys;
 mod launcher;
+mod leaf;
 mod links;
 mod monitor;
 mod options;

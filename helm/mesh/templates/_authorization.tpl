@@ -8,7 +8,7 @@ the values. A user without a key cannot connect.
 {{- $users := list -}}
 {{- range concat (include "mesh.declared" (dict "root" . "name" "users.json") | fromJson).users .Values.authorization.users -}}
 {{- $known = append $known .name -}}
-{{- $permissions := .permissions -}}
+{{- $permissions := include "mesh.inDomain" (dict "root" $ "permissions" .permissions) | fromJson -}}
 {{- range get $keys .name | default list -}}
 {{- $users = append $users (dict "nkey" . "permissions" $permissions) -}}
 {{- end -}}
@@ -19,4 +19,20 @@ the values. A user without a key cannot connect.
 {{- end -}}
 {{- end -}}
 {{- dict "authorization" (dict "users" $users) | toPrettyJson | replace "\\u003e" ">" -}}
+{{- end }}
+
+{{/* Permissions with what they need in the JetStream domain of `nats.url`, as `meshctl nats permissions --domain` adds it. */}}
+{{- define "mesh.inDomain" -}}
+{{- $permissions := deepCopy .permissions -}}
+{{- $domain := include "mesh-common.natsUrl" .root | regexFind "[?]domain=[^, ]+" | trimPrefix "?domain=" -}}
+{{- if and $domain ($permissions.publish).allow -}}
+{{- $allow := $permissions.publish.allow -}}
+{{- range $permissions.publish.allow -}}
+{{- if or (hasPrefix "$JS.API." .) (hasPrefix "$KV." .) -}}
+{{- $allow = append $allow (printf "$JS.%s.API.%s" $domain (trimPrefix "$JS.API." .)) -}}
+{{- end -}}
+{{- end -}}
+{{- $_ := set $permissions.publish "allow" (uniq $allow) -}}
+{{- end -}}
+{{- toJson $permissions -}}
 {{- end }}

@@ -38,7 +38,7 @@ Rendered as JSON: callers take it apart with `fromJson`.
 {{- $_ := set (get $files "stream.json") "max_age" $age -}}
 {{- /* A fact may come again for twice that time, and a service does not start on an inbox that forgets earlier. 0 is for ever. */ -}}
 {{- range $name, $config := $files -}}
-{{- if and (hasPrefix "buckets/inbox_" $name) $config.max_age (lt (int64 $config.max_age) (mul 2 $age)) -}}
+{{- if and (hasPrefix "buckets/inbox_" $name) $config.max_age (not (kindIs "string" $config.max_age)) (lt (int64 $config.max_age) (mul 2 $age)) -}}
 {{- $_ := set $config "max_age" (mul 2 $age) -}}
 {{- end -}}
 {{- end -}}
@@ -53,8 +53,19 @@ Rendered as JSON: callers take it apart with `fromJson`.
 {{- range $name, $config := $provisioning.buckets -}}
 {{- $usual := dict "subjects" (list (printf "$KV.%s.>" $name)) "retention" "limits" "storage" "file" "discard" "new" "num_replicas" 1 "max_consumers" -1 "max_msgs" -1 "max_msgs_per_subject" 1 "max_bytes" -1 "max_msg_size" -1 "duplicate_window" 120000000000 "compression" "none" "allow_direct" false "allow_atomic" true "allow_rollup_hdrs" true "allow_msg_ttl" true "deny_delete" true "deny_purge" false -}}
 {{- range $member, $value := $config }}{{ $_ := set $usual $member $value }}{{ end -}}
+{{- /* Without markers a restart of NATS drops entries that are to outlive max_age. */ -}}
+{{- if and $usual.max_age $usual.allow_msg_ttl $usual.allow_rollup_hdrs (not (hasKey $usual "subject_delete_marker_ttl")) -}}
+{{- $_ := set $usual "subject_delete_marker_ttl" 1000000000 -}}
+{{- end -}}
 {{- $_ := set $usual "name" (printf "KV_%s" $name) -}}
 {{- $_ := set $files (printf "buckets/%s.json" $name) $usual -}}
+{{- end -}}
+{{- if $provisioning.bucketMaxBytes -}}
+{{- range $name, $config := $files -}}
+{{- if and (hasPrefix "buckets/" $name) (le (int64 $config.max_bytes) 0) -}}
+{{- $_ := set $config "max_bytes" (int64 $provisioning.bucketMaxBytes) -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}
 {{- if $provisioning.streamReplicas -}}
 {{- range $name, $config := $files -}}

@@ -268,3 +268,16 @@ fn a_nats_server_takes_the_configuration_of_the_trial() {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 }
+
+#[test]
+fn a_hosted_nats_gets_a_size_for_each_bucket_and_permissions_in_its_domain() {
+    let key = format!("authorization.publicKeys.notifications={{{}}}", KEYS[0]);
+    let rendering = mesh(&[&key, "nats.url=nats://leaf:4222?domain=hub", "provisioning.bucketMaxBytes=1073741824"]);
+    for (_, bucket) in mounted(&rendering).iter().filter(|(path, _)| path.starts_with("buckets/")) {
+        assert_eq!(bucket["max_bytes"], 1_073_741_824);
+    }
+    let users = rendering.manifest.the("ConfigMap", "shop-mesh-users").at("/data/users.conf").as_str().unwrap();
+    for subject in ["$JS.hub.API.CONSUMER.INFO.EVT.notifications", "$JS.hub.API.$KV.inbox_notifications.>"] {
+        assert!(users.contains(subject), "{subject}: {users}");
+    }
+}

@@ -5,13 +5,14 @@ use super::{Finding, metadata::Package};
 
 /// Which packages of ours a package may use, by its folder. What is not listed here is a finding, so that a new package
 /// gets its line.
-const MAY_USE: [(&str, &[&str]); 18] = [
+const MAY_USE: [(&str, &[&str]); 19] = [
     ("crates/envelope", &[]),
+    ("crates/nats-rules", &[]),
     ("crates/testkit", &[]),
     ("crates/contracts-derive", &[]),
     ("crates/contracts", &["contracts-derive", "envelope"]),
     ("events", &["contracts", "envelope"]),
-    ("crates/mesh", &["contracts", "envelope", "testkit"]),
+    ("crates/mesh", &["contracts", "envelope", "nats-rules", "testkit"]),
     ("services/orders", &["envelope", "events", "mesh", "testkit"]),
     ("services/payments", &["envelope", "events", "mesh", "testkit"]),
     ("services/inventory", &["envelope", "events", "mesh", "testkit"]),
@@ -20,7 +21,7 @@ const MAY_USE: [(&str, &[&str]); 18] = [
     // What a team in another repository would have.
     ("examples/loyalty", &["envelope", "events", "mesh", "testkit"]),
     // The charts only to run its tests against the server that they configure.
-    ("crates/meshctl", &["charts", "contracts", "envelope", "events", "mesh", "testkit"]),
+    ("crates/meshctl", &["charts", "contracts", "envelope", "events", "mesh", "nats-rules", "testkit"]),
     // The services, and what they are made of, only to build the programs under test; `meshctl` only to do in a test what an
     // operator does.
     (

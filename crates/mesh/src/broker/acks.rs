@@ -31,6 +31,7 @@ const HEAD_START: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(crate) struct AckConnection {
     client: Client,
+    api: nats_rules::Api,
     is_ending: Arc<AtomicBool>,
 }
 
@@ -87,7 +88,7 @@ impl AckConnection {
             .connect(server)
             .await?;
         client.set_server_pool(NOWHERE).await.map_err(|_| AckConnectionError::Lost)?;
-        let connection = Self { client, is_ending };
+        let connection = Self { client, api: broker.connection().api, is_ending };
         connection.probe(durable).await;
         if connection.is_ending() { Err(AckConnectionError::Unanswered) } else { Ok(connection) }
     }
@@ -101,7 +102,7 @@ impl AckConnection {
     /// its cluster takes them all.
     pub(crate) fn probe(&self, durable: &str) -> impl Future<Output = ()> + use<> {
         let (client, is_ending) = (self.client.clone(), Arc::clone(&self.is_ending));
-        let subject = format!("$JS.API.CONSUMER.INFO.{STREAM}.{durable}");
+        let subject = self.api.route(format!("$JS.API.CONSUMER.INFO.{STREAM}.{durable}"));
         async move {
             let answer = client.request(subject, "".into()).await;
             let answer = answer.ok().and_then(|answer| serde_json::from_slice(&answer.payload).ok());

@@ -70,6 +70,9 @@ impl BrokerEvents {
     }
 
     fn record_refusal(&self, error: &ServerError) {
+        if matches!(error, ServerError::Other(text) if text.contains(nats_rules::REPLY_PROBE)) {
+            return tracing::debug!(%error, "`meshctl doctor` has tried the permissions");
+        }
         tracing::error!(%error, "the NATS server refused an operation");
         if let ServerError::Other(text) = error
             && let Some(subject) = refused_publish(text)

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use async_nats::jetstream::{self, context::ContextBuilder};
 use async_nats::{Client, ConnectOptions, ServerAddr};
+use nats_rules::Api;
 use tokio::sync::{Mutex, watch};
 
 pub(crate) use acks::AckConnection;
@@ -101,6 +102,8 @@ pub(crate) struct Broker {
 pub(crate) struct Connection {
     pub(crate) client: Client,
     pub(crate) jetstream: jetstream::Context,
+    /// For the requests that do not go through `jetstream`.
+    pub(crate) api: Api,
     pub(crate) generation: u64,
 }
 
@@ -237,6 +240,8 @@ async fn open(
     generation: u64,
     named_only: bool,
 ) -> Result<Connection, BrokerError> {
+    let api = Api::of_servers(&options.url)
+        .map_err(|why| BrokerError::Address { url: options.url.clone(), source: std::io::Error::other(why) })?;
     let jitter = Arc::clone(&context.clock);
     let seen = Arc::clone(events);
     let mut identity = options.client(context)?;
@@ -254,9 +259,12 @@ async fn open(
         .connect(servers(&options.url)?)
         .await
         .map_err(|source| BrokerError::Connect { url: options.url.clone(), source })?;
-    let jetstream =
-        ContextBuilder::new().timeout(ACK_TIMEOUT).max_ack_inflight(ACKS_IN_FLIGHT_MAX).build(client.clone());
-    Ok(Connection { client, jetstream, generation })
+    let jetstream = ContextBuilder::new()
+        .timeout(ACK_TIMEOUT)
+        .api_prefix(api.prefix())
+        .max_ack_inflight(ACKS_IN_FLIGHT_MAX)
+        .build(client.clone());
+    Ok(Connection { client, jetstream, api, generation })
 }
 
 /// 200 ms doubled up to 1 s, jittered down to half of it: after the loss of a server its clients do not return in one wave,

@@ -151,7 +151,10 @@ impl ProcessArguments {
             Ok(servers) if servers.iter().any(ServerAddr::has_user_pass) => {
                 "must not contain a user, a password or a token; MESH_NATS_CREDS names a file that does"
             }
-            Ok(_) => return Some(given.to_owned()),
+            Ok(_) => match nats_rules::Api::of_servers(given) {
+                Ok(_) => return Some(given.to_owned()),
+                Err(problem) => problem,
+            },
             Err(_) => "expected nats://host:port, several separated by commas",
         };
         // Without its value, which may hold what must not be printed.

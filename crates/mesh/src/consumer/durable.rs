@@ -1,9 +1,8 @@
 //! The service's durable consumer: declared elsewhere, verified here, never created.
 
-use std::time::Duration;
-
-use async_nats::jetstream::consumer::{AckPolicy, PriorityPolicy, PullConsumer};
+use async_nats::jetstream::consumer::PullConsumer;
 use async_nats::jetstream::context::{ConsumerInfoError, ConsumerInfoErrorKind};
+use nats_rules::covers;
 
 use crate::broker::{Connection, STREAM};
 use crate::delivery::Registry;
@@ -53,27 +52,8 @@ fn lookup_failed(name: &'static str, error: &(dyn std::error::Error + Send + Syn
 
 /// What differs from what the runtime relies on, field by field.
 fn differences<Context>(config: &async_nats::jetstream::consumer::Config, registry: &Registry<Context>) -> Vec<String> {
-    let mut found = Vec::new();
-    if config.ack_policy != AckPolicy::Explicit {
-        found.push(format!("ack_policy is {:?}, not explicit", config.ack_policy));
-    }
-    if config.max_deliver > 0 {
-        found.push(format!("max_deliver is {}, which drops a message after it", config.max_deliver));
-    }
-    if config.inactive_threshold > Duration::ZERO {
-        found.push("inactive_threshold is set, which deletes an idle durable".to_owned());
-    }
-    if config.ack_wait < Duration::from_secs(10) {
-        found.push(format!("ack_wait is {:?}, shorter than 10 s", config.ack_wait));
-    }
-    let needs = "none, or pinned_client with one group";
-    match (&config.priority_policy, config.priority_groups.len()) {
-        (PriorityPolicy::None, 0) | (PriorityPolicy::PinnedClient, 1) => {}
-        (policy, groups) => found.push(format!("priority_policy is {policy:?} with {groups} groups, not {needs}")),
-    }
-    if config.headers_only {
-        found.push("headers_only is set, so no fact has a body".to_owned());
-    }
+    let violations = serde_json::json!(config).as_object().map(nats_rules::consumer).unwrap_or_default();
+    let mut found: Vec<String> = violations.into_iter().map(|violation| violation.why).collect();
     let single = (!config.filter_subject.is_empty()).then_some(&config.filter_subject);
     let filters: Vec<&String> = config.filter_subjects.iter().chain(single).collect();
     let wanted =
@@ -88,37 +68,4 @@ fn differences<Context>(config: &async_nats::jetstream::consumer::Config, regist
         }
     }
     found
-}
-
-/// Whether a filter with wildcards takes a subject.
-fn covers(filter: &str, subject: &str) -> bool {
-    let (mut parts, mut tokens) = (filter.split('.').peekable(), subject.split('.'));
-    while let Some(part) = parts.next() {
-        match (part, tokens.next()) {
-            // Only at the end is it a wildcard.
-            (">", Some(_)) if parts.peek().is_none() => return true,
-            ("*", Some(_)) => {}
-            (part, Some(token)) if part == token => {}
-            _ => return false,
-        }
-    }
-    tokens.next().is_none()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::covers;
-
-    #[test]
-    fn filters_take_subjects_as_the_server_does() {
-        let subject = "evt.orders.order_created.v1.0";
-        for filter in ["evt.>", "evt.orders.order_created.v1.*", "evt.*.*.*.*", subject] {
-            assert!(covers(filter, subject), "{filter}");
-        }
-        for filter in
-            ["evt.orders.order_created.v2.*", "evt.orders.order_created.v1", "evt.orders.>.v1", "evt.*.*.*.*.*"]
-        {
-            assert!(!covers(filter, subject), "{filter}");
-        }
-    }
 }

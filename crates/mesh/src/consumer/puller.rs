@@ -25,7 +25,7 @@ const EXPIRES: Duration = Duration::from_millis(500);
 /// Silence after which a request is taken for lost.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 
-/// Messages per request; the next one is made when half of it has come.
+/// Messages per request, unless the durable allows fewer; the next one is made when half of it has come.
 const REQUEST_MESSAGES: usize = 256;
 
 /// How long the end of a pull may take: until the last request has expired, and the server has said so.
@@ -76,6 +76,10 @@ pub(super) struct Puller {
     pub(super) pin: Option<Pin>,
     client: Client,
     jetstream: jetstream::Context,
+    api: nats_rules::Api,
+    /// Messages per request, and how long it waits, within the limits of the durable. A server may set those by itself.
+    batch: usize,
+    expires: Duration,
     subscriber: Subscriber,
     inbox: Subject,
     /// Messages that the server may still send for the requests made.
@@ -97,7 +101,10 @@ impl Puller {
         disconnects: u64,
         pin: Option<Pin>,
     ) -> Result<Self, async_nats::SubscribeError> {
-        let pin = Pin::wanted(&consumer.cached_info().config, pin);
+        let config = &consumer.cached_info().config;
+        let pin = Pin::wanted(config, pin);
+        let batch = usize::try_from(config.max_batch).ok().filter(|most| (1..REQUEST_MESSAGES).contains(most));
+        let expires = if config.max_expires.is_zero() { EXPIRES } else { config.max_expires.min(EXPIRES) };
         let (client, jetstream) = (connection.client.clone(), connection.jetstream.clone());
         let inbox = Subject::from(client.new_inbox());
         let subscriber = client.subscribe(inbox.clone()).await?;
@@ -106,6 +113,9 @@ impl Puller {
             pin,
             client,
             jetstream,
+            api: connection.api.clone(),
+            batch: batch.unwrap_or(REQUEST_MESSAGES),
+            expires,
             subscriber,
             inbox,
             outstanding: 0,
@@ -156,13 +166,13 @@ impl Puller {
 
     /// Makes a request when there is room for one.
     async fn request(&mut self) -> Result<(), Trouble> {
-        if self.outstanding > REQUEST_MESSAGES / 2 {
+        if self.outstanding > self.batch / 2 {
             return Ok(());
         }
         let pin = self.pin.as_ref();
         let batch = BatchConfig {
-            batch: REQUEST_MESSAGES,
-            expires: Some(EXPIRES),
+            batch: self.batch,
+            expires: Some(self.expires),
             group: pin.map(|pin| pin.group().to_owned()),
             ..BatchConfig::default()
         };
@@ -170,9 +180,9 @@ impl Puller {
         let request = request.map_err(|error| trouble("error", &error.to_string()))?;
         // The client's own request has no room for the id.
         let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{STREAM}.{}", self.consumer.cached_info().name);
-        let sent = self.client.publish_with_reply(subject, self.inbox.clone(), request.into()).await;
+        let sent = self.client.publish_with_reply(self.api.route(subject), self.inbox.clone(), request.into()).await;
         sent.map_err(|error| trouble("error", &error.to_string()))?;
-        self.outstanding += REQUEST_MESSAGES;
+        self.outstanding += self.batch;
         self.heard = Instant::now();
         Ok(())
     }
@@ -194,7 +204,7 @@ impl Puller {
                     pin.lost();
                 }
                 let left = message.headers.as_ref().and_then(|headers| headers.get("Nats-Pending-Messages"));
-                let left = left.and_then(|left| left.as_str().parse().ok()).unwrap_or(REQUEST_MESSAGES);
+                let left = left.and_then(|left| left.as_str().parse().ok()).unwrap_or(self.batch);
                 self.outstanding = self.outstanding.saturating_sub(left);
             }
             Some(StatusCode::REQUEST_TERMINATED) if said == "Consumer Deleted" => {
@@ -229,7 +239,7 @@ impl Puller {
         let Some(pin) = self.pin.as_ref().filter(|pin| pin.id().is_some()) else { return };
         let subject = format!("$JS.API.CONSUMER.UNPIN.{STREAM}.{}", self.consumer.cached_info().name);
         let group = json!({ "group": pin.group() }).to_string();
-        if let Err(error) = self.client.publish(subject, group.into()).await {
+        if let Err(error) = self.client.publish(self.api.route(subject), group.into()).await {
             tracing::debug!(%error, "the next replica has to wait for the end of the pin");
         }
     }

@@ -56,9 +56,11 @@ pub struct Found<T> {
 pub enum Lifetime {
     /// As long as the bucket's `max_age` says, from this write on.
     OfBucket,
-    /// Until it is written again, whatever the bucket says.
+    /// Until it is written again, whatever the bucket's `max_age`. Through a restart of NATS only in a bucket that has
+    /// `subject_delete_marker_ttl` or no `max_age`; `meshctl streams apply` sees to that.
     Unlimited,
-    /// So long from this write on, whatever the bucket says. Not less than a second.
+    /// So long from this write on, rounded up to a whole second, and no longer than the bucket's `max_age`: NATS lets no entry
+    /// outlive that but an [`Unlimited`](Self::Unlimited) one.
     For(Duration),
 }
 
@@ -156,7 +158,7 @@ impl Bucket {
         match lives {
             Lifetime::OfBucket => {}
             Lifetime::Unlimited => headers.insert("Nats-TTL", "never"),
-            Lifetime::For(time) => headers.insert("Nats-TTL", format!("{}s", time.as_secs().max(1))),
+            Lifetime::For(time) => headers.insert("Nats-TTL", format!("{}s", ttl_seconds(time))),
         }
         self.put(key, value.into(), headers, revision).await
     }
@@ -220,7 +222,7 @@ impl Bucket {
             writes.sign(&mut headers);
         }
         let disconnects = self.broker.events().disconnects();
-        let write = Write::new(self.subject(key), headers, value, revision);
+        let write = Write::new(self.broker.connection().api.route(self.subject(key)), headers, value, revision);
         let written = match &self.together {
             Some(together) => together.store(write).await,
             None => write.store(&self.broker).await,
@@ -253,6 +255,11 @@ impl Bucket {
     fn unavailable(&self, why: impl std::fmt::Display) -> KvError {
         KvError::Unavailable { bucket: self.name.to_string(), why: why.to_string() }
     }
+}
+
+/// Whole seconds, from one to 136 years: the server refuses less, and cannot count much more.
+fn ttl_seconds(time: Duration) -> u32 {
+    u32::try_from(time.as_nanos().div_ceil(1_000_000_000)).unwrap_or(u32::MAX).max(1)
 }
 
 /// Whether the message is an entry and not the mark that one was deleted.

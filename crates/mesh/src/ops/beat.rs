@@ -118,7 +118,7 @@ impl Beat {
         let connected = self.broker.events().is_connected();
         let hears = !self.identity.subscribers.is_empty();
         let position = if connected && hears {
-            position::look(&client, self.context.name, &*self.context.clock).await
+            position::look(&self.broker.connection(), self.context.name, &*self.context.clock).await
         } else {
             None
         };

@@ -7,12 +7,11 @@
 
 use std::time::Duration;
 
-use async_nats::Client;
 use serde::Deserialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::broker::STREAM;
+use crate::broker::{Connection, STREAM};
 use crate::clock::Clock;
 
 /// A heartbeat waits no longer than this for it.
@@ -45,9 +44,10 @@ struct Floor {
 }
 
 /// Asks for the durable `name`; nothing when there is no answer.
-pub(super) async fn look(client: &Client, name: &str, clock: &dyn Clock) -> Option<Position> {
+pub(super) async fn look(connection: &Connection, name: &str, clock: &dyn Clock) -> Option<Position> {
     let asked_at = clock.now().unix_millis();
-    let asked = client.request(format!("$JS.API.CONSUMER.INFO.{STREAM}.{name}"), "".into());
+    let subject = connection.api.route(format!("$JS.API.CONSUMER.INFO.{STREAM}.{name}"));
+    let asked = connection.client.request(subject, "".into());
     let answer = tokio::time::timeout(ANSWER_WITHIN, asked).await.ok()?.ok()?;
     read(&answer.payload, asked_at, clock.now().unix_millis())
 }

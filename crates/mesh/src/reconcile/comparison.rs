@@ -199,7 +199,7 @@ impl Comparison<'_> {
         let reaches_verified = facts.iter().any(|fact| fact.sent_at < self.verified);
         let mut lost = Vec::new();
         for page in facts.chunks(PAGE_ROWS) {
-            lost.extend(lost_of(self.broker.connection().client, look, expired, page.to_vec()).await?);
+            lost.extend(lost_of(self.broker.connection(), look, expired, page.to_vec()).await?);
             self.is_calm &= lost.is_empty();
             if self.is_calm {
                 self.rest_after(page.len()).await?;

@@ -1,39 +1,39 @@
 //! Which facts does the stream not hold any more.
 
-use async_nats::Client;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use time::OffsetDateTime;
 
 use super::sent::Sent;
 use super::stored::{self, Look, LookError};
 use crate::broken::{self, Break};
+use crate::broker::Connection;
 
 /// Messages that are asked for at the same time.
 const QUESTIONS: usize = 64;
 
 /// Those of the facts that the stream does not hold any more.
 pub(super) async fn lost_of(
-    client: Client,
+    connection: Connection,
     look: Look,
     expired: OffsetDateTime,
     facts: Vec<Sent>,
 ) -> Result<Vec<Sent>, LookError> {
     let questions = stream::iter(facts).map(|fact| {
-        let client = client.clone();
-        async move { Ok::<_, LookError>((!is_held(client, look, expired, fact).await?).then_some(fact)) }
+        let connection = connection.clone();
+        async move { Ok::<_, LookError>((!is_held(connection, look, expired, fact).await?).then_some(fact)) }
     });
     let answers: Vec<Option<Sent>> = questions.buffer_unordered(QUESTIONS).try_collect().await?;
     Ok(answers.into_iter().flatten().collect())
 }
 
 /// Whether the stream holds a fact where it said it does, or has let it expire.
-async fn is_held(client: Client, look: Look, expired: OffsetDateTime, fact: Sent) -> Result<bool, LookError> {
+async fn is_held(connection: Connection, look: Look, expired: OffsetDateTime, fact: Sent) -> Result<bool, LookError> {
     if broken::is(Break::CursorWithoutEpoch) {
         return Ok(fact.stream_sequence <= look.last_sequence);
     }
     match judge(look, expired, &fact) {
         Some(held) => Ok(held),
-        None => Ok(stored::id_at(&client, fact.stream_sequence).await? == Some(fact.event_id)),
+        None => Ok(stored::id_at(&connection, fact.stream_sequence).await? == Some(fact.event_id)),
     }
 }
 

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use async_nats::Client;
 use async_nats::jetstream::stream::{DiscardPolicy, RetentionPolicy};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -12,7 +11,7 @@ use serde_json::json;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use crate::broker::{Broker, STREAM};
+use crate::broker::{Broker, Connection, STREAM};
 
 /// The error of JetStream for a sequence without a message.
 const NO_MESSAGE_FOUND: u64 = 10_037;
@@ -88,10 +87,11 @@ struct ApiError {
 }
 
 /// The id of the message at a sequence; `None` when there is no message, or one that is not a fact.
-pub(super) async fn id_at(client: &Client, sequence: i64) -> Result<Option<Uuid>, LookError> {
+pub(super) async fn id_at(connection: &Connection, sequence: i64) -> Result<Option<Uuid>, LookError> {
     let failed = |why: String| LookError::Message { sequence, why };
     let request = json!({ "seq": sequence }).to_string();
-    let answer = client.request(format!("$JS.API.STREAM.MSG.GET.{STREAM}"), request.into()).await;
+    let subject = connection.api.route(format!("$JS.API.STREAM.MSG.GET.{STREAM}"));
+    let answer = connection.client.request(subject, request.into()).await;
     let answer = answer.map_err(|error| failed(error.to_string()))?;
     let answer: Answer = serde_json::from_slice(&answer.payload).map_err(|error| failed(error.to_string()))?;
     match (answer.message, answer.error) {

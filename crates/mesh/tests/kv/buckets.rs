@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 
 use mesh::testing::RunningKv;
 use mesh::{Bucket, Failure, Handled, Kv, KvError, Lifetime, Received, Service, Subscriber};
-use serde_json::Value;
-use testkit::wait;
+use serde_json::{Value, json};
+use testkit::{NatsOptions, wait};
 use uuid::Uuid;
 
 use crate::probe::{Happened, SERVICE, SendNote, fact, service};
@@ -82,5 +82,26 @@ async fn entries_are_replaced_at_their_revision_only_and_live_as_long_as_they_ar
     crate::world::elapse(std::time::Duration::from_secs(2)).await;
     assert_eq!(own.get::<String>("long").await.unwrap().unwrap().value, "three", "older, and still there");
     own.create("short", &"four", Lifetime::OfBucket).await.unwrap();
+    own.create("timed", &"five", Lifetime::For(std::time::Duration::from_millis(1_500))).await.unwrap();
+    assert_eq!(world.time_to_live("own_probe", "timed").await.as_deref(), Some("2s"), "never less than was asked for");
+    running.stop().await.unwrap();
+    world.nats.restart().await.unwrap();
+    assert_eq!(world.time_to_live("own_probe", "long").await.as_deref(), Some("never"), "it outlives a restart too");
+}
+
+/// As a hosted NATS has it: JetStream behind a leaf node, and few messages to a request.
+#[tokio::test]
+async fn a_service_works_in_a_jetstream_domain_and_within_the_limits_of_its_server() {
+    let options = NatsOptions::new().hub().jetstream("limits", json!({ "max_request_batch": 3 }));
+    let world = World::on(options, &[inbox(), dead()]).await;
+    let leaf = world.nats.start_leaf(NatsOptions::new()).await.unwrap();
+    for key in 1..=20 {
+        world.publish(&fact(key, 0), Uuid::from_u128(key), &key.to_string()).await;
+    }
+    let mut config = world.config();
+    config.nats_url = format!("{}?domain=hub", leaf.url());
+    let running = RunningKv::start(service(SendNote::always()), config).await.unwrap();
+    world.until_acknowledged().await;
+    assert_eq!(world.entries("inbox_probe").await.len(), 20);
     running.stop().await.unwrap();
 }

@@ -32,7 +32,11 @@ impl World {
     }
 
     pub(crate) async fn declared(buckets: &[Value]) -> Self {
-        let nats = Nats::start(NatsOptions::new()).await.unwrap();
+        Self::on(NatsOptions::new(), buckets).await
+    }
+
+    pub(crate) async fn on(options: NatsOptions, buckets: &[Value]) -> Self {
+        let nats = Nats::start(options).await.unwrap();
         let declared = testkit::scratch::dir("declared").unwrap();
         let folder = declared.path();
         std::fs::write(folder.join("stream.json"), stream().to_string()).unwrap();
@@ -180,6 +184,7 @@ pub(crate) fn bucket(name: &str, max_age: u64) -> Value {
         "name": format!("KV_{name}_{SERVICE}"), "subjects": [format!("$KV.{name}_{SERVICE}.>")], "storage": "file",
         "retention": "limits", "discard": "new", "max_msgs_per_subject": 1, "max_age": max_age,
         "allow_atomic": true, "allow_rollup_hdrs": true, "allow_msg_ttl": true,
+        "subject_delete_marker_ttl": if max_age > 0 { 1_000_000_000 } else { 0 },
     })
 }
 

@@ -70,3 +70,21 @@ async fn compare(world: &World) -> Value {
     .await
     .unwrap()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_service_publishes_consumes_and_reconciles_in_a_jetstream_domain() {
+    let world = World::with(testkit::NatsOptions::new().hub()).await;
+    let leaf = world.nats.start_leaf(testkit::NatsOptions::new()).await.unwrap();
+    let mut config = world.config();
+    config.process.nats_url = format!("{}?domain=hub", leaf.url());
+    let service = crate::probe::service().subscribe(crate::probe::AnswerOpened::always());
+    let running = mesh::testing::Running::start(service, config).await.unwrap();
+    running.publish(&facts(0..20)).await.unwrap();
+    until_settled(&world, 20).await;
+    world.until_acknowledged(40).await;
+    let all = ids(&world.stored().await);
+    world.jetstream().await.get_stream(mesh::STREAM).await.unwrap().delete_message(40).await.unwrap();
+    wait::until("a comparison", PATIENCE, || ask(&world, true)).await.unwrap();
+    until_stored(&world, &all).await;
+    running.stop().await.unwrap();
+}

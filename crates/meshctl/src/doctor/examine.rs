@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::checks::{self, Load, Status};
-use super::{Check, Finding, State, route};
+use super::{Check, Finding, State, replies, route};
 use crate::broker::{ANSWER_WITHIN, Broker, RequestError};
 use crate::declaration::{Config, Declaration};
 use crate::outcome::Failure;
@@ -49,6 +49,7 @@ pub(super) async fn all(
     let is_there = away.is_none();
     found.extend(away);
     found.push(permissions(&broker, declaration).await);
+    found.extend(replies::check(&broker).await);
     if is_there {
         found.extend(assets(&broker, declaration).await);
     }

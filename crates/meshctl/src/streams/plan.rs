@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use envelope::Timestamp;
+use nats_rules::Violation;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::rules::{self, Verdict};
+use super::{compare, fields, requirements};
 use crate::declaration::{Config, Declaration};
 
 /// What is on the server.
@@ -41,7 +42,7 @@ pub struct AssetPlan {
     pub name: String,
     /// What is to be done.
     pub action: Action,
-    /// Field by field, for an update.
+    /// Field by field: what an update changes, and what is refused or worth a note.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<FieldChange>,
 }
@@ -84,24 +85,18 @@ pub struct FieldChange {
 }
 
 impl Plan {
-    /// Compares.
+    /// Compares the configurations. A tighter limit is refused: only [`super::plan`](fn@super::plan) knows what a stream holds.
     pub fn new(declaration: &Declaration, live: &Live) -> Self {
-        let stream = asset(AssetKind::Stream, declaration.stream_name(), &declaration.stream, live.stream.as_ref());
-        let beside = declaration
-            .side_streams
-            .iter()
-            .map(|(name, declared)| asset(AssetKind::Stream, name, declared, live.side_streams.get(name)));
-        let buckets = declaration
-            .buckets
-            .iter()
-            .map(|(name, declared)| asset(AssetKind::Bucket, name, declared, live.buckets.get(name)));
-        let consumers = declaration
-            .consumers
-            .iter()
-            .map(|(name, declared)| asset(AssetKind::Consumer, name, declared, live.consumers.get(name)));
+        let declaration = &fields::normalised(declaration);
+        let streams =
+            std::iter::once(declaration.stream_name()).chain(declaration.side_streams.keys().map(String::as_str));
+        let assets = streams
+            .map(|name| (AssetKind::Stream, name))
+            .chain(declaration.buckets.keys().map(|name| (AssetKind::Bucket, name.as_str())))
+            .chain(declaration.consumers.keys().map(|name| (AssetKind::Consumer, name.as_str())));
         let undeclared = live.consumers.keys().filter(|name| !declaration.consumers.contains_key(*name));
         Self {
-            assets: std::iter::once(stream).chain(beside).chain(buckets).chain(consumers).collect(),
+            assets: assets.map(|(kind, name)| AssetPlan::new(kind, name, declaration, live)).collect(),
             unknown_consumers: undeclared.cloned().collect(),
         }
     }
@@ -123,72 +118,85 @@ impl Plan {
     }
 }
 
-fn asset(kind: AssetKind, name: &str, declared: &Config, live: Option<&Config>) -> AssetPlan {
-    let changes = live.map(|live| differences(kind, declared, live)).unwrap_or_default();
-    let action = match live {
-        None => Action::Create,
-        Some(_) if changes.is_empty() => Action::None,
-        Some(_) => Action::Update,
-    };
-    AssetPlan { kind, name: name.to_owned(), action, changes }
-}
+impl AssetPlan {
+    fn new(kind: AssetKind, name: &str, declaration: &Declaration, live: &Live) -> Self {
+        let mut asset = Self { kind, name: name.to_owned(), action: Action::Create, changes: Vec::new() };
+        let (declared, living) = (asset.config_in(declaration), asset.config_on(live));
+        let mut known = Vec::new();
+        if let Some(living) = living {
+            for (field, live, declared) in compare::differences(kind, declared, living) {
+                let verdict = rules::judge(kind, &field, &live, &declared);
+                asset.changes.push(FieldChange { field, live, declared, verdict });
+            }
+            asset.action = if asset.changes.is_empty() { Action::None } else { Action::Update };
+            known = requirements::violations(kind, name, living, live.stream.as_ref().unwrap_or(&declaration.stream));
+        }
+        // A rule would misread a value that cannot be read, and blame another field for it.
+        let mut violations = fields::unreadable(kind, declared);
+        if violations.is_empty() && fields::unreadable(AssetKind::Stream, &declaration.stream).is_empty() {
+            violations = requirements::violations(kind, name, declared, &declaration.stream);
+        }
+        for violation in violations {
+            // What is so on the server already holds up no other change.
+            let verdict = if known.contains(&violation) { rules::note } else { rules::refused };
+            let Violation { field, why } = violation;
+            asset.judge(&field, living, declared, verdict(why));
+        }
+        asset
+    }
 
-fn differences(kind: AssetKind, declared: &Config, live: &Config) -> Vec<FieldChange> {
-    let (declared, live) = (spelled_alike(declared), spelled_alike(live));
-    let mut fields: Vec<&String> = declared.keys().chain(live.keys()).collect();
-    fields.sort();
-    fields.dedup();
-    let change = |field: &String| {
-        let of = |config: &Config| config.get(field).cloned().unwrap_or(Value::Null);
-        let (live, declared) = (of(&live), of(&declared));
-        let differs = meaning(kind, field, &live) != meaning(kind, field, &declared);
-        let verdict = rules::judge(kind, field, &live, &declared);
-        differs.then(|| FieldChange { field: field.clone(), live, declared, verdict })
-    };
-    fields.into_iter().filter_map(change).collect()
-}
+    /// Its configuration in the declaration that it was planned from.
+    pub(super) fn config_in<'a>(&self, declaration: &'a Declaration) -> &'a Config {
+        match self.kind {
+            AssetKind::Stream => declaration.side_streams.get(&self.name).unwrap_or(&declaration.stream),
+            AssetKind::Bucket => &declaration.buckets[&self.name],
+            AssetKind::Consumer => &declaration.consumers[&self.name],
+        }
+    }
 
-/// The configuration without the server's own notes, and with one name and one order for the filters.
-fn spelled_alike(config: &Config) -> Config {
-    let alike = |(field, value): (&String, &Value)| match (field.as_str(), value) {
-        // One filter may be reported under another name than several.
-        ("filter_subject", one) => ("filter_subjects".to_owned(), Value::from(vec![one.clone()])),
-        (_, Value::Array(items)) => (field.clone(), sorted(items)),
-        ("opt_start_time", Value::String(time)) => (field.clone(), instant(time)),
-        (_, Value::Object(members)) => (field.clone(), without_server_notes(members)),
-        _ => (field.clone(), value.clone()),
-    };
-    config.iter().map(alike).collect()
-}
+    /// Its configuration on the server, if it is there.
+    pub(super) fn config_on<'a>(&self, live: &'a Live) -> Option<&'a Config> {
+        let is_named = |config: &&Config| nats_rules::text(config, "name") == Some(&self.name);
+        match self.kind {
+            AssetKind::Stream => live.side_streams.get(&self.name).or(live.stream.as_ref().filter(is_named)),
+            AssetKind::Bucket => live.buckets.get(&self.name),
+            AssetKind::Consumer => live.consumers.get(&self.name),
+        }
+    }
 
-/// One instant has many spellings.
-fn instant(text: &str) -> Value {
-    Timestamp::from_rfc3339(text).map_or_else(|_| text.into(), |instant| instant.to_string().into())
-}
+    /// Gives a field a verdict, whether it differs or not. A refusal is never replaced by a note.
+    pub(super) fn judge(&mut self, field: &str, live: Option<&Config>, declared: &Config, verdict: Verdict) {
+        let is_refusal = |verdict: &Verdict| matches!(verdict, Verdict::Refused { .. });
+        if is_refusal(&verdict) && self.action == Action::None {
+            self.action = Action::Update;
+        }
+        match self.changes.iter_mut().find(|change| change.field == field) {
+            Some(change) if is_refusal(&change.verdict) && !is_refusal(&verdict) => {}
+            Some(change) => change.verdict = verdict,
+            None => {
+                let of =
+                    |config: Option<&Config>| config.and_then(|config| config.get(field)).cloned().unwrap_or_default();
+                self.changes.push(FieldChange {
+                    field: field.to_owned(),
+                    live: of(live),
+                    declared: of(Some(declared)),
+                    verdict,
+                });
+            }
+        }
+    }
 
-fn sorted(items: &[Value]) -> Value {
-    let mut items = items.to_vec();
-    items.sort_by_key(Value::to_string);
-    Value::Array(items)
-}
-
-fn without_server_notes(members: &Config) -> Value {
-    let kept = members.iter().filter(|(name, _)| !name.starts_with("_nats."));
-    Value::Object(kept.map(|(name, value)| (name.clone(), value.clone())).collect())
-}
-
-/// The value, or nothing when it says no more than leaving the field out does.
-fn meaning<'a>(kind: AssetKind, field: &str, value: &'a Value) -> Option<&'a Value> {
-    let unset = match value {
-        Value::Null | Value::Bool(false) => true,
-        // All limits of JetStream read 0 and -1 as "none".
-        Value::Number(number) => matches!(number.as_i64(), Some(0 | -1)),
-        Value::String(text) => text.is_empty(),
-        Value::Array(items) => items.is_empty(),
-        Value::Object(members) => members.is_empty(),
-        Value::Bool(true) => false,
-    };
-    (!unset && !rules::is_default(kind, field, value)).then_some(value)
+    /// Takes back the difference in a field that the server has filled in.
+    pub(super) fn forget(&mut self, field: &str) {
+        self.changes.retain(|change| change.field != field);
+        let is_remark = |change: &FieldChange| {
+            matches!(change.verdict, Verdict::Note { .. })
+                && (change.live == change.declared || change.field == "pause_until")
+        };
+        if self.action == Action::Update && self.changes.iter().all(is_remark) {
+            self.action = Action::None;
+        }
+    }
 }
 
 impl fmt::Display for Plan {

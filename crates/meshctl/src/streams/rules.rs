@@ -3,7 +3,8 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use super::plan::AssetKind;
+use super::compare::is_unset;
+use super::plan::{AssetKind, FieldChange};
 
 /// Whether a change may be made.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -23,25 +24,14 @@ pub enum Verdict {
     },
 }
 
-/// Whether the server fills in `value` when `field` is left out.
-pub(super) fn is_default(kind: AssetKind, field: &str, value: &Value) -> bool {
-    const SECOND: i64 = 1_000_000_000;
-    let text = |default: &str| value == default;
-    let number = |default: i64| value.as_i64() == Some(default);
-    match (kind, field) {
-        (AssetKind::Stream | AssetKind::Bucket, "retention") => text("limits"),
-        (AssetKind::Stream | AssetKind::Bucket, "storage") => text("file"),
-        (AssetKind::Stream | AssetKind::Bucket, "discard") => text("old"),
-        (AssetKind::Stream | AssetKind::Bucket, "compression") => text("none"),
-        (AssetKind::Stream | AssetKind::Bucket, "num_replicas") => number(1),
-        (AssetKind::Stream | AssetKind::Bucket, "duplicate_window") => number(120 * SECOND),
-        (AssetKind::Consumer, "deliver_policy") => text("all"),
-        (AssetKind::Consumer, "replay_policy") => text("instant"),
-        (AssetKind::Consumer, "ack_wait") => number(30 * SECOND),
-        (AssetKind::Consumer, "max_ack_pending") => number(1_000),
-        (AssetKind::Consumer, "max_waiting") => number(512),
-        _ => false,
-    }
+/// The limits beyond which the server deletes what is stored.
+const DELETING: [&str; 4] = ["max_age", "max_bytes", "max_msgs", "max_msgs_per_subject"];
+
+const TIGHTER: &str = "what is beyond the new limit would be deleted at once";
+
+/// Whether a change is refused for no other reason than that it tightens a limit, which the stream may well be within.
+pub(super) fn tightens(change: &FieldChange) -> bool {
+    matches!(&change.verdict, Verdict::Refused { why } if why == TIGHTER)
 }
 
 /// Judges the change of one field from `live` to `declared`; `null` is an absent field.
@@ -65,12 +55,21 @@ fn judge_stream(field: &str, live: &Value, declared: &Value) -> Verdict {
             "it is a copy of the stream at another site; when that is lost, an operator makes it the stream itself \
              (docs/operate.md, Another site)",
         ),
-        "storage" | "mirror" | "sources" | "first_seq" | "sealed" => {
+        "storage" | "mirror" | "sources" | "first_seq" | "sealed" | "persist_mode" | "allow_msg_counter" => {
             refused("the server cannot change it on a living stream, and a new stream would begin empty")
         }
         "discard" => refused("a full stream would delete facts instead of refusing new ones, or the other way round"),
-        "max_age" | "max_bytes" | "max_msgs" | "max_msgs_per_subject" if is_tighter(live, declared) => {
-            refused("facts beyond the new limit would be deleted at once")
+        _ if DELETING.contains(&field) && is_tighter(live, declared) => refused(TIGHTER),
+        // Such a limit is often set by hand or by the chart, and missing from the folder that somebody applies later.
+        "max_bytes" | "max_msgs" if is_unset(declared) => refused(
+            "without the limit it may fill the server's disk; declare the limit, or remove it by hand with `nats stream edit`",
+        ),
+        "max_age" | "max_msgs_per_subject" | "max_msg_size" | "max_consumers" if is_unset(declared) => {
+            note("the limit is removed")
+        }
+        "max_msg_size" if is_tighter(live, declared) => note("larger messages are refused from now on"),
+        "allow_msg_ttl" | "allow_msg_schedules" if is_unset(declared) => {
+            refused("the server cannot turn it off on a living stream")
         }
         "deny_purge" | "deny_delete" if *declared != Value::Bool(true) => {
             refused("the server does not take back this protection")
@@ -85,11 +84,8 @@ fn judge_stream(field: &str, live: &Value, declared: &Value) -> Verdict {
 fn judge_bucket(field: &str, live: &Value, declared: &Value) -> Verdict {
     match field {
         // Its only writer is the service that it belongs to, which lets entries expire and takes them back.
-        "allow_rollup_hdrs" | "allow_msg_ttl" => Verdict::Safe,
+        "allow_rollup_hdrs" | "allow_msg_ttl" if !is_unset(declared) => Verdict::Safe,
         "max_msgs_per_subject" => refused("a bucket keeps the last entry of each key, neither more nor fewer"),
-        "max_age" | "max_bytes" | "max_msgs" if is_tighter(live, declared) => {
-            refused("entries beyond the new limit would be forgotten at once, and what they settle would happen again")
-        }
         _ => judge_stream(field, live, declared),
     }
 }
@@ -101,12 +97,6 @@ fn judge_consumer(field: &str, live: &Value, declared: &Value) -> Verdict {
         | "flow_control" | "idle_heartbeat" | "max_waiting" | "mem_storage" => {
             refused("the server cannot change it on a living consumer, and a new consumer would lose its position")
         }
-        "inactive_threshold" if !declared.is_null() => {
-            refused("the server would delete the consumer, and with it its position, while the service is down")
-        }
-        "max_deliver" if declared.as_i64().is_some_and(|deliveries| deliveries > 0) => note(format!(
-            "after {declared} deliveries the server drops a fact for this consumer, without a dead letter"
-        )),
         _ => Verdict::Safe,
     }
 }
@@ -141,10 +131,10 @@ fn is_tighter(live: &Value, declared: &Value) -> bool {
     }
 }
 
-fn refused(why: impl Into<String>) -> Verdict {
+pub(super) fn refused(why: impl Into<String>) -> Verdict {
     Verdict::Refused { why: why.into() }
 }
 
-fn note(text: impl Into<String>) -> Verdict {
+pub(super) fn note(text: impl Into<String>) -> Verdict {
     Verdict::Note { text: text.into() }
 }

@@ -66,7 +66,10 @@ pub(super) fn build(node: &Launcher) -> Value {
         }
     }
     for (name, value) in node.settings().iter() {
-        config[name] = value.clone();
+        match name.split_once('/') {
+            Some((block, member)) => config[block][member] = value.clone(),
+            None => config[name] = value.clone(),
+        }
     }
     config
 }
