@@ -11,9 +11,9 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::broadcast::{self, error::RecvError};
 
-use crate::credentials::{self, Credentials};
+use crate::credentials::{self, Credentials, PemFiles};
 use crate::outcome::Failure;
-use crate::output::say;
+use crate::output::{Escaped, say};
 use crate::permissions::inbox_prefix;
 use crate::target::{NatsTls, Target, servers};
 
@@ -42,7 +42,7 @@ pub struct Broker {
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
     /// JetStream or a service answered with an error.
-    #[error("{description} ({code})")]
+    #[error("{} ({code})", Escaped(description))]
     Api {
         /// Of the answer; JetStream's `err_code`.
         code: u64,
@@ -114,7 +114,8 @@ impl Broker {
         let report = refusals.clone();
         let api =
             Api::of_servers(&target.nats_url).map_err(|why| Failure::usage(format!("the address of NATS: {why}")))?;
-        let options = secured(options(target.credentials.as_deref())?, &target.tls)?
+        let mut files = PemFiles::default();
+        let options = secured(options(target.credentials.as_deref())?, &target.tls, &mut files)?
             .name("meshctl")
             // One that is advertised without an address would keep us out. Who is to go on with another server names it.
             .ignore_discovered_servers()
@@ -122,6 +123,8 @@ impl Broker {
             .connection_timeout(ANSWER_WITHIN)
             .request_timeout(Some(ANSWER_WITHIN))
             .event_callback(move |event| {
+                // They are read at every connect, so they live as long as the client.
+                let _files = &files;
                 match event {
                     Event::ServerError(error) => {
                         // Nobody may be waiting for an answer just now.
@@ -231,12 +234,14 @@ fn options(path: Option<&Path>) -> anyhow::Result<ConnectOptions> {
     Ok(ConnectOptions::with_auth_callback(move |nonce| std::future::ready(sign(&credentials, &nonce))))
 }
 
-fn secured(mut options: ConnectOptions, tls: &NatsTls) -> anyhow::Result<ConnectOptions> {
+fn secured(mut options: ConnectOptions, tls: &NatsTls, files: &mut PemFiles) -> anyhow::Result<ConnectOptions> {
     if let Some(authorities) = &tls.nats_ca {
-        options = options.add_root_certificates(authorities.clone());
+        options = options.add_root_certificates(files.readable(authorities)?);
     }
     options = match (&tls.nats_cert, &tls.nats_key) {
-        (Some(certificate), Some(key)) => options.add_client_certificate(certificate.clone(), key.clone()),
+        (Some(certificate), Some(key)) => {
+            options.add_client_certificate(files.readable(certificate)?, files.readable(key)?)
+        }
         (None, None) => options,
         _ => return Err(Failure::usage("--nats-cert and --nats-key go together")),
     };

@@ -1,9 +1,11 @@
-//! Who we are to NATS: a `.creds` document, or a file with a bare nkey seed.
+//! Who we are to NATS: a `.creds` document, or a file with a bare nkey seed, and the files of TLS.
 
 use std::fs;
-use std::path::Path;
+use std::io::Write;
+use std::path::{Path, PathBuf};
 
 use nkeys::KeyPair;
+use tempfile::NamedTempFile;
 
 use crate::outcome::Failure;
 
@@ -36,6 +38,32 @@ impl Credentials {
             None => text.lines().map(str::trim).find(|line| line.starts_with("SU"))?,
         };
         Some(Self { jwt, key: KeyPair::from_seed(seed).ok()? })
+    }
+}
+
+/// The NATS client takes PEM by its path only, and overlooks a block that follows a byte order mark. Such a file is copied
+/// without the mark, for its owner alone and until this is dropped.
+#[derive(Debug, Default)]
+pub(crate) struct PemFiles(Vec<NamedTempFile>);
+
+impl PemFiles {
+    /// The path to give the client.
+    ///
+    /// # Errors
+    /// A usage error that names the file.
+    pub(crate) fn readable(&mut self, path: &Path) -> anyhow::Result<PathBuf> {
+        let pem = fs::read(path).map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
+        let Some(unmarked) = pem.strip_prefix("\u{feff}".as_bytes()) else { return Ok(path.to_owned()) };
+        let copy =
+            NamedTempFile::new().and_then(|mut copy| copy.write_all(unmarked).map(|()| copy)).map_err(|error| {
+                Failure::usage(format!(
+                    "save {} without its byte order mark: no copy can be made ({error})",
+                    path.display()
+                ))
+            })?;
+        let path = copy.path().to_owned();
+        self.0.push(copy);
+        Ok(path)
     }
 }
 

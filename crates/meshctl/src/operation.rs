@@ -16,7 +16,7 @@ use uuid::Uuid;
 use crate::broker::Broker;
 use crate::control;
 use crate::outcome::Failure;
-use crate::output::{Progress, say};
+use crate::output::{Escaped, Progress, say};
 pub use order::{Details, Order};
 pub use work::Work;
 
@@ -117,7 +117,7 @@ impl fmt::Display for Operation {
         let Self { service, operation_id, action, state, total, .. } = self;
         write!(f, "{service}: {action} of {total} {state}")?;
         if let Some(reason) = &self.stop_reason {
-            write!(f, " ({reason})")?;
+            write!(f, " ({})", Escaped(reason))?;
         }
         let open = total.saturating_sub(self.done());
         let outcomes = self.outcomes.iter().map(|(outcome, count)| format!("{count} {}", spoken(outcome)));
@@ -125,10 +125,11 @@ impl fmt::Display for Operation {
         if !outcomes.is_empty() {
             write!(f, ": {}", outcomes.join(", "))?;
         }
-        write!(f, "\n  operation {operation_id} of {} at {}: {}", self.requested_by, self.requested_at, self.reason)?;
+        let (who, why) = (Escaped(&self.requested_by), Escaped(&self.reason));
+        write!(f, "\n  operation {operation_id} of {who} at {}: {why}", self.requested_at)?;
         for trouble in &self.troubles {
             let subscriber = trouble.subscriber.as_deref().unwrap_or_default();
-            let detail = trouble.detail.as_deref().unwrap_or("no detail");
+            let detail = Escaped(trouble.detail.as_deref().unwrap_or("no detail"));
             write!(f, "\n  {service}/{} {subscriber} {}: {detail}", trouble.member, trouble.outcome)?;
         }
         Ok(())

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use crate::broker::Broker;
 use crate::flows::duration;
 use crate::outcome::Outcome;
-use crate::output::Format;
+use crate::output::{Escaped, Format};
 use crate::permissions::OPERATOR;
 use crate::services;
 use crate::target::Target;
@@ -141,12 +141,17 @@ impl fmt::Display for Outbox {
             write!(f, "\n  {abandoned} of {} bucket groups are published by nobody", self.groups.len())?;
         }
         for held in &self.backing_off {
-            let error = held.last_error.as_deref().unwrap_or("no error recorded");
-            write!(f, "\n  key {} backs off after {} attempts: {error}", held.key, held.attempts)?;
+            let error = Escaped(held.last_error.as_deref().unwrap_or("no error recorded"));
+            write!(f, "\n  key {} backs off after {} attempts: {error}", Escaped(&held.key), held.attempts)?;
         }
         for held in &self.dead {
-            let error = held.error.as_deref().unwrap_or("no error recorded");
-            write!(f, "\n  key {} waits behind a fact given up after {} attempts: {error}", held.key, held.attempts)?;
+            let error = Escaped(held.error.as_deref().unwrap_or("no error recorded"));
+            write!(
+                f,
+                "\n  key {} waits behind a fact given up after {} attempts: {error}",
+                Escaped(&held.key),
+                held.attempts
+            )?;
         }
         Ok(())
     }

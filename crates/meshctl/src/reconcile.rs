@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::broker::Broker;
 use crate::outbox::seconds;
 use crate::outcome::{Failure, Outcome, first_of};
-use crate::output::{Format, say};
+use crate::output::{Escaped, Format, say};
 use crate::permissions::OPERATOR;
 use crate::target::Target;
 use crate::{control, services};
@@ -133,7 +133,7 @@ impl fmt::Display for Comparison {
             _ => write!(f, "{service}: {checked} facts compared, {lost} lost, {republished} published again")?,
         }
         if let Some(error) = &self.error {
-            write!(f, "\n  it could not be finished: {error}")?;
+            write!(f, "\n  it could not be finished: {}", Escaped(error))?;
         }
         if let Some(ago) = self.verified_seconds_ago {
             write!(f, "\n  everything that was acknowledged was accounted for {} ago", seconds(ago))?;

@@ -15,6 +15,7 @@ use testkit::wait;
 use uuid::Uuid;
 
 use crate::outcome::Failure;
+use crate::output::Escaped;
 use crate::target::Target;
 
 /// How long an endpoint may take.
@@ -276,12 +277,12 @@ async fn refusal(service: &str, response: Response) -> anyhow::Error {
     for error in problem["errors"].as_array().into_iter().flatten() {
         text += &format!("; {}: {}", error["field"].as_str().unwrap_or("?"), error["detail"].as_str().unwrap_or("?"));
     }
-    anyhow::anyhow!(text)
+    anyhow::anyhow!("{}", Escaped(text))
 }
 
 impl fmt::Display for Order {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "order {}: {}", self.order_id, self.status)?;
-        self.cancel_reason.iter().try_for_each(|reason| write!(f, ", {reason}"))
+        self.cancel_reason.iter().try_for_each(|reason| write!(f, ", {}", Escaped(reason)))
     }
 }

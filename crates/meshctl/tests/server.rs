@@ -487,6 +487,15 @@ async fn a_server_that_asks_for_a_certificate_admits_who_shows_one() {
     let broker = connect(whole.clone()).await.unwrap();
     assert!(streams::apply(&broker, &declaration).await.unwrap().applied);
     connect(NatsTls::default()).await.unwrap_err();
+    let saved_on_windows = |path: &Path| {
+        let pem = std::fs::read_to_string(path).unwrap().replace('\n', "\r\n");
+        let saved = path.with_added_extension("txt");
+        std::fs::write(&saved, format!("\u{feff}{pem}")).unwrap();
+        Some(saved)
+    };
+    let [nats_ca, nats_cert, nats_key] =
+        [&files.authority, &files.certificate, &files.key].map(|path| saved_on_windows(path));
+    connect(NatsTls { nats_ca, nats_cert, nats_key }).await.unwrap();
     let half = connect(NatsTls { nats_key: None, ..whole }).await.unwrap_err().to_string();
     assert_eq!(half, "--nats-cert and --nats-key go together");
 }

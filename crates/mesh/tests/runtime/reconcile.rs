@@ -82,9 +82,8 @@ async fn a_service_publishes_consumes_and_reconciles_in_a_jetstream_domain() {
     running.publish(&facts(0..20)).await.unwrap();
     until_settled(&world, 20).await;
     world.until_acknowledged(40).await;
-    let all = ids(&world.stored().await);
-    world.jetstream().await.get_stream(mesh::STREAM).await.unwrap().delete_message(40).await.unwrap();
+    world.jetstream().await.get_stream(mesh::STREAM).await.unwrap().delete_message(3).await.unwrap();
     wait::until("a comparison", PATIENCE, || ask(&world, true)).await.unwrap();
-    until_stored(&world, &all).await;
+    world.until_count("select count(*) from mesh.outbox where lost_sequence = 3", 1).await;
     running.stop().await.unwrap();
 }

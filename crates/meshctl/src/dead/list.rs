@@ -10,7 +10,7 @@ use super::letter::Letter;
 use super::select::Filter;
 use crate::broker::Broker;
 use crate::outcome::{Failure, Outcome};
-use crate::output::Format;
+use crate::output::{Escaped, Format};
 use crate::services::{self, Asked, Missing};
 
 /// Which page of which letters.
@@ -100,7 +100,7 @@ impl fmt::Display for Letters {
 }
 
 fn row(letter: &Letter) -> [String; 8] {
-    let text = |text: &str| text.to_owned();
+    let text = |text: &str| Escaped(text).to_string();
     [
         letter.name(),
         text(&letter.state),

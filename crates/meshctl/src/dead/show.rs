@@ -13,7 +13,7 @@ use super::select::LetterName;
 use crate::broker::{Broker, RequestError};
 use crate::control;
 use crate::outcome::Outcome;
-use crate::output::Format;
+use crate::output::{Escaped, Format};
 
 /// The code of what there is not.
 const NOT_FOUND: u64 = 404;
@@ -84,12 +84,12 @@ impl fmt::Display for Shown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let letter = &self.letter;
         writeln!(f, "{}: {}, {}", letter.name(), letter.state, letter.reason)?;
-        writeln!(f, "  {}", letter.detail)?;
-        writeln!(f, "  fact {} ({}) for {}", letter.event_id, letter.event_type, letter.subscriber)?;
-        writeln!(f, "  key {}, kept at {} after {} attempts", letter.key, letter.kept_at, letter.attempts)?;
+        writeln!(f, "  {}", Escaped(&letter.detail))?;
+        writeln!(f, "  fact {} ({}) for {}", letter.event_id, Escaped(&letter.event_type), letter.subscriber)?;
+        writeln!(f, "  key {}, kept at {} after {} attempts", Escaped(&letter.key), letter.kept_at, letter.attempts)?;
         for (name, what) in [("discarded_by", "discarded by"), ("discard_reason", "because")] {
             if let Some(value) = letter.rest.get(name).and_then(Value::as_str) {
-                writeln!(f, "  {what} {value}")?;
+                writeln!(f, "  {what} {}", Escaped(value))?;
             }
         }
         if let Some(event) = self.waits_for {
@@ -104,9 +104,9 @@ impl fmt::Display for Shown {
         writeln!(f, "\nattempts:")?;
         for Attempt { attempt, at, error, build, .. } in &self.history {
             let build = build.as_ref().map(|build| format!(" in {build}")).unwrap_or_default();
-            writeln!(f, "  {attempt} at {at}{build}: {error}")?;
+            writeln!(f, "  {attempt} at {at}{}: {}", Escaped(build), Escaped(error))?;
         }
-        writeln!(f, "\n{}", self.subject)?;
+        writeln!(f, "\n{}", Escaped(&self.subject))?;
         for header in self.headers.as_array().into_iter().flatten() {
             let part = |index: usize| header.get(index).and_then(Value::as_str).unwrap_or_default().escape_debug();
             writeln!(f, "  {}: {}", part(0), part(1))?;
@@ -155,6 +155,17 @@ evt.orders.order_created.v1.7
 
 {\"a\":1}";
         assert_eq!(shown.to_string(), expected);
+    }
+
+    #[test]
+    fn no_text_of_a_letter_begins_a_line() {
+        let mut letter = letter();
+        for member in ["detail", "event_type", "key", "discarded_by", "discard_reason", "subject", "payload_text"] {
+            letter[member] = json!("x\nforged");
+        }
+        letter["history"][0]["error"] = json!("x\nforged");
+        let shown = serde_json::from_value::<Shown>(letter).unwrap().to_string();
+        assert_eq!(shown.matches(r"x\nforged").count(), 8, "{shown}");
     }
 
     #[test]

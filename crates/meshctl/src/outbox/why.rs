@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::seconds;
 use crate::broker::Broker;
 use crate::outcome::Outcome;
-use crate::output::Format;
+use crate::output::{Escaped, Format};
 use crate::services;
 
 /// Which fact, or the facts of which key.
@@ -94,9 +94,9 @@ impl fmt::Display for Explanations {
 
 impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: key {}", self.service, self.key.as_deref().unwrap_or("unknown"))?;
+        write!(f, "{}: key {}", self.service, Escaped(self.key.as_deref().unwrap_or("unknown")))?;
         if let Some(Lease { bucket_group, label, .. }) = &self.lease {
-            let owner = label.as_deref().unwrap_or("nobody");
+            let owner = Escaped(label.as_deref().unwrap_or("nobody"));
             write!(f, ", bucket group {bucket_group} published by {owner}")?;
         }
         self.facts.iter().try_for_each(|fact| write!(f, "\n  {} {}: {}", fact.event_id, fact.event_type, fact.told()))
@@ -106,7 +106,7 @@ impl fmt::Display for Explanation {
 impl Fact {
     fn told(&self) -> String {
         let waiting = seconds(self.waiting_seconds);
-        let error = self.last_error.as_deref().unwrap_or("no error recorded");
+        let error = Escaped(self.last_error.as_deref().unwrap_or("no error recorded"));
         let held_by = self.held_by.map(|event| event.to_string()).unwrap_or_default();
         match self.cause.as_str() {
             "sent" => {

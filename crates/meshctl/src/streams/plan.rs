@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::rules::{self, Verdict};
 use super::{compare, fields, requirements};
 use crate::declaration::{Config, Declaration};
+use crate::output::Escaped;
 
 /// What is on the server.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -230,11 +231,11 @@ impl fmt::Display for AssetPlan {
         };
         write!(f, "{} {}: {action}", self.kind, self.name)?;
         for FieldChange { field, live, declared, verdict } in &self.changes {
-            write!(f, "\n  {field}: {live} -> {declared}")?;
+            write!(f, "\n  {}: {live} -> {declared}", Escaped(field))?;
             match verdict {
                 Verdict::Safe => {}
-                Verdict::Note { text } => write!(f, "\n    note: {text}")?,
-                Verdict::Refused { why } => write!(f, "\n    refused: {why}")?,
+                Verdict::Note { text } => write!(f, "\n    note: {}", Escaped(text))?,
+                Verdict::Refused { why } => write!(f, "\n    refused: {}", Escaped(why))?,
             }
         }
         Ok(())
