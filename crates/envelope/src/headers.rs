@@ -27,7 +27,7 @@ pub const CE_CORRELATIONID: &str = "ce-correlationid";
 pub const CE_CAUSATIONID: &str = "ce-causationid";
 /// The key whose bucket is in the subject.
 pub const CE_PARTITIONKEY: &str = "ce-partitionkey";
-/// The gapless version of the key in its source, 20 digits.
+/// The gapless version of the key in its source, 20 digits. It counts per key, where CloudEvents counts per source.
 pub const CE_SEQUENCE: &str = "ce-sequence";
 /// `<service>/<subscriber or endpoint>@<build>`.
 pub const CE_EMITTER: &str = "ce-emitter";

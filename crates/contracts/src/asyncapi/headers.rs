@@ -45,7 +45,8 @@ const ROWS: [(&str, Need, &str, &str); 21] = [
         headers::CE_SEQUENCE,
         Always,
         SEQUENCE,
-        "Version of the key in its source: 1, 2, 3 without a hole, padded with zeros.",
+        "Version of the key in its source: 1, 2, 3 without a hole, padded with zeros. It counts per key, where the CloudEvents \
+         extension `sequence` counts per source: compare it only between events with the same `ce-source` and `ce-partitionkey`.",
     ),
     (headers::CE_EMITTER, Always, EMITTER, "<service>/<subscriber or endpoint>@<build>."),
     (
