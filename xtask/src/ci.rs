@@ -17,18 +17,14 @@ use summary::Summary;
 /// What one step does.
 type Work = fn() -> anyhow::Result<()>;
 
-/// All but the tests.
+/// All but the tests. Each selects the third-party features of the whole workspace, so that no dependency is compiled more
+/// than twice: once for the programs and once for the lints.
 const STEPS: [(&str, Work); 7] = [
     ("formatting", || tree::run(&mut tree::cargo(&["fmt", "--all", "--check"]))),
-    ("lints", || {
-        let clippy = ["clippy", "--workspace", "--all-targets", "--locked", "--quiet", "--", "-D", "warnings"];
-        tree::run(&mut tree::cargo(&clippy))
-    }),
+    ("lints", || clippy("--workspace --all-targets")),
+    // No test is built with this feature: only `cargo xtask chaos teeth` is.
     ("lints of what breaks promises", || {
-        // No test is built with this feature: only `cargo xtask chaos teeth` is.
-        let clippy =
-            ["clippy", "--package", "chaos", "--features", "broken", "--locked", "--quiet", "--", "-D", "warnings"];
-        tree::run(&mut tree::cargo(&clippy))
+        clippy("--workspace --features chaos/broken --bin chaos --bin shop-under-chaos --bin broken-shop")
     }),
     ("tidy", || own(&["tidy"])),
     ("query metadata", || own(&["sqlx-prepare", "--check"])),
@@ -46,6 +42,11 @@ pub(crate) fn run() -> anyhow::Result<bool> {
     }
     println!("\n== the tests");
     tests()
+}
+
+fn clippy(selection: &str) -> anyhow::Result<()> {
+    let mut clippy = tree::cargo(&["clippy", "--locked", "--quiet"]);
+    tree::run(clippy.args(selection.split(' ')).args(["--", "-D", "warnings"]))
 }
 
 /// One of our own verbs, as its own process: what it starts ends with it.

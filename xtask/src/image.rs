@@ -18,7 +18,7 @@ use builder::{Builder, Known};
 use platform::Platform;
 
 /// What the charts run by default.
-const ALL: [&str; 5] = ["orders", "payments", "inventory", "notifications", "meshctl"];
+pub(crate) const PROGRAMS: [&str; 5] = ["orders", "payments", "inventory", "notifications", "meshctl"];
 /// The authorities of this machine, where distributions have them.
 const AUTHORITIES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 /// A program that is larger carries something that no service needs.
@@ -46,7 +46,7 @@ pub(crate) struct Image {
     #[arg(long, conflicts_with_all = ["registry", "push", "platforms", "builder", "programs"])]
     trial: bool,
     /// Packages of the workspace with a program of the same name; all that the charts run unless said
-    #[arg(value_name = "PROGRAM", default_values = ALL)]
+    #[arg(value_name = "PROGRAM", default_values = PROGRAMS)]
     programs: Vec<String>,
 }
 
@@ -61,7 +61,7 @@ impl Image {
         let platforms = if self.platforms.is_empty() { &host[..] } else { &self.platforms[..] };
         for program in &self.programs {
             for platform in platforms {
-                lay_out(&root, program, *platform, &link(program, *platform, &["--release"])?, "")?;
+                lay_out(&root, program, *platform, &link(program, *platform, Build::Release)?, "")?;
             }
             let name = self.name(program);
             builder.build(platforms, &root, program, &name)?;
@@ -84,9 +84,21 @@ impl Image {
 /// that from libraries, which an image does not have.
 const GLIBC_OLDEST: Version = Version::new(2, 34, 0);
 
+/// What a program is built for.
+#[derive(Debug, Clone, Copy)]
+enum Build {
+    Release,
+    /// Of the libraries that `cargo test --workspace` has compiled.
+    Trial,
+}
+
 /// Builds a program that needs nothing beside itself. Only its last step is another than usual: the packages that it is made of
 /// are those of any other build. What it prints of a panic names functions and not lines, which are five times the program.
-fn link(program: &str, platform: Platform, profile: &[&str]) -> anyhow::Result<PathBuf> {
+fn link(program: &str, platform: Platform, purpose: Build) -> anyhow::Result<PathBuf> {
+    let (flags, profile): (&[&str], _) = match purpose {
+        Build::Release => (&["--release"], "release"),
+        Build::Trial => (&["--features", "workspace"], "debug"),
+    };
     let library = tree::output(Command::new("getconf").arg("GNU_LIBC_VERSION"))?;
     let version: Version = library.trim().trim_start_matches("glibc ").parse()?;
     ensure!(
@@ -95,10 +107,9 @@ fn link(program: &str, platform: Platform, profile: &[&str]) -> anyhow::Result<P
     );
     let mut build = tree::cargo(&["rustc", "--quiet", "--locked", "--package", program, "--bin", program]);
     let folder = platform.aim(&mut build)?;
-    build.args(profile).args(["--", "-C", "target-feature=+crt-static", "-C", "strip=debuginfo"]);
+    build.args(flags).args(["--", "-C", "target-feature=+crt-static", "-C", "strip=debuginfo"]);
     tree::run(&mut build)?;
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| tree::root().join("target"), PathBuf::from);
-    let built = target.join(folder).join(if profile.is_empty() { "debug" } else { "release" }).join(program);
+    let built = tree::target().join(folder).join(profile).join(program);
     // Unlike `ldd`, it reads the programs of other processors as well.
     let sections = tree::output(Command::new("readelf").arg("--dynamic").arg(&built))?;
     let needs: Vec<&str> = sections.lines().filter(|line| line.contains("(NEEDED)")).collect();

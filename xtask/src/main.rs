@@ -3,6 +3,7 @@
 mod bench;
 mod chaos;
 mod ci;
+mod dist;
 mod image;
 mod schemas;
 mod sqlx_prepare;
@@ -12,6 +13,7 @@ mod tree;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use shared_features as _;
 
 /// Housekeeping of the repository
 #[derive(Debug, Parser)]
@@ -35,6 +37,8 @@ enum Verb {
     Bench(bench::Bench),
     /// Build the images of the services and of `meshctl`, as the charts expect them
     Image(image::Image),
+    /// Build the release archive: programs, charts, completions, licence and library sources
+    Dist(dist::Dist),
     /// Everything that continuous integration checks, in its order
     Ci,
 }
@@ -50,6 +54,7 @@ fn main() -> ExitCode {
         Verb::Chaos(chaos) => chaos.run(),
         Verb::Bench(bench) => bench.run().map(|()| ExitCode::SUCCESS),
         Verb::Image(image) => image.run().map(|()| ExitCode::SUCCESS),
+        Verb::Dist(dist) => dist.run().map(|()| ExitCode::SUCCESS),
         Verb::Ci => ci::run().map(|passed| if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }),
     };
     ended.unwrap_or_else(|error| {

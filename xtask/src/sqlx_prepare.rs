@@ -37,16 +37,27 @@ struct Package {
     folder: &'static str,
     /// Its migrations, which run behind the runtime's.
     migrations: Option<&'static str>,
-    /// Features that more queries are behind.
-    features: &'static str,
+    /// A program that is made of it and of no later package. Selecting by target in the whole workspace shares the
+    /// dependencies with the lints, and has the runtime's feature `testing`, which more queries are behind.
+    program: &'static str,
 }
 
 /// The runtime first: the services build on it.
 const PACKAGES: [Package; 4] = [
-    Package { name: "mesh", folder: "crates/mesh", migrations: None, features: "testing" },
-    Package { name: "orders", folder: "services/orders", migrations: Some("migrations/orders"), features: "" },
-    Package { name: "payments", folder: "services/payments", migrations: Some("migrations/payments"), features: "" },
-    Package { name: "inventory", folder: "services/inventory", migrations: Some("migrations/inventory"), features: "" },
+    Package { name: "mesh", folder: "crates/mesh", migrations: None, program: "notifications" },
+    Package { name: "orders", folder: "services/orders", migrations: Some("migrations/orders"), program: "orders" },
+    Package {
+        name: "payments",
+        folder: "services/payments",
+        migrations: Some("migrations/payments"),
+        program: "payments",
+    },
+    Package {
+        name: "inventory",
+        folder: "services/inventory",
+        migrations: Some("migrations/inventory"),
+        program: "inventory",
+    },
 ];
 
 /// File name to content.
@@ -115,8 +126,7 @@ fn described(package: Package, database: &str) -> anyhow::Result<Metadata> {
     let variable = format!("SCHEMA_{}_DATABASE_URL", package.name.to_uppercase());
     // Macros run again only for sources that look new.
     let touched = Touched::new(&tree::root().join(package.folder).join("src/lib.rs"))?;
-    let mut check =
-        tree::cargo(&["check", "--quiet", "--lib", "--package", package.name, "--features", package.features]);
+    let mut check = tree::cargo(&["check", "--quiet", "--workspace", "--bin", package.program]);
     check.env("SQLX_OFFLINE", "false").env("SQLX_OFFLINE_DIR", written.path()).env(variable, database);
     tree::run(&mut check)?;
     touched.restore()?;

@@ -4,6 +4,9 @@
 //! Verbs talk to services through NATS, as the user `operator`, and never to their databases. What a verb decides is pure
 //! and apart from what it asks the servers.
 
+#[cfg(feature = "shared-features")]
+use shared_features as _;
+
 pub mod broker;
 pub mod catalogue;
 pub mod cli;

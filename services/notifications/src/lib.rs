@@ -11,6 +11,8 @@
 use std::sync::Arc;
 
 use mesh::{KvService, Service};
+#[cfg(feature = "workspace")]
+use shared_features as _;
 
 pub mod domain;
 pub mod mail;

@@ -13,7 +13,7 @@ use super::builder::{Builder, Known};
 use super::container::{Broker, is_root};
 use super::layout::Layout;
 use super::platform::Platform;
-use super::{lay_out, link};
+use super::{Build, lay_out, link};
 use crate::tree;
 
 /// Any service would do: what all of them have in common is tried. This one needs no database.
@@ -31,7 +31,7 @@ pub(super) fn run() -> anyhow::Result<()> {
         let work = testkit::scratch::dir("image")?;
         let builder = without_daemon(install::buildah().await?, work.path())?;
         let host = Platform::host();
-        let built = link(PROGRAM, host, &[])?;
+        let built = link(PROGRAM, host, Build::Trial)?;
         let broker = Broker::start().await?;
         let context = work.path().join("context");
         lay_out(&context, PROGRAM, host, &built, &broker.authority()?)?;

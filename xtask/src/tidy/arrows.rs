@@ -5,10 +5,11 @@ use super::{Finding, metadata::Package};
 
 /// Which packages of ours a package may use, by its folder. What is not listed here is a finding, so that a new package
 /// gets its line.
-const MAY_USE: [(&str, &[&str]); 19] = [
+const MAY_USE: [(&str, &[&str]); 20] = [
     ("crates/envelope", &[]),
     ("crates/nats-rules", &[]),
     ("crates/testkit", &[]),
+    ("crates/shared-features", &[]),
     ("crates/contracts-derive", &[]),
     ("crates/contracts", &["contracts-derive", "envelope"]),
     ("events", &["contracts", "envelope"]),
@@ -36,6 +37,9 @@ const MAY_USE: [(&str, &[&str]); 19] = [
     // `mesh` and `meshctl` only in its tests, which compare their definitions with the documents.
     ("xtask", &["mesh", "meshctl", "testkit"]),
 ];
+
+/// It has no code, so that it joins nothing to anything.
+const NO_ARROW: &str = "shared-features";
 
 /// Packages that anybody may use, so that they must not bring a runtime, a database or a broker along.
 const LIGHT: [&str; 3] = ["crates/contracts", "crates/envelope", "events"];
@@ -66,7 +70,7 @@ fn check_member(graph: &Graph, package: &Package) -> Vec<Finding> {
     // A package may name itself, to have a feature in its tests.
     let ours = graph.direct(package).filter(|used| used.folder.is_some() && used.name != package.name);
     let mut findings: Vec<Finding> = ours
-        .filter(|used| !allowed.contains(&used.name.as_str()))
+        .filter(|used| !allowed.contains(&used.name.as_str()) && used.name != NO_ARROW)
         .map(|used| Finding::new(&manifest, 0, format!("{} must not depend on {}", package.name, used.name)))
         .collect();
     if LIGHT.contains(&folder) {

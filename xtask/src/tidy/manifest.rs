@@ -91,7 +91,7 @@ fn names_crate(source: &str, name: &str) -> bool {
         let begins = before.is_none_or(|before| !before.is_alphanumeric() && before != '_');
         let after = source[start + name.len()..].trim_start();
         let is_used = source[..start].trim_end().ends_with("use") || source[..start].trim_end().ends_with("use ::");
-        begins && (after.starts_with("::") || (is_used && after.starts_with([';', ' '])))
+        begins && (after.starts_with("::") || (is_used && (after.starts_with(';') || after.starts_with("as "))))
     })
 }
 

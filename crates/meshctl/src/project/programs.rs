@@ -142,9 +142,14 @@ impl Workspace {
         let profile = output.file_name().filter(|name| *name != "debug").unwrap_or(OsStr::new("dev"));
         let mut command = cargo(project);
         command.arg("build").arg("--profile").arg(profile);
-        for bin in &binaries {
-            command.args(["--package", self.package_of(bin)?, "--bin", bin]);
+        let packages = binaries.iter().map(|bin| self.package_of(bin)).collect::<anyhow::Result<Vec<_>>>()?;
+        if profile == "dev" {
+            // With the features of the whole workspace, the libraries are those that its tests have compiled.
+            command.arg("--workspace");
+        } else {
+            command.args(packages.iter().flat_map(|package| ["--package", package]));
         }
+        command.args(binaries.iter().flat_map(|bin| ["--bin", bin]));
         say(format_args!("building {}", binaries.join(", ")));
         let status = command.status().await.context("cannot run cargo")?;
         anyhow::ensure!(status.success(), "the services do not build ({status})");

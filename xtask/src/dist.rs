@@ -1,0 +1,98 @@
+//! The release archive: the programs, the packaged charts, completions, the licence, and the sources that `meshctl init`
+//! points a new project at.
+
+mod programs;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::Context;
+use testkit::install::{self, HelmMajor};
+
+use crate::tree;
+
+/// Those that are installed; `mesh-common` is a library within them.
+const CHARTS: [&str; 3] = ["helm/mesh", "helm/service", "helm/shop"];
+/// Each shell with the file that it looks for, under a prefix such as `/usr/local`.
+const COMPLETIONS: [(&str, &str); 3] = [
+    ("bash", "share/bash-completion/completions/meshctl"),
+    ("zsh", "share/zsh/site-functions/_meshctl"),
+    ("fish", "share/fish/vendor_completions.d/meshctl.fish"),
+];
+
+/// What to pack, and where to.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Dist {
+    /// Pack the programs of `cargo build`, to try the archive without waiting for a release build
+    #[arg(long)]
+    debug: bool,
+    /// The folder for the archive and its checksum; target/dist unless said
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+}
+
+impl Dist {
+    pub(crate) fn run(&self) -> anyhow::Result<()> {
+        let (processor, system) = (std::env::consts::ARCH, std::env::consts::OS);
+        let suffix = if self.debug { "-debug" } else { "" };
+        let name = format!("event-mesh-{}-{processor}-{system}{suffix}", env!("CARGO_PKG_VERSION"));
+        let staging = testkit::scratch::dir("dist")?;
+        let prefix = staging.path().join(&name);
+
+        // What is quick and may fail comes before the build.
+        copy_sources(&prefix.join("share/event-mesh/source"))?;
+        fs::copy(tree::root().join("LICENSE"), prefix.join("LICENSE")).context("cannot copy LICENSE")?;
+        package_charts(&prefix.join("share/event-mesh/charts"))?;
+        programs::install(&prefix.join("bin"), self.debug)?;
+        for (shell, file) in COMPLETIONS {
+            let script = tree::output(Command::new(prefix.join("bin/meshctl")).args(["completions", shell]))?;
+            fs::write(with_folder(prefix.join(file))?, script)?;
+        }
+
+        let out = std::path::absolute(self.out.clone().unwrap_or_else(|| tree::target().join("dist")))?;
+        println!("{}", pack(staging.path(), &name, &out)?.display());
+        Ok(())
+    }
+}
+
+/// The whole workspace, since Cargo reads every member's manifest to use one. Only files that git tracks are taken: keys and
+/// whatever else lies around in a checkout stay out.
+fn copy_sources(into: &Path) -> anyhow::Result<()> {
+    let root = tree::root();
+    let tracked = tree::output(Command::new("git").args(["ls-files", "-z"]).current_dir(&root))?;
+    for path in tracked.split_terminator('\0') {
+        let (from, to) = (root.join(path), with_folder(into.join(path))?);
+        let copied = match fs::read_link(&from) {
+            Ok(target) => std::os::unix::fs::symlink(target, to),
+            Err(_) => fs::copy(&from, to).map(drop),
+        };
+        copied.with_context(|| format!("cannot copy {path}, which git tracks"))?;
+    }
+    Ok(())
+}
+
+fn package_charts(into: &Path) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut helm = Command::new(runtime.block_on(install::helm(HelmMajor::Four))?);
+    tree::output(helm.arg("package").args(CHARTS).arg("--destination").arg(into).current_dir(tree::root())).map(drop)
+}
+
+/// Writes `NAME.tar.gz` and `NAME.tar.gz.sha256`, and returns the first.
+fn pack(staging: &Path, name: &str, out: &Path) -> anyhow::Result<PathBuf> {
+    let file = format!("{name}.tar.gz");
+    let archive = with_folder(out.join(&file))?;
+    let mut tar = Command::new("tar");
+    tar.args(["--create", "--gzip", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mode=go=rX"]);
+    tree::output(tar.arg("--file").arg(&archive).arg(name).current_dir(staging))?;
+    let checksum = tree::output(Command::new("sha256sum").arg(&file).current_dir(out))?;
+    fs::write(out.join(format!("{file}.sha256")), checksum)?;
+    Ok(archive)
+}
+
+/// The path, once its folder exists.
+fn with_folder(path: PathBuf) -> anyhow::Result<PathBuf> {
+    let folder = path.parent().unwrap_or(&path);
+    fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    Ok(path)
+}

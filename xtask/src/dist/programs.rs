@@ -1,0 +1,80 @@
+//! The programs of the release archive, with no path of this machine in them.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, ensure};
+
+use crate::image::PROGRAMS;
+use crate::tree;
+
+/// Builds the programs and puts them into `bin`, without debugging information.
+pub(super) fn install(bin: &Path, debug: bool) -> anyhow::Result<()> {
+    // A debug build shares its dependencies with every other, and those name their files in Cargo's home.
+    let hidden = if debug { vec![(tree::root(), "")] } else { local_folders()? };
+    let built = if debug { build_debug()? } else { build_release(&hidden)? };
+    std::fs::create_dir_all(bin)?;
+    for program in PROGRAMS {
+        let packed = bin.join(program);
+        tree::output(Command::new("strip").arg("--strip-debug").arg("-o").arg(&packed).arg(built.join(program)))?;
+        let content = std::fs::read(&packed)?;
+        let text = String::from_utf8_lossy(&content);
+        for (folder, _) in &hidden {
+            let found = path_under(&text, folder);
+            ensure!(found.is_none(), "{program} holds a path of this machine: {}", found.unwrap_or_default());
+        }
+    }
+    Ok(())
+}
+
+fn build_debug() -> anyhow::Result<PathBuf> {
+    let mut build = tree::cargo(&["build", "--locked", "--workspace", "--features", "meshctl/workspace"]);
+    tree::run(build.args(PROGRAMS.iter().flat_map(|program| ["--bin", program])))?;
+    Ok(tree::target().join("debug"))
+}
+
+/// In a folder of its own, so that these flags do not make the next `cargo build --release` start anew.
+fn build_release(hidden: &[(PathBuf, &str)]) -> anyhow::Result<PathBuf> {
+    let target = tree::target().join("dist-build");
+    let flags = |flag: &str, separator: &str| {
+        let each = hidden.iter().map(|(folder, name)| format!("{flag}={}={name}", folder.display()));
+        each.collect::<Vec<_>>().join(separator)
+    };
+    let mut build = tree::cargo(&["build", "--locked", "--release", "--target-dir"]);
+    build.arg(&target).args(PROGRAMS.iter().flat_map(|program| ["--package", program]));
+    build.env("CARGO_ENCODED_RUSTFLAGS", flags("--remap-path-prefix", "\x1f"));
+    build.env("CFLAGS", format!("'{}'", flags("-ffile-prefix-map", "' '"))).env("CC_SHELL_ESCAPED_FLAGS", "1");
+    tree::run(build.env("CARGO_PROFILE_RELEASE_DEBUG", "false"))?;
+    Ok(target.join("release"))
+}
+
+/// The folders whose files a panic would name, each with what it says in their place.
+fn local_folders() -> anyhow::Result<Vec<(PathBuf, &'static str)>> {
+    let cargo_home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
+    let cargo_home = cargo_home.or_else(|| Some(std::env::home_dir()?.join(".cargo"))).context("there is no HOME")?;
+    let sysroot = tree::output(Command::new("rustc").args(["--print", "sysroot"]))?;
+    Ok(vec![
+        (Path::new(sysroot.trim()).join("lib/rustlib"), "rustlib"),
+        (cargo_home.join("registry"), "registry"),
+        (tree::root(), "event-mesh"),
+        (tree::target(), "target"),
+    ])
+}
+
+/// The beginning of the first path in `text` that is in `folder`.
+fn path_under(text: &str, folder: &Path) -> Option<String> {
+    let start = text.find(&format!("{}/", folder.display()))?;
+    Some(text[start..].chars().take_while(|character| !character.is_control()).take(160).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_in_the_checkout_is_found_and_one_beside_it_is_not() {
+        let checkout = Path::new("/srv/mesh");
+        assert_eq!(path_under("\0ELF/srv/mesh/nats\0more", checkout).as_deref(), Some("/srv/mesh/nats"));
+        assert_eq!(path_under("\0/srv/meshes/nats crates/mesh/src/lib.rs", checkout), None);
+    }
+}
