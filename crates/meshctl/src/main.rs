@@ -8,7 +8,13 @@ use meshctl::cli::Cli;
 use meshctl::outcome::exit_code;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    exit_code(runtime.context("cannot start the runtime").and_then(|runtime| runtime.block_on(cli.run())))
+    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return exit_code(Err(error).context("cannot start the runtime")),
+    };
+    #[cfg(feature = "shop")]
+    if let Some(code) = runtime.block_on(meshctl::shop::services::run_if_asked()) {
+        return code;
+    }
+    exit_code(runtime.block_on(Cli::parse().run()))
 }

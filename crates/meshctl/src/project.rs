@@ -98,7 +98,7 @@ impl Project {
     /// # Errors
     /// When its files cannot be read.
     pub fn shop() -> anyhow::Result<Self> {
-        Self::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."))
+        crate::shop::project::load()
     }
 
     /// Reads the project in a folder.

@@ -1,5 +1,7 @@
 //! The shop over HTTP, as one of its clients.
 
+pub(crate) mod project;
+pub mod services;
 mod token;
 
 use std::collections::BTreeMap;

@@ -8,6 +8,8 @@
 //! Data flows one way: [`http`] or [`subscribers`], [`domain`] (which decides), [`store`], `tx.publish`, commit.
 //! `docs/services/inventory.md` is the page for people.
 
+use std::process::ExitCode;
+
 use mesh::Service;
 
 pub mod domain;
@@ -29,5 +31,17 @@ pub fn service() -> Service {
 
 #[cfg(test)]
 mod testing;
+/// What the runtime ends with when it cannot be configured.
+const USAGE: u8 = 2;
+
+/// The whole program: reads the command line and the environment, and runs the service until it is told to end.
+pub async fn run() -> ExitCode {
+    if let Err(error) = http::token().check() {
+        eprintln!("inventory: {error}");
+        return ExitCode::from(USAGE);
+    }
+    service().main().await
+}
+
 #[cfg(test)]
 mod tests;

@@ -8,6 +8,7 @@
 //! [`domain`] decides and words, [`recipients`] remembers, [`mail`] sends. `docs/services/notifications.md` is the page for
 //! people.
 
+use std::process::ExitCode;
 use std::sync::Arc;
 
 use mesh::{KvService, Service};
@@ -34,4 +35,18 @@ pub fn service(settings: Settings) -> Result<KvService, SettingsError> {
         .subscribe(subscribers::MailConfirmation(Arc::clone(&post)))
         .subscribe(subscribers::MailCancellation(Arc::clone(&post)))
         .subscribe(subscribers::MailRefund(post)))
+}
+
+/// What the runtime ends with when it cannot be configured.
+const USAGE: u8 = 2;
+
+/// The whole program: reads the command line and the environment, and runs the service until it is told to end.
+pub async fn run() -> ExitCode {
+    match Settings::from_environment().and_then(service) {
+        Ok(service) => service.main().await,
+        Err(error) => {
+            eprintln!("notifications: {error}");
+            ExitCode::from(USAGE)
+        }
+    }
 }

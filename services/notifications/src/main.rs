@@ -2,22 +2,11 @@
 
 use std::process::ExitCode;
 
-use notifications::Settings;
-
-/// What the runtime ends with when it cannot be configured.
-const USAGE: u8 = 2;
-
 /// Facts and headers are many small values; the C library's allocator takes half of a consumer's time with them.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    match Settings::from_environment().and_then(notifications::service) {
-        Ok(service) => service.main().await,
-        Err(error) => {
-            eprintln!("notifications: {error}");
-            ExitCode::from(USAGE)
-        }
-    }
+    notifications::run().await
 }

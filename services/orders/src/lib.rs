@@ -10,6 +10,7 @@
 //! Data flows one way: [`http`] or [`subscribers`], [`domain`] (which decides), [`store`], `tx.publish`, commit.
 //! `docs/services/orders.md` is the page for people.
 
+use std::process::ExitCode;
 use std::time::Duration;
 
 use mesh::Service;
@@ -47,5 +48,19 @@ pub fn service(settings: Settings) -> Service {
 
 #[cfg(test)]
 mod testing;
+/// What the runtime ends with when it cannot be configured.
+const USAGE: u8 = 2;
+
+/// The whole program: reads the command line and the environment, and runs the service until it is told to end.
+pub async fn run() -> ExitCode {
+    match Settings::from_environment() {
+        Ok(settings) => service(settings).main().await,
+        Err(error) => {
+            eprintln!("orders: {error}");
+            ExitCode::from(USAGE)
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests;

@@ -21,8 +21,23 @@ const MAY_USE: [(&str, &[&str]); 20] = [
     ("services/observer", &["envelope", "events", "mesh", "testkit"]),
     // What a team in another repository would have.
     ("examples/loyalty", &["envelope", "events", "mesh", "testkit"]),
-    // The charts only to run its tests against the server that they configure.
-    ("crates/meshctl", &["charts", "contracts", "envelope", "events", "mesh", "nats-rules", "testkit"]),
+    // The charts only to run its tests against the server that they configure; the shop only with its feature.
+    (
+        "crates/meshctl",
+        &[
+            "charts",
+            "contracts",
+            "envelope",
+            "events",
+            "mesh",
+            "nats-rules",
+            "testkit",
+            "orders",
+            "payments",
+            "inventory",
+            "notifications",
+        ],
+    ),
     // The services, and what they are made of, only to build the programs under test; `meshctl` only to do in a test what an
     // operator does.
     (

@@ -1,0 +1,39 @@
+//! The shop as a project, for `dev` and `demo` in a folder that has none.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use include_dir::{Dir, include_dir};
+
+use super::services;
+use crate::project::{FILE, Project};
+use crate::source::{self, Source};
+
+const MESH_TOML: &[u8] = include_bytes!("../../../../mesh.toml");
+static FOLDERS: [(&str, Dir<'_>); 2] = [
+    ("nats", include_dir!("$CARGO_MANIFEST_DIR/../../nats")),
+    ("events/catalogue", include_dir!("$CARGO_MANIFEST_DIR/../../events/catalogue")),
+];
+
+/// The checkout's shop for a program that was built there, so that changes to its code show; else the one that is built in.
+pub(crate) fn load() -> anyhow::Result<Project> {
+    if let Some(checkout) = checkout() {
+        return Project::load(&checkout);
+    }
+    let mut files = BTreeMap::from([(PathBuf::from(FILE), MESH_TOML.to_vec())]);
+    FOLDERS.iter().for_each(|(path, folder)| add(Path::new(path), folder, &mut files));
+    let mut project = Project::load(&testkit::install::files("shop", &files)?)?;
+    services::without_cargo(&mut project.services)?;
+    Ok(project)
+}
+
+fn add(path: &Path, folder: &Dir<'_>, files: &mut BTreeMap<PathBuf, Vec<u8>>) {
+    files.extend(folder.files().map(|file| (path.join(file.path()), file.contents().to_vec())));
+    folder.dirs().for_each(|inner| add(path, inner, files));
+}
+
+fn checkout() -> Option<PathBuf> {
+    let Ok(Source::Checkout(checkout)) = source::installed() else { return None };
+    let is_built_there = std::env::current_exe().is_ok_and(|own| own.starts_with(&checkout));
+    (is_built_there || !services::is_host()).then_some(checkout)
+}
