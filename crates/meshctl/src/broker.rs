@@ -74,6 +74,14 @@ pub enum RequestError {
 }
 
 impl RequestError {
+    /// The field `error` of an answer of JetStream.
+    pub(crate) fn of_api(error: &Value) -> Self {
+        Self::Api {
+            code: error["err_code"].as_u64().unwrap_or_default(),
+            description: error["description"].as_str().unwrap_or_default().to_owned(),
+        }
+    }
+
     /// No such stream or consumer.
     pub fn is_not_found(&self) -> bool {
         const STREAM_NOT_FOUND: u64 = 10_059;
@@ -199,10 +207,7 @@ impl Broker {
         let answer: Value = serde_json::from_slice(&self.request(&subject, body).await?).map_err(unreadable)?;
         match answer.get("error") {
             None => Ok(answer),
-            Some(error) => Err(RequestError::Api {
-                code: error["err_code"].as_u64().unwrap_or_default(),
-                description: error["description"].as_str().unwrap_or_default().to_owned(),
-            }),
+            Some(error) => Err(RequestError::of_api(error)),
         }
     }
 }

@@ -3,17 +3,17 @@
 //! The files are those of `events/README.md`, so that contracts which are kept in another repository, in whatever language,
 //! are read the same way as ours.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
-use events::catalogue::ServiceEntry;
-use events::flow::Flow;
-use serde::de::DeserializeOwned;
+use contracts::catalogue::{FactEntry, ServiceEntry};
+use contracts::flow::Flow;
 
+use crate::declarations::shop;
+pub(crate) use crate::json::{json_files, read_json};
 use crate::outcome::Failure;
 
 /// The file with the flows, beside the folder `catalogue`.
-const FLOWS: &str = "flows.json";
+pub(crate) const FLOWS: &str = "flows.json";
 
 /// Services and flows.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -30,7 +30,7 @@ impl Catalogue {
     /// # Errors
     /// When one of its files is no entry.
     pub fn built_in() -> anyhow::Result<Self> {
-        Ok(Self { services: events::catalogue::services()?, flows: events::flow::all() })
+        shop::contracts()?.catalogue()
     }
 
     /// Reads these folders together; the built-in catalogue when there is none.
@@ -70,24 +70,9 @@ impl Catalogue {
         let flows = beside.iter().find(|path| path.is_file()).map(|path| read_json(path)).transpose()?;
         Ok(Self { services, flows: flows.unwrap_or_default() })
     }
-}
 
-/// The files of a folder whose name ends in `.json`, sorted.
-pub(crate) fn json_files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let unreadable = |error: std::io::Error| Failure::usage(format!("cannot list {}: {error}", folder.display()));
-    let mut found = Vec::new();
-    for entry in fs::read_dir(folder).map_err(unreadable)? {
-        let path = entry.map_err(unreadable)?.path();
-        if path.is_file() && path.extension().is_some_and(|extension| extension == "json") {
-            found.push(path);
-        }
+    /// The declaration of an event, `<domain>.<event>`, in any of its major versions.
+    pub(crate) fn event(&self, name: &str) -> Option<&FactEntry> {
+        self.services.iter().flat_map(|entry| &entry.facts).find(|event| event.event_type.fact() == name)
     }
-    found.sort();
-    Ok(found)
-}
-
-/// Reads a file as JSON of this form.
-pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
-    let text = fs::read(path).map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
-    serde_json::from_slice(&text).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
 }

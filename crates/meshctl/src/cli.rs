@@ -39,7 +39,7 @@ enum Verb {
     Order(PlaceOrder),
     /// Orders at a steady rate, and how they end; ends with 1 unless each ends as it was meant
     Load(Load),
-    /// What happened to orders, and why they do not go on
+    /// What happened in flows, and why they do not go on
     #[command(subcommand)]
     Flows(flows::Verb),
     /// Who says what because of what: drawn, or checked
@@ -57,8 +57,7 @@ enum Verb {
     /// facts, or when a comparison failed
     Reconcile(Reconcile),
     /// The stream and the consumers that nats/ declares
-    #[command(subcommand)]
-    Streams(streams::Verb),
+    Streams(streams::Streams),
     /// The users that nats/ declares
     #[command(subcommand)]
     Nats(nats::Verb),
@@ -87,11 +86,11 @@ impl Cli {
             Verb::Outbox(verb) => outbox::run(verb, &selection.resolve()?, format).await,
             Verb::Dead(verb) => dead::run(verb, &selection.resolve()?, format).await,
             Verb::Reconcile(reconcile) => reconcile.run(&selection.resolve()?, format).await,
-            Verb::Flows(verb) => flows::run(verb, &selection.resolve()?, format).await,
-            Verb::Graph(draw) => draw.run(format),
-            Verb::Contracts(verb) => contracts::run(verb, format),
-            Verb::Streams(verb) => streams::run(verb, &selection.resolve()?, format).await,
-            Verb::Nats(verb) => nats::run(verb, format),
+            Verb::Flows(verb) => verb.run_in(&selection.resolve()?, selection.project()?.as_ref(), format).await,
+            Verb::Graph(draw) => draw.run_for(&selection, format).await,
+            Verb::Contracts(verb) => verb.run_for(&selection, format).await,
+            Verb::Streams(streams) => streams.run(&selection.resolve()?, selection.project()?.as_ref(), format).await,
+            Verb::Nats(verb) => verb.run_for(&selection, format).await,
             Verb::Doctor(doctor) => doctor.run(&selection, format).await,
             Verb::Completions { shell } => {
                 clap_complete::generate(shell, &mut Self::command(), "meshctl", &mut std::io::stdout());

@@ -6,20 +6,25 @@
 pub mod check;
 pub mod compatible;
 mod docs;
+pub(crate) mod files;
 pub mod folder;
 mod list;
 mod waiver;
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use crate::clock;
+use crate::declarations::{Contracts, Sources, shop};
 use crate::graph::Finding;
 use crate::outcome::{Failure, Outcome};
 use crate::output::Format;
+use crate::project::Project;
+use crate::selection::Selection;
+use files::ContractFiles;
 use folder::ContractFolder;
 
 /// What to do with contracts.
@@ -37,7 +42,7 @@ pub enum Verb {
 #[derive(Debug, Clone, Args)]
 pub struct Folders {
     /// A folder with schemas/, catalogue/ and needs/; several are looked at together, so that one may hear the facts of
-    /// another [default: events, compared with the code of this program as well]
+    /// another [default: the project's contracts, else those installed in the running mesh]
     #[arg(long, value_name = "DIR")]
     dir: Vec<PathBuf>,
 }
@@ -45,8 +50,8 @@ pub struct Folders {
 /// What to describe.
 #[derive(Debug, Clone, Args)]
 pub struct Docs {
-    /// The AsyncAPI document of the contracts that this program was built with, instead of a page
-    #[arg(long, conflicts_with = "dir")]
+    /// An AsyncAPI document instead of a page
+    #[arg(long)]
     asyncapi: bool,
     #[command(flatten)]
     folders: Folders,
@@ -73,52 +78,76 @@ struct Report {
     findings: Vec<Finding>,
 }
 
-/// Runs the verb.
+/// Runs the subcommand on the folders that it names, else on the project in the working directory.
 ///
 /// # Errors
 /// When a folder or a file cannot be read.
 pub fn run(verb: Verb, format: Format) -> anyhow::Result<Outcome> {
-    match verb {
-        Verb::Check(folders) => check(&folders, format),
-        Verb::Docs(Docs { asyncapi: true, .. }) => {
-            Format::Json.print(&list::Document(events::asyncapi::document()?))?;
-            Ok(Outcome::Yes)
+    let contracts = verb.named()?.map_or_else(|| Sources::local(Project::find(None)?).contracts(), Ok)?;
+    verb.run_on(contracts, format)
+}
+
+impl Verb {
+    /// The same for the project or the mesh that the command line selects.
+    pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+        let contracts = match (self.named()?, &self) {
+            (Some(named), _) => named,
+            (None, Self::Check(_)) => Sources::find_with_others(selection).await?.contracts()?,
+            (None, _) => Sources::find(selection).await?.contracts()?,
+        };
+        self.run_on(contracts, format)
+    }
+
+    /// The contracts that `--dir` names, if it names any.
+    fn named(&self) -> anyhow::Result<Option<Contracts>> {
+        let (Self::Check(folders) | Self::Docs(Docs { folders, .. }) | Self::Schemas(Schemas { folders, .. })) = self;
+        let own: Vec<ContractFiles> =
+            folders.dir.iter().map(|path| ContractFiles::named(path)).collect::<Result<_, _>>()?;
+        Ok((!own.is_empty()).then_some(Contracts { own, others: Vec::new() }))
+    }
+
+    fn run_on(self, contracts: Contracts, format: Format) -> anyhow::Result<Outcome> {
+        let Contracts { own: files, others } = contracts;
+        if let [ContractFiles { path, files, .. }] = files.as_slice()
+            && files.is_empty()
+        {
+            return Err(Failure::usage(format!(
+                "there are no contracts in {}: `meshctl sync` writes them",
+                path.display()
+            )));
         }
-        Verb::Docs(Docs { folders, .. }) => {
-            format.print(&docs::page(&folders.read()?))?;
-            Ok(Outcome::Yes)
+        let read = |all: &[ContractFiles]| all.iter().map(ContractFolder::of).collect::<anyhow::Result<Vec<_>>>();
+        let (own, others) = (read(&files)?, read(&others)?);
+        match self {
+            Self::Check(folders) => {
+                let mut findings = check::among(&own, others);
+                for folder in own.iter().filter(|folder| folders.dir.is_empty() && shop::is_source_of_code(folder)) {
+                    findings.extend(shop::check_code(folder)?);
+                }
+                let report = Report::new(&own, waiver::apply(findings, &files, clock::now())?);
+                format.print(&report)?;
+                return Ok(Outcome::from_answer(report.ok));
+            }
+            Self::Docs(Docs { asyncapi: true, .. }) => {
+                let titles: Vec<&str> = files.iter().map(|files| files.title.as_str()).collect();
+                Format::Json.print(&list::Document(docs::asyncapi(&titles.join(", "), &[own, others].concat())))?;
+            }
+            Self::Docs(_) => format.print(&docs::page(&[own, others].concat()))?,
+            Self::Schemas(Schemas { lock: true, .. }) => return list::lock(&own, format),
+            Self::Schemas(schemas) => return list::run(&schemas, &[own, others].concat(), format),
         }
-        Verb::Schemas(schemas) => list::run(&schemas, format),
+        Ok(Outcome::Yes)
     }
 }
 
-fn check(folders: &Folders, format: Format) -> anyhow::Result<Outcome> {
-    let read = folders.read()?;
-    let mut findings = check::all(&read);
-    if folders.dir.is_empty() {
-        findings.extend(check::code(&read[0])?);
-    }
-    let findings = waiver::apply(findings, &read, clock::now())?;
-    let report = Report {
-        ok: !findings.iter().any(Finding::is_error),
-        facts: read.iter().map(|folder| folder.facts().len()).sum(),
-        services: read.iter().map(|folder| folder.catalogue.services.len()).sum(),
-        findings,
-    };
-    format.print(&report)?;
-    Ok(Outcome::from_answer(report.ok))
-}
-
-impl Folders {
-    fn read(&self) -> anyhow::Result<Vec<ContractFolder>> {
-        if !self.dir.is_empty() {
-            return self.dir.iter().map(|path| ContractFolder::read(path)).collect();
+impl Report {
+    fn new(folders: &[ContractFolder], findings: Vec<Finding>) -> Self {
+        Self {
+            ok: !findings.iter().any(Finding::is_error),
+            facts: folders.iter().map(|folder| folder.facts().len()).sum(),
+            services: folders.iter().map(|folder| folder.catalogue.services.len()).sum(),
+            findings,
         }
-        let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../events");
-        let found = [PathBuf::from("events"), checkout].into_iter().find(|path| path.join("schemas").is_dir());
-        let path =
-            found.ok_or_else(|| Failure::usage("there is no events/schemas here: name the folder with --dir"))?;
-        Ok(vec![ContractFolder::read(&path)?])
     }
 }
 

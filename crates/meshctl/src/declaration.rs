@@ -9,16 +9,18 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::json::read_json;
 use crate::outcome::Failure;
+use crate::project::Project;
 
 /// What makes a folder that of a platform.
-const STREAM: &str = "stream.json";
+pub(crate) const STREAM_FILE: &str = "stream.json";
 
 /// The configuration of a stream or a consumer, member for member as the JetStream API takes it.
 pub type Config = Map<String, Value>;
 
 /// What `nats/` declares.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Declaration {
     /// The one stream of facts.
     pub stream: Config,
@@ -78,9 +80,9 @@ impl Declaration {
     /// # Errors
     /// When a file is missing or malformed, or its name and the name in it differ.
     pub fn load(directory: &Path) -> anyhow::Result<Self> {
-        let stream: Config = folder::read(&directory.join(STREAM))?;
-        folder::name_of(&stream).context(STREAM)?;
-        let users: Users = folder::read(&directory.join("users.json"))?;
+        let stream: Config = read_json(&directory.join(STREAM_FILE))?;
+        folder::name_of(&stream).context(STREAM_FILE)?;
+        let users: Users = read_json(&directory.join("users.json"))?;
         Ok(Self {
             stream,
             side_streams: folder::side_streams(&directory.join("streams"))?,
@@ -95,7 +97,7 @@ impl Declaration {
     /// # Errors
     /// As [`Declaration::load`]; a usage error when none has a stream, another declares nothing, or two declare the same.
     pub fn load_all(directories: &[PathBuf]) -> anyhow::Result<Self> {
-        let Some(platform) = directories.iter().position(|directory| directory.join(STREAM).is_file()) else {
+        let Some(platform) = directories.iter().position(|directory| directory.join(STREAM_FILE).is_file()) else {
             return Err(Failure::usage("none of these folders has a stream.json: name that of the platform as well"));
         };
         let mut all = Self::load(&directories[platform])?;
@@ -116,7 +118,7 @@ impl Declaration {
         }
         let users = directory.join("users.json");
         if users.is_file() {
-            self.users.extend(folder::read::<Users>(&users)?.users);
+            self.users.extend(read_json::<Users>(&users)?.users);
         }
         join(&mut self.consumers, consumers, directory)?;
         join(&mut self.buckets, buckets, directory)
@@ -128,8 +130,7 @@ impl Declaration {
     }
 }
 
-/// The folder to use: the chosen one, else `nats` in the working directory, else the one of the checkout that this program
-/// was built from.
+/// The folder to use: the chosen one, else `nats` in the working directory, else the project's.
 ///
 /// # Errors
 /// A usage error when there is none.
@@ -137,10 +138,9 @@ pub fn directory(chosen: Option<&Path>) -> anyhow::Result<PathBuf> {
     if let Some(chosen) = chosen {
         return Ok(chosen.to_owned());
     }
-    let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../nats");
-    [PathBuf::from("nats"), checkout]
-        .into_iter()
-        .find(|directory| directory.join(STREAM).is_file())
+    std::iter::once(PathBuf::from("nats"))
+        .chain(Project::find(None)?.map(|project| project.nats))
+        .find(|directory| directory.join(STREAM_FILE).is_file())
         .ok_or_else(|| Failure::usage("there is no nats/stream.json here: name the folder with --dir"))
 }
 

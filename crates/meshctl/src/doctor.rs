@@ -2,6 +2,7 @@
 
 mod checks;
 mod examine;
+mod expected;
 mod finding;
 mod replies;
 mod route;
@@ -11,6 +12,7 @@ use std::fmt;
 use clap::Args;
 use serde::Serialize;
 
+use crate::declarations::Submission;
 use crate::outcome::Outcome;
 use crate::output::Format;
 use crate::selection::Selection;
@@ -77,10 +79,11 @@ impl Doctor {
     /// # Errors
     /// When no mesh is named, or `nats/` cannot be read. A mesh that does not answer is a finding.
     pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
-        let declaration = self.folders.load()?;
+        let submission = Submission::local(&self.folders.dir, selection.project()?.as_ref())?;
+        let local = expected::Local { submission, is_chosen: !self.folders.dir.is_empty() };
         let target = selection.resolve()?;
         let of_run = target.dev.as_ref().map(|dev| dev.nats.monitor_url.clone());
-        let checks = examine::all(&target, &declaration, self.monitor_url.or(of_run).as_deref(), self.probe).await;
+        let checks = examine::all(&target, local, self.monitor_url.or(of_run).as_deref(), self.probe).await?;
         let findings = Findings { healthy: checks.iter().all(|check| check.state != State::Failed), checks };
         format.print(&findings)?;
         Ok(Outcome::from_answer(findings.healthy))

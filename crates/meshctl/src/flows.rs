@@ -1,34 +1,43 @@
-//! `flows`: what happened to an order, from the stream alone, and why it does not go on, from what services say.
+//! `flows`: what happened in a flow, from the stream alone, and why it does not go on, from what services say.
 
 pub mod cause;
 pub mod evidence;
 pub mod fact;
+pub mod kinds;
 pub(crate) mod list;
+pub mod name;
 pub mod occurrence;
 pub mod phrase;
 pub mod progress;
 pub mod read;
 pub mod scan;
 pub mod state;
+mod stopped;
 mod stuck;
 mod tail;
 mod text;
 pub mod timeline;
+mod uncovered;
 
 use std::fmt;
 
 use clap::{Args, Subcommand};
+use contracts::catalogue::ServiceEntry;
 use serde::Serialize;
 use uuid::Uuid;
 
 use crate::broker::Broker;
 use crate::clock;
+use crate::declarations::{self, Declarations};
 use crate::outcome::Outcome;
 use crate::output::{Format, say};
 use crate::permissions::OPERATOR;
+use crate::project::Project;
 use crate::target::Target;
 
 use cause::Why;
+use kinds::Kinds;
+use name::FlowName;
 pub use text::duration;
 use timeline::Timeline;
 
@@ -37,7 +46,7 @@ use timeline::Timeline;
 pub enum Verb {
     /// The flows of a while, newest first, and how they are
     List(list::List),
-    /// What does not go on, by cause; ends with 1 when there is any
+    /// What does not go on, by cause; ends with 1 when there is any, a service is stopped, or a flow is not declared
     Stuck(stuck::Stuck),
     /// The story of one flow, what is still expected and why it does not come; ends with 1 when there is no such flow
     Show(Show),
@@ -51,35 +60,48 @@ const LOOKED_THROUGH: u64 = 100_000;
 /// Which flow.
 #[derive(Debug, Clone, Args)]
 pub struct Show {
-    /// The flow: of an order, its id
-    order_id: Uuid,
+    /// The key that the flow started from, such as an order id or a booking code, or the id of the flow
+    key: FlowName,
     /// Look for facts about other keys than its own, too, however much was stored since it began
     #[arg(long)]
     all: bool,
 }
 
-/// Runs the verb.
+/// Runs the subcommand, with the project in the working directory if there is one.
 ///
 /// # Errors
-/// When the stream cannot be read.
+/// When the stream or the declarations cannot be read.
 pub async fn run(verb: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
-    let broker = Broker::connect(target, OPERATOR).await?;
-    match verb {
-        Verb::Show(show) => show.run(&broker, format).await,
-        Verb::List(list) => list.run(&broker, format).await,
-        Verb::Stuck(stuck) => stuck.run(&broker, format).await,
-        Verb::Tail(tail) => tail.run(&broker, format).await,
+    verb.run_in(target, Project::find(None)?.as_ref(), format).await
+}
+
+impl Verb {
+    pub(crate) async fn run_in(
+        self,
+        target: &Target,
+        project: Option<&Project>,
+        format: Format,
+    ) -> anyhow::Result<Outcome> {
+        let broker = Broker::connect(target, OPERATOR).await?;
+        let declarations = declarations::of_mesh(&broker, project).await?;
+        match self {
+            Self::Show(show) => show.run(&broker, &declarations, format).await,
+            Self::List(list) => list.run(&broker, &Kinds::new(&declarations), format).await,
+            Self::Stuck(stuck) => stuck.run(&broker, &declarations, format).await,
+            Self::Tail(tail) => tail.run(&broker, &declarations.personal_fields, format).await,
+        }
     }
 }
 
 impl Show {
-    async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
-        let most = if self.all { u64::MAX } else { LOOKED_THROUGH };
-        let Some(timeline) = found_among(broker, self.order_id, most).await? else {
-            say(format_args!("there is no fact of flow {} in the stream", self.order_id));
+    async fn run(self, broker: &Broker, declarations: &Declarations, format: Format) -> anyhow::Result<Outcome> {
+        let found = read::named(broker, &self.key, if self.all { u64::MAX } else { LOOKED_THROUGH }).await?;
+        let hint = if found.unread.is_some() { " under its own key; --all looks at the other keys too" } else { "" };
+        let Some(timeline) = timeline_of(self.key.id(), found, declarations) else {
+            say(format_args!("there is no fact of flow {} in the stream{hint}", self.key));
             return Ok(Outcome::No);
         };
-        format.print(&explained(broker, timeline).await?)?;
+        format.print(&explained(broker, timeline, &declarations.catalogue.services).await?)?;
         Ok(Outcome::Yes)
     }
 }
@@ -89,16 +111,17 @@ impl Show {
 struct Explained {
     #[serde(flatten)]
     timeline: Timeline,
+    /// The key that it started from.
+    key: String,
     /// One entry for each step that holds up the others; empty when nothing is owed.
     why: Vec<Why>,
 }
 
 /// Asks the services that owe something.
-async fn explained(broker: &Broker, timeline: Timeline) -> anyhow::Result<Explained> {
-    let services = events::catalogue::services()?;
-    let sights = evidence::gather(broker, std::slice::from_ref(&timeline), &services).await?;
-    let why = cause::of(&timeline, &services, |service| sights.get(service).cloned().unwrap_or_default());
-    Ok(Explained { timeline, why })
+async fn explained(broker: &Broker, timeline: Timeline, services: &[ServiceEntry]) -> anyhow::Result<Explained> {
+    let sights = evidence::gather(broker, std::slice::from_ref(&timeline), services).await?;
+    let why = cause::of(&timeline, services, |service| sights.get(service).cloned().unwrap_or_default());
+    Ok(Explained { key: timeline.name(), timeline, why })
 }
 
 impl fmt::Display for Explained {
@@ -113,16 +136,16 @@ impl fmt::Display for Explained {
 /// # Errors
 /// When the stream cannot be read.
 pub async fn timeline(broker: &Broker, flow_id: Uuid) -> anyhow::Result<Option<Timeline>> {
-    found_among(broker, flow_id, LOOKED_THROUGH).await
+    let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
+    Ok(timeline_of(flow_id, read::flow(broker, flow_id, LOOKED_THROUGH).await?, &declarations))
 }
 
-async fn found_among(broker: &Broker, flow_id: Uuid, most: u64) -> anyhow::Result<Option<Timeline>> {
-    let read::Found { facts, unread } = read::flow(broker, flow_id, most).await?;
-    let timeline = Timeline::new(flow_id, facts, &events::flow::all(), clock::now());
-    Ok(timeline.map(|timeline| match unread {
+fn timeline_of(flow_id: Uuid, found: read::Found, declarations: &Declarations) -> Option<Timeline> {
+    let timeline = Timeline::of(flow_id, found.facts, &Kinds::new(declarations), clock::now())?;
+    Some(match found.unread {
         Some(unread) => timeline.without_other_keys(unread),
         None => timeline,
-    }))
+    })
 }
 
 #[cfg(test)]

@@ -17,14 +17,17 @@ pub use model::Graph;
 pub(crate) use text::word;
 
 use crate::catalogue::Catalogue;
-use crate::outcome::Outcome;
+use crate::declarations::Sources;
+use crate::outcome::{Failure, Outcome};
 use crate::output::Format;
+use crate::project::Project;
+use crate::selection::Selection;
 
 /// What to draw, and how.
 #[derive(Debug, Clone, Args)]
 pub struct Draw {
     /// A folder with one <service>.json for each service, of this or another repository; several are read together
-    /// [default: the catalogue that this program was built with]
+    /// [default: the project's, with those of the other owners of its running mesh]
     #[arg(long, value_name = "DIR")]
     catalogue: Vec<PathBuf>,
     /// How to draw it; --json is the same as json
@@ -62,14 +65,31 @@ struct Report<'a> {
 struct Drawn(String);
 
 impl Draw {
-    /// Draws, or checks.
+    /// Draws or checks the catalogue that is named, else that of the project in the working directory.
     ///
     /// # Errors
     /// When the catalogue cannot be read.
     pub fn run(self, format: Format) -> anyhow::Result<Outcome> {
-        let catalogue = Catalogue::load(&self.catalogue)?;
-        let graph = Graph::new(&catalogue);
-        let findings = check::all(&catalogue);
+        if self.catalogue.is_empty() {
+            return self.draw(&Sources::local(Project::find(None)?).contracts()?.declarations()?.catalogue, format);
+        }
+        self.draw(&Catalogue::load(&self.catalogue)?, format)
+    }
+
+    /// The same for the project or the mesh that the command line selects.
+    pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+        if !self.catalogue.is_empty() {
+            return self.run(format);
+        }
+        self.draw(&Sources::find_with_others(selection).await?.contracts()?.declarations()?.catalogue, format)
+    }
+
+    fn draw(&self, catalogue: &Catalogue, format: Format) -> anyhow::Result<Outcome> {
+        if catalogue.services.is_empty() {
+            return Err(Failure::usage("the project has no catalogue yet: `meshctl sync` writes it"));
+        }
+        let graph = Graph::new(catalogue);
+        let findings = check::all(catalogue);
         if self.check {
             let report = Report {
                 ok: !findings.iter().any(Finding::is_error),

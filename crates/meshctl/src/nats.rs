@@ -6,14 +6,19 @@ use std::fmt;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use contracts::catalogue::ServiceEntry;
 use serde::Serialize;
 
-use crate::catalogue::{Catalogue, read_json};
+use crate::catalogue::Catalogue;
 use crate::declaration::{Declaration, User, Users};
+use crate::declarations::{Contracts, Sources};
+use crate::json::read_json;
 use crate::outcome::Outcome;
 use crate::output::Format;
 use crate::permissions;
-use crate::streams::{self, Folder};
+use crate::project::Project;
+use crate::selection::Selection;
+use crate::streams::Folder;
 
 /// What to do with users.
 #[derive(Debug, Clone, Subcommand)]
@@ -31,7 +36,7 @@ pub struct Permissions {
     #[arg(long, value_name = "FILE", num_args = 0..=1)]
     check: Option<Option<PathBuf>>,
     /// A folder with the catalogue of services that are kept elsewhere: their users only, to be added to those of the mesh;
-    /// several are read together [default: the catalogue that this program was built with]
+    /// several are read together [default: the project's, else what is installed in the running mesh]
     #[arg(long, value_name = "DIR")]
     catalogue: Vec<PathBuf>,
     /// Also allow the same in this JetStream domain, for users of a leaf node
@@ -47,40 +52,81 @@ struct Comparison {
     differing_users: Vec<String>,
 }
 
-/// Runs the verb.
+/// Runs the subcommand on the folders that it names, else on the project in the working directory.
 ///
 /// # Errors
 /// When the catalogue or the declaration cannot be read.
 pub fn run(verb: Verb, format: Format) -> anyhow::Result<Outcome> {
-    let Permissions { check, catalogue, domain, folder } = match verb {
-        Verb::Permissions(permissions) => permissions,
-        Verb::Keys(keys) => return keys::run(&keys),
-    };
-    let declaration = streams::load(folder.dir.as_deref())?;
-    let mut users = derived(&catalogue, &declaration)?;
-    permissions::extend_to_domain(&mut users, &domain.unwrap_or_default());
-    let Some(committed) = check else {
-        // A file for the server's operators either way.
-        Format::Json.print(&users)?;
-        return Ok(Outcome::Yes);
-    };
-    let committed = match committed {
-        Some(file) => read_json::<Users>(&file)?.users,
-        None => declaration.users,
-    };
-    let comparison = Comparison { differing_users: differing(&users.users, &committed) };
-    format.print(&comparison)?;
-    Ok(Outcome::from_answer(comparison.differing_users.is_empty()))
+    verb.run_on(&Sources::local(Project::find(None)?), format)
 }
 
-/// The users of a mesh, or of the services of these folders.
-fn derived(catalogue: &[PathBuf], declaration: &Declaration) -> anyhow::Result<Users> {
-    let services = Catalogue::load(catalogue)?.services;
-    let buckets: Vec<String> = declaration.buckets.keys().cloned().collect();
-    let mut users = permissions::users(&services, declaration.stream_name(), &buckets);
-    // The operator comes with the mesh, once.
-    users.users.retain(|user| catalogue.is_empty() || user.name != permissions::OPERATOR);
-    Ok(users)
+impl Verb {
+    /// The same for the project or the mesh that the command line selects.
+    pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+        // Users are made before their server runs, so it is not asked where flags say who they are.
+        let is_said = match &self {
+            Self::Permissions(permissions) => !permissions.catalogue.is_empty() || permissions.folder.dir.is_some(),
+            Self::Keys(keys) => keys.names_users(),
+        };
+        let sources = if is_said { Sources::local(selection.project()?) } else { Sources::find(selection).await? };
+        self.run_on(&sources, format)
+    }
+
+    fn run_on(self, sources: &Sources, format: Format) -> anyhow::Result<Outcome> {
+        match self {
+            Self::Permissions(permissions) => permissions.run(sources, format),
+            Self::Keys(keys) => keys::run(&keys, sources),
+        }
+    }
+}
+
+impl Permissions {
+    fn run(self, sources: &Sources, format: Format) -> anyhow::Result<Outcome> {
+        let declaration = declaration(&self.folder, sources)?;
+        let buckets: Vec<String> = declaration.buckets.keys().cloned().collect();
+        let mut users = permissions::users(&self.services(sources)?, declaration.stream_name(), &buckets);
+        // A project's declaration fills in the users that its file lacks, which a check must not overlook.
+        let file =
+            sources.project().filter(|_| self.folder.dir.is_none()).map(|project| project.nats.join("users.json"));
+        let file = file.filter(|file| file.is_file()).map(|file| read_json::<Users>(&file)).transpose()?;
+        let declared = file.map_or(declaration.users, |file| file.users);
+        // The operator comes with the mesh, once, and not with each team that adds to it.
+        let has_operator = self.catalogue.is_empty() && declared.iter().any(|user| user.name == permissions::OPERATOR);
+        users.users.retain(|user| has_operator || user.name != permissions::OPERATOR);
+        permissions::extend_to_domain(&mut users, &self.domain.unwrap_or_default());
+        let committed = match self.check {
+            Some(Some(file)) => read_json::<Users>(&file)?.users,
+            Some(None) => declared,
+            None => {
+                // A file for the server's operators either way.
+                Format::Json.print(&users)?;
+                return Ok(Outcome::Yes);
+            }
+        };
+        let comparison = Comparison { differing_users: differing(&users.users, &committed) };
+        format.print(&comparison)?;
+        Ok(Outcome::from_answer(comparison.differing_users.is_empty()))
+    }
+
+    /// The services that get a user: those of the catalogue, and those of the project that it does not have.
+    fn services(&self, sources: &Sources) -> anyhow::Result<Vec<ServiceEntry>> {
+        if !self.catalogue.is_empty() {
+            return Ok(Catalogue::load(&self.catalogue)?.services);
+        }
+        let contracts = sources.contracts()?;
+        let Some(project) = sources.project() else { return Ok(contracts.declarations()?.catalogue.services) };
+        let mut services = Contracts { others: Vec::new(), ..contracts }.declarations()?.catalogue.services;
+        for service in &project.services {
+            if services.iter().all(|entry| entry.service != service.name) {
+                services.push(ServiceEntry { service: service.name.clone(), ..ServiceEntry::default() });
+            }
+        }
+        Ok(services)
+    }
+}
+
+fn declaration(folder: &Folder, sources: &Sources) -> anyhow::Result<Declaration> {
+    folder.dir.as_deref().map_or_else(|| sources.declaration(), Declaration::load)
 }
 
 /// The names of users that are in one list only, or not the same in both.

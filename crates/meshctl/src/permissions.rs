@@ -8,7 +8,7 @@
 //! NATS checks no reply subject, so the server itself can be made to publish where a user may not: `docs/security.md` says what
 //! follows from that.
 
-use events::catalogue::ServiceEntry;
+use contracts::catalogue::ServiceEntry;
 use nats_rules::Api;
 
 use crate::declaration::{Permissions, Rule, User, Users};

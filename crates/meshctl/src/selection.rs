@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 use crate::dev::state::StateDir;
@@ -15,6 +16,8 @@ pub struct Selection {
     names: Names,
     /// The server stands on the command line, and the run only in a variable that was exported some time.
     server_counts: bool,
+    /// A flag names the mesh, and not only a variable.
+    is_named: bool,
 }
 
 /// The flags, each also a variable.
@@ -44,7 +47,9 @@ impl FromArgMatches for Selection {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         // A flag is above a variable, and nothing is below both.
         let server_counts = matches.value_source("nats_url") > matches.value_source("state_dir");
-        Ok(Self { names: Names::from_arg_matches(matches)?, server_counts })
+        let is_named =
+            ["nats_url", "state_dir"].iter().any(|id| matches.value_source(id) == Some(ValueSource::CommandLine));
+        Ok(Self { names: Names::from_arg_matches(matches)?, server_counts, is_named })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -94,6 +99,17 @@ impl Selection {
                 Ok(Target::of_run(dev, &format!("the dev run in {}", directory.display())))
             }
         }
+    }
+
+    /// The same, and nothing when no mesh is named and none runs.
+    pub(crate) fn resolve_if_any(&self) -> anyhow::Result<Option<Target>> {
+        let is_named = self.names.state_dir.is_some() || self.names.nats_url.is_some();
+        if is_named { self.resolve().map(Some) } else { Ok(self.resolve().ok()) }
+    }
+
+    /// Whether the command line itself names a mesh.
+    pub(crate) fn names_a_mesh(&self) -> bool {
+        self.is_named
     }
 
     /// The project that `--project` names, else the one that the working directory is in.

@@ -103,7 +103,7 @@ fn with_durables(consumers: &[Value]) -> BTreeSet<String> {
     durables.filter_map(|config| config["durable_name"].as_str()).map(str::to_owned).collect()
 }
 
-fn should_answer(metadata: &Value) -> bool {
+pub(crate) fn should_answer(metadata: &Value) -> bool {
     metadata[CONTROL] != "none"
 }
 

@@ -1,10 +1,13 @@
 //! `streams`: makes the server what `nats/` declares, and tells where it is not.
 
 mod account;
+mod command;
 mod compare;
 mod copies;
 mod fields;
+mod install;
 mod listed;
+mod ownership;
 pub mod plan;
 mod requirements;
 mod review;
@@ -19,16 +22,19 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+pub(crate) use command::Streams;
+pub(crate) use install::{Stored, compare, install};
 use listed::Listed;
 pub use plan::{Action, AssetKind, AssetPlan, Live, Plan};
 use rewind::Rewind;
 pub use rules::Verdict;
 
 use crate::broker::{Broker, RequestError};
-use crate::declaration::{self, Config, Declaration};
+use crate::declaration::{Config, Declaration};
+use crate::declarations::Sources;
 use crate::outcome::Outcome;
 use crate::output::Format;
-use crate::permissions::OPERATOR;
+use crate::project::Project;
 use crate::target::Target;
 
 /// What to do with stream, buckets and consumers.
@@ -36,7 +42,7 @@ use crate::target::Target;
 pub enum Verb {
     /// What `apply` would change, field by field; ends with 1 when it would refuse
     Plan(Folders),
-    /// Creates and updates; never deletes, and refuses what would lose facts or positions
+    /// Creates and updates, and stores the declarations in the mesh; never deletes, and refuses what would lose facts or positions
     Apply(Folders),
     /// What differs; ends with 1 when anything does
     Diff(Folders),
@@ -47,7 +53,7 @@ pub enum Verb {
 /// Where the declaration is.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Folder {
-    /// The folder with stream.json, buckets/, consumers/ and users.json [default: nats]
+    /// The folder with stream.json, buckets/, consumers/ and users.json [default: the project's, else what is installed in the mesh]
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
 }
@@ -56,7 +62,7 @@ pub struct Folder {
 #[derive(Debug, Clone, Default, Args)]
 pub struct Folders {
     /// The folder with stream.json, buckets/, consumers/ and users.json; repeated, also those of teams, which need only have
-    /// consumers/ or buckets/ [default: nats]
+    /// consumers/ or buckets/ [default: the project's, else what is installed in the mesh]
     #[arg(long, value_name = "DIR")]
     pub dir: Vec<PathBuf>,
 }
@@ -76,27 +82,7 @@ pub struct Applied {
 /// # Errors
 /// When the declaration or the server cannot be read, or the server refuses.
 pub async fn run(verb: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
-    match verb {
-        Verb::Plan(folders) => {
-            let (declaration, broker) = folders.open(target).await?;
-            let plan = plan(&broker, &declaration).await?;
-            format.print(&plan)?;
-            Ok(Outcome::from_answer(plan.refused().next().is_none()))
-        }
-        Verb::Diff(folders) => {
-            let (declaration, broker) = folders.open(target).await?;
-            let plan = plan(&broker, &declaration).await?;
-            format.print(&plan)?;
-            Ok(Outcome::from_answer(plan.is_empty()))
-        }
-        Verb::Apply(folders) => {
-            let (declaration, broker) = folders.open(target).await?;
-            let applied = apply(&broker, &declaration).await?;
-            format.print(&applied)?;
-            Ok(Outcome::from_answer(applied.applied))
-        }
-        Verb::Rewind(rewind) => rewind.run(&Broker::connect(target, OPERATOR).await?, format).await,
-    }
+    Streams { verb, owner: command::Owner::default() }.run(target, Project::find(None)?.as_ref(), format).await
 }
 
 impl Folders {
@@ -107,20 +93,14 @@ impl Folders {
     pub fn load(&self) -> anyhow::Result<Declaration> {
         if self.dir.is_empty() { load(None) } else { Declaration::load_all(&self.dir) }
     }
-
-    /// The same, and the server that it is compared with.
-    async fn open(&self, target: &Target) -> anyhow::Result<(Declaration, Broker)> {
-        let declaration = self.load()?;
-        Ok((declaration, Broker::connect(target, OPERATOR).await?))
-    }
 }
 
-/// Reads the declaration from the chosen folder, or from where it usually is.
+/// Reads the declaration from the chosen folder, else from the project in the working directory, else the shop's.
 ///
 /// # Errors
 /// A usage error when it is not there or malformed.
 pub fn load(directory: Option<&Path>) -> anyhow::Result<Declaration> {
-    Declaration::load(&declaration::directory(directory)?)
+    directory.map_or_else(|| Sources::local(Project::find(None)?).declaration(), Declaration::load)
 }
 
 /// Compares the declaration with the server.

@@ -276,8 +276,8 @@ async fn doctor_finds_a_server_that_lets_everybody_do_everything() {
     assert_eq!(state(&findings, "permissions"), "failed");
     assert_eq!(state(&findings, "disk sync"), "warning");
     // The probe itself left nothing behind.
-    let stream = nats.monitor("/jsz?streams=true").await.unwrap();
-    assert_eq!(stream["messages"], 0);
+    let mut stream = jetstream::new(nats.admin().await.unwrap()).get_stream("EVT").await.unwrap();
+    assert_eq!(stream.info().await.unwrap().state.messages, 0);
 }
 
 #[tokio::test]

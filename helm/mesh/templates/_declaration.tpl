@@ -89,6 +89,8 @@ Rendered as JSON: callers take it apart with `fromJson`.
   {{- end }}
   env:
     {{- include "mesh-common.natsEnv" .root | nindent 4 }}
+    - name: MESH_OWNER
+      value: {{ printf "helm/%s/%s" .root.Release.Namespace .root.Release.Name | quote }}
   resources:
     {{- toYaml .root.Values.provisioning.resources | nindent 4 }}
   volumeMounts:

@@ -1,6 +1,5 @@
 //! The gate: whether the contracts of some folders may be released. Decides from what was read, and reads nothing more.
 
-mod code;
 mod house;
 mod samples;
 
@@ -8,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-pub use code::check as code;
+pub use crate::declarations::shop::check_code as code;
 
 use super::compatible::{problems, unmet};
 use super::folder::{ContractFolder, SchemaFile};
@@ -37,6 +36,17 @@ pub fn all(folders: &[ContractFolder]) -> Vec<Finding> {
     if !together.services.is_empty() {
         findings.extend(graph::all(&together));
     }
+    findings
+}
+
+/// What is wrong with some folders in a mesh that has others too. What is wrong with the others alone is their owners' to fix.
+pub(super) fn among(own: &[ContractFolder], mut others: Vec<ContractFolder>) -> Vec<Finding> {
+    let is_own =
+        |name: &str| own.iter().flat_map(|folder| &folder.catalogue.services).any(|entry| entry.service == name);
+    others.iter_mut().for_each(|folder| folder.catalogue.services.retain(|entry| !is_own(&entry.service)));
+    let theirs = all(&others);
+    let mut findings = all(&[own, &others].concat());
+    findings.retain(|finding| !theirs.contains(finding));
     findings
 }
 
@@ -179,7 +189,7 @@ fn needed(folders: &[ContractFolder]) -> Vec<Finding> {
             };
             let publisher = folders.iter().find_map(|other| other.newest(fact, major).map(|schema| (other, schema)));
             let Some((publisher, schema)) = publisher else {
-                let detail = "the schema is not in any of these folders: name its folder with --dir as well";
+                let detail = "the schema is not in any of these folders: name its folder with --dir as well, or the mesh that has it";
                 findings.push(Finding::error("need", &subject, detail));
                 continue;
             };
@@ -196,7 +206,7 @@ fn needed(folders: &[ContractFolder]) -> Vec<Finding> {
 
 /// Headers that a reader relies on are among those that every fact carries.
 fn headers(need: &Value, subject: &str) -> Vec<Finding> {
-    let always = events::asyncapi::required_headers();
+    let always = contracts::asyncapi::required_headers();
     let read = need[HEADERS].as_array().into_iter().flatten().filter_map(Value::as_str);
     read.filter(|header| !always.contains(header))
         .map(|header| {

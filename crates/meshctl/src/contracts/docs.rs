@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write};
 
-use events::catalogue::ServiceEntry;
+use contracts::catalogue::ServiceEntry;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -26,7 +26,7 @@ struct Fact {
     name: String,
     service: String,
     about: String,
-    outcome: Vec<events::OutcomeKind>,
+    outcome: Vec<contracts::OutcomeKind>,
     undone_by: Option<String>,
     key: String,
     said_by: Vec<String>,
@@ -55,6 +55,22 @@ pub(super) fn page(folders: &[ContractFolder]) -> Page {
         newest.map(|file| describe(file, &graph, folders)).collect()
     };
     Page { facts: folders.iter().flat_map(of).collect() }
+}
+
+/// The same as an AsyncAPI document. A major version that the catalogue does not list any more is left out.
+pub(super) fn asyncapi(title: &str, folders: &[ContractFolder]) -> Value {
+    let services: Vec<ServiceEntry> = folders.iter().flat_map(|folder| folder.catalogue.services.clone()).collect();
+    let mut schemas = Vec::new();
+    for folder in folders {
+        let declared: Vec<_> = folder.catalogue.services.iter().flat_map(|entry| &entry.facts).collect();
+        for file in folder.facts().into_iter().filter_map(|(fact, major)| folder.newest(fact, major)) {
+            let event_type = format!("{}.v{}", file.fact, file.major).parse().ok();
+            let is_published =
+                |event_type: &_| declared.is_empty() || declared.iter().any(|it| it.event_type == *event_type);
+            schemas.extend(event_type.filter(is_published).map(|event_type| (event_type, &file.schema)));
+        }
+    }
+    contracts::asyncapi::document(title, schemas, &services)
 }
 
 fn describe(file: &SchemaFile, graph: &Graph, folders: &[ContractFolder]) -> Fact {

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::catalogue::{Catalogue, json_files, read_json};
+use super::files::ContractFiles;
+use crate::catalogue::Catalogue;
+use crate::json;
 use crate::outcome::Failure;
 
 /// The file with the hashes of everything that was released.
@@ -77,45 +79,43 @@ impl ContractFolder {
     /// # Errors
     /// A usage error when it is not there, or a file in it is not JSON.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
-        let (root, entries) = (path.join("schemas"), path.join("catalogue"));
-        if !root.is_dir() && !entries.is_dir() {
-            return Err(Failure::usage(format!("{} has neither schemas nor a catalogue", path.display())));
-        }
-        let catalogue = if entries.is_dir() { Catalogue::read(path)? } else { Catalogue::default() };
+        Self::of(&ContractFiles::named(path)?)
+    }
+
+    pub(crate) fn of(files: &ContractFiles) -> anyhow::Result<Self> {
+        let catalogue = files.catalogue()?;
         let mut folder = Self {
-            path: path.to_owned(),
+            path: files.path.clone(),
             schemas: Vec::new(),
             samples: Vec::new(),
-            needs: needs(path, &catalogue)?,
+            needs: needs(files, &catalogue)?,
             catalogue,
             strays: Vec::new(),
             hashes: BTreeMap::new(),
-            locked: lock(&root)?,
+            locked: files.json(&format!("schemas/{LOCK}"))?.unwrap_or_default(),
         };
-        for file in files_below(&root)? {
-            folder.take(&root, &file)?;
+        for (name, bytes) in files.below("schemas").filter(|(name, _)| *name != LOCK) {
+            folder.take(files, name, bytes)?;
         }
         folder.schemas.sort_by(|a, b| (&a.fact, a.major, a.revision).cmp(&(&b.fact, b.major, b.revision)));
         Ok(folder)
     }
 
-    fn take(&mut self, root: &Path, file: &Path) -> anyhow::Result<()> {
-        let name = file.strip_prefix(root).unwrap_or(file).to_string_lossy().into_owned();
-        if name == LOCK {
-            return Ok(());
-        }
-        let body =
-            fs::read(file).map_err(|error| Failure::usage(format!("cannot read {}: {error}", file.display())))?;
-        self.hashes.insert(name.clone(), Sha256::digest(&body).iter().map(|byte| format!("{byte:02x}")).collect());
-        match place(&name) {
+    fn take(&mut self, files: &ContractFiles, name: &str, bytes: &[u8]) -> anyhow::Result<()> {
+        let body = json::plain(bytes).into_owned();
+        // A released file is not edited by being saved with a byte order mark, or checked out with other line ends.
+        let clean = hash(String::from_utf8_lossy(&body).replace("\r\n", "\n").as_bytes());
+        let is_as_released = self.locked.get(name) == Some(&clean);
+        self.hashes.insert(name.to_owned(), if is_as_released { clean } else { hash(bytes) });
+        match place(name) {
             Some(Place::Schema(fact, major, revision)) => {
-                let (fact, schema) = (fact.to_owned(), read_schema(file)?);
-                self.schemas.push(SchemaFile { fact, major, revision, name, schema });
+                let (fact, schema) = (fact.to_owned(), read_schema(files, &format!("schemas/{name}"))?);
+                self.schemas.push(SchemaFile { fact, major, revision, name: name.to_owned(), schema });
             }
             Some(Place::Sample(fact, major)) => {
-                self.samples.push(SampleFile { fact: fact.to_owned(), major, name, body });
+                self.samples.push(SampleFile { fact: fact.to_owned(), major, name: name.to_owned(), body });
             }
-            None => self.strays.push(name),
+            None => self.strays.push(name.to_owned()),
         }
         Ok(())
     }
@@ -171,40 +171,25 @@ fn number(text: &str, before: &str, after: &str) -> Option<u16> {
     digits.parse().ok().filter(|number: &u16| *number > 0 && *digits == number.to_string())
 }
 
-fn lock(root: &Path) -> anyhow::Result<BTreeMap<String, String>> {
-    let path = root.join(LOCK);
-    if path.is_file() { read_json(&path) } else { Ok(BTreeMap::new()) }
+/// A file as the lock knows it.
+pub(crate) fn hash(bytes: &[u8]) -> String {
+    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn needs(path: &Path, catalogue: &Catalogue) -> anyhow::Result<Vec<(String, String, Value)>> {
+fn needs(files: &ContractFiles, catalogue: &Catalogue) -> anyhow::Result<Vec<(String, String, Value)>> {
     let mut needs = Vec::new();
     for entry in &catalogue.services {
         for (event_type, file) in &entry.needs {
-            needs.push((entry.service.clone(), event_type.clone(), read_schema(&path.join(file))?));
+            needs.push((entry.service.clone(), event_type.clone(), read_schema(files, file)?));
         }
     }
     Ok(needs)
 }
 
 /// "Optional" is written in several ways, and is one thing to every rule.
-fn read_schema(path: &Path) -> anyhow::Result<Value> {
-    let mut schema: Value = read_json(path)?;
-    events::contract::never_null(&mut schema);
+fn read_schema(files: &ContractFiles, name: &str) -> anyhow::Result<Value> {
+    let missing = || Failure::usage(format!("there is no file {}", files.path.join(name).display()));
+    let mut schema: Value = files.json(name)?.ok_or_else(missing)?;
+    contracts::contract::never_null(&mut schema);
     Ok(schema)
-}
-
-fn files_below(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    if !folder.is_dir() {
-        return Ok(Vec::new());
-    }
-    let mut found = json_files(folder)?;
-    let unreadable = |error: std::io::Error| Failure::usage(format!("cannot list {}: {error}", folder.display()));
-    for entry in fs::read_dir(folder).map_err(unreadable)? {
-        let path = entry.map_err(unreadable)?.path();
-        if path.is_dir() {
-            found.extend(files_below(&path)?);
-        }
-    }
-    found.sort();
-    Ok(found)
 }

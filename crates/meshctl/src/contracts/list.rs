@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::Schemas;
 use super::folder::ContractFolder;
-use crate::outcome::Outcome;
+use crate::outcome::{Failure, Outcome};
 use crate::output::{Format, say};
 
 /// A JSON document that is printed as it is.
@@ -37,21 +37,26 @@ struct Locked {
     entered: Vec<String>,
 }
 
-pub(super) fn run(schemas: &Schemas, format: Format) -> anyhow::Result<Outcome> {
-    let folders = schemas.folders.read()?;
-    if schemas.lock {
-        let mut entered = Vec::new();
-        for folder in &folders {
-            entered.extend(folder.enter_new_files()?);
+/// Enters new files into the lock of each folder.
+pub(super) fn lock(folders: &[ContractFolder], format: Format) -> anyhow::Result<Outcome> {
+    let mut entered = Vec::new();
+    for folder in folders {
+        if !folder.path.join("schemas").is_dir() {
+            let place = folder.path.display();
+            return Err(Failure::usage(format!("{place} has no folder schemas/: name one with --project or --dir")));
         }
-        format.print(&Locked { entered })?;
-        return Ok(Outcome::Yes);
+        entered.extend(folder.enter_new_files()?);
     }
+    format.print(&Locked { entered })?;
+    Ok(Outcome::Yes)
+}
+
+pub(super) fn run(schemas: &Schemas, folders: &[ContractFolder], format: Format) -> anyhow::Result<Outcome> {
     let Some(fact) = &schemas.fact else {
         format.print(&Rows(folders.iter().flat_map(rows).collect()))?;
         return Ok(Outcome::Yes);
     };
-    match find(&folders, fact) {
+    match find(folders, fact) {
         Some(schema) => {
             Format::Json.print(&Document(schema.clone()))?;
             Ok(Outcome::Yes)

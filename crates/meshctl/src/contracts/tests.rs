@@ -382,16 +382,17 @@ fn a_waiver_holds_until_its_day_and_is_told() {
     fs::create_dir(contracts.folder.path().join("waivers")).unwrap();
     let text = "# Why\n\nrule: house-rule\nsubject: parcels.booked\nexpires: 2026-03-01\n\nAgreed with everybody.\n";
     fs::write(contracts.folder.path().join("waivers/weight.md"), text).unwrap();
+    let files = || super::ContractFiles::named(contracts.folder.path()).unwrap();
     let at = |time: &str| {
         let findings = vec![Finding::error("house-rule", FACT, "wrong"), Finding::error("need", FACT, "wrong")];
         let time: Timestamp = time.parse().unwrap();
-        let found = waiver::apply(findings, &[contracts.read()], time).unwrap();
+        let found = waiver::apply(findings, &[files()], time).unwrap();
         found.into_iter().filter(Finding::is_error).map(|finding| finding.rule).collect::<Vec<_>>()
     };
     assert_eq!(at("2026-02-28T23:59:59.999Z"), ["need"]);
     assert_eq!(at("2026-03-01T00:00:00.000Z"), ["house-rule", "need", "waiver-expired"]);
     fs::write(contracts.folder.path().join("waivers/weight.md"), "rule: house-rule\nexpires: soon\n").unwrap();
-    assert!(waiver::apply(Vec::new(), &[contracts.read()], "2026-02-28T00:00:00.000Z".parse().unwrap()).is_err());
+    assert!(waiver::apply(Vec::new(), &[files()], "2026-02-28T00:00:00.000Z".parse().unwrap()).is_err());
 }
 
 #[test]

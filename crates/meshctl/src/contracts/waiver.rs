@@ -3,12 +3,11 @@
 //! The file says in lines of their own `rule: <rule>`, `subject: <subject>` and `expires: <yyyy-mm-dd>`; the rest is for
 //! people. A waiver is told on every run, and one that has expired is itself a finding.
 
-use std::fs;
-
 use envelope::Timestamp;
 
-use super::folder::ContractFolder;
+use super::files::ContractFiles;
 use crate::graph::{Finding, Severity};
+use crate::json;
 use crate::outcome::Failure;
 
 /// One of them.
@@ -24,7 +23,7 @@ struct Waiver {
 /// Turns findings that are waived today into warnings.
 pub(super) fn apply(
     mut findings: Vec<Finding>,
-    folders: &[ContractFolder],
+    folders: &[ContractFiles],
     now: Timestamp,
 ) -> anyhow::Result<Vec<Finding>> {
     let today: String = now.to_string().chars().take("yyyy-mm-dd".len()).collect();
@@ -49,18 +48,13 @@ pub(super) fn apply(
     Ok(findings)
 }
 
-fn read(folders: &[ContractFolder]) -> anyhow::Result<Vec<Waiver>> {
+fn read(folders: &[ContractFiles]) -> anyhow::Result<Vec<Waiver>> {
     let mut waivers = Vec::new();
-    for folder in folders {
-        let Ok(entries) = fs::read_dir(folder.path.join("waivers")) else { continue };
-        for entry in entries.flatten().filter(|entry| entry.path().extension().is_some_and(|ending| ending == "md")) {
-            let name = entry.file_name().to_string_lossy().into_owned();
-            let text = fs::read_to_string(entry.path())?;
-            let waiver = parse(&name, &text).ok_or_else(|| {
-                Failure::usage(format!("waivers/{name} has to say rule:, subject: and expires: yyyy-mm-dd"))
-            })?;
-            waivers.push(waiver);
-        }
+    for (name, bytes) in folders.iter().flat_map(|folder| folder.below("waivers")) {
+        let waiver = parse(name, &String::from_utf8_lossy(&json::plain(bytes))).ok_or_else(|| {
+            Failure::usage(format!("waivers/{name} has to say rule:, subject: and expires: yyyy-mm-dd"))
+        })?;
+        waivers.push(waiver);
     }
     waivers.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(waivers)

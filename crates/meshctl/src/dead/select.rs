@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
 use crate::broker::Broker;
+use crate::flows::name::FlowName;
 use crate::outcome::Failure;
 use crate::services::{self, Missing};
 
@@ -33,8 +34,8 @@ pub(super) struct Filter {
     /// Of this key
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// Of this flow: of an order, its id
-    #[arg(long, value_name = "UUID")]
+    /// Of this flow: the key that it started from, or its id
+    #[arg(long, value_name = "KEY", value_parser = |name: &str| name.parse::<FlowName>().map(|name| name.id()))]
     flow: Option<Uuid>,
     /// Of this fact
     #[arg(long, value_name = "UUID")]

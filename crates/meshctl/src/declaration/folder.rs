@@ -1,16 +1,14 @@
 //! The files of one folder, each held to its name.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 
 use anyhow::Context;
 use envelope::Timestamp;
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::Config;
-use crate::catalogue::json_files;
+use crate::json::{json_files, read_json};
 use crate::outcome::Failure;
 
 /// None is declared where there is no such folder.
@@ -20,7 +18,7 @@ pub(crate) fn side_streams(directory: &Path) -> anyhow::Result<BTreeMap<String, 
         return Ok(streams);
     }
     for path in json_files(directory)? {
-        let config: Config = read(&path)?;
+        let config: Config = read_json(&path)?;
         let name = name_of(&config).with_context(|| path.display().to_string())?.to_owned();
         if path.file_stem().is_none_or(|stem| stem != name.as_str()) {
             return Err(Failure::usage(format!("{} declares the stream {name}: rename one", path.display())));
@@ -37,7 +35,7 @@ pub(crate) fn buckets(directory: &Path) -> anyhow::Result<BTreeMap<String, Confi
         return Ok(buckets);
     }
     for path in json_files(directory)? {
-        let config: Config = read(&path)?;
+        let config: Config = read_json(&path)?;
         let stream = name_of(&config).with_context(|| path.display().to_string())?;
         let name = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
         if stream != format!("KV_{name}") {
@@ -55,7 +53,7 @@ pub(crate) fn consumers(directory: &Path) -> anyhow::Result<BTreeMap<String, Con
         return Ok(consumers);
     }
     for path in json_files(directory)? {
-        let config: Config = read(&path)?;
+        let config: Config = read_json(&path)?;
         let name = name_of(&config).with_context(|| path.display().to_string())?.to_owned();
         if path.file_stem().is_none_or(|stem| stem != name.as_str()) {
             return Err(Failure::usage(format!("{} declares the consumer {name}: rename one", path.display())));
@@ -89,10 +87,4 @@ pub(super) fn says_where_it_begins(config: &Config) -> bool {
 pub(super) fn name_of(config: &Config) -> anyhow::Result<&str> {
     let name = config.get("name").and_then(Value::as_str).filter(|name| !name.is_empty());
     name.ok_or_else(|| Failure::usage("there is no name in it"))
-}
-
-pub(crate) fn read<T: for<'de> Deserialize<'de>>(path: &Path) -> anyhow::Result<T> {
-    let text =
-        fs::read_to_string(path).map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
-    serde_json::from_str(&text).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
 }

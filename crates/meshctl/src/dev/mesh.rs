@@ -14,7 +14,7 @@ use super::ports::Port;
 use super::replica::{Plan, Replica, probes};
 use super::servers::nats_users;
 use crate::broker::Broker;
-use crate::declaration::Declaration;
+use crate::declarations::{Submission, store};
 use crate::output::say;
 use crate::permissions::OPERATOR;
 use crate::project::Project;
@@ -74,19 +74,18 @@ impl DevMesh {
     /// # Errors
     /// When a build fails, or a server, a migration or a service does not come up; with the end of its log.
     pub async fn start_project(project: &Project, options: &Options) -> anyhow::Result<Self> {
-        let declaration =
-            if options.declaration.dir.is_empty() { project.declaration()? } else { options.declaration.load()? };
+        let submission = Submission::of_run(project, &options.declaration.dir)?;
         let launches = if options.build { programs::build(project).await? } else { programs::find(project).await? };
         let home = Home::open(options.data.as_deref(), &options.logs)?;
         say("starting nats-server and PostgreSQL");
         let (nats_options, postgres_options) = home.server_options()?;
         let (nats, postgres) = tokio::try_join!(
-            Nats::start(nats_options.users(nats_users(&declaration.users)).tokens()),
+            Nats::start(nats_options.users(nats_users(&submission.declaration.users)).tokens()),
             Postgres::start(postgres_options),
         )?;
         let operator_creds = nats.creds_file(OPERATOR)?.to_owned();
         let mut mesh = Self { replicas: Vec::new(), nats, postgres, home, operator_creds };
-        mesh.declare(&declaration).await?;
+        mesh.declare(&submission).await?;
         mesh.start_services(launches, options.replicas).await?;
         if options.demo_data && project.demo.is_shop() {
             demo_data::fill_running(mesh.target()).await.context("cannot fill in the demo data")?;
@@ -94,10 +93,13 @@ impl DevMesh {
         Ok(mesh)
     }
 
-    async fn declare(&self, declaration: &Declaration) -> anyhow::Result<()> {
+    async fn declare(&self, submission: &Submission) -> anyhow::Result<()> {
         let operator = Broker::connect(&self.target(), OPERATOR).await?;
-        let applied = streams::apply(&operator, declaration).await.context("cannot apply nats/")?;
-        anyhow::ensure!(applied.applied, "the kept streams cannot become what nats/ declares:\n{applied}");
+        // The server is this run's own, whatever the project was called when its data was kept.
+        let (installed, take_over) = (store::read(&operator).await?, true);
+        let report =
+            streams::install(&operator, submission, &installed, take_over).await.context("cannot apply nats/")?;
+        anyhow::ensure!(report.applied == Some(true), "the kept streams cannot become what nats/ declares:\n{report}");
         Ok(())
     }
 

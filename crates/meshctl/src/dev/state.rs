@@ -106,8 +106,7 @@ impl StateDir {
         if !path.exists() || !self.is_held()? {
             return Ok(None);
         }
-        let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        serde_json::from_str(&text).map(Some).with_context(|| format!("cannot read {}", path.display()))
+        crate::json::read_json(&path).map(Some)
     }
 
     fn lock_file(&self, create: bool) -> anyhow::Result<File> {

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::checks::{self, Load, Status};
+use super::expected::{Expected, Local};
 use super::{Check, Finding, State, replies, route};
 use crate::broker::{ANSWER_WITHIN, Broker, RequestError};
 use crate::declaration::{Config, Declaration};
@@ -27,21 +28,24 @@ const PROBE: &str = "evt.doctor.probe.v1.0";
 /// All checks, in the order in which one rests on the other.
 pub(super) async fn all(
     target: &Target,
-    declaration: &Declaration,
+    local: Local,
     monitor_url: Option<&str>,
     probe: bool,
-) -> Vec<Check> {
+) -> anyhow::Result<Vec<Check>> {
     let broker = match Broker::connect(target, OPERATOR).await {
         Ok(broker) => broker,
         Err(error) => {
             let remedy = "start the server, or name the right address and credentials";
-            return vec![Check::failed(Finding::BrokerUnreachable, "broker", format!("{error:#}"), remedy)];
+            return Ok(vec![Check::failed(Finding::BrokerUnreachable, "broker", format!("{error:#}"), remedy)]);
         }
     };
     let server = broker.client.server_info();
     let mut found =
         vec![Check::ok("broker", format!("connected to {}", target.nats_url)), checks::version(&server.version)];
     found.push(sync(monitor_url).await);
+    let expected = local.resolve(&broker).await?;
+    found.extend(expected.check.clone());
+    let declaration = &expected.submission.declaration;
     let stream = declaration.stream_name();
     let info = broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await;
     let away = info.as_ref().err().and_then(checks::jetstream);
@@ -51,7 +55,7 @@ pub(super) async fn all(
     found.push(permissions(&broker, declaration).await);
     found.extend(replies::check(&broker).await);
     if is_there {
-        found.extend(assets(&broker, declaration).await);
+        found.extend(assets(&broker, &expected).await);
     }
     let consumers = declaration.consumers.iter().filter(|_| is_there);
     let deliveries = join_all(consumers.map(|(service, config)| pulling(&broker, stream, service, config)));
@@ -61,7 +65,7 @@ pub(super) async fn all(
     found.extend(copies);
     found.extend(deliveries);
     found.extend(services);
-    found
+    Ok(found)
 }
 
 /// The copies of a busy stream are behind for moments, and only who stays behind is worth a word.
@@ -79,9 +83,9 @@ async fn copies(broker: &Broker, stream: &str, info: Option<Value>) -> Option<Ch
 }
 
 /// Streams, buckets and consumers against what is declared.
-async fn assets(broker: &Broker, declaration: &Declaration) -> Vec<Check> {
-    match streams::plan(broker, declaration).await {
-        Ok(plan) => checks::declared(&plan),
+async fn assets(broker: &Broker, expected: &Expected) -> Vec<Check> {
+    match streams::compare(broker, &expected.submission, &expected.installed, false).await {
+        Ok(report) => checks::declared(&report.plan),
         // The stream answered, and something beside it has nobody who could.
         Err(error) if matches!(error.downcast_ref(), Some(Failure::Unreachable(_))) => {
             vec![checks::jetstream_away(format!("{error:#}"))]

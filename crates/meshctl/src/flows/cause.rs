@@ -2,8 +2,8 @@
 
 mod words;
 
+use contracts::catalogue::{Reaction, ServiceEntry};
 use envelope::Timestamp;
-use events::catalogue::ServiceEntry;
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -122,8 +122,12 @@ pub(super) fn candidates<'a>(
     timeline: &'a Timeline,
     entry: Option<&'a ServiceEntry>,
 ) -> Vec<(&'a str, &'a TimelineFact)> {
-    let reactions = entry.into_iter().flat_map(|entry| &entry.reactions);
-    let able = reactions.filter(|reaction| reaction.emits.iter().any(|said| step.expect.contains(said)));
+    let reactions = || entry.into_iter().flat_map(|entry| &entry.reactions);
+    let settles = |reaction: &Reaction| reaction.emits.iter().any(|said| step.expect.contains(said));
+    // A subscriber need not declare what it publishes. Then it is known by the event that opens the step.
+    let is_declared = reactions().any(settles);
+    let is_likely = |reaction: &Reaction| reaction.emits.is_empty() && step.because_of.contains(&reaction.on);
+    let able = reactions().filter(|reaction| if is_declared { settles(reaction) } else { is_likely(reaction) });
     able.flat_map(|reaction| {
         let heard = timeline.facts.iter().filter(|fact| fact.fact() == reaction.on);
         heard.map(|fact| (reaction.subscriber.as_str(), fact))
@@ -138,13 +142,13 @@ fn decide(
     candidates: &[(&str, &TimelineFact)],
     sight: &Sight,
 ) -> Cause {
+    if !sight.alive && sight.unasked.is_none() {
+        return Cause::SubscriberDown;
+    }
     if candidates.is_empty() {
         let actions = entry.into_iter().flat_map(|entry| &entry.actions);
         let able = actions.filter(|action| action.emits.iter().any(|said| step.expect.contains(said)));
         return Cause::NoSubscriber { actions: able.map(|action| action.name.clone()).collect() };
-    }
-    if !sight.alive && sight.unasked.is_none() {
-        return Cause::SubscriberDown;
     }
     if let Some(cause) = unpublished(step, timeline, sight) {
         return cause;

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use events::catalogue::ServiceEntry;
+use contracts::catalogue::ServiceEntry;
 use serde::Deserialize;
 use serde_json::json;
 use uuid::Uuid;
 
 use super::cause::candidates;
+use super::read::STREAM;
 use super::timeline::Timeline;
 use crate::broker::{Broker, RequestError};
 use crate::control;
@@ -93,9 +94,18 @@ pub async fn gather(
     for (service, (events, keys)) in questions {
         let mut sight = seen(&heartbeats.remove(&service).unwrap_or_default());
         ask(broker, &service, &events, &keys, &mut sight).await;
+        if !sight.alive && is_mute(broker, &service).await {
+            sight.unasked = Some("its consumer says that it answers no control requests".to_owned());
+        }
         sights.insert(service, sight);
     }
     Ok(sights)
+}
+
+/// Whether a service is silent by design, as one in another language may be.
+async fn is_mute(broker: &Broker, service: &str) -> bool {
+    let info = broker.api(&format!("CONSUMER.INFO.{STREAM}.{service}"), &json!({})).await;
+    info.is_ok_and(|info| !crate::services::should_answer(&info["config"]["metadata"]))
 }
 
 /// What to ask each service: the facts, by what they are remembered under, that its subscribers hear, and the keys about which it owes something.

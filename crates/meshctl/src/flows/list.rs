@@ -8,6 +8,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::fact::spoken;
+use super::kinds::Kinds;
 use super::progress::Expected;
 use super::scan::{self, Scanned, Since};
 use super::state::FlowState;
@@ -70,6 +71,8 @@ struct Page {
 #[derive(Debug, Serialize)]
 pub(super) struct Summary {
     pub(super) flow_id: Uuid,
+    /// The key that it started from.
+    key: String,
     kind: Option<String>,
     pub(super) state: FlowState,
     anomalous: bool,
@@ -86,9 +89,9 @@ pub(super) struct Summary {
 }
 
 impl List {
-    pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
+    pub(super) async fn run(self, broker: &Broker, kinds: &Kinds, format: Format) -> anyhow::Result<Outcome> {
         let now = clock::now();
-        let scanned = scan::since(broker, self.selector.since.before(now), now).await?;
+        let scanned = scan::of_kinds(broker, kinds, self.selector.since.before(now), now).await?;
         format.print(&self.page(scanned, now))?;
         Ok(Outcome::Yes)
     }
@@ -135,6 +138,7 @@ impl Summary {
     pub(super) fn new(flow: &Timeline, now: Timestamp) -> Self {
         Self {
             flow_id: flow.flow_id,
+            key: flow.name(),
             kind: flow.kind.clone(),
             state: flow.state,
             anomalous: !flow.anomalies.is_empty(),
@@ -158,7 +162,8 @@ impl Summary {
 
 impl fmt::Display for Page {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.flows.iter().try_for_each(|flow| writeln!(f, "{flow}"))?;
+        let width = self.flows.iter().map(|flow| flow.key.len()).max().unwrap_or_default();
+        self.flows.iter().try_for_each(|flow| writeln!(f, "{:<width$}  {flow}", flow.key))?;
         if self.flows.is_empty() {
             writeln!(f, "no such flow")?;
         }
@@ -175,8 +180,7 @@ impl fmt::Display for Summary {
         let last = self.last_fact.as_deref().map(spoken).unwrap_or_default();
         let odd = if self.anomalous { ", anomalous" } else { "" };
         let line = format!(
-            "{}  {:<12}  {:>10}  {} facts, last {last}{odd}  {}",
-            self.flow_id,
+            "{:<12}  {:>10}  {} facts, last {last}{odd}  {}",
             self.state,
             duration(time),
             self.facts,

@@ -1,7 +1,7 @@
 //! Where a flow stands against its declaration. Pure.
 
+use contracts::flow::{Flow, Step};
 use envelope::Timestamp;
-use events::flow::{Flow, Step};
 use serde::Serialize;
 
 use super::timeline::TimelineFact;

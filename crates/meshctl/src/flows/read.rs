@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Context;
 use async_nats::jetstream::Message;
 use async_nats::jetstream::consumer::{DeliverPolicy, pull};
-use envelope::{Timestamp, bucket, ids};
+use envelope::{Timestamp, ids};
 use futures_util::StreamExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -13,6 +13,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::fact::StoredFact;
+use super::name::FlowName;
 use crate::broker::Broker;
 use crate::outcome::Failure;
 use crate::output::Progress;
@@ -42,6 +43,12 @@ pub(crate) async fn open(broker: &Broker, filter: &str, from: DeliverPolicy) -> 
     info(broker).await?;
     let stream = broker.jetstream.get_stream_no_info(STREAM).await?;
     stream.create_consumer(config).await.with_context(|| format!("cannot read the stream {STREAM}"))
+}
+
+/// Whether the stream holds anything that was stored before `time`.
+pub(super) async fn holds_older(broker: &Broker, time: Timestamp) -> anyhow::Result<bool> {
+    let state = info(broker).await?["state"].take();
+    Ok(state["messages"] != 0 && Timestamp::deserialize(&state["first_ts"]).is_ok_and(|first| first < time))
 }
 
 async fn info(broker: &Broker) -> anyhow::Result<Value> {
@@ -143,13 +150,25 @@ pub struct Found {
 /// # Errors
 /// When the stream cannot be read.
 pub async fn flow(broker: &Broker, flow_id: Uuid, most: u64) -> anyhow::Result<Found> {
-    let bucket = format!("evt.*.*.*.{}", bucket(&flow_id.to_string()));
-    let own = stored(open(broker, &bucket, since(flow_id)).await?, flow_id).await?;
+    named(broker, &flow_id.into(), most).await
+}
+
+/// The same by id or by key. A key that its own bucket does not hold is looked for further only among `most` events.
+///
+/// # Errors
+/// When the stream cannot be read.
+pub async fn named(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Result<Found> {
+    let flow_id = name.id();
+    let mut own = stored(open(broker, &name.subjects(), since(flow_id)).await?, flow_id).await?;
+    if name.may_be_derived() && own.iter().all(|fact| ids::flow(&fact.metadata.key) != flow_id) {
+        // They are in this bucket by chance, and the flow began in another.
+        own.clear();
+    }
     let first = own.first().map(|fact| fact.stream_sequence);
     let from = first.map_or(DeliverPolicy::All, |start_sequence| DeliverPolicy::ByStartSequence { start_sequence });
     let everything = open(broker, "evt.>", from).await?;
     let total = everything.cached_info().num_pending;
-    if first.is_some() && total > most {
+    if (first.is_some() || name.is_key()) && total > most {
         return Ok(Found { facts: own, unread: Some(total) });
     }
     Ok(Found { facts: stored(everything, flow_id).await?, unread: None })

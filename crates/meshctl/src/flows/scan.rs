@@ -9,11 +9,14 @@ use time::Duration;
 use uuid::Uuid;
 
 use super::fact::StoredFact;
+use super::kinds::Kinds;
 use super::read;
-use super::timeline::Timeline;
+use super::timeline::{Timeline, TimelineFact};
 use crate::broker::Broker;
+use crate::declarations;
 use crate::outcome::Failure;
 use crate::output::Progress;
+use crate::project::Project;
 
 /// Facts that are looked at together. All of them are in memory until their flows are told: half a gigabyte or so.
 const FACTS_MAX: u64 = 1_000_000;
@@ -79,6 +82,15 @@ impl FromStr for Since {
 /// # Errors
 /// When the stream cannot be read; a usage error when it has more since then than can be looked at.
 pub async fn since(broker: &Broker, start: Timestamp, now: Timestamp) -> anyhow::Result<Scanned> {
+    let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
+    of_kinds(broker, &Kinds::new(&declarations), start, now).await
+}
+
+/// The same by declarations that are at hand.
+///
+/// # Errors
+/// As [`since`].
+pub async fn of_kinds(broker: &Broker, kinds: &Kinds, start: Timestamp, now: Timestamp) -> anyhow::Result<Scanned> {
     let consumer = read::open(broker, "evt.>", DeliverPolicy::ByStartTime { start_time: start.as_offset() }).await?;
     let total = consumer.cached_info().num_pending;
     if total > FACTS_MAX {
@@ -108,19 +120,36 @@ pub async fn since(broker: &Broker, start: Timestamp, now: Timestamp) -> anyhow:
             }
         }
     }
-    Ok(told(flows, as_of, start, now))
+    let window = Window { start, is_whole_stream: !read::holds_older(broker, start).await?, as_of };
+    Ok(told(flows, kinds, window, now))
 }
 
-pub(super) fn told(flows: HashMap<Uuid, Vec<StoredFact>>, as_of: u64, start: Timestamp, now: Timestamp) -> Scanned {
-    let kinds = events::flow::all();
-    let tell = |(flow_id, facts): (Uuid, Vec<StoredFact>)| Timeline::new(flow_id, facts, &kinds, now);
-    let (flows, earlier): (Vec<Timeline>, Vec<Timeline>) =
-        flows.into_iter().filter_map(tell).partition(|flow| flow.kind.is_some() || !began_before(flow.flow_id, start));
-    Scanned { flows, as_of, begun_earlier: earlier.len() }
+/// The part of the stream that was read.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Window {
+    pub(super) start: Timestamp,
+    pub(super) is_whole_stream: bool,
+    pub(super) as_of: u64,
 }
 
-/// A time-ordered id tells when its flow began.
-fn began_before(flow_id: Uuid, start: Timestamp) -> bool {
-    let began = i64::try_from(ids::millis(flow_id)).unwrap_or(i64::MAX);
-    matches!(flow_id.get_version_num(), 7 | 8) && began < start.unix_millis()
+pub(super) fn told(flows: HashMap<Uuid, Vec<StoredFact>>, kinds: &Kinds, window: Window, now: Timestamp) -> Scanned {
+    let tell = |(flow_id, facts): (Uuid, Vec<StoredFact>)| Timeline::of(flow_id, facts, kinds, now);
+    let (earlier, flows): (Vec<Timeline>, Vec<Timeline>) =
+        flows.into_iter().filter_map(tell).partition(|flow| flow.kind.is_none() && began_before(flow, kinds, window));
+    Scanned { flows, as_of: window.as_of, begun_earlier: earlier.len() }
+}
+
+/// Whether a flow whose entry event was not read has it before the window.
+fn began_before(flow: &Timeline, kinds: &Kinds, window: Window) -> bool {
+    let is_earlier = |id: Uuid| {
+        let made = i64::try_from(ids::millis(id)).unwrap_or(i64::MAX);
+        matches!(id.get_version_num(), 7 | 8).then_some(made < window.start.unix_millis())
+    };
+    // A time-ordered flow id tells. Else the id of a reaction has the time of the request behind it, and a later request, such as
+    // a cancellation, is known by being part of a declared flow.
+    let is_sequel = |first: &TimelineFact| match first.caused_by {
+        Some(_) => is_earlier(first.occurrence_id).unwrap_or(true),
+        None => kinds.mentions(first.fact()),
+    };
+    is_earlier(flow.flow_id).unwrap_or_else(|| !window.is_whole_stream && flow.facts.first().is_some_and(is_sequel))
 }

@@ -4,9 +4,9 @@ use std::fmt;
 
 use clap::ValueEnum;
 use envelope::Timestamp;
-use events::flow::Flow;
 use serde::Serialize;
 
+use super::kinds::Kind;
 use super::progress::Expected;
 use super::timeline::TimelineFact;
 
@@ -54,16 +54,16 @@ impl fmt::Display for FlowState {
 
 /// The state at `now` of a flow with these facts, of which these steps are open and these ends have come.
 pub(super) fn of(
-    flow: Option<&Flow>,
+    kind: Option<&Kind>,
     facts: &[TimelineFact],
     expected: &[Expected],
     ended_with: &[String],
     now: Timestamp,
 ) -> FlowState {
-    let (Some(flow), Some(first)) = (flow, facts.first()) else { return FlowState::Undeclared };
+    let (Some(Kind { flow, setbacks }), Some(first)) = (kind, facts.first()) else { return FlowState::Undeclared };
+    let is_set_back = facts.iter().any(|fact| setbacks.contains(fact.fact()));
     if expected.is_empty() && !ended_with.is_empty() {
-        let cancelled = ended_with.iter().any(|end| turns_back(flow, end));
-        return if cancelled { FlowState::Cancelled } else { FlowState::Completed };
+        return if is_set_back { FlowState::Cancelled } else { FlowState::Completed };
     }
     let age = now.unix_millis() - first.time.unix_millis();
     let deadline = flow.deadline().and_then(|deadline| i64::try_from(deadline.as_millis()).ok());
@@ -71,20 +71,9 @@ pub(super) fn of(
         FlowState::Stuck
     } else if expected.iter().any(|step| step.due_in_ms < 0) {
         FlowState::Late
-    } else if facts.iter().any(|fact| turns_back(flow, fact.fact())) {
+    } else if is_set_back {
         FlowState::Compensating
     } else {
         FlowState::Running
     }
-}
-
-/// Whether a fact leads to the undoing of what was done: something is owed only given it, or nothing but an end that is
-/// itself of that kind.
-fn turns_back(flow: &Flow, fact: &str) -> bool {
-    let given = |fact: &str| flow.steps.iter().any(|step| step.given.as_deref() == Some(fact));
-    if given(fact) {
-        return true;
-    }
-    let mut only = flow.steps.iter().filter(|step| step.after == fact && step.given.is_none()).peekable();
-    only.peek().is_some() && only.all(|step| step.expect.iter().all(|end| flow.terminal.contains(end) && given(end)))
 }

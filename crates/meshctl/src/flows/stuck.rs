@@ -4,25 +4,29 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use clap::Args;
+use contracts::catalogue::ServiceEntry;
 use envelope::Timestamp;
-use events::catalogue::ServiceEntry;
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::cause::{self, Cause, Why};
 use super::evidence::{self, Sight};
 use super::fact::spoken;
+use super::kinds::Kinds;
 use super::scan::{self, Scanned, Since};
 use super::state::FlowState;
+use super::stopped::{self, Stopped};
 use super::text::duration;
 use super::timeline::Timeline;
+use super::uncovered::{self, Uncovered, is_uncovered};
 use crate::broker::Broker;
 use crate::clock;
+use crate::declarations::Declarations;
 use crate::outcome::Outcome;
 use crate::output::Format;
 
 /// Flows that are named of one group.
-const NAMED: usize = 100;
+pub(super) const NAMED: usize = 100;
 /// Of these, people see so many.
 const SHOWN: usize = 3;
 
@@ -51,6 +55,9 @@ pub(super) struct Report {
     /// Flows that do not go on.
     flows: usize,
     groups: Vec<Group>,
+    /// Flows of which nothing can be said, by the declaration that is missing.
+    uncovered: Vec<Uncovered>,
+    stopped: Vec<Stopped>,
 }
 
 /// Flows that do not go on for one cause.
@@ -66,20 +73,36 @@ pub(super) struct Group {
     pub(super) newest: Timestamp,
     /// The oldest hundred.
     pub(super) flow_ids: Vec<Uuid>,
+    /// The keys that those started from.
+    keys: Vec<String>,
     #[serde(skip)]
     age_ms: i64,
 }
 
 impl Stuck {
-    pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
-        let now = clock::now();
-        let services = events::catalogue::services()?;
-        let mut scanned = scan::since(broker, self.since.before(now), now).await?;
-        scanned.flows.retain(|flow| flow.state.is_open());
-        let sights = evidence::gather(broker, &scanned.flows, &services).await?;
-        let report = self.report(scanned, &services, &sights, now);
+    pub(super) async fn run(
+        self,
+        broker: &Broker,
+        declarations: &Declarations,
+        format: Format,
+    ) -> anyhow::Result<Outcome> {
+        let (now, services) = (clock::now(), &declarations.catalogue.services);
+        let mut scanned = scan::of_kinds(broker, &Kinds::new(declarations), self.since.before(now), now).await?;
+        scanned.flows.retain(|flow| flow.state.is_open() || is_uncovered(flow));
+        let (sights, mut stopped) =
+            tokio::try_join!(evidence::gather(broker, &scanned.flows, services), stopped::find(broker))?;
+        stopped.retain(|stopped| self.service.as_ref().is_none_or(|service| stopped.service == *service));
+        let report = Report { stopped, ..self.report(scanned, services, &sights, now) };
         format.print(&report)?;
-        Ok(Outcome::from_answer(report.groups.is_empty()))
+        Ok(Outcome::from_answer(report.is_fine()))
+    }
+
+    /// Who owes an uncovered flow anything is not known, so it concerns whoever publishes or consumes one of its events.
+    fn concerns(&self, flow: &Timeline, services: &[ServiceEntry]) -> bool {
+        let Some(service) = &self.service else { return true };
+        let mut reactions =
+            services.iter().filter(|entry| entry.service == *service).flat_map(|entry| &entry.reactions);
+        flow.facts.iter().any(|fact| fact.service == *service) || reactions.any(|reaction| flow.has(&reaction.on))
     }
 
     /// What holds up the flows that are open.
@@ -90,20 +113,30 @@ impl Stuck {
         sights: &BTreeMap<String, Sight>,
         now: Timestamp,
     ) -> Report {
-        let Scanned { flows, as_of, begun_earlier } = open;
+        let Scanned { mut flows, as_of, begun_earlier } = open;
+        flows.sort_by_key(|flow| flow.started_at.unix_millis());
+        let uncovered =
+            uncovered::groups(flows.iter().filter(|flow| is_uncovered(flow) && self.concerns(flow, services)));
         let mut explained: Vec<(Timeline, Vec<Why>)> = Vec::new();
         for flow in flows {
             let mut whys = cause::of(&flow, services, |service| sights.get(service).cloned().unwrap_or_default());
             whys.retain(|why| self.service.as_ref().is_none_or(|service| why.service == *service));
             let overdue = matches!(flow.state, FlowState::Late | FlowState::Stuck);
-            // The only way on may be behind a dead letter before anything is late.
-            if !whys.is_empty() && (self.open || overdue || whys.iter().any(|why| why.cause.needs_a_person())) {
+            // The only way on may be behind a dead letter or a stopped service before anything is late.
+            let is_blocked = whys.iter().any(|why| why.cause.needs_a_person() || why.cause == Cause::SubscriberDown);
+            if !whys.is_empty() && (self.open || overdue || is_blocked) {
                 explained.push((flow, whys));
             }
         }
-        explained.sort_by_key(|(flow, _)| flow.started_at.unix_millis());
         let flows = explained.len();
-        Report { since: self.since.before(now), begun_earlier, as_of, flows, groups: groups(explained, now) }
+        let groups = groups(explained, now);
+        Report { since: self.since.before(now), begun_earlier, as_of, flows, groups, uncovered, stopped: Vec::new() }
+    }
+}
+
+impl Report {
+    fn is_fine(&self) -> bool {
+        self.groups.is_empty() && self.uncovered.is_empty() && self.stopped.is_empty()
     }
 }
 
@@ -121,12 +154,14 @@ fn groups(explained: Vec<(Timeline, Vec<Why>)>, now: Timestamp) -> Vec<Group> {
                 oldest: flow.started_at,
                 newest: flow.started_at,
                 flow_ids: Vec::new(),
+                keys: Vec::new(),
                 age_ms: now.unix_millis() - flow.started_at.unix_millis(),
             });
             group.count += 1;
             group.newest = flow.started_at;
             if group.flow_ids.len() < NAMED {
                 group.flow_ids.push(flow.flow_id);
+                group.keys.push(flow.name());
             }
         }
     }
@@ -163,14 +198,22 @@ pub(super) fn normal(text: &str) -> String {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.flows {
-            0 => writeln!(f, "every flow that began since {} goes on", self.since)?,
-            flows => writeln!(f, "{flows} flows that began since {} do not go on", self.since)?,
+        let (since, uncovered) = (self.since, self.uncovered.iter().map(|group| group.count).sum::<usize>());
+        if self.is_fine() {
+            writeln!(f, "every flow that began since {since} goes on")?;
         }
+        if self.flows > 0 {
+            writeln!(f, "{} flows that began since {since} do not go on", self.flows)?;
+        }
+        if uncovered > 0 {
+            writeln!(f, "{uncovered} flows since {since} are covered by no declaration, and may be stuck")?;
+        }
+        self.stopped.iter().try_for_each(|stopped| writeln!(f, "{stopped}"))?;
         if self.begun_earlier > 0 {
             writeln!(f, "{} that began earlier were not looked at: name an earlier --since", self.begun_earlier)?;
         }
-        self.groups.iter().try_for_each(|group| write!(f, "\n{group}"))
+        self.groups.iter().try_for_each(|group| write!(f, "\n{group}"))?;
+        self.uncovered.iter().try_for_each(|group| write!(f, "\n{group}"))
     }
 }
 
@@ -186,12 +229,15 @@ impl fmt::Display for Group {
             duration(self.age_ms)
         )?;
         writeln!(f, "  {}", self.cause)?;
-        for flow in self.flow_ids.iter().take(SHOWN) {
-            writeln!(f, "  {flow}")?;
-        }
-        if self.count > SHOWN {
-            writeln!(f, "  and {} more", self.count - SHOWN)?;
-        }
-        Ok(())
+        some_of(f, &self.keys, self.count)
     }
+}
+
+/// The first few of `count` flows, one a line.
+pub(super) fn some_of(f: &mut fmt::Formatter<'_>, keys: &[String], count: usize) -> fmt::Result {
+    keys.iter().take(SHOWN).try_for_each(|key| writeln!(f, "  {key}"))?;
+    if count > SHOWN {
+        writeln!(f, "  and {} more", count - SHOWN)?;
+    }
+    Ok(())
 }

@@ -1,26 +1,28 @@
 //! `flows tail`: facts as they are stored, one a line.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use clap::Args;
-use envelope::{DecodeError, Timestamp, bucket};
+use envelope::{DecodeError, Timestamp, ids};
 use serde::Serialize;
 use serde_json::Value;
 use uuid::Uuid;
 
 use super::fact::{StoredFact, spoken};
-use super::phrase::phrase;
+use super::name::FlowName;
+use super::phrase::summary;
 use super::read::Following;
 use crate::broker::Broker;
 use crate::outcome::Outcome;
-use crate::output::{Format, reader_gone, say};
+use crate::output::{Escaped, Format, reader_gone, say};
 
 /// What to follow.
 #[derive(Debug, Clone, Args)]
 pub struct Tail {
-    /// Only the facts of this flow that are about it: of an order, its id
-    #[arg(long, value_name = "ORDER_ID")]
-    flow: Option<Uuid>,
+    /// Only the events of this flow that are about its own key: that key, such as an order id or a booking code, or the flow's id
+    #[arg(long, value_name = "KEY")]
+    flow: Option<FlowName>,
     /// Begin with everything that is stored, instead of what comes next
     #[arg(long)]
     all: bool,
@@ -39,6 +41,7 @@ struct Line {
     /// Shared by the majors in which one occurrence is told; nothing when there is one.
     occurrence_id: Option<Uuid>,
     flow_id: Uuid,
+    key: String,
     caused_by: Option<Uuid>,
     #[serde(rename = "type")]
     event_type: String,
@@ -47,12 +50,19 @@ struct Line {
     data: Value,
     #[serde(skip)]
     fact: String,
+    #[serde(skip)]
+    summary: String,
 }
 
 impl Tail {
-    pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
-        // Those share the bucket of its id.
-        let filter = self.flow.map_or("evt.>".to_owned(), |flow| format!("evt.*.*.*.{}", bucket(&flow.to_string())));
+    pub(super) async fn run(
+        self,
+        broker: &Broker,
+        personal: &BTreeSet<String>,
+        format: Format,
+    ) -> anyhow::Result<Outcome> {
+        let flow_id = self.flow.as_ref().map(FlowName::id);
+        let filter = self.flow.filter(|flow| !flow.may_be_derived()).map_or("evt.>".to_owned(), |flow| flow.subjects());
         let mut messages = match self.all {
             true => Following::from_the_first(broker, &filter).await?,
             false => Following::from_now_on(broker, &filter).await?,
@@ -68,8 +78,8 @@ impl Tail {
                 () = reader_gone() => return Ok(Outcome::Yes),
             };
             match StoredFact::read(&message) {
-                Ok(fact) if self.flow.is_none_or(|flow| flow == fact.metadata.correlation_id) => {
-                    format.print_line(&Line::new(fact))?;
+                Ok(fact) if flow_id.is_none_or(|flow| flow == fact.metadata.correlation_id) => {
+                    format.print_line(&Line::new(fact, personal))?;
                     left -= 1;
                 }
                 Ok(_) => {}
@@ -87,7 +97,7 @@ fn told(error: &DecodeError) -> String {
 }
 
 impl Line {
-    fn new(fact: StoredFact) -> Self {
+    fn new(fact: StoredFact, personal: &BTreeSet<String>) -> Self {
         Self {
             stream_sequence: fact.stream_sequence,
             stored_at: fact.stored_at,
@@ -100,6 +110,8 @@ impl Line {
             service: fact.service().to_owned(),
             speaker: fact.speaker().to_owned(),
             fact: fact.fact(),
+            summary: summary(&fact.data, &fact.metadata.key, personal),
+            key: fact.metadata.key,
             data: fact.data,
         }
     }
@@ -107,8 +119,9 @@ impl Line {
 
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { stored_at, flow_id, service, fact, data, .. } = self;
-        let line = format!("{stored_at}  {flow_id}  {service:<10}  {:<17}  {}", spoken(fact), phrase(data));
+        let Self { stored_at, flow_id, key, service, fact, summary, .. } = self;
+        let flow = if ids::flow(key) == *flow_id { key } else { &flow_id.to_string() };
+        let line = format!("{stored_at}  {flow}  {service:<10}  {:<17}  {}", spoken(fact), Escaped(summary));
         f.write_str(line.trim_end())
     }
 }

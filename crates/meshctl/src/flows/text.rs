@@ -5,13 +5,14 @@ use std::fmt;
 use super::fact::spoken;
 use super::progress::Expected;
 use super::timeline::{Timeline, TimelineFact};
+use crate::output::Escaped;
 
 /// A fact that was stored this much later than it happened is worth a remark: its outbox was held up.
 const HELD_UP_MS: i64 = 1_000;
 
 impl fmt::Display for Timeline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{} {}: {}", self.kind.as_deref().unwrap_or("flow"), self.flow_id, state(self))?;
+        writeln!(f, "{} {}: {}", self.kind.as_deref().unwrap_or("flow"), self.name(), state(self))?;
         writeln!(f)?;
         let rows: Vec<[String; 5]> = self.facts.iter().map(row).collect();
         let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default();
@@ -48,6 +49,7 @@ fn state(timeline: &Timeline) -> String {
     let mut state = match (timeline.finished, ends.is_empty()) {
         (true, _) => format!("finished with {}", ends.join(" and ")),
         (false, false) => format!("{}, not finished", ends.join(" and ")),
+        (false, true) if timeline.kind.is_none() => "not covered by any declared flow,".to_owned(),
         (false, true) => "not finished".to_owned(),
     };
     state += &format!(" after {}, {facts} {}", duration(timeline.duration_ms), plural(facts, "fact"));
@@ -60,7 +62,13 @@ fn state(timeline: &Timeline) -> String {
 fn row(fact: &TimelineFact) -> [String; 5] {
     let name = format!("{}{}", "  ".repeat(fact.depth), spoken(fact.fact()));
     let sign = if fact.delay_ms < 0 { "" } else { "+" };
-    [format!("{sign}{}", duration(fact.delay_ms)), fact.service.clone(), name, fact.phrase.clone(), why(fact)]
+    [
+        format!("{sign}{}", duration(fact.delay_ms)),
+        fact.service.clone(),
+        name,
+        Escaped(&fact.phrase).to_string(),
+        why(fact),
+    ]
 }
 
 /// Who spoke, because of what, and what is odd about it.

@@ -2,16 +2,19 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use envelope::Timestamp;
+use contracts::flow::Flow;
+use envelope::{Timestamp, ids};
 use serde::Serialize;
 use serde_json::Value;
 use uuid::Uuid;
 
 use super::fact::{StoredFact, spoken};
+use super::kinds::Kinds;
 use super::occurrence::{Occurrence, Twin, fold};
-use super::phrase::phrase;
+use super::phrase::summary;
 use super::progress::{self, Expected};
 use super::state::{self, FlowState};
+use crate::catalogue::Catalogue;
 
 /// One flow.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -105,20 +108,26 @@ impl TimelineFact {
 }
 
 impl Timeline {
-    /// Tells the flow `flow_id` out of its facts, as it stands at `now`. Nothing when there is no fact of it.
-    pub fn new(flow_id: Uuid, facts: Vec<StoredFact>, flows: &[events::flow::Flow], now: Timestamp) -> Option<Self> {
+    /// As [`Timeline::of`] where only the flows are known, so that failures and compensations are inferred from their steps.
+    pub fn new(flow_id: Uuid, facts: Vec<StoredFact>, flows: &[Flow], now: Timestamp) -> Option<Self> {
+        Self::of(flow_id, facts, &Kinds::of(&Catalogue { services: Vec::new(), flows: flows.to_vec() }), now)
+    }
+
+    /// The flow `flow_id` as it stands at `now`. Nothing when none of the events is of it.
+    pub fn of(flow_id: Uuid, facts: Vec<StoredFact>, kinds: &Kinds, now: Timestamp) -> Option<Self> {
         let mut facts: Vec<StoredFact> =
             facts.into_iter().filter(|fact| fact.metadata.correlation_id == flow_id).collect();
         facts.sort_by_key(|fact| fact.stream_sequence);
         let occurrences = fold(facts);
         let started_at = occurrences.first()?.fact.metadata.time;
-        let told = tell(&occurrences, started_at);
-        let flow = told.iter().find_map(|fact| flows.iter().find(|flow| flow.entry == fact.fact()));
+        let told = tell(&occurrences, started_at, kinds);
+        let kind = told.iter().find_map(|fact| kinds.begun_by(fact.fact()));
+        let flow = kind.map(|kind| &kind.flow);
         let (expected, ended_with) = flow.map(|flow| progress::of(flow, &told, now)).unwrap_or_default();
         Some(Self {
             flow_id,
             kind: flow.map(|flow| flow.name.clone()),
-            state: state::of(flow, &told, &expected, &ended_with, now),
+            state: state::of(kind, &told, &expected, &ended_with, now),
             finished: !ended_with.is_empty() && expected.is_empty(),
             duration_ms: told.iter().map(|fact| fact.delay_ms).max().unwrap_or_default(),
             anomalies: anomalies(flow_id, &told, &ended_with, Causes::AllRead),
@@ -136,13 +145,19 @@ impl Timeline {
         Self { anomalies, unread: Some(unread), ..self }
     }
 
+    /// What people call it: the key that it started from, else its id.
+    pub fn name(&self) -> String {
+        let own = self.facts.iter().find(|fact| ids::flow(&fact.key) == self.flow_id);
+        own.map_or_else(|| self.flow_id.to_string(), |fact| fact.key.clone())
+    }
+
     /// Whether a fact of this name, `<domain>.<fact>`, is in it.
     pub fn has(&self, fact: &str) -> bool {
         self.facts.iter().any(|told| told.fact() == fact)
     }
 }
 
-fn tell(occurrences: &[Occurrence], started_at: Timestamp) -> Vec<TimelineFact> {
+fn tell(occurrences: &[Occurrence], started_at: Timestamp, kinds: &Kinds) -> Vec<TimelineFact> {
     let messages = occurrences.iter().flat_map(Occurrence::messages);
     let by_id: HashMap<Uuid, &StoredFact> = messages.map(|fact| (fact.metadata.id, fact)).collect();
     let tell_one = |occurrence: &Occurrence| {
@@ -163,7 +178,7 @@ fn tell(occurrences: &[Occurrence], started_at: Timestamp) -> Vec<TimelineFact> 
             caused_by: metadata.causation_id,
             because_of: metadata.causation_id.and_then(|cause| by_id.get(&cause)).map(|cause| cause.fact()),
             depth: depth(fact, &by_id),
-            phrase: phrase(&fact.data),
+            phrase: summary(&fact.data, &metadata.key, &kinds.personal_fields),
             data: fact.data.clone(),
             twins: occurrence.twins(),
             duplicates: occurrence.duplicates.clone(),
@@ -214,7 +229,6 @@ fn misnumbered(flow_id: Uuid, facts: &[TimelineFact]) -> Vec<String> {
     for fact in facts {
         numbers.entry((fact.service.as_str(), fact.key.as_str())).or_default().extend(fact.key_sequences());
     }
-    let own_key = flow_id.to_string();
     let mut found = Vec::new();
     for ((service, key), mut seen) in numbers {
         seen.sort_unstable();
@@ -222,7 +236,7 @@ fn misnumbered(flow_id: Uuid, facts: &[TimelineFact]) -> Vec<String> {
             match pair[1] - pair[0] {
                 0 => found.push(format!("{service} gave the number {} to two facts", pair[0])),
                 1 => {}
-                _ if key != own_key => {}
+                _ if ids::flow(key) != flow_id => {}
                 2 => found.push(format!("fact number {} of {service} is not in the stream", pair[0] + 1)),
                 _ => found.push(format!(
                     "facts number {} to {} of {service} are not in the stream",

@@ -5,7 +5,7 @@ mod undo;
 
 use std::fmt;
 
-use events::OutcomeKind;
+use contracts::OutcomeKind;
 use serde::Serialize;
 
 use super::model::Graph;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use events::OutcomeKind;
+use contracts::OutcomeKind;
 
 use super::model::{FactNode, Graph, Speaker};
 use crate::flows::fact::spoken;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use events::OutcomeKind;
-use events::flow::Flow;
+use contracts::OutcomeKind;
+use contracts::flow::Flow;
 use serde::Serialize;
 
 use super::paths::{Edges, components};
@@ -136,7 +136,7 @@ fn facts(catalogue: &Catalogue) -> Vec<FactNode> {
 }
 
 fn speakers(catalogue: &Catalogue) -> Vec<Speaker> {
-    let of = |entry: &events::catalogue::ServiceEntry| -> Vec<Speaker> {
+    let of = |entry: &contracts::catalogue::ServiceEntry| -> Vec<Speaker> {
         let actions = entry.actions.iter().map(|action| Speaker {
             service: entry.service.clone(),
             name: action.name.clone(),

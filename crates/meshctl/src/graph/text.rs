@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use events::OutcomeKind;
+use contracts::OutcomeKind;
 
 use super::check::Finding;
 use super::draw::services;

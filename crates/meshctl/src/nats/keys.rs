@@ -13,9 +13,10 @@ use nkeys::KeyPair;
 use serde::Serialize;
 
 use crate::credentials::Credentials;
+use crate::declarations::Sources;
 use crate::outcome::Outcome;
 use crate::output::Format;
-use crate::streams::{self, Folder};
+use crate::streams::Folder;
 
 /// For whom, and where.
 #[derive(Debug, Clone, Args)]
@@ -42,13 +43,20 @@ struct Authorization {
     public_keys: BTreeMap<String, [String; 1]>,
 }
 
+impl Keys {
+    /// Whether flags say who the users are.
+    pub(super) fn names_users(&self) -> bool {
+        !self.user.is_empty() || self.folder.dir.is_some()
+    }
+}
+
 /// Makes what is missing and prints the public keys.
 ///
 /// # Errors
 /// When a seed cannot be read or written.
-pub(super) fn run(Keys { seeds, user, folder }: &Keys) -> anyhow::Result<Outcome> {
+pub(super) fn run(Keys { seeds, user, folder }: &Keys, sources: &Sources) -> anyhow::Result<Outcome> {
     let users = match user.as_slice() {
-        [] => streams::load(folder.dir.as_deref())?.users.into_iter().map(|user| user.name).collect(),
+        [] => super::declaration(folder, sources)?.users.into_iter().map(|user| user.name).collect(),
         chosen => chosen.to_vec(),
     };
     // A file for Helm either way.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::Project;
 use crate::catalogue::Catalogue;
 use crate::declaration::{Config, Declaration, Users, folder};
+use crate::json::read_json;
 use crate::permissions;
 
 const DEFAULT_STREAM: &str = include_str!("../../../../nats/stream.json");
@@ -32,7 +33,7 @@ impl Project {
         let (stream, users) = (self.nats.join("stream.json"), self.nats.join("users.json"));
         let mut side_streams = folder::side_streams(&self.nats.join("streams"))?;
         let stream: Config = if stream.is_file() {
-            folder::read(&stream)?
+            read_json(&stream)?
         } else {
             side_streams.entry("OPS".to_owned()).or_insert(serde_json::from_str(DEFAULT_OPS_STREAM)?);
             serde_json::from_str(DEFAULT_STREAM)?
@@ -42,7 +43,7 @@ impl Project {
             side_streams,
             consumers: folder::consumers(&self.nats.join("consumers"))?,
             buckets: folder::buckets(&self.nats.join("buckets"))?,
-            users: if users.is_file() { folder::read::<Users>(&users)?.users } else { Vec::new() },
+            users: if users.is_file() { read_json::<Users>(&users)?.users } else { Vec::new() },
         };
         self.add_missing_users(&mut declaration)?;
         Ok(declaration)

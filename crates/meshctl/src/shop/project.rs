@@ -3,17 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use include_dir::{Dir, include_dir};
+use include_dir::Dir;
 
 use super::services;
+use crate::declarations::shop;
 use crate::project::{FILE, Project};
 use crate::source::{self, Source};
 
 const MESH_TOML: &[u8] = include_bytes!("../../../../mesh.toml");
-static FOLDERS: [(&str, Dir<'_>); 2] = [
-    ("nats", include_dir!("$CARGO_MANIFEST_DIR/../../nats")),
-    ("events/catalogue", include_dir!("$CARGO_MANIFEST_DIR/../../events/catalogue")),
-];
 
 /// The checkout's shop for a program that was built there, so that changes to its code show; else the one that is built in.
 pub(crate) fn load() -> anyhow::Result<Project> {
@@ -21,7 +18,8 @@ pub(crate) fn load() -> anyhow::Result<Project> {
         return Project::load(&checkout);
     }
     let mut files = BTreeMap::from([(PathBuf::from(FILE), MESH_TOML.to_vec())]);
-    FOLDERS.iter().for_each(|(path, folder)| add(Path::new(path), folder, &mut files));
+    add(Path::new("nats"), &shop::NATS, &mut files);
+    files.extend(shop::contracts()?.files.into_iter().map(|(name, bytes)| (Path::new("events").join(name), bytes)));
     let mut project = Project::load(&testkit::install::files("shop", &files)?)?;
     services::without_cargo(&mut project.services)?;
     Ok(project)

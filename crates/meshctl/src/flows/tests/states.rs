@@ -3,8 +3,14 @@
 use std::collections::HashMap;
 
 use super::*;
+use crate::catalogue::Catalogue;
+use crate::flows::kinds::Kinds;
 use crate::flows::scan::{self, Since};
 use crate::flows::state::FlowState;
+
+fn shop() -> Kinds {
+    Kinds::of(&Catalogue::built_in().unwrap())
+}
 
 fn declined() -> Said {
     Said { event_type: "payments.payment_declined.v1", ..processed() }
@@ -24,8 +30,10 @@ fn confirmed() -> Said {
 
 /// The state at `now_ms` of a flow with these facts, in this order.
 fn state(facts: &[Said], now_ms: i64) -> FlowState {
-    let stored = (1..).zip(facts).map(|(place, fact)| fact.stored(place, fact.at_ms)).collect();
-    told(stored, now_ms).state
+    let stored: Vec<_> = (1..).zip(facts).map(|(place, fact)| fact.stored(place, fact.at_ms)).collect();
+    let state = Timeline::of(ORDER, stored.clone(), &shop(), at(now_ms)).unwrap().state;
+    assert_eq!(told(stored, now_ms).state, state, "without the catalogue");
+    state
 }
 
 /// Steps are due after 30 s, the order after 120 s (`events/src/flow.rs`).
@@ -74,12 +82,14 @@ fn a_while_tells_the_flows_that_began_in_it_and_counts_the_others() {
     };
     let id_ms = i64::try_from(envelope::ids::millis(ORDER)).unwrap();
     let (before, after) = (at(id_ms - START_MS - 1), at(id_ms - START_MS + 1));
-    let whole = scan::told(facts(vec![created(), processed()]), 2, before, began);
+    let scan =
+        |facts, start| scan::told(facts, &shop(), scan::Window { start, is_whole_stream: false, as_of: 2 }, began);
+    let whole = scan(facts(vec![created(), processed()]), before);
     assert_eq!((whole.flows.len(), whole.begun_earlier), (1, 0));
-    let part = scan::told(facts(vec![processed()]), 2, after, began);
+    let part = scan(facts(vec![processed()]), after);
     assert_eq!((part.flows.len(), part.begun_earlier), (0, 1));
     // It began in the while and its first fact is not there: that is told, and not hidden as earlier.
-    let lost = scan::told(facts(vec![processed()]), 2, before, began);
+    let lost = scan(facts(vec![processed()]), before);
     assert_eq!((lost.flows.len(), lost.begun_earlier), (1, 0));
 }
 
@@ -93,4 +103,19 @@ fn times_are_said_as_people_say_them() {
     for text in ["", "h", "2", "-2h", "2w", "yesterday", "1.5h", "2026-01-31", "ü"] {
         assert!(text.parse::<Since>().is_err(), "{text}");
     }
+}
+
+#[test]
+fn a_flow_whose_id_has_no_time_began_earlier_only_if_the_stream_is_older_and_its_first_event_is_a_sequel() {
+    let flow_id = envelope::ids::flow("BK-1");
+    let begun_earlier = |event: Said, is_whole_stream| {
+        let mut event = event.stored(1, 0);
+        event.metadata.correlation_id = flow_id;
+        let window = scan::Window { start: at(0), is_whole_stream, as_of: 1 };
+        scan::told(HashMap::from([(flow_id, vec![event])]), &shop(), window, at(0)).begun_earlier
+    };
+    let later_request = || Said { cause: None, ..cancelled() };
+    assert_eq!((begun_earlier(processed(), false), begun_earlier(later_request(), false)), (1, 1));
+    assert_eq!((begun_earlier(processed(), true), begun_earlier(later_request(), true)), (0, 0));
+    assert_eq!(begun_earlier(Said { event_type: "visas.visa_requested.v1", ..created() }, false), 0);
 }

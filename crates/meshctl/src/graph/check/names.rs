@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use events::OutcomeKind;
-use events::catalogue::Reaction;
+use contracts::OutcomeKind;
+use contracts::catalogue::Reaction;
 
 use super::Finding;
 use crate::catalogue::Catalogue;

@@ -1,6 +1,6 @@
 //! Effects that stay although their flow failed.
 
-use events::OutcomeKind;
+use contracts::OutcomeKind;
 
 use super::Finding;
 use crate::flows::fact::spoken;

@@ -1,6 +1,5 @@
 //! The files against the types that this program was built with. Only for the contracts of this repository.
 
-use std::fs;
 use std::path::Path;
 
 use envelope::{DecodeError, EventType, RawMessage, Subject};
@@ -9,9 +8,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::catalogue::{json_files, read_json};
 use crate::contracts::folder::{ContractFolder, SampleFile};
 use crate::graph::Finding;
+use crate::json::{json_files, read_json};
 
 /// One message of the hostile corpus.
 #[derive(Deserialize)]
@@ -40,7 +39,7 @@ pub fn check(folder: &ContractFolder) -> anyhow::Result<Vec<Finding>> {
     let generated =
         [("asyncapi.json", events::asyncapi::document()?), ("flows.json", serde_json::to_value(events::flow::all())?)];
     for (name, value) in generated {
-        if fs::read(folder.path.join(name)).ok().and_then(|text| serde_json::from_slice(&text).ok()) != Some(value) {
+        if read_json(&folder.path.join(name)).ok() != Some(value) {
             findings.push(Finding::error(
                 "stale",
                 name,

@@ -1,0 +1,144 @@
+//! Where a command gets its declarations when no flag names them: from the running mesh, else from the project, else from the
+//! shop.
+//!
+//! [`of_mesh`] serves the commands that read a mesh, `Sources` those that also work without one, and `Submission` those that
+//! compare a mesh with what an owner declares.
+
+mod installed;
+pub(crate) mod shop;
+mod sources;
+pub(crate) mod store;
+mod submission;
+
+use std::collections::BTreeSet;
+use std::sync::Once;
+
+use contracts::catalogue::ServiceEntry;
+use serde_json::json;
+
+pub(crate) use installed::{Installed, Record, asset};
+pub(crate) use sources::{Contracts, Sources};
+pub(crate) use submission::Submission;
+
+use crate::broker::Broker;
+use crate::catalogue::Catalogue;
+use crate::contracts::files::ContractFiles;
+use crate::flows::read::STREAM;
+use crate::output::say;
+use crate::permissions;
+use crate::project::{self, Project};
+
+/// What is declared about the events of a mesh, by all of its owners together.
+#[derive(Debug, Clone, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Declarations {
+    /// Services and flows.
+    pub catalogue: Catalogue,
+    /// The names of the fields that hold personal data.
+    pub personal_fields: BTreeSet<String>,
+}
+
+/// The declarations of a running mesh.
+///
+/// They are what `streams apply` installed there. The project stands in when nothing is installed, and adds its services where
+/// they run without having been installed. The shop comes last, with a line on standard error.
+///
+/// # Errors
+/// When the mesh does not answer, or a declaration cannot be read.
+pub async fn of_mesh(broker: &Broker, project: Option<&Project>) -> anyhow::Result<Declarations> {
+    let installed = store::read(broker).await?;
+    let own = project.map(files_of).transpose()?;
+    let mut all = running(broker, &installed, own.as_ref()).await?;
+    if all.is_empty() && installed.is_empty() {
+        all.push(fall_back(shop::contracts)?);
+    } else if all.is_empty() {
+        say("no catalogue is installed in this mesh: run `meshctl streams apply` in each project");
+    }
+    let mut declarations = Declarations::of(&all)?;
+    // A field that was marked since the last `streams apply` is personal all the same.
+    declarations.personal_fields.extend(own.map(|own| own.personal_fields()).transpose()?.unwrap_or_default());
+    Ok(declarations)
+}
+
+impl Declarations {
+    /// Of two declarations of one service or flow, the earlier counts.
+    pub(crate) fn of(all: &[ContractFiles]) -> anyhow::Result<Self> {
+        let mut joined = Self::default();
+        for files in all {
+            let (Catalogue { mut services, mut flows }, known) = (files.catalogue()?, &mut joined.catalogue);
+            services.retain(|entry| known.services.iter().all(|other| other.service != entry.service));
+            flows.retain(|flow| {
+                known.flows.iter().all(|other| (&other.name, &other.entry) != (&flow.name, &flow.entry))
+            });
+            known.services.extend(services);
+            known.flows.extend(flows);
+            joined.personal_fields.extend(files.personal_fields()?);
+        }
+        Ok(joined)
+    }
+}
+
+fn files_of(project: &Project) -> anyhow::Result<ContractFiles> {
+    ContractFiles::read(&project.name, &project.contracts)
+}
+
+/// The installed contracts, and those of services that run here although nobody installed them: a mesh may have been set up
+/// by an earlier release, or by a chart that has the NATS declarations only.
+async fn running(
+    broker: &Broker,
+    installed: &Installed,
+    own: Option<&ContractFiles>,
+) -> anyhow::Result<Vec<ContractFiles>> {
+    let mut all = store::contracts(broker, installed).await?;
+    if let Some(own) = own.filter(|own| !own.files.is_empty() && all.iter().all(|files| files.name != own.name))
+        && (all.is_empty() || adds_a_consumer(broker, own, &all).await?)
+    {
+        all.push(own.clone());
+    }
+    if let Ok(shop) = shop::contracts()
+        && adds_a_consumer(broker, &shop, &all).await?
+    {
+        say_once("the shop runs in this mesh and has installed no declarations: using the built-in ones");
+        all.push(shop);
+    }
+    Ok(all)
+}
+
+/// Whether the stream has a consumer that `candidate` describes and nothing in `known` does.
+async fn adds_a_consumer(broker: &Broker, candidate: &ContractFiles, known: &[ContractFiles]) -> anyhow::Result<bool> {
+    let known = Declarations::of(known)?.catalogue.services;
+    for entry in candidate.catalogue()?.services {
+        if known.iter().all(|other| other.service != entry.service) && has_consumer(broker, &entry).await {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The name alone would not do: many projects have a service `payments`.
+async fn has_consumer(broker: &Broker, entry: &ServiceEntry) -> bool {
+    let Ok(info) = broker.api(&format!("CONSUMER.INFO.{STREAM}.{}", entry.service), &json!({})).await else {
+        return false;
+    };
+    let config = &info["config"];
+    let several = config["filter_subjects"].as_array().into_iter().flatten();
+    let mut live: Vec<&str> = several.chain([&config["filter_subject"]]).filter_map(|filter| filter.as_str()).collect();
+    live.sort_unstable();
+    live == permissions::filters(entry)
+}
+
+/// Takes a declaration of the shop for want of any other, and says so.
+fn fall_back<T>(of_shop: fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let declared = of_shop()?;
+    say_once(&format!(
+        "there is no {} here or above, and no mesh with installed declarations: using the shop's",
+        project::FILE
+    ));
+    Ok(declared)
+}
+
+/// A command may resolve its declarations many times, as `demo` does while it waits.
+fn say_once(line: &str) {
+    static SAID: Once = Once::new();
+    SAID.call_once(|| say(line));
+}

@@ -1,0 +1,87 @@
+//! What the owners of a mesh have installed in it, and who owns what. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::Submission;
+use crate::declaration::{Config, Declaration};
+use crate::streams::AssetKind;
+
+/// What one owner applied last.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Record {
+    /// A project, or a Helm release.
+    pub(crate) owner: String,
+    /// Its streams, buckets, consumers and users.
+    pub(crate) nats: Declaration,
+    /// The streams, buckets and consumers among them that are its own, as [`asset`] names them.
+    pub(crate) owns: BTreeSet<String>,
+    /// Where its contracts are, if it has installed any.
+    pub(crate) contracts: Option<Parts>,
+}
+
+/// Contracts as they are stored: in as many messages as it takes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Parts {
+    /// SHA-256 of all parts together.
+    pub(crate) digest: String,
+    pub(crate) count: usize,
+}
+
+/// The records of all owners, the latest first.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Installed(pub(crate) Vec<Record>);
+
+/// What a stream, bucket or consumer is called where its kind is not known otherwise.
+pub(crate) fn asset(kind: AssetKind, name: &str) -> String {
+    format!("{kind} {name}")
+}
+
+impl Installed {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn record(&self, owner: &str) -> Option<&Record> {
+        self.0.iter().find(|record| record.owner == owner)
+    }
+
+    /// The latest claim counts, so that a take-over does not have to write the record of the previous owner.
+    pub(crate) fn owner_of(&self, kind: AssetKind, name: &str) -> Option<&Record> {
+        let asset = asset(kind, name);
+        self.0.iter().find(|record| record.owns.contains(&asset))
+    }
+
+    /// The owners, sorted.
+    pub(crate) fn owners(&self) -> Vec<&str> {
+        let owners: BTreeSet<&str> = self.0.iter().map(|record| record.owner.as_str()).collect();
+        owners.into_iter().collect()
+    }
+
+    /// Everything together, each asset as its owner declares it; nothing when nothing is installed.
+    pub(crate) fn joined(&self) -> Option<Submission> {
+        let latest = self.0.first()?;
+        let stream = latest.nats.stream_name();
+        let platform = self.owner_of(AssetKind::Stream, stream);
+        let mut declaration = Declaration {
+            stream: platform.unwrap_or(latest).nats.stream.clone(),
+            side_streams: self.owned(AssetKind::Stream, |nats| &nats.side_streams),
+            consumers: self.owned(AssetKind::Consumer, |nats| &nats.consumers),
+            buckets: self.owned(AssetKind::Bucket, |nats| &nats.buckets),
+            users: Vec::new(),
+        };
+        for user in platform.into_iter().chain(&self.0).flat_map(|record| &record.nats.users) {
+            if declaration.users.iter().all(|known| known.name != user.name) {
+                declaration.users.push(user.clone());
+            }
+        }
+        let defaults = platform.is_none().then(|| stream.to_owned()).into_iter().collect();
+        Some(Submission { owner: None, declaration, defaults, contracts: Vec::new() })
+    }
+
+    fn owned(&self, kind: AssetKind, of: fn(&Declaration) -> &BTreeMap<String, Config>) -> BTreeMap<String, Config> {
+        let names = self.0.iter().flat_map(|record| of(&record.nats).keys());
+        names.filter_map(|name| Some((name.clone(), of(&self.owner_of(kind, name)?.nats).get(name)?.clone()))).collect()
+    }
+}

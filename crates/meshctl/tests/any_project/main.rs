@@ -1,0 +1,85 @@
+//! The commands on a project that is not the shop: in its folder, from any other, and beside a second project.
+#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
+
+mod flows;
+mod owners;
+mod travel;
+
+use serde_json::{Value, json};
+use travel::{OPERATOR, World, checkout, run};
+
+/// One field of each item of a list.
+fn each<'a>(list: &'a Value, field: &str) -> Vec<&'a str> {
+    list.as_array().unwrap().iter().map(|item| item[field].as_str().unwrap()).collect()
+}
+
+#[tokio::test]
+async fn commands_answer_from_any_folder_as_they_do_in_the_project() {
+    let world = World::new(&OPERATOR).await;
+    let mut in_project = Vec::new();
+    let lines = [
+        "graph --check",
+        "graph --format mermaid",
+        "contracts check",
+        "contracts schemas",
+        "contracts docs",
+        "contracts docs --asyncapi",
+        "nats permissions",
+        "nats keys ../keys",
+    ];
+    for line in lines {
+        in_project.push(world.expect(0, "travel/contracts", &line.replace("../", "../../")).await);
+    }
+    world.expect(0, "travel", "streams apply").await;
+    for (line, expected) in lines.iter().zip(&in_project) {
+        let ran = world.expect(0, "elsewhere", line).await;
+        assert_eq!((&ran.out, ran.err.as_str(), expected.err.as_str()), (&expected.out, "", ""), "{line}");
+        assert!(!ran.out.contains("payments"), "{line}: {}", ran.out);
+    }
+    assert!(in_project[0].out.ends_with("3 services, 7 facts: sound\n"), "{:?}", in_project[0]);
+    let asyncapi: Value = serde_json::from_str(&in_project[5].out).unwrap();
+    assert_eq!((&asyncapi["info"]["title"], asyncapi["channels"].as_object().unwrap().len()), (&json!("travel"), 7));
+    let users: Value = serde_json::from_str(&in_project[6].out).unwrap();
+    assert_eq!(each(&users["users"], "name"), ["flights", "hotels", "trips", "operator"]);
+
+    let doctor = world.json(1, "elsewhere", "doctor").await;
+    let mut services = each(&doctor["checks"], "name");
+    services.retain(|name| name.starts_with("service "));
+    assert_eq!(services, ["service flights", "service hotels", "service trips"]);
+    world.expect(0, "elsewhere", "streams diff").await;
+    assert!(world.expect(0, "elsewhere", "streams apply").await.out.ends_with("nothing to do\n"));
+}
+
+#[tokio::test]
+async fn the_checks_are_about_the_files_of_the_project_and_not_about_what_it_installed() {
+    let world = World::new(&OPERATOR).await;
+    world.expect(0, "travel", "streams apply").await;
+    world.edit("travel/contracts/catalogue/flights.json", |entry| {
+        entry["reactions"][1]["on"] = json!("hotels.hotel_ful");
+    });
+    for line in ["graph --check", "contracts check"] {
+        assert!(world.expect(1, "travel", line).await.out.contains("hotels.hotel_ful,"));
+        world.expect(0, "elsewhere", line).await;
+    }
+    assert_eq!(world.json(1, "travel", "streams diff").await["declarations"], "outdated");
+    assert!(world.expect(1, "travel", "doctor").await.out.contains("those of travel have changed since"));
+}
+
+#[tokio::test]
+async fn without_a_project_and_a_mesh_the_shop_stands_in_and_says_so() {
+    let world = World::new(&OPERATOR).await;
+    for line in ["graph --check", "contracts check", "nats permissions --check", "contracts docs --asyncapi"] {
+        let ran = run(world.command("elsewhere", line)).await;
+        assert!(
+            ran.code == 0 && ran.err.lines().count() == 1 && ran.err.contains("using the shop's"),
+            "{line}: {ran:?}"
+        );
+        if line.ends_with("--asyncapi") {
+            let committed = std::fs::read(checkout("events/asyncapi.json")).unwrap();
+            assert_eq!(
+                serde_json::from_str::<Value>(&ran.out).unwrap(),
+                serde_json::from_slice::<Value>(&committed).unwrap()
+            );
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Several owners of one mesh.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::each;
+use crate::travel::{OPERATOR, World, checkout};
+
+/// The stream of the shop with a limit of its own.
+fn limited(max_bytes: u64) -> Value {
+    let mut stream: Value = serde_json::from_slice(&fs::read(checkout("nats/stream.json")).unwrap()).unwrap();
+    stream["max_bytes"] = json!(max_bytes);
+    stream
+}
+
+async fn ask(world: &World, subject: &str, question: Value) -> Value {
+    let client = world.nats.admin().await.unwrap();
+    let answer = client.request(format!("$JS.API.{subject}"), question.to_string().into()).await.unwrap();
+    serde_json::from_slice(&answer.payload).unwrap()
+}
+
+async fn max_bytes(world: &World) -> Value {
+    ask(world, "STREAM.INFO.EVT", json!({})).await["config"]["max_bytes"].take()
+}
+
+#[tokio::test]
+async fn a_second_project_subscribes_and_neither_sees_drift() {
+    let world = World::new(&OPERATOR).await;
+    world.write("travel/nats/stream.json", &limited(1 << 20));
+    world.expect(0, "travel", "streams apply").await;
+    world.expect(0, "mailer", "contracts check").await;
+    world.expect(0, "mailer", "streams apply").await;
+    for folder in ["travel", "mailer", "elsewhere"] {
+        world.expect(0, folder, "streams diff").await;
+        assert!(world.expect(0, folder, "graph --check").await.out.ends_with("4 services, 7 facts: sound\n"));
+    }
+    assert_eq!(max_bytes(&world).await, 1 << 20, "the default of the second project is not applied");
+    let diff = world.json(0, "travel", "streams diff").await;
+    assert_eq!(diff["of_others"], json!([{ "kind": "consumer", "name": "mailer", "owner": "mailer" }]));
+
+    // A consumer that nobody owns is drift for the owner of the stream, and one that its owner dropped for that owner.
+    let stray = json!({ "stream_name": "EVT", "config": { "durable_name": "stray", "ack_policy": "explicit" } });
+    ask(&world, "CONSUMER.CREATE.EVT.stray", stray).await;
+    world.expect(0, "mailer", "streams diff").await;
+    fs::remove_file(world.path("mailer/nats/consumers/mailer.json")).unwrap();
+    assert_eq!(world.json(1, "travel", "streams diff").await["unknown_consumers"], json!(["stray"]));
+    assert_eq!(world.json(1, "mailer", "streams diff").await["unknown_consumers"], json!(["mailer"]));
+}
+
+#[tokio::test]
+async fn what_is_another_owners_is_changed_only_by_taking_it_over() {
+    let world = World::new(&OPERATOR).await;
+    world.write("travel/nats/stream.json", &limited(1 << 20));
+    world.expect(0, "travel", "streams apply --owner helm/prod/travel.v2").await;
+    world.write("mailer/nats/stream.json", &limited(2 << 20));
+    let refused = world.expect(1, "mailer", "streams apply").await.out;
+    assert!(refused.contains("it belongs to helm/prod/travel.v2") && refused.contains("--take-over"), "{refused}");
+    assert_eq!(max_bytes(&world).await, 1 << 20);
+    assert!(ask(&world, "CONSUMER.INFO.EVT.mailer", json!({})).await["error"].is_object(), "nothing was done");
+
+    world.expect(0, "mailer", "streams apply --take-over").await;
+    assert_eq!(max_bytes(&world).await, 2 << 20);
+    world.write("travel/nats/stream.json", &limited(3 << 20));
+    assert!(
+        world.expect(1, "travel", "streams apply --owner helm/prod/travel.v2").await.out.contains("belongs to mailer")
+    );
+
+    // Two teams have a service of one name.
+    let rival = fs::read(world.path("travel/nats/consumers/hotels.json")).unwrap();
+    fs::write(world.path("mailer/nats/consumers/hotels.json"), rival).unwrap();
+    world.edit("mailer/nats/consumers/hotels.json", |config| config["filter_subjects"] = json!(["evt.trips.>"]));
+    assert!(world.expect(1, "mailer", "streams apply").await.out.contains("belongs to helm/prod/travel.v2"));
+}
+
+#[tokio::test]
+async fn a_shop_that_installed_nothing_is_still_known_when_a_project_joins_it() {
+    let world = World::new(&OPERATOR).await;
+    world.nats.apply(checkout("nats")).await.unwrap();
+    let mut tuned = ask(&world, "STREAM.INFO.EVT", json!({})).await["config"].take();
+    tuned["max_bytes"] = json!(1 << 20);
+    ask(&world, "STREAM.UPDATE.EVT", tuned).await;
+    world.expect(0, "travel", "streams apply").await;
+    world.expect(0, "travel", "streams diff").await;
+    assert_eq!(max_bytes(&world).await, 1 << 20);
+    world.publish("BK-1", &["trips.trip_requested"], json!({})).await;
+    world.publish("order-1", &["orders.order_created"], json!({})).await;
+    let listed = world.expect(0, "elsewhere", "flows list --json").await;
+    assert_eq!(each(&serde_json::from_str::<Value>(&listed.out).unwrap()["flows"], "kind"), ["order", "trip"]);
+    assert!(listed.err.contains("the shop runs in this mesh"), "{}", listed.err);
+}
+
+#[tokio::test]
+async fn an_operator_who_may_not_store_declarations_is_warned_and_goes_on_with_the_project() {
+    let world = World::new(&["$JS.API.>"]).await;
+    let applied = world.expect(0, "travel", "streams apply").await;
+    assert!(applied.err.contains("the declarations are not stored"), "{}", applied.err);
+    world.expect(0, "travel", "streams diff").await;
+    world.publish("BK-1", &["trips.trip_requested"], json!({})).await;
+    assert_eq!(each(&world.json(0, "travel", "flows list").await["flows"], "kind"), ["trip"]);
+}
+
+#[tokio::test]
+async fn contracts_larger_than_a_message_are_installed_whole_and_replaced_whole() {
+    let world = World::new(&OPERATOR).await;
+    let schema = "travel/contracts/schemas/hotels.hotel_full/v1/r1.schema.json";
+    for (description, messages) in [("ü".repeat(600_000), 6), ("No room.".to_owned(), 2)] {
+        world.edit(schema, |schema| schema["description"] = json!(description));
+        world.expect(0, "travel", "streams apply").await;
+        assert!(world.json(0, "elsewhere", "contracts schemas hotels.hotel_full").await["description"] == description);
+        // The record, and parts of 256 KiB.
+        assert_eq!(ask(&world, "STREAM.INFO.MESH_DECLARATIONS", json!({})).await["state"]["messages"], messages);
+    }
+}
