@@ -26,7 +26,7 @@ pub struct Doctor {
     #[command(flatten)]
     folders: Folders,
     /// The monitoring endpoint of the NATS server, e.g. http://nats:8222; a run of `dev` names its own
-    #[arg(long, env = "MESH_NATS_MONITOR_URL", value_name = "URL")]
+    #[arg(long, env = "MESH_NATS_MONITOR_URL", hide_env_values = true, value_name = "URL")]
     monitor_url: Option<String>,
     /// Has each service commit a fact that nobody reacts to, and waits for it in the stream; without it, looking changes nothing
     #[arg(long)]

@@ -40,7 +40,7 @@ pub struct PlaceOrder {
     #[arg(long, value_name = "N", default_value_t = 60, requires = "wait")]
     timeout: u64,
     /// Where orders serves HTTP, when it is not a run of `dev`
-    #[arg(long, env = "MESH_ORDERS_URL", value_name = "URL")]
+    #[arg(long, env = "MESH_ORDERS_URL", hide_env_values = true, value_name = "URL")]
     orders_url: Option<String>,
 }
 

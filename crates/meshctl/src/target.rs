@@ -106,11 +106,13 @@ impl Target {
 pub(crate) fn servers(urls: &str) -> anyhow::Result<Vec<ServerAddr>> {
     let named = urls.split(',').map(str::trim).filter(|url| !url.is_empty());
     let servers: Result<Vec<ServerAddr>, _> = named.map(str::parse).collect();
-    let is_secret = |server: &ServerAddr| server.username().is_some() || server.password().is_some();
     match servers {
-        Ok(servers) if servers.iter().any(is_secret) => Err(Failure::usage(
-            "the address of NATS must not contain a user, a password or a token; --nats-creds names a file that does",
-        )),
+        // By the text: a parser takes a password with `/` or `#` in it for a host or a path, and those are printed.
+        _ if urls.replace("?domain=", "").contains(['@', '?', '&', '#']) || urls.contains("%40") => {
+            Err(Failure::usage(
+                "the address of NATS must not contain a user, a password or a token; --nats-creds names a file that does",
+            ))
+        }
         Ok(servers) if !servers.is_empty() => Ok(servers),
         _ => Err(Failure::usage("the address of NATS has to be like nats://host:port, several separated by commas")),
     }
@@ -131,9 +133,17 @@ mod tests {
 
     #[test]
     fn an_address_that_cannot_be_used_is_not_repeated() {
-        for urls in
-            ["nats://kim:secret@a:4222", "nats://:secret@a", "nats://a,nats://secret@b", "http://secret", "", ","]
-        {
+        for urls in [
+            "nats://kim:secret@a:4222",
+            "nats://:secret@a",
+            "nats://a,nats://secret@b",
+            "nats://kim:/secret@a",
+            "nats://secret#@a",
+            "ws://a?token=secret",
+            "http://secret",
+            "",
+            ",",
+        ] {
             let refused = servers(urls).unwrap_err();
             assert!(matches!(refused.downcast_ref(), Some(Failure::Usage(_))), "{urls}");
             assert!(!refused.to_string().contains("secret"), "{refused}");

@@ -130,7 +130,7 @@ async fn sync(monitor_url: Option<&str>) -> Check {
     match varz(url).await {
         Ok(varz) => checks::sync(&varz),
         Err(error) => {
-            let detail = format!("{url} does not answer: {:#}", anyhow::Error::new(error));
+            let detail = format!("the monitoring endpoint does not answer: {:#}", anyhow::Error::new(error));
             Check::bad(Finding::SyncUnknown, State::Skipped, "disk sync", detail, remedy)
         }
     }
