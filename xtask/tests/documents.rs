@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use clap::{Args, Command, CommandFactory};
-use mesh::telemetry::metrics::{Kind, Metric};
+use mesh::telemetry::metrics::{Kind, definitions};
 
 /// Read by builds with fail-points only, which the document tells of in its own words.
 const FAILPOINTS: &str = "MESH_FAILPOINT";
@@ -27,8 +27,7 @@ fn the_variables_of_meshctl_are_those_of_its_command_line() {
 #[test]
 fn the_metrics_are_those_of_the_enum() {
     let mut table = "| metric | kind | labels | meaning |\n|---|---|---|---|\n".to_owned();
-    for metric in Metric::ALL {
-        let metric = metric.definition();
+    for metric in definitions() {
         let kind = match metric.kind {
             Kind::Counter => "counter",
             Kind::Gauge => "gauge",

@@ -111,6 +111,11 @@ enum KvCommand {
 /// The code to end with, after the reason (or the help) was printed.
 pub(crate) fn parse_process(name: &'static str, build: &'static str) -> Result<Invocation, ExitCode> {
     let invocation = parse(name, build, std::env::args_os(), variables()).map_err(|error| error.report(name))?;
+    if let Invocation::Serve(config) | Invocation::Relay(config) | Invocation::Check(config) = &invocation {
+        warn_about(name, [&config.database_url].into_iter().chain(&config.relay_database_url));
+    } else if let Invocation::Migrate(url) = &invocation {
+        warn_about(name, [url]);
+    }
     if let Invocation::Serve(config) | Invocation::Relay(config) = &invocation {
         failpoints::arm(&config.process.faults);
         #[cfg(feature = "broken")]
@@ -129,6 +134,13 @@ pub(crate) fn parse_kv_process(name: &'static str, build: &'static str) -> Resul
         failpoints::arm(&config.faults);
     }
     Ok(invocation)
+}
+
+/// On standard error, since `check` and `migrate` have no log.
+fn warn_about<'a>(name: &str, urls: impl IntoIterator<Item = &'a DatabaseUrl>) {
+    for url in urls {
+        url.warnings().iter().for_each(|warning| eprintln!("{name}: warning: {url:?}: {warning}"));
+    }
 }
 
 fn variables() -> impl Iterator<Item = (String, String)> {
@@ -189,6 +201,7 @@ fn command_line<C: CommandFactory + FromArgMatches>(
         .version(build)
         .about(format!("The service {name} of the mesh"))
         .try_get_matches_from(arguments)
+        .map_err(crate::config::usage_without_secret)
         .map_err(ParseError::CommandLine)?;
     C::from_arg_matches(&matches).map_err(ParseError::CommandLine)
 }

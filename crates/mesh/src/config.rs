@@ -3,6 +3,7 @@
 //! [`Arguments`] is the text as given; [`Config`] is what it means. The step between them looks at everything and
 //! reports every mistake at once, before a socket is bound or a connection is opened.
 
+mod address;
 mod check;
 mod database_url;
 mod environment;
@@ -14,6 +15,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub(crate) use address::{may_hold_secret, usage_without_secret, without_secret};
+pub(crate) use check::is_plain_http;
 pub use check::{ConfigError, ConfigErrors};
 pub use database_url::DatabaseUrl;
 pub(crate) use database_url::IDLE_IN_TRANSACTION;
@@ -112,8 +115,8 @@ pub struct ProcessArguments {
     #[arg(long, env = "MESH_LOG_FORMAT", value_name = "FORMAT", global = true)]
     pub log_format: Option<String>,
 
-    /// Collector that receives traces over OTLP/HTTP, as http://host:4318; none are sent without it
-    #[arg(long, env = "MESH_OTLP_ENDPOINT", value_name = "URL", global = true)]
+    /// Collector that receives traces over OTLP/HTTP, as http://host:4318 [default: OTEL_EXPORTER_OTLP_ENDPOINT, else none]
+    #[arg(long, env = "MESH_OTLP_ENDPOINT", hide_env_values = true, value_name = "URL", global = true)]
     pub otlp_endpoint: Option<String>,
 
     /// Fault to inject, as point=hit:action; see the list of points in the documentation

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 use uuid::Uuid;
 
+use crate::background::Background;
 use crate::clock::SharedClock;
 use crate::ops::Ops;
 
@@ -26,6 +27,8 @@ pub struct ServiceContext {
     pub ops: Ops,
     /// Raised by whoever finds a connection to the database dead.
     pub(crate) database_doubted: Notify,
+    /// Which background tasks are failing.
+    pub(crate) background: Background,
 }
 
 impl ServiceContext {
@@ -41,6 +44,7 @@ impl ServiceContext {
             wake: Wake::default(),
             ops: Ops::default(),
             database_doubted: Notify::new(),
+            background: Background::default(),
         })
     }
 }

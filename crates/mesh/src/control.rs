@@ -25,6 +25,7 @@ use futures_util::StreamExt;
 use serde::Serialize;
 use uuid::Uuid;
 
+use crate::broker::fit;
 use crate::dead_letter::Redriver;
 use crate::lifecycle::{Lifecycle, Report};
 use crate::{Mesh, ServiceContext};
@@ -69,7 +70,7 @@ async fn serve_at<D: Answering>(client: Client, desk: D) {
             return;
         }
     };
-    let answering = endpoints.into_iter().map(|(verb, requests)| answer_all(verb, requests, &desk));
+    let answering = endpoints.into_iter().map(|(verb, requests)| answer_all(verb, requests, &desk, &client));
     futures_util::future::join_all(answering).await;
     if let Err(error) = service.stop().await {
         tracing::debug!(error, "the control endpoints go with the connection");
@@ -107,13 +108,14 @@ fn semantic(build: &str) -> String {
 }
 
 /// One request of a verb after another: whoever asks too often waits, and holds up no other verb.
-async fn answer_all<D: Answering>(verb: Verb, mut requests: Endpoint, desk: &D) {
+async fn answer_all<D: Answering>(verb: Verb, mut requests: Endpoint, desk: &D, client: &Client) {
     let lifecycle = desk.lifecycle();
     while let Some(Some(request)) = lifecycle.soft().run_until_cancelled(requests.next()).await {
         let (desk, body) = (desk.clone(), request.message.payload.clone());
         // A task of its own: this one is dropped with its client, and a transaction is not cut off in the middle.
         let answered = lifecycle.spawn("control request", async move { desk.answer(verb, &body).await }).await;
-        respond(&request, answered.unwrap_or_else(|error| Err(Refused::failed(&error)))).await;
+        let answer = answered.unwrap_or_else(|error| Err(Refused::failed(&error)));
+        respond(&request, answer.and_then(|answer| fit(answer, client).map_err(Refused::too_large))).await;
     }
 }
 
@@ -182,7 +184,7 @@ impl Status {
             ("idle", u64::try_from(pool.num_idle()).unwrap_or(u64::MAX)),
             ("most", u64::from(pool.options().get_max_connections())),
         ];
-        let readiness = mesh.lifecycle().readiness().report();
+        let readiness = mesh.context().background.add_to(mesh.lifecycle().readiness().report());
         Answer::from(mesh.context(), Self { readiness, database_connections: connections.into() })
     }
 }

@@ -37,6 +37,7 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use crate::broken::{self, Break};
+use crate::inbox::Content;
 
 /// Everything about a delivery that is kept.
 #[derive(Debug, Clone)]
@@ -85,7 +86,7 @@ pub(crate) async fn keep(pool: &PgPool, letter: &DeadLetter<'_>) -> sqlx::Result
     let kept = sqlx::query!(
         r#"
         with claimed as (
-            insert into mesh.inbox (event_id, subscriber, no_effect) values ($2, $1, 'dead_letter')
+            insert into mesh.inbox (event_id, subscriber, no_effect, content) values ($2, $1, 'dead_letter', $17)
             on conflict do nothing
             returning event_id
         ), attempted as (
@@ -120,6 +121,7 @@ pub(crate) async fn keep(pool: &PgPool, letter: &DeadLetter<'_>) -> sqlx::Result
         i64::try_from(letter.stream_sequence).unwrap_or(i64::MAX),
         letter.build,
         letter.retry_after.map(|after| after.as_secs_f64()),
+        Content::of(letter.raw, letter.key).0,
     )
     .execute(pool)
     .await?;

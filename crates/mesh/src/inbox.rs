@@ -1,11 +1,14 @@
 //! Which subscriber has settled which fact: the claim that makes a repeat a no-op.
 
+mod content;
+
 use std::collections::HashSet;
 
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use crate::broken::{self, Break};
+pub(crate) use content::Content;
 
 /// What the inbox says to a delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,14 +30,15 @@ pub(crate) async fn claim(
     event_id: Uuid,
     subscriber: &str,
     key: &str,
+    content: Content,
 ) -> sqlx::Result<Claim> {
     if broken::is(Break::NoInbox) {
         return Ok(Claim::Claimed);
     }
     let claimed = sqlx::query!(
         r#"
-        insert into mesh.inbox (event_id, subscriber)
-        select $1, $2
+        insert into mesh.inbox (event_id, subscriber, content)
+        select $1, $2, $4
         where not exists (
             select from mesh.dead_letter where subscriber = $2 and partition_key = $3 and state <> 'discarded'
         )
@@ -43,6 +47,7 @@ pub(crate) async fn claim(
         event_id,
         subscriber,
         key,
+        content.0,
     )
     .execute(&mut *connection)
     .await?;
@@ -86,12 +91,23 @@ pub(crate) async fn is_concluded(pool: &PgPool, event_id: Uuid, subscriber: &str
     .await
 }
 
+/// What was delivered under an id, if that is known.
+pub(crate) async fn content(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<Option<Content>> {
+    let found = sqlx::query_scalar!(
+        "select content from mesh.inbox where event_id = $1 and subscriber = $2",
+        event_id,
+        subscriber
+    );
+    Ok(found.fetch_optional(pool).await?.flatten().map(Content))
+}
+
 /// One delivery of many that are claimed by one statement.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Claimant<'a> {
     pub(crate) event_id: Uuid,
     pub(crate) subscriber: &'a str,
     pub(crate) key: &'a str,
+    pub(crate) content: Content,
 }
 
 /// Claims many deliveries, each as [`claim`] would; tells for each whether it is ours. What is not is left to a
@@ -103,22 +119,25 @@ pub(crate) async fn claim_all(connection: &mut PgConnection, claimants: &[Claima
     let ids: Vec<Uuid> = claimants.iter().map(|claimant| claimant.event_id).collect();
     let subscribers: Vec<&str> = claimants.iter().map(|claimant| claimant.subscriber).collect();
     let keys: Vec<&str> = claimants.iter().map(|claimant| claimant.key).collect();
+    let contents: Vec<i64> = claimants.iter().map(|claimant| claimant.content.0).collect();
     // In one order, so that two transactions that claim the same deliveries do not wait for each other crosswise.
     let claimed = sqlx::query!(
         r#"
-        insert into mesh.inbox (event_id, subscriber)
-        select c.event_id, c.subscriber
-        from unnest($1::uuid[], $2::text[], $3::text[]) as c (event_id, subscriber, partition_key)
+        insert into mesh.inbox (event_id, subscriber, content)
+        select c.event_id, c.subscriber, c.content
+        from unnest($1::uuid[], $2::text[], $3::text[], $4::bigint[]) with ordinality
+             as c (event_id, subscriber, partition_key, content, position)
         where not exists (select from mesh.dead_letter l
                           where l.subscriber = c.subscriber and l.partition_key = c.partition_key
                             and l.state <> 'discarded')
-        order by c.event_id, c.subscriber
+        order by c.event_id, c.subscriber, c.position
         on conflict do nothing
         returning event_id, subscriber
         "#,
         &ids,
         &subscribers as &[&str],
         &keys as &[&str],
+        &contents,
     )
     .fetch_all(connection)
     .await?;

@@ -5,6 +5,7 @@
 //! and the process around them. Data flows one way: request, transaction, outbox, relay, stream, consumer, inbox and
 //! handler in one transaction, acknowledgement.
 
+mod background;
 mod broken;
 mod broker;
 mod cli;
@@ -36,6 +37,7 @@ mod task_lease;
 pub mod telemetry;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod text_file;
 mod timer;
 mod tx;
 mod upkeep;

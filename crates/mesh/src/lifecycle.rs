@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub(crate) use readiness::{Check, Readiness, Report};
+pub(crate) use readiness::{Check, CheckReport, Readiness, Report};
 
 /// The tokens, tasks and readiness of one process. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -81,7 +81,7 @@ impl Lifecycle {
         })
     }
 
-    /// As [`Lifecycle::spawn`], for a task without which the process is of no use: when it ends before it was told to, by a
+    /// As [`Lifecycle::spawn`], for a task that runs as long as the process: when it ends before it was told to, by a
     /// panic or otherwise, the process stops and fails, so that its supervisor starts it anew.
     pub(crate) fn spawn_essential<F>(&self, name: &'static str, task: F)
     where

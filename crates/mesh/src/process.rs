@@ -78,7 +78,7 @@ impl Role {
 
 async fn migrate(service: &Service, url: &DatabaseUrl) -> anyhow::Result<()> {
     let options = url.connect_options(&format!("{} migrate", service.name));
-    schema::migrate(&options, &service.migrations).await?;
+    schema::migrate_service(&options, service.name, &service.migrations).await?;
     println!("{}: the schema is up to date", service.name);
     Ok(())
 }
@@ -176,16 +176,18 @@ fn spawn(
         let relay = Relay::new(pools.relay.clone(), Arc::clone(context), Arc::clone(broker), soft.clone());
         lifecycle.spawn_essential("relay", relay.run());
     }
-    lifecycle.spawn("wake", wake::run(Arc::clone(broker), Arc::clone(context), soft.clone()));
+    lifecycle.spawn_essential("wake", wake::run(Arc::clone(broker), Arc::clone(context), soft.clone()));
     look_after_the_past(config, mesh, broker);
-    lifecycle.spawn("outages", pools.outages(config, context).watch(soft.clone()));
-    lifecycle.spawn("upkeep", upkeep::run(mesh.clone(), Arc::clone(broker)));
+    lifecycle.spawn_essential("outages", pools.outages(config, context).watch(soft.clone()));
+    let tables = schema::Tables::of(service.name, &service.migrations);
+    lifecycle.spawn_essential("upkeep", upkeep::run(mesh.clone(), Arc::clone(broker), tables));
     let heard = if role == Role::Serve { service.registry.clone() } else { Registry::default() };
-    lifecycle.spawn("ops", ops::run(Beat::new(context, lifecycle, broker, Some(mesh.pool().clone()), &heard)));
+    lifecycle
+        .spawn_essential("ops", ops::run(Beat::new(context, lifecycle, broker, Some(mesh.pool().clone()), &heard)));
     let routes = if role == Role::Serve { service.routes } else { axum::Router::new() };
     let openapi = service.openapi.filter(|_| role == Role::Serve);
     let router = http::router(lifecycle.readiness(), routes.with_state(mesh.clone()), openapi, exposition);
-    lifecycle.spawn("http", http::serve(listener, router, lifecycle.clone()));
+    lifecycle.spawn_essential("http", http::serve(listener, router, lifecycle.clone()));
     if role == Role::Relay || service.registry.is_empty() {
         lifecycle.readiness().holds(Check::Consumer);
     }
@@ -195,11 +197,12 @@ fn spawn(
     let inbox = SqlInbox::new(pools.work.clone(), Arc::clone(context));
     let delivery = Delivery::new(inbox, Arc::clone(context), config.process.newer_version_wait).until(soft);
     let redriver = Redriver::new(pools.work.clone(), service.registry.clone(), delivery.clone());
-    lifecycle.spawn("operations", Arc::clone(&redriver).follow_operations(soft.clone()));
-    lifecycle.spawn("releases", Arc::clone(&redriver).follow_releases(soft.clone()));
+    lifecycle.spawn_essential("operations", Arc::clone(&redriver).follow_operations(soft.clone()));
+    lifecycle.spawn_essential("releases", Arc::clone(&redriver).follow_releases(soft.clone()));
     let answering = mesh.clone();
     let serve = move |client| control::serve(client, answering.clone(), Arc::clone(&redriver));
-    lifecycle.spawn("control", answer_control(Arc::clone(broker), Arc::clone(context), lifecycle.clone(), serve));
+    lifecycle
+        .spawn_essential("control", answer_control(Arc::clone(broker), Arc::clone(context), lifecycle.clone(), serve));
     for start in service.timers {
         start(mesh);
     }
@@ -224,11 +227,13 @@ fn look_after_the_past(config: &Config, mesh: &Mesh, broker: &Arc<Broker>) {
     let parts = || (mesh.pool().clone(), Arc::clone(mesh.context()), Arc::clone(broker), lifecycle.soft().clone());
     let (pool, context, connection, soft) = parts();
     let settings = reconcile::Settings { every: retention.reconcile_every, kept: retention.outbox_sent };
-    lifecycle.spawn("reconcile", Reconciler::new(pool, context, connection, soft, settings).run());
+    lifecycle.spawn_essential("reconcile", Reconciler::new(pool, context, connection, soft, settings).run());
     let (pool, context, connection, soft) = parts();
-    lifecycle.spawn("janitor", Janitor::new(pool, context, connection, soft, retention).run());
-    lifecycle.spawn("vacuum", vacuum::watch(mesh.pool().clone(), lifecycle.soft().clone()));
-    lifecycle.spawn("stranded", stranded::watch(mesh.pool().clone(), lifecycle.soft().clone()));
+    lifecycle.spawn_essential("janitor", Janitor::new(pool, context, connection, soft, retention).run());
+    let (pool, context, _, soft) = parts();
+    lifecycle.spawn_essential("vacuum", vacuum::watch(pool, context, soft));
+    let (pool, context, _, soft) = parts();
+    lifecycle.spawn_essential("stranded", stranded::watch(pool, context, soft));
 }
 
 /// Answers control requests over whatever client is in use.

@@ -4,6 +4,8 @@
 //! Migrations only ever expand, so a build runs on its own schema and on any newer one; that is what makes a rollback of
 //! the program possible without one of the data.
 
+mod owner;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection, PgConnection};
 
 use crate::failure;
+pub(crate) use owner::{Tables, owner};
 
 /// The runtime's own tables.
 pub(crate) static MESH: Migrator = sqlx::migrate!("../../migrations/mesh");
@@ -48,6 +51,33 @@ pub enum SchemaError {
     Database(#[from] sqlx::Error),
 }
 
+/// What `<service> migrate` does: [`migrate`], where that leads to the service's own tables, and a record of whose they are.
+///
+/// # Errors
+/// [`SchemaError`], or a refusal, before which none of the service's tables was touched.
+pub(crate) async fn migrate_service(
+    options: &PgConnectOptions,
+    service: &'static str,
+    migrator: &Migrator,
+) -> anyhow::Result<()> {
+    let tables = Tables::of(service, migrator);
+    let mut connection = PgConnection::connect_with(options).await.map_err(SchemaError::from)?;
+    tables.check(&mut connection).await?;
+    if !pending(&mut connection, migrator).await?.is_empty() {
+        tables.check_target(&mut connection).await?;
+        // Under a role named `mesh`, the runtime's schema is first on the path once it exists.
+        migrate(options, &Migrator::DEFAULT).await?;
+        tables.check(&mut connection).await?;
+    }
+    connection.close().await?;
+    migrate(options, migrator).await?;
+    // Another connection: migrations may take longer than an idle one is kept.
+    let mut connection = PgConnection::connect_with(options).await?;
+    tables.claim(&mut connection).await?;
+    tables.check(&mut connection).await?;
+    Ok(connection.close().await?)
+}
+
 /// Brings the runtime's tables and then the service's up to date. Any number of processes may do it at once.
 ///
 /// A schema that is newer than the build is left as it is: after a rollback the older `migrate` has nothing to do. Whoever has
@@ -67,6 +97,10 @@ pub(crate) async fn migrate(options: &PgConnectOptions, service: &Migrator) -> R
         tokio::time::sleep(AGAIN).await;
     }
     for migrator in [&MESH, service] {
+        // Even with nothing to apply, the library would create a history in the first schema of the path.
+        if pending(&mut connection, migrator).await?.is_empty() {
+            continue;
+        }
         for migration in migrator.iter() {
             apply(&mut connection, migrator, migration).await?;
         }
@@ -189,14 +223,15 @@ fn title(migration: &Migration) -> String {
 /// Checksums by version; none when the history was never begun.
 async fn applied(connection: &mut PgConnection, migrator: &Migrator) -> Result<BTreeMap<i64, Vec<u8>>, SchemaError> {
     let table: &str = &migrator.table_name;
-    let exists = sqlx::query_scalar!(r#"select to_regclass($1) is not null as "exists!""#, table)
-        .fetch_one(&mut *connection)
-        .await?;
-    if !exists {
+    if !exists(connection, table).await? {
         return Ok(BTreeMap::new());
     }
     let applied = connection.list_applied_migrations(table).await?;
     Ok(applied.into_iter().map(|migration| (migration.version, migration.checksum.into_owned())).collect())
+}
+
+async fn exists(connection: &mut PgConnection, table: &str) -> sqlx::Result<bool> {
+    sqlx::query_scalar!(r#"select to_regclass($1) is not null as "exists!""#, table).fetch_one(connection).await
 }
 
 /// A database for one test, with the runtime's tables.

@@ -78,7 +78,7 @@ impl Service {
             let lifecycle = mesh.lifecycle();
             let ticks =
                 timer::run(timer, period, mesh.pool().clone(), Arc::clone(mesh.context()), lifecycle.soft().clone());
-            lifecycle.spawn(T::NAME, ticks);
+            lifecycle.spawn_essential(T::NAME, ticks);
         }));
         self
     }

@@ -31,8 +31,7 @@ pub use conformance::{ConformanceError, Declared, Rule, conformance};
 /// When the URL cannot be read or a migration fails.
 pub async fn migrate(service: &Service, url: &str) -> anyhow::Result<()> {
     let url: crate::config::DatabaseUrl = url.parse().map_err(anyhow::Error::msg)?;
-    schema::migrate(&url.connect_options("migrate"), &service.migrations).await?;
-    Ok(())
+    schema::migrate_service(&url.connect_options("migrate"), service.name, &service.migrations).await
 }
 
 /// A whole service running inside the test's process: consumer, relay, timers, HTTP. No signals, no logs of its own.

@@ -53,25 +53,16 @@ pub(crate) async fn run<T: Timer>(
     while !soft.is_cancelled() {
         // A task of its own: a panic ends the tick, not the timer, and nothing cancels the transaction.
         let ticked = tokio::spawn(tick(Arc::clone(&timer), pool.clone(), Arc::clone(&context))).await;
-        let pause = match ticked {
-            Ok(Ok(Progress::More)) => {
-                failures = 0;
-                continue;
-            }
-            Ok(Ok(Progress::Idle)) => {
-                failures = 0;
-                period
-            }
-            Ok(Err(failure)) => {
-                failures += 1;
-                tracing::warn!(timer = T::NAME, %failure, "the tick failed");
-                PAUSE.delay(failures)
-            }
-            Err(error) => {
-                failures += 1;
-                tracing::error!(timer = T::NAME, %error, "the tick panicked");
-                PAUSE.delay(failures)
-            }
+        let ticked = match ticked {
+            Ok(ticked) => ticked.map_err(|failure| failure.to_string()),
+            Err(panicked) => Err(panicked.to_string()),
+        };
+        let progress = context.background.record(T::NAME, ticked);
+        failures = if progress.is_some() { 0 } else { failures + 1 };
+        let pause = match progress {
+            Some(Progress::More) => continue,
+            Some(Progress::Idle) => period,
+            None => PAUSE.delay(failures),
         };
         tokio::select! {
             () = tokio::time::sleep(jittered(pause, &*context.clock)) => {}

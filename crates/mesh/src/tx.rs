@@ -18,7 +18,8 @@ use crate::failure::is_outage;
 use crate::outbox::{self, PublishError, StagedFact};
 use crate::telemetry::metrics;
 
-use begin::{begun, limit_statements};
+pub(crate) use begin::BEGIN;
+use begin::{begin_read_committed, begun, limit_statements};
 pub use origin::Cause;
 use origin::Lineage;
 pub(crate) use origin::Origin;
@@ -53,7 +54,8 @@ impl Tx {
         operation: &str,
         root_id: Uuid,
     ) -> sqlx::Result<Self> {
-        Ok(Self::around(begun(pool.begin()).await?, context, operation, Origin::Root { id: root_id, first: None }))
+        let origin = Origin::Root { id: root_id, first: None };
+        Ok(Self::around(begun(pool.begin_with(BEGIN)).await?, context, operation, origin))
     }
 
     /// Begins a transaction that reacts to a fact.
@@ -63,7 +65,7 @@ impl Tx {
         name: &str,
         heard: &Metadata,
     ) -> sqlx::Result<Self> {
-        let begin = concat!("begin; ", limit_statements!());
+        let begin = concat!(begin_read_committed!(), "; ", limit_statements!());
         Ok(Self::around(begun(pool.begin_with(begin)).await?, context, name, Origin::from(heard)))
     }
 

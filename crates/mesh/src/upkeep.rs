@@ -7,10 +7,12 @@ use sqlx::{Connection, PgPool};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::broker::Broker;
+use crate::cli::Refused;
 use crate::context::ServiceContext;
 use crate::lifecycle::{Check, Lifecycle};
 use crate::mesh::Mesh;
 use crate::outbox::status;
+use crate::schema::Tables;
 use crate::telemetry::metrics;
 
 /// How often the gauges are taken.
@@ -19,6 +21,12 @@ const GAUGES_EVERY: Duration = Duration::from_secs(5);
 /// How often partitions are made.
 const PARTITIONS_EVERY: Duration = Duration::from_secs(3_600);
 
+/// How soon after a failure. Rows go to the default partition meanwhile.
+const PARTITIONS_AGAIN: Duration = Duration::from_secs(60);
+
+/// How often it is checked that the tables are still the service's own.
+const TABLES_EVERY: Duration = Duration::from_secs(30);
+
 /// How long the database may be silent before its connections are taken for half-open.
 const DATABASE_SILENCE_MAX: Duration = Duration::from_secs(60);
 
@@ -26,35 +34,46 @@ const DATABASE_SILENCE_MAX: Duration = Duration::from_secs(60);
 const PARTITION_DAYS_AHEAD: i32 = 7;
 
 /// Looks after the process until it stops.
-pub(crate) async fn run(mesh: Mesh, broker: Arc<Broker>) {
+pub(crate) async fn run(mesh: Mesh, broker: Arc<Broker>, tables: Tables) {
     let lifecycle = mesh.lifecycle().clone();
     let mut gauges = interval(GAUGES_EVERY);
     gauges.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut partitions_due = Instant::now();
+    let (mut partitions_due, mut tables_due) = (Instant::now(), Instant::now() + TABLES_EVERY);
     loop {
         tokio::select! {
             _ = gauges.tick() => {}
             () = lifecycle.soft().cancelled() => return,
         }
         if Instant::now() >= partitions_due {
-            partitions_due = Instant::now() + PARTITIONS_EVERY;
-            ensure_partitions(mesh.pool()).await;
+            let made = mesh.context().background.record("partitions", ensure_partitions(mesh.pool()).await);
+            partitions_due = Instant::now() + if made.is_some() { PARTITIONS_EVERY } else { PARTITIONS_AGAIN };
         }
         check_broker(&broker, &lifecycle).await;
         if !answers_in_time(&mesh, &lifecycle).await {
             return;
         }
+        if Instant::now() >= tables_due {
+            tables_due = Instant::now() + TABLES_EVERY;
+            check_tables(&mesh, &tables).await;
+        }
     }
 }
 
-async fn ensure_partitions(pool: &PgPool) {
+async fn ensure_partitions(pool: &PgPool) -> sqlx::Result<()> {
     for day in 0..=PARTITION_DAYS_AHEAD {
-        let made = sqlx::query_scalar!(r#"select mesh.ensure_partitions($1) as "made!""#, day).fetch_one(pool).await;
-        match made {
-            Ok(made) => tracing::debug!(day, made, "partitions are ready"),
-            // Rows go to the default partition meanwhile.
-            Err(error) => tracing::warn!(day, %error, "partitions could not be made ahead of time"),
-        }
+        let made = sqlx::query_scalar!(r#"select mesh.ensure_partitions($1) as "made!""#, day).fetch_one(pool).await?;
+        tracing::debug!(day, made, "partitions are ready");
+    }
+    Ok(())
+}
+
+/// Tables that hide the service's own may appear while it runs. A database that does not answer is the other check's matter.
+async fn check_tables(mesh: &Mesh, tables: &Tables) {
+    let checked = async { tables.check(&mut *mesh.pool().acquire().await?).await };
+    match tokio::time::timeout(GAUGES_EVERY, checked).await {
+        Ok(Ok(())) => mesh.lifecycle().readiness().holds(Check::Schema),
+        Ok(Err(error)) if error.is::<Refused>() => mesh.lifecycle().readiness().fails(Check::Schema, error.to_string()),
+        Ok(Err(_)) | Err(_) => {}
     }
 }
 
@@ -97,14 +116,11 @@ async fn check_database(pool: PgPool, lifecycle: Lifecycle, context: Arc<Service
         return lifecycle.readiness().fails(Check::Database, format!("the database does not answer: {error}"));
     }
     lifecycle.readiness().holds(Check::Database);
-    match status::gauges(&pool).await {
-        Ok(gauges) => {
-            context.ops.outbox(gauges);
-            metrics::outbox_pending(gauges.pending, gauges.oldest);
-            metrics::outbox_failed(gauges.failed);
-            metrics::dead_letters(gauges.parked, gauges.going_on, gauges.dead);
-        }
-        Err(error) => tracing::warn!(%error, "the outbox and the dead letters could not be counted"),
+    if let Some(gauges) = context.background.record("gauges", status::gauges(&pool).await) {
+        context.ops.outbox(gauges);
+        metrics::outbox_pending(gauges.pending, gauges.oldest);
+        metrics::outbox_failed(gauges.failed);
+        metrics::dead_letters(gauges.parked, gauges.going_on, gauges.dead);
     }
 }
 

@@ -18,7 +18,7 @@ use futures_util::stream::FuturesUnordered;
 use serde::de::IgnoredAny;
 use tokio::time::{sleep, timeout};
 
-use super::{ACK_TIMEOUT, Broker, CredentialsError, STREAM, flushes};
+use super::{ACK_TIMEOUT, Broker, CredentialsError, STREAM, answers};
 
 /// Nothing can listen on port 0. `async_nats` cannot be told not to reconnect, but it can be left without a server.
 const NOWHERE: &str = "127.0.0.1:0";
@@ -117,9 +117,9 @@ impl AckConnection {
         self.client.publish(reply, AckKind::Ack.into()).await.is_ok()
     }
 
-    /// Whether everything was written within two seconds.
+    /// Whether the server has read everything within two seconds.
     pub(crate) async fn flush(&self) -> bool {
-        flushes(&self.client).await
+        answers(&self.client, &self.api).await
     }
 }
 

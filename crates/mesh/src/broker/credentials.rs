@@ -45,7 +45,7 @@ fn answer(path: &Path, nonce: &[u8]) -> Result<Auth, AuthError> {
 
 fn read(path: &Path) -> Result<Credentials, CredentialsError> {
     let text =
-        std::fs::read_to_string(path).map_err(|source| CredentialsError::Read { path: path.to_owned(), source })?;
+        crate::text_file::read(path).map_err(|source| CredentialsError::Read { path: path.to_owned(), source })?;
     let shape = || CredentialsError::Shape { path: path.to_owned() };
     let jwt = section(&text, "NATS USER JWT").map(str::to_owned);
     let seed = match &jwt {

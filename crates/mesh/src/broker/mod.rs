@@ -6,7 +6,10 @@ mod answer;
 pub(crate) mod batch;
 mod credentials;
 mod events;
+mod fit;
+mod marked_tls;
 pub(crate) mod method;
+mod round_trip;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,9 +25,11 @@ pub(crate) use acks::AckConnection;
 pub(crate) use answer::{passes, server_error};
 pub(crate) use credentials::CredentialsError;
 pub(crate) use events::{BrokerEvents, Since};
+pub(crate) use fit::fit;
+pub(crate) use round_trip::answers;
 
 use crate::clock::SharedClock;
-use crate::config::{NatsTls, ProcessConfig};
+use crate::config::{NatsTls, ProcessConfig, without_secret};
 use crate::context::ServiceContext;
 
 /// The one stream that carries all facts.
@@ -65,6 +70,9 @@ impl BrokerOptions {
         }
         if let Some((certificate, key)) = &self.tls.client {
             options = options.add_client_certificate(certificate.clone(), key.clone());
+        }
+        if let Some(marked) = self.tls.for_marked_files() {
+            options = options.tls_client_config(marked);
         }
         // Whoever names files of TLS must not speak without it because of a slip in the address.
         Ok(options.require_tls(self.tls.is_wanted()))
@@ -139,7 +147,7 @@ impl Broker {
     ) -> Result<Arc<Self>, BrokerError> {
         // What a server tells of others is left to the client that stays.
         let tried = options.identity()?.ignore_discovered_servers().connect(servers(&options.url)?).await;
-        tried.map_err(|source| BrokerError::Connect { url: options.url.clone(), source })?;
+        tried.map_err(|source| BrokerError::Connect { url: without_secret(&options.url), source })?;
         let broker = Self::connect(options, context).await?;
         // Whoever asks next hears of a server that has gone since.
         let _ = tokio::time::timeout(ACK_TIMEOUT, broker.events.connected()).await;
@@ -188,7 +196,7 @@ impl Broker {
         let _ = self.current.subscribe().wait_for(|connection| connection.generation > generation).await;
     }
 
-    /// Whether the client has died: it takes nothing any more, or says that it is connected and gets no answer. While it
+    /// Whether the client has died: it takes nothing any more, or says that it is connected and writes nothing. While it
     /// is merely disconnected it is not dead; it connects again by itself.
     pub(crate) async fn is_dead(&self) -> bool {
         let client = self.connection().client;
@@ -214,22 +222,11 @@ impl Broker {
             tracing::warn!(error = &error as &dyn std::error::Error, "the NATS client could not be replaced");
         }
     }
-
-    /// Whether a round trip to the server succeeds within two seconds. `connection_state()` would not tell: it stays
-    /// `Connected` when the connection task is dead.
-    pub(crate) async fn is_alive(&self) -> bool {
-        flushes(&self.connection().client).await && self.events.is_connected()
-    }
-}
-
-/// Whether the client writes all that it was given within two seconds.
-pub(crate) async fn flushes(client: &Client) -> bool {
-    matches!(tokio::time::timeout(PATIENCE, client.flush()).await, Ok(Ok(())))
 }
 
 /// The servers of a cluster, separated by commas.
 fn servers(urls: &str) -> Result<Vec<ServerAddr>, BrokerError> {
-    let address = |url: &str| url.parse().map_err(|source| BrokerError::Address { url: url.to_owned(), source });
+    let address = |url: &str| url.parse().map_err(|source| BrokerError::Address { url: without_secret(url), source });
     urls.split(',').map(str::trim).filter(|url| !url.is_empty()).map(address).collect()
 }
 
@@ -240,8 +237,10 @@ async fn open(
     generation: u64,
     named_only: bool,
 ) -> Result<Connection, BrokerError> {
-    let api = Api::of_servers(&options.url)
-        .map_err(|why| BrokerError::Address { url: options.url.clone(), source: std::io::Error::other(why) })?;
+    let api = Api::of_servers(&options.url).map_err(|why| BrokerError::Address {
+        url: without_secret(&options.url),
+        source: std::io::Error::other(why),
+    })?;
     let jitter = Arc::clone(&context.clock);
     let seen = Arc::clone(events);
     let mut identity = options.client(context)?;
@@ -258,7 +257,7 @@ async fn open(
         .retry_on_initial_connect()
         .connect(servers(&options.url)?)
         .await
-        .map_err(|source| BrokerError::Connect { url: options.url.clone(), source })?;
+        .map_err(|source| BrokerError::Connect { url: without_secret(&options.url), source })?;
     let jetstream = ContextBuilder::new()
         .timeout(ACK_TIMEOUT)
         .api_prefix(api.prefix())

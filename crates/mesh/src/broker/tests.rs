@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use testkit::nats::Operator;
-use testkit::{Direction, Nats, NatsCluster, NatsOptions, Proxy, wait};
+use testkit::{Direction, Nats, NatsCluster, NatsOptions, NatsUser, Proxy, wait};
 
 use super::*;
 
@@ -68,6 +68,54 @@ async fn a_server_that_advertises_no_host_keeps_nobody_out() {
     })
     .await
     .unwrap();
+}
+
+#[tokio::test]
+async fn a_server_that_takes_bytes_and_answers_nothing_is_not_alive() {
+    let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    let proxy = Proxy::start(nats.address()).await.unwrap();
+    let orders = broker(BrokerOptions { url: proxy.through(&nats.url()), ..options(&nats, NatsTls::default()) }).await;
+    orders.events().connected().await;
+    assert!(orders.is_alive().await, "even without the stream");
+    proxy.blackhole(Direction::ToClient);
+    assert!(!orders.is_alive().await);
+    assert!(orders.events().is_connected(), "the client's own pings take longer to notice");
+}
+
+#[tokio::test]
+async fn a_service_that_may_not_ask_about_the_stream_is_alive_and_refused_once() {
+    let user = NatsUser::new("orders").publish(["mesh.ops.orders"]).subscribe(["_INBOX_orders.>"]);
+    let nats = Nats::start(NatsOptions::new().users([user])).await.unwrap();
+    let credentials = Some(nats.creds_file("orders").unwrap().into());
+    let orders = broker(BrokerOptions { credentials, ..options(&nats, NatsTls::default()) }).await;
+    orders.events().connected().await;
+    assert!(orders.is_alive().await && orders.is_alive().await);
+    assert_eq!(orders.events().refusals(), 1);
+}
+
+#[tokio::test]
+async fn credentials_and_certificates_work_as_windows_saves_them() {
+    let operator = Operator::generate();
+    let nats = Nats::start(operator.of(NatsOptions::new().mutual_tls()).unwrap()).await.unwrap();
+    let (files, directory) = (nats.tls_files().unwrap(), testkit::scratch::dir("marked").unwrap());
+    let saved = |name: &str, text: &str| {
+        let path = directory.path().join(name);
+        std::fs::write(&path, format!("\u{feff}{}", text.replace('\n', "\r\n"))).unwrap();
+        path
+    };
+    let copy = |name, path: &PathBuf| saved(name, &std::fs::read_to_string(path).unwrap());
+    let client = Some((copy("certificate", &files.certificate), copy("key", &files.key)));
+    let tls = NatsTls { ca: Some(copy("ca", &files.authority)), client };
+    let credentials = Some(saved("creds", &operator.admit("orders").unwrap().0));
+    let identity = BrokerOptions { credentials, ..options(&nats, tls) };
+    let (first, second) = (identity.identity().unwrap(), identity.identity().unwrap());
+    first.connect(nats.url()).await.unwrap();
+
+    // The files are read when they are needed, and the server is verified by them.
+    let other = Nats::start(NatsOptions::new().mutual_tls()).await.unwrap();
+    copy("ca", &other.tls_files().unwrap().authority);
+    let refused = second.connect(nats.url()).await.unwrap_err().to_string();
+    assert!(refused.contains("certificate"), "{refused}");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::findings::Findings;
 use super::{
     Arguments, CONCURRENCY, CONCURRENCY_MAX, CONNECTIONS_RESERVED, Config, DATABASE_CONNECTIONS_MAX, DRAIN,
     DatabaseUrl, KV_CONCURRENCY, KvArguments, LISTEN, LOG_FILTER, NEWER_VERSION_WAIT, ProcessArguments, ProcessConfig,
-    RelayMode, TelemetryConfig,
+    RelayMode, TelemetryConfig, may_hold_secret,
 };
 use crate::failpoints::Faults;
 use crate::telemetry::LogFormat;
@@ -54,14 +54,14 @@ impl Arguments {
     /// Everything that is wrong, with `unknown`.
     pub fn check(&self, unknown: Vec<ConfigError>) -> Result<Config, ConfigErrors> {
         let mut found = Findings(unknown);
-        let database_url = found.secret("MESH_DATABASE_URL", self.database_url.as_deref());
+        let database_url = found.database("MESH_DATABASE_URL", self.database_url.as_deref());
         // Read by `migrate` only, but a mistake in it is found now rather than at the next upgrade.
         self.migration_database_url
             .as_deref()
-            .and_then(|given| found.secret::<DatabaseUrl>("MESH_MIGRATION_DATABASE_URL", Some(given)));
+            .and_then(|given| found.database("MESH_MIGRATION_DATABASE_URL", Some(given)));
         let relay_database_url = self.relay_database_url.as_deref();
         let relay_database_url =
-            relay_database_url.and_then(|given| found.secret("MESH_RELAY_DATABASE_URL", Some(given)));
+            relay_database_url.and_then(|given| found.database("MESH_RELAY_DATABASE_URL", Some(given)));
         let (database_connections_max, concurrency) = self.connections(&mut found);
         let process = self.process.read(&mut found, concurrency);
         let relay = found.parsed("MESH_RELAY", self.relay.as_deref(), "expected `inside` or `off`", RelayMode::Inside);
@@ -81,8 +81,8 @@ impl Arguments {
     pub fn check_migration(&self, unknown: Vec<ConfigError>) -> Result<DatabaseUrl, ConfigErrors> {
         let mut found = Findings(unknown);
         let url = match self.migration_database_url.as_deref() {
-            Some(given) => found.secret("MESH_MIGRATION_DATABASE_URL", Some(given)),
-            None => found.secret("MESH_DATABASE_URL", self.database_url.as_deref()),
+            Some(given) => found.database("MESH_MIGRATION_DATABASE_URL", Some(given)),
+            None => found.database("MESH_DATABASE_URL", self.database_url.as_deref()),
         };
         url.filter(|_| found.0.is_empty()).ok_or(ConfigErrors(found.0))
     }
@@ -148,7 +148,7 @@ impl ProcessArguments {
         };
         let servers: Result<Vec<ServerAddr>, _> = given.split(',').map(|server| server.trim().parse()).collect();
         let problem = match servers {
-            Ok(servers) if servers.iter().any(ServerAddr::has_user_pass) => {
+            _ if may_hold_secret(given) => {
                 "must not contain a user, a password or a token; MESH_NATS_CREDS names a file that does"
             }
             Ok(_) => match nats_rules::Api::of_servers(given) {
@@ -205,7 +205,7 @@ pub(super) fn given(value: Option<&str>) -> Option<&str> {
     value.filter(|value| !value.is_empty())
 }
 
-fn is_plain_http(endpoint: &str) -> bool {
+pub(crate) fn is_plain_http(endpoint: &str) -> bool {
     let host = endpoint.strip_prefix("http://").map(|rest| rest.split('/').next().unwrap_or_default());
     host.is_some_and(|host| !host.is_empty()) && endpoint.parse::<axum::http::Uri>().is_ok()
 }

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::ConfigError;
 use super::check::given;
+use super::database_url::of_the_process;
+use super::{ConfigError, DatabaseUrl, without_secret};
 
 /// The mistakes so far. Each reader answers a usable value, so that the search goes on.
 pub(super) struct Findings(pub(super) Vec<ConfigError>);
@@ -15,16 +16,17 @@ impl Findings {
     pub(super) fn add(&mut self, variable: &str, value: Option<&str>, problem: impl Into<String>) {
         self.0.push(ConfigError {
             variable: variable.to_owned(),
-            value: value.map(ToOwned::to_owned),
+            // An address may have been put into any variable.
+            value: value.map(without_secret),
             problem: problem.into(),
         });
     }
 
-    /// A required value that is never repeated in an error.
-    pub(super) fn secret<T: FromStr<Err = &'static str>>(&mut self, variable: &str, value: Option<&str>) -> Option<T> {
-        match given(value).map(T::from_str) {
-            Some(Ok(secret)) => return Some(secret),
-            Some(Err(problem)) => self.add(variable, None, problem),
+    /// A required address of a database, which is never repeated in an error.
+    pub(super) fn database(&mut self, variable: &str, value: Option<&str>) -> Option<DatabaseUrl> {
+        match given(value).map(|text| DatabaseUrl::read(text, &of_the_process)) {
+            Some(Ok(url)) => return Some(url),
+            Some(Err(problem)) => self.add(variable, None, problem.to_string()),
             None => self.add(variable, None, "is required"),
         }
         None
@@ -34,7 +36,9 @@ impl Findings {
     pub(super) fn file(&mut self, variable: &str, value: Option<&str>) -> Option<PathBuf> {
         let given = given(value)?;
         if let Err(error) = std::fs::File::open(given) {
-            self.add(variable, Some(given), format!("the file cannot be read: {error}"));
+            // Whoever gives the content in place of the path must not find the key in a log.
+            let is_content = given.contains("-----") || nkeys::KeyPair::from_seed(given.trim()).is_ok();
+            self.add(variable, (!is_content).then_some(given), format!("the file cannot be read: {error}"));
         }
         Some(PathBuf::from(given))
     }

@@ -134,13 +134,34 @@ fn passwords_do_not_print() {
 
 #[test]
 fn secrets_do_not_go_into_addresses() {
-    for nats_url in ["nats://orders:hunter2@a:4222", "nats://a:4222,nats://hunter2@b:4222"] {
+    for nats_url in [
+        "nats://orders:hunter2@a:4222",
+        "nats://a:4222,nats://hunter2@b:4222",
+        "nats://:hunter2@a:4222",
+        "nats://orders:/hunter2@a:4222",
+        "nats://hunter2#@a",
+        "wss://a/?token=hunter2",
+    ] {
         let process = ProcessArguments { nats_url: Some(nats_url.to_owned()), ..ProcessArguments::default() };
         let arguments = Arguments { process, ..complete() };
         let errors = arguments.check(Vec::new()).unwrap_err();
         assert_eq!(variables(&errors), ["MESH_NATS_URL"]);
         assert!(!errors.to_string().contains("hunter2"), "{errors}");
     }
+}
+
+#[test]
+fn a_secret_in_the_wrong_variable_is_not_repeated() {
+    let seed = nkeys::KeyPair::new_user().seed().unwrap();
+    let process = ProcessArguments {
+        otlp_endpoint: Some("https://kim:hunter2@collector".to_owned()),
+        listen: Some("postgres://kim:hunter2@db/orders".to_owned()),
+        nats_creds: Some(seed.clone()),
+        ..complete().process
+    };
+    let errors = Arguments { process, ..complete() }.check(Vec::new()).unwrap_err();
+    assert_eq!(variables(&errors), ["MESH_NATS_CREDS", "MESH_LISTEN", "MESH_OTLP_ENDPOINT"]);
+    assert!(!errors.to_string().contains("hunter2") && !errors.to_string().contains(&seed), "{errors}");
 }
 
 #[test]

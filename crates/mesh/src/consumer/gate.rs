@@ -1,9 +1,11 @@
 //! Closed while the database, or what else deliveries need, is away: nothing is delivered then, nothing uses up an attempt, and one probe a second asks
 //! for its return instead of every waiting message.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -51,7 +53,9 @@ impl Gate {
                 () = stop.cancelled() => return,
             }
             // Not a transaction: cancelling nothing, it may as well end by the pool's own time-out.
-            match everything_answers(inbox, registry).await {
+            // Nobody watches this task, and after a panic the gate would stay closed.
+            let answered = AssertUnwindSafe(everything_answers(inbox, registry)).catch_unwind().await;
+            match answered.unwrap_or_else(|_| Err(Outage("the probe panicked".to_owned()))) {
                 Ok(()) => {
                     tracing::info!("what deliveries need is back");
                     self.open.send_replace(true);

@@ -22,7 +22,7 @@ use async_nats::jetstream;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use crate::broker::{Broker, flushes};
+use crate::broker::{Broker, answers};
 use crate::delivery::{Delivery, Inbox, Registry};
 use crate::failure::Backoff;
 use crate::lifecycle::Readiness;
@@ -196,7 +196,8 @@ impl<I: Inbox> Consumer<I> {
             are_acks_out = puller.acks.flush().await;
             puller.release().await;
         }
-        let is_rest_out = flushes(&self.broker.connection().client).await;
+        let connection = self.broker.connection();
+        let is_rest_out = answers(&connection.client, &connection.api).await;
         if !(are_acks_out && is_rest_out) {
             tracing::warn!("the last acknowledgements may not have reached the broker; the inbox absorbs the repeats");
         }

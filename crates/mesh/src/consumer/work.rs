@@ -9,7 +9,7 @@ use super::message::Pending;
 use crate::broken::{self, Break};
 use crate::delivery::{Delivered, Delivery, Inbox, Incoming, Retry, RetryCause, Unit, Verdict};
 use crate::failpoints;
-use crate::telemetry::{metrics, trace};
+use crate::telemetry::{conventions, metrics, trace};
 
 /// What is to happen with the message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,9 +37,13 @@ pub(super) async fn work<I: Inbox>(delivery: &Delivery<I>, pending: &mut Pending
     let mut open = Vec::new();
     let mut answer = Answer::Acknowledge;
     for (subscriber, mut next) in std::mem::take(&mut pending.open) {
-        let span = span(subscriber.name(), &incoming);
-        let delivered = delivery.deliver(&subscriber, &incoming, &mut next).instrument(span).await;
+        let span = span(delivery.context.name, subscriber.name(), &incoming);
+        let delivered = delivery.deliver(&subscriber, &incoming, &mut next).instrument(span.clone()).await;
+        conventions::processed(&span, &delivered.verdict);
         report(delivery, subscriber.name(), &incoming, &delivered);
+        if delivered.verdict == Verdict::Duplicate {
+            report_repeat(delivery, subscriber.name(), &incoming).await;
+        }
         if let Verdict::Retry(retry) = &delivered.verdict {
             answer = answer.and(retry);
             open.push((subscriber, next));
@@ -93,7 +97,7 @@ fn shared<I: Inbox>(delivery: &Delivery<I>, messages: &[Pending<I::Context>]) ->
         for (subscriber, next) in &pending.open {
             if delivery.may_share(subscriber, incoming, *next) {
                 places.push((message, subscriber.name()));
-                let span = span(subscriber.name(), incoming);
+                let span = span(delivery.context.name, subscriber.name(), incoming);
                 units.push(Unit { subscriber: Arc::clone(subscriber), incoming: Arc::clone(incoming), span });
             }
         }
@@ -136,14 +140,34 @@ async fn unheard<I: Inbox>(delivery: &Delivery<I>, incoming: &Incoming) -> Answe
     if delivered.verdict.is_settled() { Answer::Acknowledge } else { Answer::Outage }
 }
 
-fn span(subscriber: &str, incoming: &Incoming) -> tracing::Span {
-    let span = tracing::info_span!("deliver", subscriber, event = %incoming.id());
+fn span(service: &'static str, subscriber: &str, incoming: &Incoming) -> tracing::Span {
+    let span = tracing::info_span!("deliver", otel.kind = "consumer", subscriber, event = %incoming.id());
     if let Ok(metadata) = incoming.metadata()
         && let Some(context) = &metadata.trace
     {
         trace::set_parent(&span, context);
     }
+    conventions::process(&span, service, incoming);
     span
+}
+
+/// Tells a duplicate from another event under the same id, which the subscriber never gets to see. Only repeats pay for this
+/// look, and they never share a transaction.
+async fn report_repeat<I: Inbox>(delivery: &Delivery<I>, subscriber: &'static str, incoming: &Incoming) {
+    let first = delivery.inbox.content(incoming.id(), subscriber).await.ok().flatten();
+    if first.is_some_and(|first| first.contradicts(incoming.content())) {
+        metrics::id_conflict(subscriber);
+        tracing::error!(
+            subscriber,
+            fact = incoming.event_type_text(),
+            event = %incoming.id(),
+            sequence = incoming.stream_sequence(),
+            "an event id was used again for other content; the second event is not handled"
+        );
+    } else {
+        metrics::duplicate(subscriber);
+        delivery.context.ops.duplicate(subscriber);
+    }
 }
 
 /// One line and one count per verdict.
@@ -155,10 +179,6 @@ fn report<I>(delivery: &Delivery<I>, subscriber: &'static str, incoming: &Incomi
         ops.settled(incoming.id(), subscriber);
     }
     match verdict {
-        Verdict::Duplicate => {
-            metrics::duplicate(subscriber);
-            ops.duplicate(subscriber);
-        }
         Verdict::NoEffect(reason) => ops.skipped(subscriber, reason),
         Verdict::Compensated(action) => metrics::compensated(action),
         _ => {}

@@ -7,7 +7,7 @@ use async_nats::Client;
 use bytes::Bytes;
 
 use super::request::Refused;
-use super::{Answer, Answering, Verb, dead, encode, explain, operation, request, serve_at};
+use super::{Answering, Verb, dead, explain, operation, request, serve_at};
 use crate::context::ServiceContext;
 use crate::kv::dead::{KvRedriver, list, show};
 use crate::lifecycle::Lifecycle;
@@ -54,7 +54,7 @@ impl Answering for Desk {
 
     async fn answer(&self, verb: Verb, body: &[u8]) -> Result<Bytes, Refused> {
         match verb {
-            Verb::Status => encode(&Answer::from(&self.context, self.lifecycle.readiness().report())),
+            Verb::Status => self.content(self.context.background.add_to(self.lifecycle.readiness().report())),
             Verb::Explain => self.explain(body).await,
             Verb::DeadList => self.list(body).await,
             Verb::DeadShow => self.show(body).await,

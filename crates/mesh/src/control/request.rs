@@ -5,6 +5,8 @@ use serde::de::DeserializeOwned;
 use crate::dead_letter::OperationError;
 use crate::kv::KvError;
 
+const LINE_CHARS_MAX: usize = 1_000;
+
 /// Why a request has no answer.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Refused {
@@ -30,6 +32,11 @@ impl Refused {
             Self::Conflict(_) => 409,
             Self::Failed(_) => 500,
         }
+    }
+
+    /// The answer exceeds what the server passes on.
+    pub(super) fn too_large(limit: usize) -> Self {
+        Self::Bad(format!("the answer is larger than the server's max_payload of {limit} bytes: ask for less"))
     }
 
     pub(super) fn failed(error: &(dyn std::error::Error + 'static)) -> Self {
@@ -71,7 +78,7 @@ pub(super) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
     serde_json::from_slice(body).map_err(|error| Refused::Bad(line(&format!("the request cannot be read: {error}"))))
 }
 
-/// A header takes one line.
+/// A header takes one line, and an error may quote a request of any size.
 fn line(text: &str) -> String {
-    text.replace(['\r', '\n'], " ")
+    text.replace(['\r', '\n'], " ").chars().take(LINE_CHARS_MAX).collect()
 }

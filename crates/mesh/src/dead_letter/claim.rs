@@ -28,6 +28,7 @@ pub(super) struct Item {
 struct Locked {
     key: String,
     stream_sequence: i64,
+    is_discarded: bool,
 }
 
 impl Letter {
@@ -49,13 +50,16 @@ impl Letter {
         let Some(locked) = self.lock(connection).await? else {
             return Ok(if self.is_kept(connection).await? { Claim::Elsewhere } else { Claim::Duplicate });
         };
+        if locked.is_discarded && !self.is_asked_for(connection).await? {
+            return Ok(Claim::Elsewhere);
+        }
         // A build that reads what the one before could not finds another key than the one under which it was kept.
         let keys = [locked.key, incoming.key().to_owned()];
         if let Some(event) = self.earlier(connection, subscriber, &keys, locked.stream_sequence).await? {
             return Ok(Claim::Behind(event));
         }
         let was_remembered = self.remove(connection).await?;
-        let is_claimed = insert_claim(connection, incoming.id(), subscriber).await?;
+        let is_claimed = insert_claim(connection, incoming, subscriber).await?;
         failpoints::hit("redrive.after_requeue");
         match (was_remembered, is_claimed) {
             (true, true) => Ok(Claim::Claimed),
@@ -69,11 +73,27 @@ impl Letter {
         sqlx::query_as!(
             Locked,
             r#"
-            select partition_key as key, stream_sequence from mesh.dead_letter where id = $1 for update skip locked
+            select partition_key as key, stream_sequence, state = 'discarded' as "is_discarded!"
+            from mesh.dead_letter where id = $1 for update skip locked
             "#,
             self.id,
         )
         .fetch_optional(connection)
+        .await
+    }
+
+    /// Whether an operation still wants it. A discard takes the letter out of those before it, so this one came after.
+    async fn is_asked_for(&self, connection: &mut PgConnection) -> sqlx::Result<bool> {
+        let Some(Item { operation_id, position }) = self.item else { return Ok(false) };
+        sqlx::query_scalar!(
+            r#"
+            select exists (select from mesh.operation_item where operation_id = $1 and position = $2 and outcome is null)
+                   as "is_open!"
+            "#,
+            operation_id,
+            position,
+        )
+        .fetch_one(connection)
         .await
     }
 
@@ -145,11 +165,12 @@ impl Letter {
     }
 }
 
-async fn insert_claim(connection: &mut PgConnection, event_id: Uuid, subscriber: &str) -> sqlx::Result<bool> {
+async fn insert_claim(connection: &mut PgConnection, incoming: &Incoming, subscriber: &str) -> sqlx::Result<bool> {
     let claimed = sqlx::query!(
-        "insert into mesh.inbox (event_id, subscriber) values ($1, $2) on conflict do nothing",
-        event_id,
+        "insert into mesh.inbox (event_id, subscriber, content) values ($1, $2, $3) on conflict do nothing",
+        incoming.id(),
         subscriber,
+        incoming.content().0,
     )
     .execute(connection)
     .await?;

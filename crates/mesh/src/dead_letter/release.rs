@@ -17,8 +17,8 @@ use crate::delivery::Attempts;
 /// Keys that one look finds.
 const KEYS_MAX: i64 = 100;
 
-/// What the database is asked for, in the words of the log.
-const FREE: &str = "letters whose way is free";
+/// The name of the task.
+const FREE: &str = "releases";
 
 /// The first letter of a key.
 #[derive(Debug)]
@@ -41,7 +41,11 @@ impl Redriver {
             at_work.retain(|_, task| !task.is_finished());
             let idle: Vec<String> = self.names().into_iter().filter(|name| !at_work.contains_key(name)).collect();
             let mut found: HashMap<String, Vec<First>> = HashMap::new();
-            for first in self.tried(FREE, self.free(&idle)).await {
+            let looked = self.free(&idle).await;
+            // A look that finds letters is no success yet: running them may fail each time.
+            let is_work_left = looked.as_ref().is_ok_and(|free| !free.is_empty() || !at_work.is_empty());
+            let free = if is_work_left { looked.ok() } else { self.delivery().context.background.record(FREE, looked) };
+            for first in free.unwrap_or_default() {
                 found.entry(first.subscriber.clone()).or_default().push(first);
             }
             for (subscriber, letters) in found {

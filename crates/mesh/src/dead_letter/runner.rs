@@ -25,18 +25,15 @@ impl Redriver {
         // The letter whose execution counts and has no end, because of an outage and not of a crash.
         let mut counted = None;
         while !soft.is_cancelled() {
-            if !self.tried("an operation", self.work_on_one(&soft, &mut counted)).await {
+            if !self.tried("operations", self.work_on_one(&soft, &mut counted)).await {
                 self.rest(&self.operations, &soft).await;
             }
         }
     }
 
     /// What there was to do. An error is nothing: the next look comes after the rest.
-    pub(super) async fn tried<T: Default>(&self, what: &str, work: impl Future<Output = sqlx::Result<T>>) -> T {
-        work.await.unwrap_or_else(|error| {
-            tracing::warn!(%error, what, "the database did not answer");
-            T::default()
-        })
+    pub(super) async fn tried<T: Default>(&self, task: &'static str, work: impl Future<Output = sqlx::Result<T>>) -> T {
+        self.delivery().context.background.record(task, work.await).unwrap_or_default()
     }
 
     pub(super) async fn rest(&self, woken: &Notify, soft: &CancellationToken) {
@@ -78,13 +75,10 @@ impl Redriver {
             None if next.is_begun => self.cut_off(letter).await,
             _ => self.run_letter(letter, is_ours.is_some_and(|(_, counted)| counted)).await,
         };
-        match ended {
-            Ok(End::Settled | End::Failed | End::Stays) => None,
-            Ok(End::Again { counted }) => Some((next.letter, counted)),
-            Err(error) => {
-                tracing::warn!(%error, letter = next.letter, "the database did not answer a redrive");
-                Some((next.letter, is_ours.is_some_and(|(_, counted)| counted)))
-            }
+        match self.delivery().context.background.record("operations", ended) {
+            Some(End::Settled | End::Failed | End::Stays) => None,
+            Some(End::Again { counted }) => Some((next.letter, counted)),
+            None => Some((next.letter, is_ours.is_some_and(|(_, counted)| counted))),
         }
     }
 }

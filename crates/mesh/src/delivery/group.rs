@@ -38,7 +38,7 @@ pub(crate) struct Unit<Context = Tx> {
 impl Unit {
     fn claimant(&self) -> Claimant<'_> {
         let (subscriber, key) = (self.subscriber.name(), self.incoming.key());
-        Claimant { event_id: self.incoming.id(), subscriber, key }
+        Claimant { event_id: self.incoming.id(), subscriber, key, content: self.incoming.content() }
     }
 }
 

@@ -11,6 +11,7 @@ use super::registry::Prepared;
 use super::{Attempts, Broken, Next, Unit, Verdict};
 use crate::dead_letter::DeadLetter;
 use crate::failure::Failure;
+use crate::inbox::Content;
 
 /// Where a service remembers its deliveries: claims, attempts, dead letters. Clones share it.
 ///
@@ -33,6 +34,13 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
         event_id: Uuid,
         subscriber: &'static str,
     ) -> impl Future<Output = Result<bool, Outage>> + Send;
+
+    /// What was delivered under the id, if that is known.
+    fn content(
+        &self,
+        event_id: Uuid,
+        subscriber: &'static str,
+    ) -> impl Future<Output = Result<Option<Content>, Outage>> + Send;
 
     /// What is written down of its executions; nothing once it is concluded.
     fn attempts(

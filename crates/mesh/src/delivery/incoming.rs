@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::broken::{self, Break};
+use crate::inbox::Content;
 
 /// One received message.
 #[derive(Debug)]
@@ -53,6 +54,11 @@ impl Incoming {
             Ok(metadata) => &metadata.key,
             Err(_) => &self.raw.subject,
         }
+    }
+
+    /// The digest of what it says.
+    pub(crate) fn content(&self) -> Content {
+        Content::of(&self.raw, self.key())
     }
 
     /// The type that the subject names: routing and permissions went by it.

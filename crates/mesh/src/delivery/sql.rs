@@ -14,7 +14,7 @@ use crate::context::ServiceContext;
 use crate::dead_letter::{self, DeadLetter};
 use crate::failpoints;
 use crate::failure::{Failure, database_error, is_outage};
-use crate::inbox::{self, Claim};
+use crate::inbox::{self, Claim, Content};
 use crate::subscriber::Handled;
 use crate::tx::Tx;
 
@@ -48,6 +48,10 @@ impl Inbox for SqlInbox {
 
     async fn is_concluded(&self, event_id: Uuid, subscriber: &'static str) -> Result<bool, Outage> {
         Ok(inbox::is_concluded(&self.pool, event_id, subscriber).await?)
+    }
+
+    async fn content(&self, event_id: Uuid, subscriber: &'static str) -> Result<Option<Content>, Outage> {
+        Ok(inbox::content(&self.pool, event_id, subscriber).await?)
     }
 
     async fn attempts(&self, event_id: Uuid, subscriber: &'static str) -> Result<Attempts, Outage> {
@@ -129,7 +133,7 @@ impl Execution {
     async fn in_transaction(&self, tx: &mut Tx, prepared: Box<dyn Prepared>) -> Result<Step, Failure> {
         let event_id = self.incoming.id();
         let claim = match &self.letter {
-            None => inbox::claim(tx, event_id, self.name, self.incoming.key()).await?,
+            None => inbox::claim(tx, event_id, self.name, self.incoming.key(), self.incoming.content()).await?,
             Some(letter) => letter.claim(tx, self.name, &self.incoming).await?,
         };
         match claim {

@@ -72,12 +72,27 @@ pub(super) fn parse<T: DeserializeOwned>(headers: &HeaderMap, bytes: &[u8]) -> R
             .map_err(|_| Problem::bad_request("the body is empty, expected a JSON object"))?;
         return Ok(Parsed { value, canonical: "{}".to_owned() });
     }
+    check_encoding(headers)?;
     check_content_type(headers)?;
     profile::check_within(bytes, super::BODY_BYTES_MAX).map_err(|error| broken_profile(&error, bytes))?;
     let value = serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_slice(bytes)).map_err(mistyped)?;
     // A map of serde_json is sorted by key as long as nobody turns on `preserve_order`, which the build checks.
     let canonical = serde_json::from_slice::<Value>(bytes).map_err(Problem::internal)?.to_string();
     Ok(Parsed { value, canonical })
+}
+
+/// Nothing is decompressed here, and a compressed body must not pass for broken JSON.
+fn check_encoding(headers: &HeaderMap) -> Result<(), Problem> {
+    for (name, plain) in [(header::CONTENT_ENCODING, "identity"), (header::TRANSFER_ENCODING, "chunked")] {
+        let given: Vec<_> =
+            headers.get_all(&name).iter().map(|value| String::from_utf8_lossy(value.as_bytes())).collect();
+        let mut codings = given.iter().flat_map(|value| value.split(',')).map(str::trim);
+        if let Some(coding) = codings.find(|coding| !coding.is_empty() && !coding.eq_ignore_ascii_case(plain)) {
+            let detail = format!("{name} {coding:?} is not supported: send the body uncompressed");
+            return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, Kind::MediaType, detail));
+        }
+    }
+    Ok(())
 }
 
 /// `application/json`, or a type that is JSON by its suffix, in UTF-8.

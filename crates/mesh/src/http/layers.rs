@@ -13,7 +13,7 @@ use tracing::{Instrument, Span, field};
 
 use super::problem::Kind;
 use super::{Problem, admin};
-use crate::telemetry::{metrics, trace};
+use crate::telemetry::{conventions, metrics, trace};
 
 /// The outermost layer: one span and one measurement per request, and every error as a problem.
 pub(super) async fn observe(request: Request, next: Next) -> Response {
@@ -23,7 +23,9 @@ pub(super) async fn observe(request: Request, next: Next) -> Response {
     let span = span(&request, &operation);
     let response = async { settle(next.run(request).await, path).await }.instrument(span.clone()).await;
     let status = response.status().as_u16();
-    span.record("http.response.status_code", status);
+    // An unsigned number would be exported as text.
+    span.record("http.response.status_code", i64::from(status));
+    conventions::responded(&span, response.status());
     metrics::http_request(&operation, status, started.elapsed());
     response
 }
@@ -34,17 +36,24 @@ fn span(request: &Request, operation: &str) -> Span {
     if admin::PATHS.contains(&path) {
         return Span::none();
     }
+    // The conventions have no name for a route that there is not, and their own for a method that there is not.
+    let name = operation.trim_end_matches(" unmatched");
+    let (method, name) = match name.strip_prefix("OTHER") {
+        Some(route) => ("_OTHER", format!("HTTP{route}")),
+        None => (request.method().as_str(), name.to_owned()),
+    };
     let span = tracing::info_span!(
         "http_request",
-        otel.name = operation,
+        otel.name = name,
         otel.kind = "server",
-        http.request.method = %request.method(),
+        http.request.method = method,
         url.path = path,
         http.response.status_code = field::Empty,
     );
     if let Some(parent) = trace_context(request.headers()) {
         trace::set_parent(&span, &parent);
     }
+    conventions::request(&span, request);
     span
 }
 

@@ -18,7 +18,7 @@ use crate::clock::jittered;
 use crate::config::Retention;
 use crate::context::ServiceContext;
 use crate::failpoints;
-use crate::failure::is_locked;
+use crate::failure::{Backoff, is_locked, is_outage};
 use crate::task_lease::{self, Task, TaskLease};
 use crate::telemetry::metrics;
 use horizon::{InboxTooShort, inbox_retention};
@@ -29,6 +29,9 @@ const IDLE: Duration = Duration::from_secs(60);
 
 /// The pause after one that did: somebody held a lock, or there was more than fits into a round.
 const BUSY: Duration = Duration::from_secs(2);
+
+/// Pauses after rounds that failed.
+const FAILED: Backoff = Backoff { first: BUSY, longest: IDLE };
 
 /// Rows that are deleted by one statement.
 const ROWS: i64 = 1_000;
@@ -49,8 +52,10 @@ pub(crate) struct Janitor {
 /// Why a round ended early.
 #[derive(Debug, thiserror::Error)]
 enum RoundError {
-    #[error("the database did not answer ({0})")]
+    #[error(transparent)]
     Database(#[from] sqlx::Error),
+    #[error("nothing can be removed from mesh.{0}: {1}")]
+    Table(&'static str, sqlx::Error),
     #[error("the process is stopping, or another replica has taken over")]
     NotOurs,
 }
@@ -68,18 +73,21 @@ impl Janitor {
 
     /// Works in rounds until the soft token.
     pub(crate) async fn run(self) {
-        let mut is_reachable = true;
+        let (mut is_reachable, mut failures) = (true, 0);
         while !self.soft.is_cancelled() {
-            let round = self.round().await;
-            is_reachable = !matches!(round, Err(RoundError::Database(_)));
-            let pause = match round {
-                Ok(Removed::All) => IDLE,
-                Ok(Removed::Some) => BUSY,
-                Err(RoundError::NotOurs) => IDLE,
-                Err(error) => {
+            let round = match self.round().await {
+                Err(RoundError::NotOurs) => Ok(Removed::All),
+                round => round,
+            };
+            is_reachable = !matches!(&round, Err(RoundError::Database(error)) if is_outage(error));
+            let removed = self.context.background.record("janitor", round);
+            failures = if removed.is_some() { 0 } else { failures + 1 };
+            let pause = match removed {
+                Some(Removed::All) => IDLE,
+                Some(Removed::Some) => BUSY,
+                None => {
                     metrics::janitor_failed("database");
-                    tracing::warn!(%error, "what is no longer needed could not be removed");
-                    IDLE
+                    FAILED.delay(failures)
                 }
             };
             tokio::select! {
@@ -100,16 +108,36 @@ impl Janitor {
             return Ok(Removed::All);
         };
         let Retention { outbox_sent, idempotency, discarded, .. } = self.retention;
-        let mut removed = self.partitions(Kept::OutboxSent, outbox_sent).await?;
-        removed &= self.rows(lease, Kept::OutboxSent, outbox_sent).await?;
-        removed &= self.rows(lease, Kept::Idempotency, idempotency).await?;
-        removed &= self.rows(lease, Kept::Discarded, discarded).await?;
-        removed &= self.rows(lease, Kept::Operations, discarded).await?;
-        if let Some(inbox) = self.inbox_retention().await {
-            removed &= self.partitions(Kept::Inbox, inbox).await?;
-            removed &= self.rows(lease, Kept::Inbox, inbox).await?;
-            removed &= self.rows(lease, Kept::Attempts, inbox).await?;
+        let inbox = self.inbox_retention().await;
+        let tables = [
+            (Kept::OutboxSent, Some(outbox_sent)),
+            (Kept::Idempotency, Some(idempotency)),
+            (Kept::Discarded, Some(discarded)),
+            (Kept::Operations, Some(discarded)),
+            (Kept::Inbox, inbox),
+            (Kept::Attempts, inbox),
+        ];
+        let (mut removed, mut refused) = (Removed::All, None);
+        for (kept, retention) in tables {
+            let Some(retention) = retention else { continue };
+            match self.table(lease, kept, retention).await {
+                Ok(some) => removed &= some,
+                // What one table refuses says nothing about the next.
+                Err(RoundError::Database(error)) if !is_outage(&error) => {
+                    refused.get_or_insert(RoundError::Table(kept.name(), error));
+                }
+                Err(error) => return Err(error),
+            }
         }
+        refused.map_or(Ok(removed), Err)
+    }
+
+    async fn table(&self, lease: TaskLease, kept: Kept, retention: Duration) -> Result<Removed, RoundError> {
+        let mut removed = Removed::All;
+        if matches!(kept, Kept::OutboxSent | Kept::Inbox) {
+            removed &= self.partitions(kept, retention).await?;
+        }
+        removed &= self.rows(lease, kept, retention).await?;
         Ok(removed)
     }
 

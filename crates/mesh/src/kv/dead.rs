@@ -10,6 +10,7 @@
 
 mod act;
 mod at_work;
+mod discard;
 mod failed;
 mod look;
 mod operation;

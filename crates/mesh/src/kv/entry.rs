@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::delivery::Next;
+use crate::inbox::Content;
 
 /// The newest failures that are kept. The others were logged.
 const HISTORY_MAX: usize = 32;
@@ -29,6 +30,9 @@ pub(super) struct Entry {
     /// Of a claim: there is a letter of the delivery, which is being run again, for this operation, or by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) redrive: Option<Redrive>,
+    /// What a settled delivery said.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) content: Option<Content>,
 }
 
 /// What a kept delivery is run again for.
@@ -108,7 +112,7 @@ pub(super) enum Claim {
 
 impl Entry {
     pub(super) fn claimed(attempt: u32, instance: Uuid, history: Vec<FailedAttempt>) -> Self {
-        Self { state: State::Claimed, attempt, instance, history, no_effect: None, redrive: None }
+        Self { state: State::Claimed, attempt, instance, history, no_effect: None, redrive: None, content: None }
     }
 
     fn redriven(attempt: u32, instance: Uuid, redrive: Redrive) -> Self {
@@ -128,7 +132,7 @@ impl Entry {
     /// The entry once the delivery is settled.
     pub(super) fn settled(attempt: u32, instance: Uuid, no_effect: Option<&str>) -> Self {
         let no_effect = no_effect.map(ToOwned::to_owned);
-        Self { state: State::Settled, attempt, instance, history: Vec::new(), no_effect, redrive: None }
+        Self { state: State::Settled, attempt, instance, history: Vec::new(), no_effect, redrive: None, content: None }
     }
 
     /// The same with the history of what was `found`, and what that was run for.
@@ -139,7 +143,15 @@ impl Entry {
 
     /// The entry once there is a dead letter; that has the history.
     pub(super) fn kept(attempt: u32, instance: Uuid) -> Self {
-        Self { state: State::Kept, attempt, instance, history: Vec::new(), no_effect: None, redrive: None }
+        Self {
+            state: State::Kept,
+            attempt,
+            instance,
+            history: Vec::new(),
+            no_effect: None,
+            redrive: None,
+            content: None,
+        }
     }
 }
 
@@ -181,7 +193,7 @@ pub(super) fn failed(found: Option<&Entry>, failure: &FailedAttempt, instance: U
     let attempt = found.map_or(0, |entry| entry.attempt).max(failure.attempt);
     let mut history = found.map(|entry| entry.history.clone()).unwrap_or_default();
     remember(&mut history, failure.clone());
-    Some(Entry { state: State::Failed, attempt, instance, history, no_effect: None, redrive: None })
+    Some(Entry { state: State::Failed, attempt, instance, history, no_effect: None, redrive: None, content: None })
 }
 
 /// The entry with one more line in its history, and else as it was; none when there is none, or nothing is open.

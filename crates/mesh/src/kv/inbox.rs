@@ -22,6 +22,7 @@ use crate::context::ServiceContext;
 use crate::dead_letter::DeadLetter;
 use crate::delivery::{Attempts, Begun, Ended, Execution, Inbox, Next, Outage, Prepared, Verdict};
 use crate::failpoints;
+use crate::inbox::Content;
 
 /// Writes that are tried again because somebody else wrote first. More than one such meeting is rare.
 const RACES_MAX: u32 = 5;
@@ -56,6 +57,10 @@ impl KvInbox {
         let entries = bucket(INBOX).together(Arc::clone(&context.clock));
         let letters = Letters::new(bucket(DEAD));
         Self { broker, context, entries, letters, execution_max, memory: Arc::default() }
+    }
+
+    pub(super) fn context(&self) -> &ServiceContext {
+        &self.context
     }
 
     pub(super) fn letters(&self) -> &Letters {
@@ -162,15 +167,6 @@ impl KvInbox {
         FailedAttempt { attempt, at: self.context.clock.now(), error: error.to_owned(), build: None, operation: None }
     }
 
-    async fn mark_kept(&self, key: &str, attempt: u32) -> Result<bool, KvError> {
-        let instance = self.context.instance;
-        self.change(key, |found| match found {
-            Some(entry) if entry.is_concluded() => (None, entry.state != State::Settled),
-            _ => (Some(Entry::kept(attempt, instance)), true),
-        })
-        .await
-    }
-
     fn memory(&self) -> std::sync::MutexGuard<'_, Memory> {
         // The maps are whole between any two statements, so a panic elsewhere does not spoil them.
         self.memory.lock().unwrap_or_else(PoisonError::into_inner)
@@ -204,6 +200,10 @@ impl Inbox for KvInbox {
     async fn is_concluded(&self, event_id: Uuid, subscriber: &'static str) -> Result<bool, Outage> {
         let found = self.entries.get::<Entry>(&entry_key(event_id, subscriber)).await?;
         Ok(found.is_some_and(|found| found.value.is_concluded()))
+    }
+
+    async fn content(&self, event_id: Uuid, subscriber: &'static str) -> Result<Option<Content>, Outage> {
+        Ok(self.entry(event_id, subscriber).await?.and_then(|entry| entry.content))
     }
 
     async fn attempts(&self, event_id: Uuid, subscriber: &'static str) -> Result<Attempts, Outage> {

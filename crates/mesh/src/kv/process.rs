@@ -82,7 +82,7 @@ pub(crate) async fn start(
     let address = listener.local_addr().context("the address that was bound")?;
     tracing::info!(service = context.name, build = context.build, instance = %context.instance, %address, "starting");
     let router = http::router(lifecycle.readiness(), axum::Router::new(), None, exposition);
-    lifecycle.spawn("http", http::serve(listener, router, lifecycle.clone()));
+    lifecycle.spawn_essential("http", http::serve(listener, router, lifecycle.clone()));
     spawn(service, config, &context, &broker, lifecycle);
     Ok(address)
 }
@@ -95,18 +95,19 @@ fn spawn(
     lifecycle: &Lifecycle,
 ) {
     let beat = Beat::new(context, lifecycle, broker, None, &service.registry);
-    lifecycle.spawn("ops", ops::run(beat));
+    lifecycle.spawn_essential("ops", ops::run(beat));
     let inbox = KvInbox::new(Arc::clone(broker), Arc::clone(context), service.execution_max());
     let delivery = Delivery::new(inbox.clone(), Arc::clone(context), config.newer_version_wait).until(lifecycle.soft());
     let redriver = KvRedriver::new(service.registry.clone(), delivery.clone());
-    lifecycle.spawn("operations", Arc::clone(&redriver).follow_operations(lifecycle.soft().clone()));
-    lifecycle.spawn("releases", Arc::clone(&redriver).follow_releases(lifecycle.soft().clone()));
+    lifecycle.spawn_essential("operations", Arc::clone(&redriver).follow_operations(lifecycle.soft().clone()));
+    lifecycle.spawn_essential("releases", Arc::clone(&redriver).follow_releases(lifecycle.soft().clone()));
     let answering = (Arc::clone(context), lifecycle.clone());
     let serve =
         move |client| control::kv::serve(client, Arc::clone(&answering.0), answering.1.clone(), Arc::clone(&redriver));
-    lifecycle.spawn("control", answer_control(Arc::clone(broker), Arc::clone(context), lifecycle.clone(), serve));
+    lifecycle
+        .spawn_essential("control", answer_control(Arc::clone(broker), Arc::clone(context), lifecycle.clone(), serve));
     let buckets = declared::Buckets::of(&service);
-    lifecycle.spawn("upkeep", upkeep::run(buckets, inbox, Arc::clone(broker), lifecycle.clone()));
+    lifecycle.spawn_essential("upkeep", upkeep::run(buckets, inbox, Arc::clone(broker), lifecycle.clone()));
     if service.registry.is_empty() {
         lifecycle.readiness().holds(Check::Consumer);
         return;

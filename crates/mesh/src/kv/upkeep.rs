@@ -31,9 +31,8 @@ pub(super) async fn run(buckets: Buckets, inbox: KvInbox, broker: Arc<Broker>, l
             Ok(()) => lifecycle.readiness().holds(Check::Buckets),
             Err(error) => lifecycle.readiness().fails(Check::Buckets, error.to_string()),
         }
-        match inbox.letters().count(&mut counted).await {
-            Ok(counts) => metrics::dead_letters(counts.parked, counts.going_on, counts.dead),
-            Err(error) => tracing::debug!(%error, "the dead letters could not be counted"),
+        if let Some(counts) = inbox.context().background.record("gauges", inbox.letters().count(&mut counted).await) {
+            metrics::dead_letters(counts.parked, counts.going_on, counts.dead);
         }
     }
 }

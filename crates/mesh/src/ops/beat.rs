@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::heartbeat::{Identity, Outbox, Reach};
 use super::{OpsEvent, kept, position};
-use crate::broker::Broker;
+use crate::broker::{Broker, fit};
 use crate::context::ServiceContext;
 use crate::delivery::Registry;
 use crate::lifecycle::Lifecycle;
@@ -159,8 +159,10 @@ impl Beat {
         if !self.broker.events().is_connected() {
             return false;
         }
-        let Ok(body) = serde_json::to_vec(content) else { return false };
-        matches!(tokio::time::timeout(ROOM_WITHIN, client.publish(subject, body.into())).await, Ok(Ok(())))
+        let Some(body) = serde_json::to_vec(content).ok().and_then(|body| fit(body.into(), client).ok()) else {
+            return false;
+        };
+        matches!(tokio::time::timeout(ROOM_WITHIN, client.publish(subject, body)).await, Ok(Ok(())))
     }
 
     /// The database, if there is one, and the broker.
@@ -190,9 +192,8 @@ impl Counting {
         let context = Arc::clone(&beat.context);
         self.begun = Some(Instant::now());
         self.running = Some(tokio::spawn(async move {
-            match kept::look(&pool).await {
-                Ok(kept) => context.ops.kept(kept),
-                Err(error) => tracing::debug!(%error, "dead letters could not be counted"),
+            if let Some(kept) = context.background.record("heartbeat counts", kept::look(&pool).await) {
+                context.ops.kept(kept);
             }
         }));
     }

@@ -3,12 +3,14 @@
 //! Every fact leaves a dead row behind. PostgreSQL removes none that the oldest open transaction might still see, whatever
 //! table that one reads, and whoever reads the outbox passes over all of them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use sqlx::PgPool;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::context::ServiceContext;
 use crate::telemetry::metrics;
 
 /// How often is looked.
@@ -39,14 +41,12 @@ struct Seen {
 }
 
 /// Takes the gauges until `soft`, and names who holds dead rows for long.
-pub(crate) async fn watch(pool: PgPool, soft: CancellationToken) {
+pub(crate) async fn watch(pool: PgPool, context: Arc<ServiceContext>, soft: CancellationToken) {
     let mut seen = None;
     while soft.run_until_cancelled(tokio::time::sleep(EVERY)).await.is_some() {
-        match (dead_tuples(&pool).await, holder(&pool).await) {
-            (Ok(dead), Ok(holder)) => {
-                metrics::outbox_dead_tuples(dead, follow(&mut seen, holder, Instant::now()));
-            }
-            (Err(error), _) | (_, Err(error)) => tracing::debug!(%error, "dead rows could not be looked at"),
+        let looked = async { Ok::<_, sqlx::Error>((dead_tuples(&pool).await?, holder(&pool).await?)) };
+        if let Some((dead, holder)) = context.background.record("dead rows", looked.await) {
+            metrics::outbox_dead_tuples(dead, follow(&mut seen, holder, Instant::now()));
         }
     }
 }

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::pools::refuse_standby;
 use crate::clock::jittered;
+use crate::config::DatabaseUrl;
 use crate::context::ServiceContext;
 use crate::failure::{Backoff, is_outage};
 
@@ -33,23 +34,25 @@ const NOWHERE: (&str, u16) = ("127.0.0.1", 1);
 
 /// Pools that lead to one database, each with how it connects.
 pub(super) struct Outages {
+    url: DatabaseUrl,
     pools: Vec<(PgPool, PgConnectOptions)>,
     /// A pool with an address of its own, which is sent nowhere else.
-    apart: Option<PgPool>,
+    apart: Option<(PgPool, DatabaseUrl)>,
     context: Arc<ServiceContext>,
 }
 
 impl Outages {
     pub(super) fn of(
+        url: DatabaseUrl,
         pools: impl IntoIterator<Item = PgPool>,
-        apart: Option<PgPool>,
+        apart: Option<(PgPool, DatabaseUrl)>,
         context: &Arc<ServiceContext>,
     ) -> Self {
         let pools = pools.into_iter().map(|pool| {
             let place = PgConnectOptions::clone(&pool.connect_options());
             (pool, place)
         });
-        Self { pools: pools.collect(), apart, context: Arc::clone(context) }
+        Self { url, pools: pools.collect(), apart, context: Arc::clone(context) }
     }
 
     /// Sits outages out until `soft`.
@@ -69,10 +72,10 @@ impl Outages {
     }
 
     async fn renew_apart(&self) {
-        let Some(pool) = &self.apart else { return };
+        let Some((pool, url)) = &self.apart else { return };
         loop {
             tokio::time::sleep(CERTIFICATES_KEPT).await;
-            pool.set_connect_options(afresh(&pool.connect_options()));
+            pool.set_connect_options(url.with_current_files(&pool.connect_options()));
         }
     }
 
@@ -99,7 +102,7 @@ impl Outages {
     async fn ask(&self) -> sqlx::Result<()> {
         let Some((_, place)) = self.pools.first() else { return Ok(()) };
         let asked = async {
-            let mut connection = afresh(place).connect().await?;
+            let mut connection = self.url.with_current_files(place).connect().await?;
             refuse_standby(&mut connection).await?;
             connection.close().await
         };
@@ -115,13 +118,7 @@ impl Outages {
 
     fn lead_back(&self) {
         for (pool, place) in &self.pools {
-            pool.set_connect_options(afresh(place));
+            pool.set_connect_options(self.url.with_current_files(place));
         }
     }
-}
-
-/// The same options, which read the files of TLS at their next connect. sqlx keeps what it has read, for all clones, until a
-/// setting of TLS is made (sqlx#4242): a process would show its first certificate until that has expired.
-fn afresh(place: &PgConnectOptions) -> PgConnectOptions {
-    place.clone().ssl_mode(place.get_ssl_mode())
 }

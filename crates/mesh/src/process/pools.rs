@@ -15,7 +15,7 @@ use crate::config::{Config, DatabaseUrl};
 use crate::context::ServiceContext;
 use crate::failure::{Backoff, database_error, describe, is_outage};
 use crate::lifecycle::{Check, Lifecycle};
-use crate::schema;
+use crate::schema::{self, Tables};
 use crate::service::Service;
 
 /// Connections of the relay: one reads, two move, one keeps the leases.
@@ -88,9 +88,10 @@ impl Pools {
     /// about the other one.
     pub(super) fn outages(&self, config: &Config, context: &Arc<ServiceContext>) -> Outages {
         let (work, relay) = (self.work.clone(), self.relay.clone());
-        match config.relay_database_url {
-            None => Outages::of([work, relay], None, context),
-            Some(_) => Outages::of([work], Some(relay), context),
+        let url = config.database_url.clone();
+        match config.relay_database_url.clone() {
+            None => Outages::of(url, [work, relay], None, context),
+            Some(own) => Outages::of(url, [work], Some((relay, own)), context),
         }
     }
 
@@ -101,6 +102,10 @@ impl Pools {
 
     async fn check_relay_once(&self) -> anyhow::Result<()> {
         let mut connection = self.relay.acquire().await.context("reach the database of the relay")?;
+        if schema::owner(&mut connection).await? != schema::owner(&mut *self.work.acquire().await?).await? {
+            let why = "MESH_RELAY_DATABASE_URL leads to another database than MESH_DATABASE_URL";
+            return Err(Refused(why.to_owned()).into());
+        }
         let (setting, wanted) = RELAY_PLANS[0];
         let found: String =
             sqlx::query_scalar("select current_setting($1)").bind(setting).fetch_one(&mut *connection).await?;
@@ -114,9 +119,10 @@ impl Pools {
         .into())
     }
 
-    /// Whether the tables are new enough.
+    /// Whether the tables are the service's own, and new enough.
     pub(super) async fn check_schema(&self, service: &Service, lifecycle: &Lifecycle) -> anyhow::Result<()> {
         let mut connection = self.work.acquire().await?;
+        Tables::of(service.name, &service.migrations).check(&mut connection).await?;
         schema::check(&mut connection, service.name, &service.migrations).await?;
         lifecycle.readiness().holds(Check::Schema);
         lifecycle.readiness().holds(Check::Database);

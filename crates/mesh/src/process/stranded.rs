@@ -4,11 +4,14 @@
 //! running come late by the whole step. Until then a deadlock stands, and so do the locks of a process that has gone silent; whatever
 //! needs their rows uses up its attempts.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use sqlx::{Connection, PgConnection, PgExecutor, PgPool};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+
+use crate::context::ServiceContext;
 
 /// How often is looked.
 const EVERY: Duration = Duration::from_secs(10);
@@ -26,18 +29,14 @@ const END: &str = "
       and (wait_event_type = 'Lock' or state like 'idle in transaction%')";
 
 /// Ends their sessions, until `soft`. To a delivery that is an outage: it is rolled back and comes again.
-pub(super) async fn watch(pool: PgPool, soft: CancellationToken) {
+pub(super) async fn watch(pool: PgPool, context: Arc<ServiceContext>, soft: CancellationToken) {
     let looks = async {
         loop {
             sleep(EVERY).await;
             // One statement that writes nothing, so that it may be given up.
-            match timeout(PATIENCE, look(&pool)).await {
-                Ok(Ok(0)) => {}
-                Ok(Ok(sessions)) => {
-                    tracing::warn!(sessions, "the database's clock was put back; transactions from before were ended");
-                }
-                Ok(Err(error)) => tracing::debug!(%error, "transactions could not be looked at"),
-                Err(_) => tracing::debug!("transactions could not be looked at in time"),
+            let looked = timeout(PATIENCE, look(&pool)).await.unwrap_or(Err(sqlx::Error::PoolTimedOut));
+            if let Some(sessions @ 1..) = context.background.record("stranded transactions", looked) {
+                tracing::warn!(sessions, "the database's clock was put back; transactions from before were ended");
             }
         }
     };

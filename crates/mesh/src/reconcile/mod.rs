@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use crate::broker::Broker;
 use crate::clock::jittered;
 use crate::context::ServiceContext;
-use crate::failure::Backoff;
+use crate::failure::{Backoff, is_outage};
 use crate::ops::OpsEvent;
 use crate::task_lease::{self, Task, TaskLease};
 use crate::telemetry::metrics;
@@ -115,8 +115,9 @@ impl Reconciler {
         while !soft.is_cancelled() {
             let ticked = self.tick().await;
             is_reachable = !matches!(ticked, Err(TickError::Database(_)));
-            if let Err(error) = ticked {
-                tracing::debug!(%error, "the outbox is not compared with the stream");
+            // A tick that waits out the pause after a failed comparison is no success.
+            if ticked.is_err() || self.failures == 0 {
+                self.context.background.record(Task::Reconcile.name(), ticked);
             }
             tokio::select! {
                 () = sleep(jittered(TICK, &*self.context.clock)) => {}
@@ -136,6 +137,7 @@ impl Reconciler {
         let verified_ago = state.verified_seconds_ago().unwrap_or_else(|| self.begun.elapsed().as_secs_f64());
         metrics::reconciled(state.checked(), verified_ago);
         let Some(lease) = task_lease::hold(&self.pool, Task::Reconcile, self.context.instance).await? else {
+            self.failures = 0;
             return Ok(());
         };
         let disconnects = self.broker.events().disconnects();
@@ -143,6 +145,7 @@ impl Reconciler {
             return Ok(());
         }
         if !sent::is_any(&self.pool).await? {
+            self.failures = 0;
             return self.nothing_sent(&state).await;
         }
         let look = stored::look(&self.broker).await?;
@@ -240,7 +243,7 @@ impl Reconciler {
                 state::finish(&self.pool, progress, Some(look), now).await?;
             }
             // Nothing can be written down now; the next tick begins anew.
-            Err(ComparisonError::Database(error)) => {
+            Err(ComparisonError::Database(error)) if is_outage(&error) => {
                 metrics::reconcile_failed();
                 return Err(error.into());
             }
@@ -253,6 +256,7 @@ impl Reconciler {
     async fn failed(&mut self, cause: Cause, progress: Progress, error: &ComparisonError) -> Result<(), TickError> {
         self.failures = self.failures.saturating_add(1);
         metrics::reconcile_failed();
+        self.context.background.failed(Task::Reconcile.name(), error);
         tracing::warn!(
             %error,
             cause = cause.name(),

@@ -114,11 +114,16 @@ impl Relay {
 
     /// Publishes until the soft token; then ends the round in hand and gives up the leases.
     pub(crate) async fn run(mut self) {
-        let soft = self.soft.clone();
+        // Without its keeper the relay would wait for leases for ever. It ends with it, and so does the process.
+        let soft = self.soft.child_token();
+        let ends_the_relay = soft.clone().drop_guard();
         let keeper_stop = CancellationToken::new();
         let keeper =
             keeper::keep(self.pool.clone(), Arc::clone(&self.context), Arc::clone(&self.shared), keeper_stop.clone());
-        let keeper = tokio::spawn(keeper);
+        let keeper = tokio::spawn(async move {
+            let _guard = ends_the_relay;
+            keeper.await;
+        });
         while !soft.is_cancelled() {
             match self.turn(&soft).await {
                 Ok(()) => self.failures = 0,

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use envelope::{Timestamp, headers};
+use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
@@ -68,6 +69,10 @@ impl Row {
         set(headers::NATS_EXPECTED_STREAM, STREAM)?;
         if let Some(Pair(_, parent)) = stored.iter().find(|Pair(name, _)| name == headers::CE_TRACEPARENT) {
             set(headers::TRACEPARENT, parent)?;
+            if let Some(Pair(_, state)) = stored.iter().find(|Pair(name, _)| name == headers::CE_TRACESTATE) {
+                // Only headers of CloudEvents are percent-encoded. Tracing never stops an event, so a refused value is left out.
+                let _ = set(headers::TRACESTATE, &percent_decode_str(state).decode_utf8_lossy());
+            }
         }
         Ok(map)
     }

@@ -8,7 +8,7 @@ use testkit::TestDatabase;
 use super::*;
 
 /// A service whose `count` migrations each make a table.
-fn service(count: i64) -> Migrator {
+pub(super) fn service(count: i64) -> Migrator {
     let migration = |version| {
         let sql = AssertSqlSafe(format!("create table t{version} (id bigint primary key)")).into_sql_str();
         Migration::new(version, format!("table {version}").into(), MigrationType::Simple, sql, false)
@@ -16,7 +16,7 @@ fn service(count: i64) -> Migrator {
     Migrator::with_migrations((1..=count).map(migration).collect())
 }
 
-async fn empty() -> (TestDatabase, PgConnectOptions) {
+pub(super) async fn empty() -> (TestDatabase, PgConnectOptions) {
     let database = testkit::database("empty", |_| async { Ok::<_, sqlx::Error>(()) }).await.unwrap();
     let options = PgConnectOptions::from_str(database.url()).unwrap();
     (database, options)
@@ -161,4 +161,18 @@ async fn processes_that_migrate_at_once_build_an_index_beside_the_work_of_others
     all.expect("they wait for each other").into_iter().for_each(|migrated| migrated.unwrap());
     let valid = "select indisvalid from pg_index where indexrelid = 't1_again'::regclass";
     assert!(sqlx::query_scalar::<_, bool>(valid).fetch_one(database.pool()).await.unwrap());
+}
+
+#[tokio::test]
+async fn every_table_has_a_replica_identity_whether_its_partition_was_made_before_the_upgrade_or_after() {
+    let (database, options) = empty().await;
+    let mut connection = PgConnection::connect_with(&options).await.unwrap();
+    lenient(&MESH).run_direct(Some(8), &mut connection, false).await.unwrap();
+    sqlx::raw_sql("select mesh.ensure_partitions(0)").execute(&mut connection).await.unwrap();
+    migrate(&options, &Migrator::DEFAULT).await.unwrap();
+    sqlx::raw_sql("select mesh.ensure_partitions(1)").execute(&mut connection).await.unwrap();
+    let without = "select relname::text from pg_class c
+                   where relnamespace = 'mesh'::regnamespace and relkind in ('r', 'p') and relreplident <> 'f'
+                     and not exists (select from pg_index where indrelid = c.oid and indisprimary)";
+    assert_eq!(sqlx::query_scalar::<_, String>(without).fetch_all(database.pool()).await.unwrap(), [""; 0]);
 }

@@ -4,9 +4,8 @@ use std::io::{self, IsTerminal};
 use std::str::FromStr;
 use std::time::Duration;
 
+use opentelemetry::InstrumentationScope;
 use opentelemetry::trace::TracerProvider;
-use opentelemetry::{InstrumentationScope, KeyValue};
-use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use tracing::level_filters::LevelFilter;
 use tracing::{Metadata, Subscriber};
@@ -15,6 +14,7 @@ use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 
+use super::environment::{of_the_process, resource, traces_endpoint};
 use super::otlp::{self, OtlpError};
 use crate::context::ServiceContext;
 
@@ -76,8 +76,13 @@ impl Telemetry {
         otlp_endpoint: Option<&str>,
     ) -> Result<Self, TelemetryError> {
         let filter = EnvFilter::try_new(filter)?;
-        let provider = otlp::provider(otlp_endpoint, resource(context))?;
+        let endpoint = traces_endpoint(otlp_endpoint, &of_the_process);
+        let url = endpoint.as_ref().ok().and_then(Option::as_deref);
+        let provider = otlp::provider(url, resource(context, &of_the_process))?;
         tracing_subscriber::registry().with(lines(format).with_filter(filter)).with(spans(&provider)).try_init()?;
+        if let Err(why) = endpoint {
+            tracing::warn!(why, "no spans are exported");
+        }
         Ok(Self { provider })
     }
 
@@ -94,17 +99,6 @@ impl Drop for Telemetry {
     fn drop(&mut self) {
         self.shut_down();
     }
-}
-
-/// What every span of the process says about its origin.
-fn resource(context: &ServiceContext) -> Resource {
-    Resource::builder_empty()
-        .with_service_name(context.name)
-        .with_attributes([
-            KeyValue::new("service.version", context.build),
-            KeyValue::new("service.instance.id", context.instance.to_string()),
-        ])
-        .build()
 }
 
 fn lines<S>(format: LogFormat) -> Box<dyn Layer<S> + Send + Sync>

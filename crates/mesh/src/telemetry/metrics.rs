@@ -4,6 +4,7 @@
 //! Values go to the recorder of the process; without one they go nowhere, so library code and tests may measure freely.
 #![expect(clippy::disallowed_macros, reason = "the one place where metric names meet the macros")]
 
+mod background;
 mod exposition;
 mod name;
 
@@ -11,8 +12,11 @@ use std::time::Duration;
 
 use ::metrics::{counter, gauge, histogram};
 
+pub(crate) use background::{
+    background_failing, janitor_deleted, janitor_dropped, janitor_failed, reconcile_failed, reconciled,
+};
 pub use exposition::{Exposition, InstallError, install};
-pub use name::{Definition, Kind, Metric};
+pub use name::{Definition, Kind, Metric, definitions};
 
 /// How the relay sent a fact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -136,6 +140,7 @@ pub fn stuck_flows(count: u64) {
 /// Makes the series of a subscriber visible before it has heard anything.
 pub(crate) fn subscriber_declared(subscriber: &'static str, verdicts: &[&'static str]) {
     counter!(Metric::Duplicates.definition().name, "subscriber" => subscriber).increment(0);
+    counter!(name::ID_CONFLICTS.name, "subscriber" => subscriber).increment(0);
     counter!(Metric::SequenceGaps.definition().name, "subscriber" => subscriber).increment(0);
     counter!(Metric::Redriven.definition().name, "subscriber" => subscriber).increment(0);
     counter!(Metric::RedriveFailures.definition().name, "subscriber" => subscriber).increment(0);
@@ -148,6 +153,11 @@ pub(crate) fn subscriber_declared(subscriber: &'static str, verdicts: &[&'static
 /// Counts a delivery of a fact that was settled before.
 pub(crate) fn duplicate(subscriber: &'static str) {
     counter!(Metric::Duplicates.definition().name, "subscriber" => subscriber).increment(1);
+}
+
+/// Counts a delivery whose id was settled before with other content.
+pub(crate) fn id_conflict(subscriber: &'static str) {
+    counter!(name::ID_CONFLICTS.name, "subscriber" => subscriber).increment(1);
 }
 
 /// Records how long after it happened a fact was settled.
@@ -210,33 +220,6 @@ pub(crate) fn outbox_retried(facts: u64) {
 /// Counts facts that the stream had lost and that were published again.
 pub(crate) fn republished(facts: u64) {
     add(Metric::Republished, facts);
-}
-
-/// Sets how much the last comparison of the outbox with the stream looked at, and how old its word is.
-pub(crate) fn reconciled(checked: u64, seconds_ago: f64) {
-    set(Metric::ReconcileChecked, exact(checked));
-    set(Metric::ReconcileVerifiedAge, seconds_ago);
-}
-
-/// Counts a comparison of the outbox with the stream that could not be finished.
-pub(crate) fn reconcile_failed() {
-    add(Metric::ReconcileFailures, 1);
-}
-
-/// Counts rows that were deleted because they are no longer needed.
-pub(crate) fn janitor_deleted(table: &'static str, rows: u64) {
-    counter!(Metric::JanitorRows.definition().name, "table" => table).increment(rows);
-}
-
-/// Counts a partition that was dropped because nothing in it is needed.
-pub(crate) fn janitor_dropped(table: &'static str) {
-    counter!(Metric::JanitorPartitions.definition().name, "table" => table).increment(1);
-}
-
-/// Counts something that could not be removed this time.
-pub(crate) fn janitor_failed(reason: &'static str) {
-    debug_assert!(JANITOR_FAILURES.contains(&reason), "{reason} is not declared");
-    counter!(Metric::JanitorFailures.definition().name, "reason" => reason).increment(1);
 }
 
 /// Sets whether something holds that the process needs.

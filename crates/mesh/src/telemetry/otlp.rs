@@ -3,11 +3,13 @@
 use std::future::Future;
 use std::time::Duration;
 
-use opentelemetry_otlp::{ExporterBuildError, SpanExporter as OtlpExporter, WithExportConfig};
+use opentelemetry_otlp::{ExporterBuildError, Protocol, SpanExporter as OtlpExporter, WithExportConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
 use tokio::runtime::{Builder, Runtime};
+
+use super::environment::of_the_process;
 
 /// How long one export may take before its spans are dropped.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,12 +28,15 @@ pub enum OtlpError {
     Runtime(#[from] std::io::Error),
 }
 
-/// A source of spans. With an endpoint they are exported in batches; without one they only have ids, which is what the
+/// A source of spans. With the full address of an endpoint they are exported in batches; without one they only have ids, which is what the
 /// propagation of contexts needs.
 pub(super) fn provider(endpoint: Option<&str>, resource: Resource) -> Result<SdkTracerProvider, OtlpError> {
     let builder = SdkTracerProvider::builder().with_resource(resource);
     Ok(match endpoint {
-        Some(endpoint) => builder.with_batch_exporter(OwnRuntime::new(endpoint)?).build(),
+        Some(endpoint) => {
+            super::conventions::spans_are_exported();
+            builder.with_batch_exporter(OwnRuntime::new(endpoint)?).build()
+        }
         None => builder.build(),
     })
 }
@@ -49,11 +54,10 @@ struct OwnRuntime {
 
 impl OwnRuntime {
     fn new(endpoint: &str) -> Result<Self, OtlpError> {
-        let exporter = OtlpExporter::builder()
-            .with_http()
-            .with_endpoint(traces_url(endpoint))
-            .with_timeout(EXPORT_TIMEOUT)
-            .build()?;
+        let builder = OtlpExporter::builder().with_http().with_protocol(Protocol::HttpBinary).with_endpoint(endpoint);
+        // The exporter reads these itself, unless it is told a time.
+        let is_set = ["OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_EXPORTER_OTLP_TIMEOUT"].map(of_the_process);
+        let exporter = if is_set == [None, None] { builder.with_timeout(EXPORT_TIMEOUT) } else { builder }.build()?;
         Ok(Self { exporter, runtime: Builder::new_current_thread().enable_all().build()? })
     }
 }
@@ -81,7 +85,7 @@ impl SpanExporter for OwnRuntime {
 }
 
 /// The address for traces: a collector's base address gets the path of the specification, a full one is kept.
-fn traces_url(endpoint: &str) -> String {
+pub(super) fn traces_url(endpoint: &str) -> String {
     let base = endpoint.trim_end_matches('/');
     if base.ends_with(TRACES_PATH) { base.to_owned() } else { format!("{base}{TRACES_PATH}") }
 }

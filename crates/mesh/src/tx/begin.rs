@@ -5,6 +5,18 @@ use tokio::time::Instant;
 
 use crate::telemetry::metrics;
 
+/// The inbox and the outbox rest on row locks and fresh reads. Under a stricter default of the database, transactions about
+/// unrelated keys would fail each other.
+macro_rules! begin_read_committed {
+    () => {
+        "begin isolation level read committed"
+    };
+}
+pub(super) use begin_read_committed;
+
+/// Begins a transaction, whatever the default of the database is.
+pub(crate) const BEGIN: &str = begin_read_committed!();
+
 /// Gives the statements of a delivery a limit, unless the role has one. Only the server can end a statement: one without an end
 /// would keep its claim for good, and each further attempt would wait for that with another connection, until none is left.
 ///

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use sqlx::PgPool;
 
-use super::begin::{begun, limit_statements};
+use super::begin::{begin_read_committed, begun, limit_statements};
 use super::{Origin, Tx};
 use crate::context::ServiceContext;
 
 /// How long a part waits for a row that another transaction holds. Two shared transactions that lock the same rows in
 /// different orders would otherwise wait for the deadlock detector, with all that they hold; a part that gives up here
 /// runs alone instead, and then waits as long as it takes.
-const BEGIN: &str = concat!("begin; set local lock_timeout = '100ms'; ", limit_statements!());
+const BEGIN: &str = concat!(begin_read_committed!(), "; set local lock_timeout = '100ms'; ", limit_statements!());
 
 impl Tx {
     /// Begins a transaction for several handlings. What it does before [`Tx::begin_parts`] belongs to all of them.

@@ -117,3 +117,18 @@ async fn a_process_without_a_database_is_ready_tells_its_status_and_counts() {
     assert_eq!((&answer["service"], &answer["ready"]), (&json!("probe"), &json!(true)));
     running.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_id_that_comes_again_with_other_content_is_counted_apart() {
+    let world = World::start().await;
+    let subscriber = SendNote::always();
+    let running = world.run(service(subscriber.clone())).await;
+    for (n, copy) in [(1, "first"), (1, "duplicate"), (2, "conflict")] {
+        world.publish(&fact(1, n), Uuid::from_u128(1), copy).await;
+    }
+    world.until_acknowledged().await;
+    let metrics = reqwest::get(format!("http://{}/metrics", running.address())).await.unwrap().text().await.unwrap();
+    assert!(metrics.contains("inbox_id_conflicts_total{subscriber=\"send-note\"} 1\n"), "{metrics}");
+    assert_eq!(subscriber.notes().len(), 1);
+    running.stop().await.unwrap();
+}

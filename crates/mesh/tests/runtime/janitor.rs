@@ -6,12 +6,12 @@ use mesh::clock::{Clock, System};
 use mesh::config::Config;
 use mesh::testing::{Running, message};
 use serde_json::json;
-use sqlx::{AssertSqlSafe, PgPool};
+use sqlx::PgPool;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::probe::{AnswerOpened, Opened, service};
-use crate::world::{World, durable, elapse, stream};
+use crate::world::{World, durable, elapse, execute, stream};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -32,17 +32,13 @@ fn config(world: &World) -> Config {
     config
 }
 
-async fn execute(pool: &PgPool, sql: impl Into<String>) {
-    sqlx::raw_sql(AssertSqlSafe(sql.into())).execute(pool).await.unwrap();
-}
-
 /// The partitions of a day in the past, as they would have been made on that day.
 async fn partitions_of(pool: &PgPool, days_ago: i32) {
     sqlx::query("select mesh.ensure_partitions($1)").bind(-days_ago).execute(pool).await.unwrap();
 }
 
 /// A published fact, sent so long ago.
-fn sent(days_ago: i32) -> String {
+pub(crate) fn sent(days_ago: i32) -> String {
     format!(
         "insert into mesh.outbox_sent (bucket_group, seq, event_id, subject, event_type, partition_key, key_version, headers,
                                        payload, occurred_at, created_at, attempts, stream, stream_created, stream_sequence,

@@ -3,10 +3,12 @@
 #![expect(clippy::unwrap_used, reason = "steps that several tests share fail a test as the tests themselves do")]
 #![expect(clippy::panic, reason = "handlers that panic are among what is tested")]
 
+mod background;
 mod check;
 mod conformance;
 mod consumer;
 mod crash;
+mod database_settings;
 mod dead_letters;
 mod delivery;
 mod end_to_end;
@@ -17,6 +19,7 @@ mod pooler;
 mod probe;
 mod reconcile;
 mod relay;
+mod repeats;
 mod roles;
 mod stranded;
 mod timers;

@@ -195,6 +195,16 @@ impl Stored {
     }
 }
 
+/// Runs statements that a test has made up.
+pub(crate) async fn execute(pool: &PgPool, sql: impl Into<String>) {
+    sqlx::raw_sql(sqlx::AssertSqlSafe(sql.into())).execute(pool).await.unwrap();
+}
+
+/// What a process shows at `/metrics`.
+pub(crate) async fn metrics(running: &Running) -> String {
+    reqwest::get(format!("http://{}/metrics", running.address())).await.unwrap().text().await.unwrap()
+}
+
 pub(crate) async fn count(pool: &PgPool, sql: &'static str) -> i64 {
     sqlx::query_scalar(sql).fetch_one(pool).await.unwrap()
 }

@@ -10,6 +10,9 @@ use crate::outbox::retry;
 /// Members per second, unless something else is asked for.
 const RATE: u16 = 20;
 
+/// Namespace of the advisory lock that serialises the beginnings of operations.
+const LOCK: &str = "mesh/operation";
+
 /// Longest reason and name that are kept.
 const WORDS_MAX: usize = 500;
 
@@ -23,7 +26,7 @@ impl Order {
     /// [`OperationError`]; nothing has been done then.
     pub(crate) async fn submit(&self, pool: &PgPool, action: Action) -> Result<Progress, OperationError> {
         self.check()?;
-        let mut tx = pool.begin().await?;
+        let mut tx = pool.begin_with(crate::tx::BEGIN).await?;
         let is_new = match self.in_transaction(&mut tx, action).await {
             Ok(is_new) => is_new,
             Err(error) => {
@@ -36,6 +39,10 @@ impl Order {
     }
 
     async fn in_transaction(&self, connection: &mut PgConnection, action: Action) -> Result<bool, OperationError> {
+        // One at a time: a discard has to see every redrive that found its letters undiscarded.
+        sqlx::query!("select from pg_advisory_xact_lock(hashtextextended($1, 0))", LOCK)
+            .execute(&mut *connection)
+            .await?;
         let is_new = self.insert(connection, action).await?;
         if is_new {
             self.act(connection, action).await?;
@@ -195,9 +202,15 @@ impl Order {
         Ok(())
     }
 
+    /// A letter has one end: redrives that have not come to it yet lose it.
     async fn discard(&self, connection: &mut PgConnection, members: &[i64]) -> sqlx::Result<()> {
         sqlx::query!(
             r#"
+            with withdrawn as (
+                update mesh.operation_item
+                set outcome = 'refused', detail = 'discarded meanwhile by ' || $2, ended_at = clock_timestamp()
+                where member = any ($1) and outcome is null
+            )
             update mesh.dead_letter
             set state = 'discarded', discarded_at = now(), discarded_by = $2, discard_reason = $3, retry_at = null
             where id = any ($1)

@@ -159,3 +159,23 @@ proptest! {
         is_typed(body.as_bytes());
     }
 }
+
+#[test]
+fn a_compressed_body_is_refused_with_the_name_of_its_encoding() {
+    let with = |name, value, body: &[u8]| {
+        let mut headers = json_headers("application/json");
+        headers.insert(name, HeaderValue::from_static(value));
+        parse::<NoBody>(&headers, body).map(drop)
+    };
+    for (name, value, coding) in [
+        (header::CONTENT_ENCODING, "gzip", "content-encoding \"gzip\""),
+        (header::CONTENT_ENCODING, "identity, br", "content-encoding \"br\""),
+        (header::TRANSFER_ENCODING, "gzip, chunked", "transfer-encoding \"gzip\""),
+    ] {
+        let problem = with(name, value, b"\x1f\x8b\x08").unwrap_err();
+        assert_eq!(problem.status(), StatusCode::UNSUPPORTED_MEDIA_TYPE);
+        assert!(problem.to_string().contains(coding), "{problem}");
+    }
+    with(header::CONTENT_ENCODING, "Identity", b"{}").unwrap();
+    with(header::TRANSFER_ENCODING, "chunked", b"{}").unwrap();
+}

@@ -83,7 +83,8 @@ impl Bucket {
 
     /// How many keys the pattern takes. The server lists them all, so this is for few.
     pub(crate) async fn count(&self, pattern: &str) -> Result<u64, KvError> {
-        Ok(self.listed(pattern).await?.count().await as u64)
+        // Not `count` of the listing: that takes an error for an item, and panics when it is polled after one.
+        Ok(self.keys(pattern).await?.len() as u64)
     }
 
     /// The last write to the bucket: as long as that stays, so does all that it holds, but for what expires.

@@ -2,8 +2,10 @@
 //! a second into a bucket, and thousands when those that wait for each other go together.
 
 use std::collections::HashSet;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{mpsc, oneshot};
@@ -56,11 +58,18 @@ impl Rounds {
     async fn run(mut self, mut asked: mpsc::UnboundedReceiver<Asked>) {
         let mut round = Vec::new();
         while asked.recv_many(&mut round, ROUND_MAX).await > 0 {
-            let method = if is_once_each(&round) { self.methods.choose(round.len()) } else { Method::Pipelined };
-            match method {
-                Method::Pipelined => self.singly(std::mem::take(&mut round)).await,
-                Method::Batch => self.as_batch(std::mem::take(&mut round)).await,
+            // Nobody watches this task. The writers of a round that panics hear of it and try again.
+            if AssertUnwindSafe(self.store(std::mem::take(&mut round))).catch_unwind().await.is_err() {
+                tracing::error!("a round of writes to a bucket panicked");
             }
+        }
+    }
+
+    async fn store(&mut self, round: Vec<Asked>) {
+        let method = if is_once_each(&round) { self.methods.choose(round.len()) } else { Method::Pipelined };
+        match method {
+            Method::Pipelined => self.singly(round).await,
+            Method::Batch => self.as_batch(round).await,
         }
     }
 

@@ -6,13 +6,12 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::discard::discarded_meanwhile;
 use super::operation::{Member, Operation, Outcome, State};
 use super::redrive::{End, KvRedriver};
 use crate::dead_letter::{Action, OperationError, Order, Progress};
 use crate::kv::bucket::{KvError, Placed};
 use crate::kv::entry::Redrive;
-use crate::kv::letters::Discarded;
-use crate::telemetry::metrics;
 
 /// How often a process says that it still works on an operation; well within the time after which another takes over.
 const RENEW: Duration = Duration::from_secs(3);
@@ -116,7 +115,7 @@ impl KvRedriver {
         operation.owner == Some(self.delivery().context.instance)
     }
 
-    fn now(&self) -> envelope::Timestamp {
+    pub(super) fn now(&self) -> envelope::Timestamp {
         self.delivery().context.clock.now()
     }
 
@@ -124,10 +123,14 @@ impl KvRedriver {
     async fn do_to(&self, member: &Member, work: &mut Work) -> Result<End, KvError> {
         let operation = work.held.value.clone();
         if operation.action == Action::Discard {
-            return self.discard_one(member, &operation).await.map(End::Outcome);
+            return self.discard_one(member, &operation).await;
+        }
+        if self.letters().find(&member.name).await?.is_some_and(|letter| member.was_discarded_since(&letter)) {
+            return Ok(discarded_meanwhile());
         }
         let redrive = Redrive::Operation(operation.operation_id);
-        let mut running = std::pin::pin!(self.run_letter(&member.name, redrive, |_| true));
+        let mut running =
+            std::pin::pin!(self.run_letter(&member.name, redrive, |letter| !member.was_discarded_since(letter)));
         loop {
             tokio::select! {
                 end = &mut running => return end,
@@ -194,30 +197,6 @@ impl KvRedriver {
     /// Leaves it to whoever asks next.
     async fn resign(&self, held: Placed<Operation>) -> Result<Operation, KvError> {
         Ok(self.operations.write(&held, held.value.owned_by(None)).await?.value)
-    }
-
-    /// Discards a letter that still is what was shown.
-    async fn discard_one(&self, member: &Member, operation: &Operation) -> Result<Outcome, KvError> {
-        let Some(letter) = self.letters().find(&member.name).await? else { return Ok(Outcome::Settled) };
-        let (by, reason) = (operation.requested_by.clone(), operation.reason.clone());
-        if letter.value.is_discarded() {
-            // Also by a process that ended before it took the letter from its old place.
-            self.letters().forget_waiting(&member.name).await?;
-            return Ok(Outcome::Discarded);
-        }
-        if letter.revision != member.revision {
-            return Ok(Outcome::Refused("it changed after it was shown".to_owned()));
-        }
-        let discarded = letter.discarded(Discarded { at: self.now(), by, reason });
-        match self.letters().rewrite(&letter, &discarded).await {
-            Err(KvError::Conflict { .. }) => Ok(Outcome::Refused("it changed after it was shown".to_owned())),
-            written => {
-                written?;
-                self.letters().forget_waiting(&member.name).await?;
-                metrics::discarded(1);
-                Ok(Outcome::Discarded)
-            }
-        }
     }
 }
 

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::anyhow;
-use envelope::{RawMessage, Timestamp};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::discard::discarded_meanwhile;
 use super::operation::Outcome;
 use super::operations::Operations;
 use crate::dead_letter::{self, Refusal, SPENT, is_spent};
@@ -152,22 +152,13 @@ impl KvRedriver {
         {
             return Ok(waits(earlier.value.event_id));
         }
-        let Letter { event_id, subscriber: name, message, .. } = &held.value;
-        let raw = self.letters().raw(*event_id, name, message).await?;
-        let raw = raw.unwrap_or_else(|spoilt| {
-            tracing::error!(%spoilt, letter = held.id(), "the message of a dead letter cannot be put together");
-            RawMessage { subject: String::new(), headers: Vec::new(), body: Vec::new() }
-        });
-        let kept_at = Timestamp::from_offset(held.kept_at());
-        let incoming = Arc::new(Incoming::new(raw, held.value.stream_sequence, kept_at, true));
+        let (incoming, read_as) = self.incoming(&held).await?;
         // A build that reads what the one before could not finds another key than the one under which it was kept.
         let read_key = place_of_key(subscriber.name(), incoming.key());
         let entered = (read_key != key).then(|| self.enter(read_key));
         if matches!(entered, Some(None)) {
             return Ok(End::Again);
         }
-        // Without an envelope it has the id of its bytes, which went by the time at which they were stored.
-        let read_as = if incoming.metadata().is_ok() { incoming.id() } else { *event_id };
         self.claim_and_run(&held, subscriber, redrive, incoming, read_as).await
     }
 
@@ -215,6 +206,9 @@ impl KvRedriver {
     async fn execute(&self, run: &Run<'_>, read_as: Uuid) -> Result<End, KvError> {
         let Run { held, subscriber, incoming, attempt, .. } = run;
         let name = subscriber.name();
+        if self.yields_to_discard(run, read_as).await? {
+            return Ok(discarded_meanwhile());
+        }
         if let Err(error) = incoming.metadata() {
             let refusal = Refusal::Parked(ParkReason::Undecodable(error.reason()), crate::failure::describe(error));
             return self.failed(run, read_as, refusal).await;

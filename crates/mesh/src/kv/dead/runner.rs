@@ -31,9 +31,8 @@ impl KvRedriver {
     pub(crate) async fn follow_operations(self: Arc<Self>, soft: CancellationToken) {
         let mut seen = Seen::default();
         while !soft.is_cancelled() {
-            if let Err(error) = self.look_for_operations(&mut seen, &soft).await {
-                tracing::warn!(%error, "the bucket did not answer about operations");
-            }
+            let looked = self.look_for_operations(&mut seen, &soft).await;
+            self.delivery().context.background.record("operations", looked);
             self.rest(&self.asked, &soft).await;
         }
     }
@@ -42,9 +41,8 @@ impl KvRedriver {
     pub(crate) async fn follow_releases(self: Arc<Self>, soft: CancellationToken) {
         let (mut seen, mut at_work) = (Seen::default(), JoinSet::new());
         while !soft.is_cancelled() {
-            if let Err(error) = self.look_for_releases(&mut seen, &mut at_work, &soft).await {
-                tracing::warn!(%error, "the bucket did not answer about letters whose way is free");
-            }
+            let looked = self.look_for_releases(&mut seen, &mut at_work, &soft).await;
+            self.delivery().context.background.record("releases", looked);
             self.rest(&self.released, &soft).await;
         }
         // Each key ends with the letter that it has in hand.

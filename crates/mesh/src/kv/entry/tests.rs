@@ -4,7 +4,7 @@ const ME: Uuid = Uuid::from_u128(1);
 const OTHER: Uuid = Uuid::from_u128(2);
 
 fn entry(state: State, attempt: u32, instance: Uuid) -> Entry {
-    Entry { state, attempt, instance, history: Vec::new(), no_effect: None, redrive: None }
+    Entry { state, attempt, instance, history: Vec::new(), no_effect: None, redrive: None, content: None }
 }
 
 fn claimed(attempt: u32, instance: Uuid) -> Begin {

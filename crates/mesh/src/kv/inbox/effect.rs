@@ -69,11 +69,13 @@ impl KvInbox {
     async fn write_settlement(&self, execution: &Execution, done: &Done, entry: &str) -> Result<Recorded, KvError> {
         let (attempt, instance) = (execution.attempt, self.context.instance);
         let no_effect = if let Handled::NoEffect(reason) = done.handled { Some(reason) } else { None };
+        let settled =
+            Entry { content: Some(execution.incoming.content()), ..Entry::settled(attempt, instance, no_effect) };
         self.change_from(Some(done.claim.clone()), entry, |found| match found {
             Some(entry) if entry.state == State::Settled => (None, Recorded::Settled),
             // There is a letter of it now, which stays until it is run again. What ran for the letter is its end.
             Some(entry) if entry.is_concluded() && execution.letter.is_none() => (None, Recorded::Kept),
-            _ => (Some(Entry::settled(attempt, instance, no_effect).over(found)), Recorded::Settled),
+            _ => (Some(settled.clone().over(found)), Recorded::Settled),
         })
         .await
     }

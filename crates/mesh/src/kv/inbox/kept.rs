@@ -62,6 +62,30 @@ impl KvInbox {
         Ok(Requeue::Elsewhere)
     }
 
+    /// Marks a delivery as one of which there is a letter. False when it is settled.
+    pub(super) async fn mark_kept(&self, key: &str, attempt: u32) -> Result<bool, KvError> {
+        let instance = self.context.instance;
+        self.change(key, |found| match found {
+            Some(entry) if entry.is_concluded() => (None, entry.state != State::Settled),
+            _ => (Some(Entry::kept(attempt, instance)), true),
+        })
+        .await
+    }
+
+    /// Whether a handler may be running for a letter of this delivery. `is_running_here` speaks for this process.
+    pub(in crate::kv) async fn is_being_redriven(
+        &self,
+        event_id: Uuid,
+        subscriber: &'static str,
+        is_running_here: bool,
+    ) -> Result<bool, KvError> {
+        let found = self.entries.get::<Entry>(&entry_key(event_id, subscriber)).await?;
+        let lapsed = self.lapsed((event_id, subscriber), found.as_ref());
+        let claim = found.map(|found| found.value).filter(|entry| entry.is_redrive(entry.attempt));
+        let is_ours_live = is_running_here || self.is_unrecorded(event_id, subscriber);
+        Ok(claim.is_some_and(|claim| if self.is_foreign_claim(&claim) { !lapsed } else { is_ours_live }))
+    }
+
     /// Ends the claim of execution number `attempt` of a letter: the delivery is kept on, after `counted` executions.
     pub(in crate::kv) async fn keep_on(
         &self,

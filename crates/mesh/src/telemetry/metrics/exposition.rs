@@ -7,7 +7,7 @@ use std::{io, thread};
 use ::metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use metrics_exporter_prometheus::{BuildError, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 
-use super::{Definition, Kind, Metric};
+use super::{Definition, Kind, definitions};
 use crate::telemetry::process;
 
 /// Bucket bounds in seconds: a database round trip, a broker fsync, a slow handler, an outage.
@@ -63,7 +63,7 @@ fn keep_up(handle: PrometheusHandle) -> io::Result<()> {
 /// Registers the help texts, and every series without labels and every failure at 0: an alarm must tell "nothing happened"
 /// from "nobody measures".
 fn describe() {
-    for Definition { name, kind, labels, help } in Metric::ALL.iter().map(|metric| metric.definition()) {
+    for Definition { name, kind, labels, help } in definitions() {
         match kind {
             Kind::Counter => describe_counter!(name, help),
             Kind::Gauge => describe_gauge!(name, help),

@@ -27,7 +27,7 @@ pub struct Definition {
 /// Generates [`Metric`] and its table, so that no variant can be without a definition.
 macro_rules! metrics {
     ($($(#[$doc:meta])* $variant:ident: $kind:ident $name:literal [$($label:literal),*] $help:literal;)*) => {
-        /// Every metric of the mesh.
+        /// The metrics of release 0.1. [`definitions`] has all.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         pub enum Metric {
             $(#[doc = $help] $variant,)*
@@ -137,4 +137,25 @@ metrics! {
         "Memory of the process that is in RAM, in bytes";
     ProcessFiles: Gauge "process_open_fds" []
         "Open file descriptors of the process";
+}
+
+// Programs may match on `Metric` exhaustively, so it cannot grow: later metrics are constants.
+
+pub(super) const ID_CONFLICTS: Definition = Definition {
+    name: "inbox_id_conflicts_total",
+    kind: Kind::Counter,
+    labels: &["subscriber"],
+    help: "Deliveries that were skipped because their event id had been settled with other content; not among the duplicates",
+};
+
+pub(super) const BACKGROUND_FAILING: Definition = Definition {
+    name: "background_task_failing",
+    kind: Kind::Gauge,
+    labels: &["task"],
+    help: "1 while a background task or a timer has failed three times or more in a row, else 0",
+};
+
+/// Every metric of the mesh.
+pub fn definitions() -> impl Iterator<Item = Definition> {
+    Metric::ALL.iter().map(|metric| metric.definition()).chain([ID_CONFLICTS, BACKGROUND_FAILING])
 }

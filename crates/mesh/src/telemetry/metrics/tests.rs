@@ -21,7 +21,7 @@ const PROMISED: [&str; 13] = [
 
 #[test]
 fn the_promised_names_exist_once_and_fit_prometheus() {
-    let names: Vec<_> = Metric::ALL.iter().map(|metric| metric.definition().name).collect();
+    let names: Vec<_> = definitions().map(|metric| metric.name).collect();
     for promised in PROMISED {
         assert!(names.contains(&promised), "{promised}");
     }
@@ -33,8 +33,7 @@ fn the_promised_names_exist_once_and_fit_prometheus() {
 
 #[test]
 fn counters_say_total_and_others_do_not() {
-    for metric in Metric::ALL {
-        let Definition { name, kind, help, .. } = metric.definition();
+    for Definition { name, kind, help, .. } in definitions() {
         assert_eq!(name.ends_with("_total"), kind == Kind::Counter, "{name}");
         assert!(!help.is_empty(), "{name}");
     }
@@ -72,6 +71,8 @@ fn every_metric_is_measured_with_its_labels() {
         reconciled(20, 1.5);
         check("consumer", false);
         reconcile_failed();
+        id_conflict("charge-customer");
+        background_failing("janitor", true);
         janitor_deleted("idempotency", 1_000);
         janitor_dropped("inbox");
         janitor_failed("held");
@@ -85,8 +86,7 @@ fn every_metric_is_measured_with_its_labels() {
         build_info("orders", "1.2.3", "i".to_owned());
         process(crate::telemetry::process::usage().unwrap());
     });
-    for metric in Metric::ALL {
-        let Definition { name, labels, .. } = metric.definition();
+    for Definition { name, labels, .. } in definitions() {
         let series: Vec<_> = text.lines().filter(|line| is_series_of(line, name)).collect();
         assert!(!series.is_empty(), "{name} in\n{text}");
         for line in series {

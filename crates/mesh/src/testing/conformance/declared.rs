@@ -1,7 +1,5 @@
 //! A subscriber's name, and what the service's files say about it.
 
-use std::fs;
-
 use anyhow::Context;
 use envelope::EventType;
 use serde::Deserialize;
@@ -97,7 +95,7 @@ pub(super) fn check_said<G>(trial: &Trial<G>, declared: &Declared, said: &[Strin
 }
 
 fn read<T: for<'de> Deserialize<'de>>(path: &str) -> anyhow::Result<T> {
-    let text = fs::read_to_string(path).with_context(|| format!("{path} cannot be read"))?;
+    let text = crate::text_file::read(path).with_context(|| format!("{path} cannot be read"))?;
     serde_json::from_str(&text).with_context(|| format!("{path} has another form"))
 }
 

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::asking::Operator;
 use super::{Fault, id, publish, run_until_kept, since, until_left};
+use crate::probe::Act;
 use crate::world::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -72,4 +73,30 @@ async fn a_copy_that_was_left_behind_holds_up_nobody_once_the_letter_is_discarde
     world.until_acknowledged().await;
     assert_eq!((since(&subscriber, 1), world.letters().await.len()), (vec![(2, 1)], 0));
     running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_discard_during_a_redrive_takes_what_waits_and_not_what_runs() {
+    let world = World::start().await;
+    let rejecting = Fault::new().rejecting();
+    let first = run_until_kept(&world, &rejecting, &[(1, 1), (2, 1)], 2).await;
+    first.stop().await.unwrap();
+    let (go, told) = tokio::sync::watch::channel(false);
+    let subscriber = rejecting.then(move |_| Act::Wait(told.clone())).patient();
+    let service = || crate::probe::service(subscriber.clone());
+    let replicas = [world.run(service()).await, world.run(service()).await];
+    let operator = Operator::of(&world).await;
+    operator.ask("dead.redrive", Operator::order(&operator.preview("redrive", json!({})).await, 1)).await;
+    subscriber.until(3).await;
+
+    let done = operator.discard(json!({}), 2).await;
+    assert_eq!(done["outcomes"], json!({ "discarded": 1, "refused": 1 }), "{done}");
+    assert_eq!(done["troubles"][0]["detail"], "its handler is running");
+    go.send_replace(true);
+    let ended = operator.until_ended(1).await;
+    assert_eq!(ended["outcomes"], json!({ "redriven": 1, "refused": 1 }), "{ended}");
+    assert_eq!(subscriber.notes()[2..].iter().map(|note| note.event_id).collect::<Vec<_>>(), [id(1, 1)]);
+    for replica in replicas {
+        replica.stop().await.unwrap();
+    }
 }

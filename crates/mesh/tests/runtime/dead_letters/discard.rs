@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::asking::Operator;
 use super::{Fault, effects, opened, run_until_kept};
+use crate::probe::{Act, AnswerOpened};
 use crate::world::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -44,5 +45,50 @@ async fn a_discarded_letter_frees_its_key_stays_and_can_be_redriven() {
     assert_eq!(ended["outcomes"], json!({ "redriven": 1 }), "{ended}");
     assert_eq!(effects(&world, 1).await, [2, 3, 4, 5, 1]);
     assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_letter_that_is_discarded_before_a_running_redrive_comes_to_it_is_not_run() {
+    let world = World::start().await;
+    let fault = Fault::new();
+    let is_there = fault.clone();
+    let subscriber = AnswerOpened::script(move |_| if is_there.is_there() { Act::Reject } else { Act::Lock });
+    let running = run_until_kept(&world, &subscriber, &[opened(1, 1)], 1).await;
+    running.publish(&[opened(2, 1)]).await.unwrap();
+    world.until_count("select count(*) from mesh.dead_letter", 2).await;
+    fault.mend();
+    let mut holding = world.pool().begin().await.unwrap();
+    sqlx::query(crate::probe::LOCK).execute(&mut *holding).await.unwrap();
+    let operator = Operator::of(&world).await;
+    operator.ask("dead.redrive", Operator::order(&operator.preview("redrive", json!({})).await, 1)).await;
+    world.until_count("select count(begun_at) from mesh.operation_item", 1).await;
+
+    let done = operator.discard(json!({ "key": opened(2, 1).id }), 2).await;
+    assert_eq!(done["outcomes"], json!({ "discarded": 1 }), "{done}");
+    holding.commit().await.unwrap();
+    let ended = operator.until_ended(1).await;
+    assert_eq!(ended["outcomes"], json!({ "redriven": 1, "refused": 1 }), "{ended}");
+    assert_eq!(ended["troubles"][0]["detail"], "discarded meanwhile by kim");
+    assert_eq!((effects(&world, 1).await, effects(&world, 2).await), (vec![1], vec![]));
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn letters_with_long_errors_are_listed_and_shown() {
+    let world = World::start().await;
+    let letters = "insert into mesh.dead_letter (subscriber, event_id, event_type, partition_key, state, reason, detail, attempts,
+                                                 subject, headers, payload, stream_sequence, build)
+                   select 's', gen_random_uuid(), 't', n, 'dead', 'rejected', repeat('x', case n when 1 then 2000000 else 50000 end),
+                          1, 's', '[]', '', n, 'b'
+                   from generate_series(1, 25) n";
+    crate::world::execute(world.pool(), letters).await;
+    let running = world.run(crate::probe::service()).await;
+    let operator = Operator::of(&world).await;
+    assert_eq!(operator.letters(json!({})).await.len(), 25);
+    let shown = operator.ask("dead.show", json!({ "id": 1 })).await;
+    assert_eq!(shown["detail"], format!("{}…", "x".repeat(16_384)));
+    let (code, words) = operator.refusal("dead.list", json!({ "x".repeat(1_048_500): 1 })).await;
+    assert_eq!((code.as_str(), words.len()), ("400", 1_000));
     running.stop().await.unwrap();
 }

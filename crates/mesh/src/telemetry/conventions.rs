@@ -1,0 +1,87 @@
+//! OpenTelemetry's semantic conventions for messaging and HTTP, by which backends recognise a consumer and a server.
+//!
+//! They are attributes of the exported span and no fields of the log, and cost nothing while no span is exported.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use axum::extract::{MatchedPath, Request};
+use axum::http::{StatusCode, header};
+use opentelemetry::KeyValue;
+use opentelemetry::trace::{Status, TraceContextExt};
+use tracing::Span;
+use tracing_opentelemetry::OpenTelemetrySpanExt;
+
+use crate::delivery::{Incoming, Verdict};
+
+/// Of the process, as its subscriber is.
+static IS_EXPORTED: AtomicBool = AtomicBool::new(false);
+
+pub(super) fn spans_are_exported() {
+    IS_EXPORTED.store(true, Ordering::Relaxed);
+}
+
+fn is_exported() -> bool {
+    IS_EXPORTED.load(Ordering::Relaxed)
+}
+
+/// Describes the span of a delivery. Afterwards its parent is fixed.
+pub(crate) fn process(span: &Span, service: &'static str, incoming: &Incoming) {
+    if !is_exported() {
+        return;
+    }
+    let subject = &incoming.raw().subject;
+    let template = format!("{}.{{bucket}}", subject.rsplit_once('.').map_or("", |(event_type, _)| event_type));
+    let context = span.context();
+    let span = context.span();
+    span.update_name(format!("process {template}"));
+    span.set_attributes([
+        KeyValue::new("messaging.system", "nats"),
+        KeyValue::new("messaging.operation.name", "process"),
+        KeyValue::new("messaging.operation.type", "process"),
+        KeyValue::new("messaging.destination.name", subject.clone()),
+        KeyValue::new("messaging.destination.template", template),
+        KeyValue::new("messaging.consumer.group.name", service),
+    ]);
+    if let Ok(metadata) = incoming.metadata() {
+        span.set_attributes([
+            KeyValue::new("messaging.message.id", metadata.id.to_string()),
+            KeyValue::new("messaging.message.conversation_id", metadata.correlation_id.to_string()),
+        ]);
+    }
+}
+
+/// Marks the span of a delivery that failed.
+pub(crate) fn processed(span: &Span, verdict: &Verdict) {
+    if matches!(verdict, Verdict::Retry(_) | Verdict::Parked(_) | Verdict::Dead(_)) {
+        failed(span, verdict.label().to_owned());
+    }
+}
+
+/// Describes the span of a request. Afterwards its parent is fixed.
+pub(crate) fn request(span: &Span, request: &Request) {
+    if !is_exported() {
+        return;
+    }
+    let route = request.extensions().get::<MatchedPath>().map(|route| route.as_str().to_owned());
+    let agent = request.headers().get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
+    let version = format!("{:?}", request.version()).replace("HTTP/", "");
+    let context = span.context();
+    let span = context.span();
+    span.set_attributes([KeyValue::new("url.scheme", "http"), KeyValue::new("network.protocol.version", version)]);
+    span.set_attributes(route.map(|route| KeyValue::new("http.route", route)));
+    span.set_attributes(agent.map(|agent| KeyValue::new("user_agent.original", agent.to_owned())));
+}
+
+/// Marks the span of a request that the server failed; a client's mistake is no error of it.
+pub(crate) fn responded(span: &Span, status: StatusCode) {
+    if status.is_server_error() {
+        failed(span, status.as_str().to_owned());
+    }
+}
+
+fn failed(span: &Span, error_type: String) {
+    if is_exported() {
+        span.set_attribute("error.type", error_type);
+        span.set_status(Status::error(""));
+    }
+}

@@ -1,0 +1,38 @@
+//! What is measured of the work that nobody waits for.
+
+use ::metrics::{counter, gauge};
+
+use super::name::BACKGROUND_FAILING;
+use super::{JANITOR_FAILURES, Metric, add, exact, set};
+
+/// Sets whether a background task keeps failing.
+pub(crate) fn background_failing(task: &'static str, is_failing: bool) {
+    gauge!(BACKGROUND_FAILING.name, "task" => task).set(f64::from(u8::from(is_failing)));
+}
+
+/// Sets how much the last comparison of the outbox with the stream looked at, and how old its word is.
+pub(crate) fn reconciled(checked: u64, seconds_ago: f64) {
+    set(Metric::ReconcileChecked, exact(checked));
+    set(Metric::ReconcileVerifiedAge, seconds_ago);
+}
+
+/// Counts a comparison of the outbox with the stream that could not be finished.
+pub(crate) fn reconcile_failed() {
+    add(Metric::ReconcileFailures, 1);
+}
+
+/// Counts rows that were deleted because they are no longer needed.
+pub(crate) fn janitor_deleted(table: &'static str, rows: u64) {
+    counter!(Metric::JanitorRows.definition().name, "table" => table).increment(rows);
+}
+
+/// Counts a partition that was dropped because nothing in it is needed.
+pub(crate) fn janitor_dropped(table: &'static str) {
+    counter!(Metric::JanitorPartitions.definition().name, "table" => table).increment(1);
+}
+
+/// Counts something that could not be removed this time.
+pub(crate) fn janitor_failed(reason: &'static str) {
+    debug_assert!(JANITOR_FAILURES.contains(&reason), "{reason} is not declared");
+    counter!(Metric::JanitorFailures.definition().name, "reason" => reason).increment(1);
+}

@@ -1,0 +1,105 @@
+//! Work that nobody waits for does not fail in silence, and takes nothing else with it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use mesh::clock::{Clock, System};
+use mesh::config::RelayMode;
+use mesh::testing::Running;
+use serde_json::{Value, json};
+use testkit::wait;
+
+use crate::dead_letters::asking::Operator;
+use crate::janitor::sent;
+use crate::probe::service;
+use crate::world::{PATIENCE, World, execute};
+
+/// The checks that do not hold, as `meshctl doctor` is told of them.
+async fn troubles(operator: &Operator) -> Vec<Value> {
+    let status = operator.ask("status", json!({})).await;
+    status["checks"].as_array().unwrap().iter().filter(|check| check["ok"] == false).cloned().collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_that_refuses_the_janitor_is_reported_and_the_others_are_cleaned() {
+    let world = World::start().await;
+    let pool = world.pool();
+    execute(pool, sent(30)).await;
+    execute(
+        pool,
+        "delete from mesh.task_lease where task = 'reconcile';
+         insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body, created_at)
+         values ('o', 'k', '', gen_random_uuid(), 201, '[]', '', now() - interval '30 days');
+         create function refuse() returns trigger language plpgsql as $$ begin raise 'kept for the audit'; end $$;
+         create trigger audit before delete on mesh.outbox_sent for each row execute function refuse()",
+    )
+    .await;
+    let running = world.run(service()).await;
+    world.until_count("select count(*) from mesh.idempotency", 0).await;
+
+    let operator = Operator::of(&world).await;
+    let trouble = wait::until("the janitor's trouble", PATIENCE, || async {
+        troubles(&operator).await.into_iter().find(|check| check["name"] == "janitor").ok_or("none")
+    });
+    let detail = trouble.await.unwrap()["detail"].to_string();
+    assert!(detail.contains("mesh.outbox_sent") && detail.contains("kept for the audit"), "{detail}");
+    assert_eq!(operator.ask("status", json!({})).await["ready"], true);
+
+    execute(pool, "drop trigger audit on mesh.outbox_sent").await;
+    world.until_count("select count(*) from mesh.outbox_sent", 0).await;
+    wait::until("its end", PATIENCE, || async {
+        let left = troubles(&operator).await;
+        if left.is_empty() { Ok(()) } else { Err(json!(left)) }
+    })
+    .await
+    .unwrap();
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_comparison_that_the_database_refuses_is_reported_with_its_cause() {
+    let world = World::start().await;
+    // The stream never had it, so it has to go back into the outbox.
+    execute(world.pool(), sent(0)).await;
+    execute(world.pool(), "alter table mesh.outbox add constraint closed check (false)").await;
+    let running = world.run(service()).await;
+    let operator = Operator::of(&world).await;
+    let trouble = wait::until("the trouble of reconcile", PATIENCE, || async {
+        troubles(&operator).await.into_iter().find(|check| check["name"] == "reconcile").ok_or("none")
+    });
+    assert!(trouble.await.unwrap()["detail"].to_string().contains("closed"));
+    world.until_count("select count(*) from mesh.reconcile_state where error like '%closed%'", 1).await;
+    running.stop().await.unwrap();
+}
+
+/// Once armed, it makes the next task panic that draws the length of a pause.
+#[derive(Debug, Default)]
+struct Trap(AtomicBool);
+
+impl Clock for Trap {
+    fn now(&self) -> envelope::Timestamp {
+        System.now()
+    }
+
+    fn draw_id(&self) -> uuid::Uuid {
+        System.draw_id()
+    }
+
+    fn random(&self) -> f64 {
+        assert!(!self.0.swap(false, Ordering::SeqCst), "as scripted");
+        System.random()
+    }
+}
+
+/// Without a relay and a consumer, whose ends are noticed by those who wait for events.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_background_task_that_panics_stops_the_process() {
+    let (world, trap) = (World::start().await, Arc::new(Trap::default()));
+    let mut config = world.config();
+    config.relay = RelayMode::Off;
+    let running = Running::start(service().clock(trap.clone()), config).await.unwrap();
+    let live = format!("http://{}/livez", running.address());
+    reqwest::get(&live).await.unwrap();
+    trap.0.store(true, Ordering::SeqCst);
+    wait::until("its end", PATIENCE, || async { reqwest::get(&live).await.err().ok_or("it answers") }).await.unwrap();
+}

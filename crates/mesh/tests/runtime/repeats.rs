@@ -1,0 +1,53 @@
+//! What travels with an event, and what comes again under its id.
+
+use mesh::testing::message;
+use uuid::Uuid;
+
+use crate::probe::{Act, AnswerOpened, Opened, service};
+use crate::world::{World, execute, metrics};
+
+/// The other tests of this process repeat nothing with other content, so the count is this test's.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_id_that_comes_again_with_other_content_is_counted_apart_and_has_no_effect() {
+    let world = World::start().await;
+    let opened = |id: u128, n| message(&Opened { id: Uuid::from_u128(id), n }, Uuid::from_u128(id)).unwrap();
+    // These wait for the service, and so share a transaction; the third is rejected alone.
+    for id in 1..=3 {
+        world.publish(&opened(id, 1), &format!("first {id}")).await;
+    }
+    let subscriber =
+        AnswerOpened::script(|received| if received.event.id.as_u128() == 3 { Act::Reject } else { Act::Answer });
+    let running = world.run(service().subscribe(subscriber)).await;
+    world.until_acknowledged(5).await;
+    assert_eq!(world.count("select count(content) from mesh.inbox").await, 3);
+    execute(world.pool(), "update mesh.inbox set content = null where event_id::text like '%2'").await;
+
+    let mut respelt = opened(1, 1);
+    respelt.body = format!(r#"{{ "n": 1, "id": "{}" }}"#, Uuid::from_u128(1)).into_bytes();
+    // A duplicate, a conflict, one that an older build settled, a conflict with a dead letter.
+    for (copy, raw) in [respelt, opened(1, 2), opened(2, 2), opened(3, 2)].iter().enumerate() {
+        world.publish(raw, &format!("again {copy}")).await;
+    }
+    world.until_acknowledged(9).await;
+    let metrics = metrics(&running).await;
+    assert!(metrics.contains("inbox_id_conflicts_total{subscriber=\"answer-opened\"} 2\n"), "{metrics}");
+    assert_eq!(world.count("select count(*) from effect").await, 2);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_trace_state_is_on_the_wire_beside_the_trace_parent() {
+    let world = World::start().await;
+    let parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+    let row = format!(
+        r#"insert into mesh.outbox (bucket_group, event_id, subject, event_type, partition_key, key_version, headers, payload)
+           values (0, gen_random_uuid(), 'evt.probe.opened.v1.0', 't', 'k', 1,
+                   '[["ce-traceparent", "{parent}"], ["ce-tracestate", "a=1,%20b=2"]]', '')"#
+    );
+    execute(world.pool(), row).await;
+    let running = world.run(service()).await;
+    world.until_published().await;
+    let stored = world.stored().await.remove(0);
+    assert_eq!((stored.header("traceparent"), stored.header("tracestate")), (parent, "a=1, b=2"));
+    running.stop().await.unwrap();
+}
