@@ -369,6 +369,50 @@ tests:
             exp_annotations:
               summary: "A transaction in the database of orders has been open for 16m 0s."
               runbook_url: docs/runbooks/MeshTransactionOld.md
+  # MeshEventIdConflict
+  - interval: 1m
+    input_series:
+      - series: 'inbox_id_conflicts_total{namespace="default",job="orders",subscriber="confirm"}'
+        values: '0x5 1x10'
+      - series: 'inbox_duplicates_total{namespace="default",job="orders",subscriber="cancel"}'
+        values: '0+1x20'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: MeshEventIdConflict
+        exp_alerts: []
+      - eval_time: 7m
+        alertname: MeshEventIdConflict
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              service: orders
+              namespace: default
+              subscriber: confirm
+            exp_annotations:
+              summary: "orders skipped an event whose id was used before for other content: confirm."
+              runbook_url: docs/runbooks/MeshEventIdConflict.md
+  # MeshBackgroundWorkFailing
+  - interval: 1m
+    input_series:
+      - series: 'background_task_failing{namespace="default",job="orders",task="janitor"}'
+        values: '1x20'
+      - series: 'background_task_failing{namespace="default",job="orders",task="gauges"}'
+        values: '1x5 0x15'
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: MeshBackgroundWorkFailing
+        exp_alerts: []
+      - eval_time: 11m
+        alertname: MeshBackgroundWorkFailing
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              service: orders
+              namespace: default
+              task: janitor
+            exp_annotations:
+              summary: "Background work of orders has failed each time for ten minutes: janitor."
+              runbook_url: docs/runbooks/MeshBackgroundWorkFailing.md
   # MeshRetentionUnknown
   - interval: 1m
     input_series:
