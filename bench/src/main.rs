@@ -19,6 +19,7 @@ mod peers;
 mod plot;
 mod pure;
 mod raw;
+mod replay;
 mod report;
 mod rig;
 mod shop;
@@ -28,6 +29,7 @@ mod textbook;
 mod verify;
 
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 
@@ -93,6 +95,8 @@ enum What {
     All,
     /// Whole flows at 70 % of the most for 20 minutes: nothing grows that should not
     Soak(soak::Soak),
+    /// Capture and replay, goals: one flow of a long stream in 2 s and 10 s, 10,000 flows in 128 MiB
+    Replay(replay::Size),
     /// Take over what `pure` has measured last, for the file of results
     Criterion,
     /// Write tables and plots of docs/performance.md from docs/performance/results.json
@@ -100,7 +104,15 @@ enum What {
 }
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+async fn main() -> anyhow::Result<ExitCode> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if arguments.first().is_some_and(|first| first == "meshctl") {
+        return replay::as_meshctl(arguments).await;
+    }
+    run().await.map(|()| ExitCode::SUCCESS)
+}
+
+async fn run() -> anyhow::Result<()> {
     let Arguments { what, size, json } = Arguments::parse();
     let mut report = Report::default();
     match what {
@@ -133,6 +145,7 @@ impl What {
             Self::P8 => growth::against_size(report, runs).await,
             Self::P9 => peers::against_peers(report, runs, rows).await,
             Self::Soak(soak) => soak.run(report).await,
+            Self::Replay(size) => size.measure(report, runs).await,
             Self::Criterion => pure::measured(report),
             // None is a benchmark of its own.
             Self::All | Self::Filled(_) | Self::Page => Ok(()),

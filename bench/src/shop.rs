@@ -118,6 +118,11 @@ impl Shop {
         stream::iter(0..self.goods).map(shelf).buffer_unordered(16).try_collect().await
     }
 
+    /// Where its broker is.
+    pub(crate) fn nats(&self) -> meshctl::target::NatsRecord {
+        self.mesh.record().nats
+    }
+
     /// The services' processes by their names.
     pub(crate) fn processes(&self) -> Vec<(String, u32)> {
         let services = self.mesh.record().services.into_iter();

@@ -10,6 +10,7 @@ pub(crate) mod kv;
 mod operation;
 mod outbox;
 mod reconcile;
+mod replays;
 mod request;
 mod route;
 mod verb;
@@ -27,9 +28,11 @@ use uuid::Uuid;
 
 use crate::broker::fit;
 use crate::dead_letter::Redriver;
+use crate::delivery::SqlInbox;
 use crate::lifecycle::{Lifecycle, Report};
+use crate::replayer::Replayer;
 use crate::{Mesh, ServiceContext};
-pub(crate) use explain::Delivered;
+pub(crate) use explain::{Delivered, deliveries};
 use request::Refused;
 use verb::Verb;
 
@@ -55,11 +58,12 @@ trait Answering: Clone + Send + Sync + 'static {
 struct Desk {
     mesh: Mesh,
     redriver: Arc<Redriver>,
+    replayer: Arc<Replayer<SqlInbox>>,
 }
 
 /// Answers until the process stops, or until the client is gone.
-pub(crate) async fn serve(client: Client, mesh: Mesh, redriver: Arc<Redriver>) {
-    serve_at(client, Desk { mesh, redriver }).await;
+pub(crate) async fn serve(client: Client, mesh: Mesh, redriver: Arc<Redriver>, replayer: Arc<Replayer<SqlInbox>>) {
+    serve_at(client, Desk { mesh, redriver, replayer }).await;
 }
 
 async fn serve_at<D: Answering>(client: Client, desk: D) {
@@ -145,6 +149,8 @@ impl Answering for Desk {
             Verb::DeadPreview => self.content(dead::preview(self, request::read(body)?).await?),
             Verb::DeadRedrive => self.content(operation::redrive(self, request::read(body)?).await?),
             Verb::DeadDiscard => self.content(operation::discard(self, request::read(body)?).await?),
+            Verb::Capture => replays::capture(&self.replayer, body).await,
+            Verb::Replay => replays::step(&self.replayer, body).await,
             Verb::OperationList => self.content(operation::list(self.mesh.pool()).await?),
             Verb::OperationShow => self.content(operation::show(self.mesh.pool(), request::read(body)?).await?),
             Verb::OperationStop => self.content(operation::stop(self.mesh.pool(), request::read(body)?).await?),

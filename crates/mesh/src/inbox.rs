@@ -175,7 +175,7 @@ pub(crate) async fn record_no_effects(
     let subscribers: Vec<&str> = claimants.iter().map(|claimant| claimant.subscriber).collect();
     sqlx::query!(
         r#"
-        update mesh.inbox i set no_effect = c.reason
+        update mesh.inbox i set no_effect = c.reason, settled_at = clock_timestamp()
         from unnest($1::uuid[], $2::text[], $3::text[]) as c (event_id, subscriber, reason)
         where i.event_id = c.event_id and i.subscriber = c.subscriber
         "#,
@@ -188,7 +188,8 @@ pub(crate) async fn record_no_effects(
     Ok(())
 }
 
-/// Records why a claimed delivery changed nothing.
+/// Records why a claimed delivery changed nothing, and when it knew: that is after any transaction that it waited for,
+/// which is how a capture tells who won a race.
 pub(crate) async fn record_no_effect(
     connection: &mut PgConnection,
     event_id: Uuid,
@@ -196,7 +197,7 @@ pub(crate) async fn record_no_effect(
     reason: &str,
 ) -> sqlx::Result<()> {
     sqlx::query!(
-        "update mesh.inbox set no_effect = $3 where event_id = $1 and subscriber = $2",
+        "update mesh.inbox set no_effect = $3, settled_at = clock_timestamp() where event_id = $1 and subscriber = $2",
         event_id,
         subscriber,
         reason,

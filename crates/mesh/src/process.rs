@@ -30,6 +30,7 @@ use crate::ops::{self, Beat};
 use crate::outbox::vacuum;
 use crate::reconcile::{self, Reconciler};
 use crate::relay::Relay;
+use crate::replayer::sandbox;
 use crate::service::{self, Service};
 use crate::telemetry::Telemetry;
 use crate::{control, http, schema, telemetry, upkeep, wake};
@@ -56,7 +57,7 @@ pub(crate) async fn main(service: Service) -> ExitCode {
         }
         Invocation::Migrate(url) => migrate(&service, &url).await,
         Invocation::Check(config) => check::run(&service, &config).await,
-        Invocation::Serve(config) => run(service, config, Role::Serve).await,
+        Invocation::Serve(config) => serve(service, config).await,
         Invocation::Relay(config) => run(service, config, Role::Relay).await,
     };
     cli::finish(name, outcome)
@@ -67,12 +68,14 @@ pub(crate) async fn main(service: Service) -> ExitCode {
 pub(crate) enum Role {
     Serve,
     Relay,
+    /// Serves, but consumes nothing and runs no timer or maintenance: a replay tells it each step.
+    Sandbox,
 }
 
 impl Role {
     /// Whether the process publishes committed facts.
     fn relays(self, config: &Config) -> bool {
-        self == Role::Relay || config.relay == RelayMode::Inside
+        self != Role::Serve || config.relay == RelayMode::Inside
     }
 }
 
@@ -81,6 +84,11 @@ async fn migrate(service: &Service, url: &DatabaseUrl) -> anyhow::Result<()> {
     schema::migrate_service(&options, service.name, &service.migrations).await?;
     println!("{}: the schema is up to date", service.name);
     Ok(())
+}
+
+async fn serve(service: Service, config: Config) -> anyhow::Result<()> {
+    let role = if sandbox::is_asked_for(&config.process)? { Role::Sandbox } else { Role::Serve };
+    run(service, config, role).await
 }
 
 async fn run(service: Service, config: Config, role: Role) -> anyhow::Result<()> {
@@ -143,6 +151,9 @@ pub(crate) async fn start(
     if role.relays(config) {
         pools.check_relay(&context).await?;
     }
+    if role == Role::Sandbox {
+        sandbox::free_leases(&pools.work).await?;
+    }
     let broker = Broker::connect(BrokerOptions::of(&config.process), Arc::clone(&context)).await?;
     if role == Role::Serve {
         check_durable(service.name, &service.registry, &broker).await?;
@@ -177,18 +188,21 @@ fn spawn(
         lifecycle.spawn_essential("relay", relay.run());
     }
     lifecycle.spawn_essential("wake", wake::run(Arc::clone(broker), Arc::clone(context), soft.clone()));
-    look_after_the_past(config, mesh, broker);
+    if role != Role::Sandbox {
+        look_after_the_past(config, mesh, broker);
+    }
     lifecycle.spawn_essential("outages", pools.outages(config, context).watch(soft.clone()));
     let tables = schema::Tables::of(service.name, &service.migrations);
     lifecycle.spawn_essential("upkeep", upkeep::run(mesh.clone(), Arc::clone(broker), tables));
     let heard = if role == Role::Serve { service.registry.clone() } else { Registry::default() };
     lifecycle
         .spawn_essential("ops", ops::run(Beat::new(context, lifecycle, broker, Some(mesh.pool().clone()), &heard)));
-    let routes = if role == Role::Serve { service.routes } else { axum::Router::new() };
+    let replayer = Arc::new(service.replayer(mesh, role == Role::Sandbox));
+    let routes = if role != Role::Relay { service.routes } else { axum::Router::new() };
     let openapi = service.openapi.filter(|_| role == Role::Serve);
     let router = http::router(lifecycle.readiness(), routes.with_state(mesh.clone()), openapi, exposition);
     lifecycle.spawn_essential("http", http::serve(listener, router, lifecycle.clone()));
-    if role == Role::Relay || service.registry.is_empty() {
+    if role != Role::Serve || service.registry.is_empty() {
         lifecycle.readiness().holds(Check::Consumer);
     }
     if role == Role::Relay {
@@ -200,9 +214,12 @@ fn spawn(
     lifecycle.spawn_essential("operations", Arc::clone(&redriver).follow_operations(soft.clone()));
     lifecycle.spawn_essential("releases", Arc::clone(&redriver).follow_releases(soft.clone()));
     let answering = mesh.clone();
-    let serve = move |client| control::serve(client, answering.clone(), Arc::clone(&redriver));
+    let serve = move |client| control::serve(client, answering.clone(), Arc::clone(&redriver), Arc::clone(&replayer));
     lifecycle
         .spawn_essential("control", answer_control(Arc::clone(broker), Arc::clone(context), lifecycle.clone(), serve));
+    if role == Role::Sandbox {
+        return;
+    }
     for start in service.timers {
         start(mesh);
     }

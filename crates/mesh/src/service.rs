@@ -11,11 +11,13 @@ use sqlx::migrate::Migrator;
 
 use crate::clock::{SharedClock, System};
 use crate::config::IDLE_IN_TRANSACTION;
-use crate::delivery::Registry;
+use crate::delivery::{Registry, SqlInbox};
 use crate::description::{Declarations, describe};
 use crate::http::{self, Operation};
 use crate::mesh::Mesh;
 use crate::process;
+use crate::replayable::{ErasedReplay, Replay};
+use crate::replayer::Replayer;
 use crate::subscriber::{BatchSubscriber, Subscriber};
 use crate::timer::{self, Timer};
 
@@ -33,6 +35,8 @@ pub struct Service {
     pub(crate) timers: Vec<TimerStart>,
     pub(crate) clock: SharedClock,
     declared: Declarations,
+    replay: Option<Arc<dyn ErasedReplay>>,
+    timer_names: Vec<&'static str>,
 }
 
 impl Service {
@@ -52,6 +56,8 @@ impl Service {
             timers: Vec::new(),
             clock: Arc::new(System),
             declared: Declarations::default(),
+            replay: None,
+            timer_names: Vec::new(),
         }
     }
 
@@ -73,6 +79,7 @@ impl Service {
     #[must_use]
     pub fn every<T: Timer>(mut self, period: Duration, timer: T) -> Self {
         self.declared.actions.push((T::NAME, T::PUBLISHES));
+        self.timer_names.push(T::NAME);
         let timer = Arc::new(timer);
         self.timers.push(Box::new(move |mesh: &Mesh| {
             let lifecycle = mesh.lifecycle();
@@ -129,6 +136,20 @@ impl Service {
     pub fn openapi(mut self, document: serde_json::Value) -> Self {
         self.openapi = Some(document);
         self
+    }
+
+    /// Lets captures hold the state that its handlers read, and replays redo its requests and timers.
+    #[must_use]
+    pub fn replay(mut self, replay: impl Replay) -> Self {
+        self.replay = Some(Arc::new(replay));
+        self
+    }
+
+    /// What answers `meshctl capture` and `meshctl replay` for it.
+    pub(crate) fn replayer(&self, mesh: &Mesh, in_sandbox: bool) -> Replayer<SqlInbox> {
+        let inbox = SqlInbox::new(mesh.pool().clone(), Arc::clone(mesh.context()));
+        Replayer::new(inbox, mesh.context(), self.registry.clone(), in_sandbox)
+            .with_state(self.replay.clone(), &self.timer_names)
     }
 
     /// Takes time, ids and randomness from `clock`.

@@ -2,6 +2,7 @@
 //! minus NATS.
 
 mod conformance;
+mod replaying;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use crate::delivery::{Delivery, Incoming, Next, Registry, SqlInbox, Verdict};
 use crate::lifecycle::Lifecycle;
 use crate::mesh::Mesh;
 use crate::process::{self, Role};
+use crate::replayer::Replayer;
 use crate::service::Service;
 use crate::timer::{self, Progress, Timer};
 use crate::{Failure, http, schema, telemetry};
@@ -122,6 +124,7 @@ pub struct TestBed {
     mesh: Mesh,
     registry: Registry,
     delivery: Delivery,
+    replayer: Replayer<SqlInbox>,
     routes: Option<Router<Mesh>>,
     /// When the stream is taken to have stored what is delivered: a message that comes again was stored once.
     stored_at: Timestamp,
@@ -136,7 +139,8 @@ impl TestBed {
         let delivery = Delivery::new(inbox, Arc::clone(&context), Duration::from_secs(600));
         let stored_at = context.clock.now();
         let mesh = Mesh::new(pool, context, Lifecycle::new());
-        Self { mesh, registry: service.registry, delivery, routes: Some(service.routes), stored_at }
+        let replayer = service.replayer(&mesh, true);
+        Self { mesh, registry: service.registry, delivery, replayer, routes: Some(service.routes), stored_at }
     }
 
     /// Connections to the database, for looking.
@@ -182,26 +186,32 @@ impl TestBed {
     /// # Errors
     /// When the database fails or a fact cannot be decoded.
     pub async fn published<E: Event>(&self) -> anyhow::Result<Vec<(Metadata, E)>> {
-        let wanted = EventType::of::<E>().to_string();
+        let messages = self.outbox(Some(EventType::of::<E>().to_string()), &[]).await?;
+        messages.iter().map(|(_, message)| Ok(decode(message)?)).collect()
+    }
+
+    /// The rows of the outbox as the relay would publish them, each with its `seq`.
+    async fn outbox(&self, event_type: Option<String>, except: &[i64]) -> anyhow::Result<Vec<(i64, RawMessage)>> {
         let rows = sqlx::query!(
             r#"
-            select subject, headers, payload, occurred_at, key_version
+            select seq, subject, headers, payload, occurred_at, key_version
             from mesh.outbox
-            where event_type = $1
+            where ($1::text is null or event_type = $1) and seq <> all($2)
             order by seq
             "#,
-            wanted,
+            event_type,
+            except,
         )
         .fetch_all(self.pool())
         .await?;
-        let mut facts = Vec::with_capacity(rows.len());
+        let mut messages = Vec::with_capacity(rows.len());
         for row in rows {
             let mut list: Vec<(String, String)> = serde_json::from_str(&row.headers)?;
             list.push((headers::CE_TIME.to_owned(), Timestamp::from_offset(row.occurred_at).to_string()));
             list.push((headers::CE_SEQUENCE.to_owned(), format!("{:020}", row.key_version)));
-            facts.push(decode(&RawMessage { subject: row.subject, headers: list, body: row.payload })?);
+            messages.push((row.seq, RawMessage { subject: row.subject, headers: list, body: row.payload }));
         }
-        Ok(facts)
+        Ok(messages)
     }
 
     /// Ticks a timer once, committed.

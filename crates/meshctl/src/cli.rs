@@ -3,6 +3,7 @@
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 
+use crate::capture::Capture;
 use crate::demo::Demo;
 use crate::dev::Dev;
 use crate::doctor::Doctor;
@@ -12,6 +13,7 @@ use crate::order::PlaceOrder;
 use crate::outcome::{EXIT_CODES, Outcome};
 use crate::output::Format;
 use crate::reconcile::Reconcile;
+use crate::replay::Replay;
 use crate::selection::Selection;
 use crate::{contracts, dead, flows, nats, outbox, streams};
 
@@ -42,6 +44,11 @@ enum Verb {
     /// What happened in flows, and why they do not go on
     #[command(subcommand)]
     Flows(flows::Verb),
+    /// Save flows of a running mesh to a file
+    Capture(Capture),
+    /// Run captured flows again in a private sandbox, and show where they first go another way
+    #[command(after_help = crate::replay::EXIT_CODES)]
+    Replay(Replay),
     /// Who says what because of what: drawn, or checked
     Graph(Draw),
     /// The facts as files: checked, described, listed
@@ -87,6 +94,8 @@ impl Cli {
             Verb::Dead(verb) => dead::run(verb, &selection.resolve()?, format).await,
             Verb::Reconcile(reconcile) => reconcile.run(&selection.resolve()?, format).await,
             Verb::Flows(verb) => verb.run_in(&selection.resolve()?, selection.project()?.as_ref(), format).await,
+            Verb::Capture(capture) => capture.run(&selection, format).await,
+            Verb::Replay(replay) => replay.run(&selection, format).await,
             Verb::Graph(draw) => draw.run_for(&selection, format).await,
             Verb::Contracts(verb) => verb.run_for(&selection, format).await,
             Verb::Streams(streams) => streams.run(&selection.resolve()?, selection.project()?.as_ref(), format).await,

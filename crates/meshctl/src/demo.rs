@@ -1,21 +1,30 @@
 //! `demo`: starts a project, sends its requests and prints each flow. For the shop these are four orders that end in four
-//! ways, with a check that money and stock agree.
+//! ways, with a check that money and stock agree. It ends by capturing one flow and replaying it.
 
 mod report;
 mod requests;
 mod run;
 mod scenario;
 
+use std::fmt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use serde::Serialize;
+use uuid::Uuid;
 
+use crate::broker::Broker;
+use crate::capture::{self, Wanted};
 use crate::dev::Signals;
 use crate::dev::mesh::{DevMesh, Options};
 use crate::outcome::Outcome;
 use crate::output::{Format, say};
+use crate::permissions::OPERATOR;
 use crate::project::Project;
+use crate::replay::{self, Replay};
 use crate::streams::Folders;
+
+const CAPTURE_FILE: &str = "flow.jsonl";
 
 /// How to run it.
 #[derive(Debug, Clone, Args)]
@@ -54,28 +63,74 @@ impl Demo {
             build: !self.no_build,
             demo_data: true,
         };
-        let work = async {
-            let mesh = DevMesh::start_project(&project, &options).await?;
-            let played = play(&project, &mesh, format).await;
-            say("stopping");
-            mesh.stop().await?;
-            played
-        };
         tokio::select! {
-            outcome = work => outcome,
+            outcome = show(&project, &options, format) => outcome,
             // All of it ends with the work that is dropped here.
             () = told.end() => Ok(Outcome::No),
         }
     }
 }
 
-async fn play(project: &Project, mesh: &DevMesh, format: Format) -> anyhow::Result<Outcome> {
+/// What a demonstration did on its mesh.
+trait Played: Serialize + fmt::Display {
+    fn all_right(&self) -> bool;
+
+    /// The flow to capture and replay.
+    fn worth_replaying(&self) -> Option<Uuid>;
+}
+
+/// All that a demonstration prints.
+#[derive(Debug, Serialize)]
+struct Shown<P> {
+    #[serde(flatten)]
+    played: P,
+    #[serde(skip)]
+    flow: Option<Uuid>,
+    replay: Option<replay::Report>,
+}
+
+async fn show(project: &Project, options: &Options, format: Format) -> anyhow::Result<Outcome> {
+    let mesh = DevMesh::start_project(project, options).await?;
     if project.demo.is_shop() {
-        let report = run::all(mesh).await?;
-        format.print(&report)?;
-        return Ok(Outcome::from_answer(report.all_right()));
+        let played = run::all(&mesh).await?;
+        return replay_and_print(played, mesh, project, format).await;
     }
-    let report = requests::send_all(project, mesh).await?;
-    format.print(&report)?;
-    Ok(Outcome::from_answer(report.all_right()))
+    let played = requests::send_all(project, &mesh).await?;
+    replay_and_print(played, mesh, project, format).await
+}
+
+/// Captures one flow, stops the mesh, and replays the flow without it.
+async fn replay_and_print(
+    played: impl Played,
+    mesh: DevMesh,
+    project: &Project,
+    format: Format,
+) -> anyhow::Result<Outcome> {
+    let (folder, flow) = (testkit::scratch::dir("capture")?, played.worth_replaying());
+    let file = folder.path().join(CAPTURE_FILE);
+    if let Some(flow) = flow {
+        say(format_args!("capturing flow {flow}"));
+        let broker = Broker::connect(&mesh.target(), OPERATOR).await?;
+        let wanted = Wanted::Named { flows: vec![flow.to_string()], dead: Vec::new(), all: false };
+        capture::capture(&broker, &wanted, Some(capture::personal_fields(&broker, Some(project)).await?), &file)
+            .await?;
+    }
+    say("stopping");
+    mesh.stop().await?;
+    let mut shown = Shown { played, flow, replay: None };
+    if flow.is_some() {
+        say("replaying it in a sandbox");
+        shown.replay = Some(Replay::of_file(&file, project).await?.calling_the_file(CAPTURE_FILE));
+    }
+    format.print(&shown)?;
+    Ok(Outcome::from_answer(shown.played.all_right() && shown.replay.is_none_or(|replay| replay.passed)))
+}
+
+impl<P: Played> fmt::Display for Shown<P> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", self.played.to_string().trim_end())?;
+        let Some((flow, replay)) = self.flow.zip(self.replay.as_ref()) else { return Ok(()) };
+        writeln!(f, "\nCAPTURED, AND REPLAYED AFTER THE MESH HAD STOPPED\n")?;
+        write!(f, "$ meshctl capture {flow} -o {CAPTURE_FILE}\n$ meshctl replay {CAPTURE_FILE}\n{replay}")
+    }
 }

@@ -8,6 +8,7 @@
 use shared_features as _;
 
 pub mod broker;
+pub mod capture;
 pub mod catalogue;
 pub mod cli;
 mod clock;
@@ -35,6 +36,7 @@ pub mod output;
 pub mod permissions;
 pub mod project;
 pub mod reconcile;
+pub mod replay;
 pub mod selection;
 pub mod services;
 pub mod shop;

@@ -18,6 +18,7 @@ pub struct Selection {
     server_counts: bool,
     /// A flag names the mesh, and not only a variable.
     is_named: bool,
+    has_address_flag: bool,
 }
 
 /// The flags, each also a variable.
@@ -49,7 +50,8 @@ impl FromArgMatches for Selection {
         let server_counts = matches.value_source("nats_url") > matches.value_source("state_dir");
         let is_named =
             ["nats_url", "state_dir"].iter().any(|id| matches.value_source(id) == Some(ValueSource::CommandLine));
-        Ok(Self { names: Names::from_arg_matches(matches)?, server_counts, is_named })
+        let has_address_flag = matches.value_source("nats_url") == Some(ValueSource::CommandLine);
+        Ok(Self { names: Names::from_arg_matches(matches)?, server_counts, is_named, has_address_flag })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -118,6 +120,11 @@ impl Selection {
     /// As [`Project::find`].
     pub fn project(&self) -> anyhow::Result<Option<Project>> {
         Project::find(self.project_dir())
+    }
+
+    /// Whether `--nats-url` is on the command line, and not only in a variable.
+    pub(crate) fn has_address_flag(&self) -> bool {
+        self.has_address_flag
     }
 
     /// The value of `--project`.

@@ -14,6 +14,7 @@ use mesh::Service;
 
 pub mod domain;
 pub mod http;
+mod replay;
 mod settlement;
 pub mod store;
 pub mod subscribers;
@@ -27,6 +28,7 @@ pub fn service() -> Service {
         .subscribe(subscribers::ReleaseStock)
         .routes(http::routes())
         .openapi(http::openapi())
+        .replay(replay::Levels)
 }
 
 #[cfg(test)]

@@ -5,14 +5,14 @@ use events::{FailureReason, InventoryFailed, InventoryReleased, InventoryReserve
 use mesh::{Failure, Handled, Tx};
 use uuid::Uuid;
 
-use crate::domain::{Decision, Demand, Held, Input, Refusal, Reservation, allocate, on};
+use crate::domain::{Decision, Demand, Held, Input, Level, Refusal, Reservation, allocate, on};
 use crate::store::{reservations, stock};
 
 /// Lets a fact act on the reservation of an order. What is decided is in [`on`]; what is said about it names the fact that
 /// was `heard`, alone or among others.
 pub(crate) async fn hear(tx: &mut Tx, heard: &Metadata, order_id: Uuid, input: Input) -> Result<Handled, Failure> {
     let now = reservations::lock(tx, order_id).await?;
-    let order = Order { heard, order_id, now: now.as_ref() };
+    let order = Order { heard, order_id, now: now.as_ref(), stock_seen: None };
     match on(order.now, &input) {
         Decision::Note(demand) => order.becomes(tx, &Reservation::Noted(demand)).await?,
         Decision::AwaitOrder => order.becomes(tx, &Reservation::Paid).await?,
@@ -32,19 +32,22 @@ struct Order<'a> {
     heard: &'a Metadata,
     order_id: Uuid,
     now: Option<&'a Reservation>,
+    stock_seen: Option<&'a [Level]>,
 }
 
 impl Order<'_> {
     async fn becomes(self, tx: &mut Tx, next: &Reservation) -> sqlx::Result<()> {
         match self.now {
             None => reservations::insert(tx, self.order_id, next).await,
-            Some(now) => reservations::advance(tx, self.order_id, now, next).await,
+            Some(now) => reservations::advance_by_stock(tx, self.order_id, now, next, self.stock_seen).await,
         }
     }
 }
 
 async fn reserve_or_fail(tx: &mut Tx, order: Order<'_>, demand: Demand) -> Result<(), Failure> {
     let kept = stock::lock_demanded(tx, &demand).await?;
+    let levels: Vec<Level> = kept.iter().map(Level::from).collect();
+    let order = Order { stock_seen: Some(&levels), ..order };
     if let Err(Refusal { reason, shortages }) = allocate(&demand, &kept) {
         return fail(tx, order, reason, shortages).await;
     }

@@ -62,7 +62,7 @@ impl Failed {
 }
 
 /// Cancels the order of a flow, unless it has ended.
-async fn end(tx: &mut Tx, flow: &OverdueFlow) -> Result<(), Failure> {
+pub(crate) async fn end(tx: &mut Tx, flow: &OverdueFlow) -> Result<(), Failure> {
     let OverdueFlow { order_id, created_event_id } = *flow;
     // The root of the flow is the fact that created the order, and the flow is named by its order.
     tx.continue_flow(Cause { event_id: created_event_id, correlation_id: order_id, hops: 0 });

@@ -18,6 +18,7 @@ use mesh::Service;
 pub mod deadline;
 pub mod domain;
 pub mod http;
+mod replay;
 pub mod settings;
 mod settlement;
 pub mod store;
@@ -44,6 +45,7 @@ pub fn service(settings: Settings) -> Service {
         .operation::<http::CancelOrder>()
         .flow(events::flow::order())
         .openapi(http::openapi())
+        .replay(replay::Requests(settings))
 }
 
 #[cfg(test)]

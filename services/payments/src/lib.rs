@@ -16,6 +16,7 @@ use mesh::Service;
 pub mod domain;
 pub mod http;
 pub mod ledger;
+pub mod replay;
 mod settlement;
 pub mod store;
 pub mod subscribers;
@@ -29,6 +30,7 @@ pub fn service() -> Service {
         .subscribe(subscribers::RefundCancelledOrder)
         .routes(http::routes())
         .openapi(http::openapi())
+        .replay(replay::Balances)
 }
 
 #[cfg(test)]

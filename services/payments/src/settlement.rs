@@ -28,18 +28,19 @@ pub(crate) async fn hear(tx: &mut Tx, order_id: Uuid, input: Input) -> Result<Ha
 
 async fn charge_or_decline(tx: &mut Tx, order_id: Uuid, bill: Bill) -> Result<Handled, Failure> {
     let account = ledger::load_for_update(tx, bill.customer_id).await?;
+    let seen = Some(store::AccountSeen { balance: account.map(|account| account.balance) });
     let charge = Charge { payment_id: tx.derive_id("payment"), bill };
     let asked = account.as_ref().ok_or(DeclineReason::UnknownAccount);
     match asked.and_then(|account| account.charge(order_id, &charge)) {
         Ok(entry) => {
             ledger::append(tx, bill.customer_id, account, &entry).await?;
-            store::insert_charged(tx, order_id, &charge).await?;
+            store::insert_decided(tx, order_id, Some(&charge), seen).await?;
             let Charge { payment_id, bill: Bill { customer_id, amount } } = charge;
             tx.publish(&PaymentProcessed { order_id, payment_id, customer_id, amount })?;
             Ok(Handled::Effect)
         }
         Err(reason) => {
-            store::insert_declined(tx, order_id).await?;
+            store::insert_decided(tx, order_id, None, seen).await?;
             say_declined(tx, order_id, bill, reason)
         }
     }

@@ -2,7 +2,10 @@
 
 mod row;
 
+use events::Money;
+use serde::{Deserialize, Serialize};
 use sqlx::PgConnection;
+use sqlx::types::Json;
 use uuid::Uuid;
 
 use crate::domain::{Bill, Charge, Payment};
@@ -34,22 +37,7 @@ pub async fn lock(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result
 /// A unique violation when something was decided about the order at the same time: start over from a fresh read.
 /// Otherwise when the statement fails.
 pub async fn insert_charged(connection: &mut PgConnection, order_id: Uuid, charge: &Charge) -> sqlx::Result<()> {
-    let Charge { payment_id, bill: Bill { customer_id, amount } } = charge;
-    sqlx::query!(
-        r#"
-        insert into payment (order_id, state, customer_id, payment_id, amount, currency, scale)
-        values ($1, 'charged', $2, $3, $4, $5, $6)
-        "#,
-        order_id,
-        customer_id,
-        payment_id,
-        amount.minor,
-        amount.currency.as_str(),
-        i16::from(amount.scale),
-    )
-    .execute(connection)
-    .await?;
-    Ok(())
+    insert_decided(connection, order_id, Some(charge), None).await
 }
 
 /// Remembers that an order of which nothing was known is declined.
@@ -57,8 +45,50 @@ pub async fn insert_charged(connection: &mut PgConnection, order_id: Uuid, charg
 /// # Errors
 /// Those of [`insert_charged`].
 pub async fn insert_declined(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<()> {
-    sqlx::query!("insert into payment (order_id, state) values ($1, 'declined')", order_id).execute(connection).await?;
+    insert_decided(connection, order_id, None, None).await
+}
+
+/// The account as a charge or a decline found it. Only a capture reads it.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct AccountSeen {
+    /// None for a customer without an account.
+    pub(crate) balance: Option<Money>,
+}
+
+/// Remembers a charge, or without one a decline, and what it was decided by.
+pub(crate) async fn insert_decided(
+    connection: &mut PgConnection,
+    order_id: Uuid,
+    charge: Option<&Charge>,
+    seen: Option<AccountSeen>,
+) -> sqlx::Result<()> {
+    let bill: Option<&Bill> = charge.map(|charge| &charge.bill);
+    sqlx::query!(
+        r#"
+        insert into payment (order_id, state, customer_id, payment_id, amount, currency, scale, account_seen)
+        values ($1, $2, $3, $4, $5, $6, $7, $8)
+        "#,
+        order_id,
+        if charge.is_some() { "charged" } else { "declined" },
+        bill.map(|bill| bill.customer_id),
+        charge.map(|charge| charge.payment_id),
+        bill.map(|bill| bill.amount.minor),
+        bill.map(|bill| bill.amount.currency.as_str()),
+        bill.map(|bill| i16::from(bill.amount.scale)),
+        seen.map(Json) as _,
+    )
+    .execute(connection)
+    .await?;
     Ok(())
+}
+
+/// What the payment of an order was decided by, if that was recorded.
+pub(crate) async fn account_seen(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<Option<AccountSeen>> {
+    let seen = sqlx::query_scalar!(
+        r#"select account_seen as "seen: Json<AccountSeen>" from payment where order_id = $1"#,
+        order_id
+    );
+    Ok(seen.fetch_optional(connection).await?.flatten().map(|Json(seen)| seen))
 }
 
 /// Leaves the tombstone of an order of which nothing was known.

@@ -5,7 +5,7 @@ use super::{Finding, metadata::Package};
 
 /// Which packages of ours a package may use, by its folder. What is not listed here is a finding, so that a new package
 /// gets its line.
-const MAY_USE: [(&str, &[&str]); 20] = [
+const MAY_USE: [(&str, &[&str]); 21] = [
     ("crates/envelope", &[]),
     ("crates/nats-rules", &[]),
     ("crates/testkit", &[]),
@@ -13,7 +13,8 @@ const MAY_USE: [(&str, &[&str]); 20] = [
     ("crates/contracts-derive", &[]),
     ("crates/contracts", &["contracts-derive", "envelope"]),
     ("events", &["contracts", "envelope"]),
-    ("crates/mesh", &["contracts", "envelope", "nats-rules", "testkit"]),
+    ("crates/replay", &["envelope"]),
+    ("crates/mesh", &["contracts", "envelope", "nats-rules", "replay", "testkit"]),
     ("services/orders", &["envelope", "events", "mesh", "testkit"]),
     ("services/payments", &["envelope", "events", "mesh", "testkit"]),
     ("services/inventory", &["envelope", "events", "mesh", "testkit"]),
@@ -31,6 +32,7 @@ const MAY_USE: [(&str, &[&str]); 20] = [
             "events",
             "mesh",
             "nats-rules",
+            "replay",
             "testkit",
             "orders",
             "payments",
@@ -42,7 +44,18 @@ const MAY_USE: [(&str, &[&str]); 20] = [
     // operator does.
     (
         "tests",
-        &["envelope", "events", "mesh", "meshctl", "testkit", "orders", "payments", "inventory", "notifications"],
+        &[
+            "envelope",
+            "events",
+            "mesh",
+            "meshctl",
+            "testkit",
+            "loyalty",
+            "orders",
+            "payments",
+            "inventory",
+            "notifications",
+        ],
     ),
     // The names in the charts are compared with the documents, which are compared with the code elsewhere.
     ("helm/tests", &["testkit"]),
@@ -57,7 +70,7 @@ const MAY_USE: [(&str, &[&str]); 20] = [
 const NO_ARROW: &str = "shared-features";
 
 /// Packages that anybody may use, so that they must not bring a runtime, a database or a broker along.
-const LIGHT: [&str; 3] = ["crates/contracts", "crates/envelope", "events"];
+const LIGHT: [&str; 4] = ["crates/contracts", "crates/envelope", "crates/replay", "events"];
 const HEAVY: [&str; 4] = ["tokio", "sqlx", "sqlx-core", "async-nats"];
 
 /// Features of serde_json that change what every reader and writer of the workspace does.

@@ -6,8 +6,10 @@ use super::ConfigError;
 
 const PREFIX: &str = "MESH_";
 
-/// Variables of the command line, `meshctl`, which may be set in a shell that starts a service as well.
-const OF_THE_COMMAND_LINE: [&str; 3] = ["MESH_STATE_DIR", "MESH_NATS_MONITOR_URL", "MESH_ORDERS_URL"];
+/// Variables of the command line, `meshctl`, which may be set in a shell that starts a service as well, and the one that it
+/// sets in a sandbox.
+const OF_THE_COMMAND_LINE: [&str; 4] =
+    [replay::protocol::SANDBOX_VARIABLE, "MESH_STATE_DIR", "MESH_NATS_MONITOR_URL", "MESH_ORDERS_URL"];
 
 /// One error for each variable with the prefix `MESH_` that no flag among `A` reads, naming the nearest one that exists.
 ///

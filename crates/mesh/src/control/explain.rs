@@ -84,7 +84,7 @@ pub(super) async fn look(pool: &PgPool, question: Question) -> Result<Explained,
 }
 
 /// By primary key. An attempt that is left over from before the delivery settled says nothing any more.
-async fn deliveries(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<Vec<Delivered>> {
+pub(crate) async fn deliveries(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<Vec<Delivered>> {
     sqlx::query_as!(
         Delivered,
         r#"

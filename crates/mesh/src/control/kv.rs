@@ -7,10 +7,12 @@ use async_nats::Client;
 use bytes::Bytes;
 
 use super::request::Refused;
-use super::{Answering, Verb, dead, explain, operation, request, serve_at};
+use super::{Answering, Verb, dead, explain, operation, replays, request, serve_at};
 use crate::context::ServiceContext;
+use crate::kv::KvInbox;
 use crate::kv::dead::{KvRedriver, list, show};
 use crate::lifecycle::Lifecycle;
+use crate::replayer::Replayer;
 
 /// What an answer is made from.
 #[derive(Clone)]
@@ -18,6 +20,7 @@ struct Desk {
     context: Arc<ServiceContext>,
     lifecycle: Lifecycle,
     redriver: Arc<KvRedriver>,
+    replayer: Arc<Replayer<KvInbox>>,
 }
 
 /// Answers until the process stops, or until the client is gone.
@@ -26,8 +29,9 @@ pub(crate) async fn serve(
     context: Arc<ServiceContext>,
     lifecycle: Lifecycle,
     redriver: Arc<KvRedriver>,
+    replayer: Arc<Replayer<KvInbox>>,
 ) {
-    serve_at(client, Desk { context, lifecycle, redriver }).await;
+    serve_at(client, Desk { context, lifecycle, redriver, replayer }).await;
 }
 
 impl Answering for Desk {
@@ -42,6 +46,8 @@ impl Answering for Desk {
         Verb::OperationList,
         Verb::OperationShow,
         Verb::OperationStop,
+        Verb::Capture,
+        Verb::Replay,
     ];
 
     fn context(&self) -> &Arc<ServiceContext> {
@@ -61,6 +67,8 @@ impl Answering for Desk {
             Verb::DeadPreview => self.preview(body).await,
             Verb::DeadRedrive => self.content(self.redriver.redrive(&request::read(body)?).await?),
             Verb::DeadDiscard => self.content(self.redriver.discard(&request::read(body)?).await?),
+            Verb::Capture => replays::capture(&self.replayer, body).await,
+            Verb::Replay => replays::step(&self.replayer, body).await,
             Verb::OperationList => {
                 self.content(operation::Operations { operations: self.redriver.operations().await? })
             }

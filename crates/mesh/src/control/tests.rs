@@ -38,9 +38,10 @@ async fn replica(client: &Client, pool: &PgPool) -> (Lifecycle, Uuid, JoinHandle
     let instance = context.instance;
     let mesh = Mesh::new(pool.clone(), context, lifecycle.clone());
     let inbox = SqlInbox::new(pool.clone(), Arc::clone(mesh.context()));
+    let replayer = Arc::new(Replayer::new(inbox.clone(), mesh.context(), Registry::default(), false));
     let delivery = Delivery::new(inbox, Arc::clone(mesh.context()), Duration::ZERO);
     let redriver = Redriver::new(pool.clone(), Registry::default(), delivery);
-    let serving = lifecycle.spawn("control", serve(client.clone(), mesh, redriver));
+    let serving = lifecycle.spawn("control", serve(client.clone(), mesh, redriver, replayer));
     (lifecycle, instance, serving)
 }
 

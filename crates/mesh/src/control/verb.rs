@@ -26,10 +26,14 @@ pub(super) enum Verb {
     OperationList,
     OperationShow,
     OperationStop,
+    /// What did the service read and do for these flows?
+    Capture,
+    /// Take one step of a replay. Only a process in a sandbox does.
+    Replay,
 }
 
 impl Verb {
-    pub(super) const ALL: [Self; 16] = [
+    pub(super) const ALL: [Self; 18] = [
         Self::Status,
         Self::Outbox,
         Self::Explain,
@@ -46,6 +50,8 @@ impl Verb {
         Self::OperationList,
         Self::OperationShow,
         Self::OperationStop,
+        Self::Capture,
+        Self::Replay,
     ];
 
     /// The end of the subject.
@@ -67,6 +73,8 @@ impl Verb {
             Self::OperationList => "operation.list",
             Self::OperationShow => "operation.show",
             Self::OperationStop => "operation.stop",
+            Self::Capture => replay::protocol::CAPTURE,
+            Self::Replay => replay::protocol::REPLAY,
         }
     }
 

@@ -18,22 +18,30 @@ const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// The number of messages that wait in lanes whose head failed. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Held(Arc<AtomicUsize>);
+pub(crate) struct Held {
+    messages: Arc<AtomicUsize>,
+    is_unlimited: bool,
+}
 
 impl Held {
+    /// For a replay, which does not wait between attempts and so never has to park one.
+    pub(crate) fn unlimited() -> Self {
+        Self { is_unlimited: true, ..Self::default() }
+    }
+
     /// So many wait now.
     pub(crate) fn are(&self, messages: usize) {
-        self.0.store(messages, Ordering::Relaxed);
+        self.messages.store(messages, Ordering::Relaxed);
     }
 
     /// Whether one more is too many.
     pub(super) fn are_too_many(&self) -> bool {
-        self.0.load(Ordering::Relaxed) >= HELD_MAX
+        self.messages.load(Ordering::Relaxed) >= HELD_MAX
     }
 
     /// Whether a message may wait here for so long.
     pub(super) fn have_room(&self, wait: Duration) -> bool {
-        wait <= WAIT_MAX && !self.are_too_many()
+        self.is_unlimited || (wait <= WAIT_MAX && !self.are_too_many())
     }
 }
 

@@ -23,6 +23,7 @@ use crate::lifecycle::{Check, Lifecycle};
 use crate::ops::{self, Beat};
 use crate::process::check::reach_broker;
 use crate::process::{answer_control, check_durable, until_stopped};
+use crate::replayer::{Replayer, sandbox};
 use crate::service;
 use crate::{http, telemetry};
 
@@ -71,6 +72,7 @@ pub(crate) async fn start(
     lifecycle: &Lifecycle,
 ) -> anyhow::Result<SocketAddr> {
     service::check(&service.registry)?;
+    let in_sandbox = sandbox::is_asked_for(config)?;
     let exposition = telemetry::metrics::install()?;
     telemetry::metrics::build_info(context.name, context.build, context.instance.to_string());
     service.registry.declare_metrics();
@@ -83,7 +85,7 @@ pub(crate) async fn start(
     tracing::info!(service = context.name, build = context.build, instance = %context.instance, %address, "starting");
     let router = http::router(lifecycle.readiness(), axum::Router::new(), None, exposition);
     lifecycle.spawn_essential("http", http::serve(listener, router, lifecycle.clone()));
-    spawn(service, config, &context, &broker, lifecycle);
+    spawn(service, config, &context, &broker, lifecycle, in_sandbox);
     Ok(address)
 }
 
@@ -93,22 +95,33 @@ fn spawn(
     context: &Arc<ServiceContext>,
     broker: &Arc<Broker>,
     lifecycle: &Lifecycle,
+    in_sandbox: bool,
 ) {
     let beat = Beat::new(context, lifecycle, broker, None, &service.registry);
     lifecycle.spawn_essential("ops", ops::run(beat));
-    let inbox = KvInbox::new(Arc::clone(broker), Arc::clone(context), service.execution_max());
+    // A sandbox has no replicas, so a claim of another process is that of one that was killed.
+    let claims_last = if in_sandbox { Duration::ZERO } else { service.execution_max() };
+    let inbox = KvInbox::new(Arc::clone(broker), Arc::clone(context), claims_last);
+    let replayer = Arc::new(Replayer::new(inbox.clone(), context, service.registry.clone(), in_sandbox));
     let delivery = Delivery::new(inbox.clone(), Arc::clone(context), config.newer_version_wait).until(lifecycle.soft());
     let redriver = KvRedriver::new(service.registry.clone(), delivery.clone());
     lifecycle.spawn_essential("operations", Arc::clone(&redriver).follow_operations(lifecycle.soft().clone()));
     lifecycle.spawn_essential("releases", Arc::clone(&redriver).follow_releases(lifecycle.soft().clone()));
     let answering = (Arc::clone(context), lifecycle.clone());
-    let serve =
-        move |client| control::kv::serve(client, Arc::clone(&answering.0), answering.1.clone(), Arc::clone(&redriver));
+    let serve = move |client| {
+        control::kv::serve(
+            client,
+            Arc::clone(&answering.0),
+            answering.1.clone(),
+            Arc::clone(&redriver),
+            Arc::clone(&replayer),
+        )
+    };
     lifecycle
         .spawn_essential("control", answer_control(Arc::clone(broker), Arc::clone(context), lifecycle.clone(), serve));
     let buckets = declared::Buckets::of(&service);
     lifecycle.spawn_essential("upkeep", upkeep::run(buckets, inbox, Arc::clone(broker), lifecycle.clone()));
-    if service.registry.is_empty() {
+    if in_sandbox || service.registry.is_empty() {
         lifecycle.readiness().holds(Check::Consumer);
         return;
     }

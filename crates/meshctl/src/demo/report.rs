@@ -47,9 +47,14 @@ pub(super) struct Moved {
 /// The facts that a customer is told of.
 const TOLD: [&str; 3] = ["orders.order_confirmed", "orders.order_cancelled", "payments.refund_issued"];
 
-impl Report {
-    pub(super) fn all_right(&self) -> bool {
+impl super::Played for Report {
+    fn all_right(&self) -> bool {
         self.orders.iter().all(|order| order.problems.is_empty())
+    }
+
+    fn worth_replaying(&self) -> Option<uuid::Uuid> {
+        let mut orders = self.orders.iter().map(|ended| &ended.order);
+        orders.find(|order| order.cancel_reason.as_deref() == Some("out_of_stock")).map(|order| order.order_id)
     }
 }
 

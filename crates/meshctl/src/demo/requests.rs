@@ -97,9 +97,15 @@ impl Report {
     fn timelines(&self) -> impl Iterator<Item = &Timeline> {
         self.requests.iter().filter_map(|sent| sent.timeline.as_ref())
     }
+}
 
-    pub(super) fn all_right(&self) -> bool {
+impl super::Played for Report {
+    fn all_right(&self) -> bool {
         self.timelines().next().is_some() && self.timelines().all(|timeline| timeline.finished)
+    }
+
+    fn worth_replaying(&self) -> Option<Uuid> {
+        self.timelines().last().map(|timeline| timeline.flow_id)
     }
 }
 

@@ -125,6 +125,11 @@ impl Replica {
         &self.plan.launch.service.name
     }
 
+    /// Whether it is a Cargo binary of the project, and so built on the runtime.
+    pub(crate) fn is_cargo_binary(&self) -> bool {
+        matches!(self.plan.launch.service.program, crate::project::Program::Cargo(_))
+    }
+
     /// The process of the moment.
     pub(crate) fn process(&self) -> Arc<ChildProcess> {
         Arc::clone(&self.process.lock().unwrap_or_else(PoisonError::into_inner))

@@ -109,7 +109,6 @@ impl List {
 }
 
 impl Selector {
-    #[expect(dead_code, reason = "`capture` selects flows by it")]
     /// The ids of the selected flows, each with the stream sequence of its first event, oldest first.
     pub(crate) async fn flows(&self, broker: &Broker) -> anyhow::Result<Vec<(u64, Uuid)>> {
         let now = clock::now();
@@ -131,6 +130,16 @@ impl Selector {
             && (!self.anomalous || !flow.anomalies.is_empty())
             && self.fact.as_ref().is_none_or(has)
             && self.service.as_ref().is_none_or(of_service)
+    }
+}
+
+impl fmt::Display for Selector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "--since {}", self.since.before(clock::now()))?;
+        self.state.iter().try_for_each(|state| write!(f, " --state {state}"))?;
+        self.fact.iter().try_for_each(|name| write!(f, " --type {name}"))?;
+        self.service.iter().try_for_each(|service| write!(f, " --service {service}"))?;
+        f.write_str(if self.anomalous { " --anomalous" } else { "" })
     }
 }
 

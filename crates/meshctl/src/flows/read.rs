@@ -206,7 +206,7 @@ fn broken_off(error: &pull::OrderedError) -> anyhow::Error {
 }
 
 /// A time-ordered id was made when its flow began, and no fact of it is older.
-fn since(flow_id: Uuid) -> DeliverPolicy {
+pub(crate) fn since(flow_id: Uuid) -> DeliverPolicy {
     let began = i128::from(ids::millis(flow_id)) * 1_000_000;
     match OffsetDateTime::from_unix_timestamp_nanos(began) {
         Ok(began) if matches!(flow_id.get_version_num(), 7 | 8) => {

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use anyhow::Context;
+use replay::protocol::SANDBOX_VARIABLE;
 
 use super::Service;
 
@@ -20,6 +21,12 @@ pub(super) const SET_FOR_EACH_SERVICE: [&str; 6] = [
 const OF_MESHCTL: [&str; 2] = ["MESH_STATE_DIR", "MESH_ORDERS_URL"];
 /// Stands for the folder in which the run keeps its files.
 const DATA: &str = "{data}";
+/// All that a sandbox takes from this process beside `PATH`: what a program needs to find its own parts.
+const FOR_A_SANDBOX: [&str; 7] =
+    ["HOME", "LANG", "LD_LIBRARY_PATH", "NODE_PATH", "PYTHONPATH", "TMPDIR", "VIRTUAL_ENV"];
+/// HTTP clients send their requests there, and nothing can listen on port 0.
+const PROXIES: [&str; 6] = ["ALL_PROXY", "HTTP_PROXY", "HTTPS_PROXY", "all_proxy", "http_proxy", "https_proxy"];
+const NOWHERE: &str = "http://127.0.0.1:0";
 
 impl Service {
     /// For `dev`: the environment of this process, then the service's `env`.
@@ -28,6 +35,26 @@ impl Service {
         let inherited = std::env::vars_os().filter(|(name, _)| !is_ours(name));
         inherited.map(Ok).chain(self.env.iter().map(|variable| expanded(variable, data))).collect()
     }
+
+    /// For `replay`: no address of the outside world, wherever it is written, unless `replay_env` gives it.
+    pub(crate) fn sandbox_environment(&self, data: &Path) -> anyhow::Result<Vec<(OsString, OsString)>> {
+        let inherited = FOR_A_SANDBOX.iter().filter_map(|name| Some((name.into(), std::env::var_os(name)?)));
+        let fixed = PROXIES.map(|name| (name, NOWHERE)).into_iter().chain([(SANDBOX_VARIABLE, "replay")]);
+        let own = self.env.iter().filter(|(name, value)| !is_address(name, value)).chain(&self.replay_env);
+        let given = inherited.chain(fixed.map(|(name, value)| (name.into(), value.into())));
+        given.map(Ok).chain(own.map(|variable| expanded(variable, data))).collect()
+    }
+
+    /// The variables of `env` that a sandbox leaves out, and that `replay_env` does not replace.
+    pub(crate) fn addresses_left_out(&self) -> impl Iterator<Item = &String> {
+        let addresses = self.env.iter().filter(|(name, value)| is_address(name, value)).map(|(name, _)| name);
+        addresses.filter(|name| !self.replay_env.contains_key(*name))
+    }
+}
+
+fn is_address(name: &str, value: &str) -> bool {
+    let has_port = value.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
+    value.contains("://") || has_port || ["URL", "HOST", "ENDPOINT"].iter().any(|end| name.ends_with(end))
 }
 
 /// A value like `{data}/mails/` names a folder, which is made.

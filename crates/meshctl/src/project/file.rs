@@ -136,9 +136,12 @@ fn project(file: File, root: &Path) -> Result<Project, Located> {
     if name.is_empty() || !name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter)) {
         return Err((project.name.span(), format!("{name:?} cannot name a project: use letters, digits, - and _")));
     }
-    for request in demo.requests.iter().filter(|request| !services.contains_key(&request.service)) {
+    if let Some(request) = demo.requests.iter().find(|request| !services.contains_key(&request.service)) {
         let name = request.service();
-        Err((request.service.span(), format!("there is no service `{name}`: add [services.{name}], or name another")))?;
+        return Err((
+            request.service.span(),
+            format!("there is no service `{name}`: add [services.{name}], or name another"),
+        ));
     }
     Ok(Project {
         root: root.to_owned(),

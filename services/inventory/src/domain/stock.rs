@@ -1,6 +1,7 @@
 //! The stock of one SKU.
 
 use events::Sku;
+use serde::{Deserialize, Serialize};
 
 /// Most pieces on hand.
 pub const ON_HAND_MAX: i64 = 1_000_000_000;
@@ -16,6 +17,20 @@ pub struct Stock {
     pub reserved: i64,
     /// Number of changes, the first count included.
     pub version: i64,
+}
+
+/// The stock of one SKU as a reservation found it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Level {
+    pub(crate) sku: Sku,
+    pub(crate) on_hand: i64,
+    pub(crate) reserved: i64,
+}
+
+impl From<&Stock> for Level {
+    fn from(stock: &Stock) -> Self {
+        Self { sku: stock.sku.clone(), on_hand: stock.on_hand, reserved: stock.reserved }
+    }
 }
 
 /// Why a count or a restock is refused.

@@ -7,7 +7,7 @@ use sqlx::types::Json;
 use uuid::Uuid;
 
 use super::changed;
-use crate::domain::{Demand, Held, Reservation};
+use crate::domain::{Demand, Held, Level, Reservation};
 
 /// A row of `reservation`.
 #[derive(Debug)]
@@ -101,12 +101,23 @@ pub async fn advance(
     from: &Reservation,
     to: &Reservation,
 ) -> sqlx::Result<()> {
+    advance_by_stock(connection, order_id, from, to, None).await
+}
+
+/// The same, and keeps the stock that the step was decided by. Only a capture reads that.
+pub(crate) async fn advance_by_stock(
+    connection: &mut PgConnection,
+    order_id: Uuid,
+    from: &Reservation,
+    to: &Reservation,
+    seen: Option<&[Level]>,
+) -> sqlx::Result<()> {
     let Columns { state, reservation_id, lines } = Columns::of(to);
     let done = sqlx::query!(
         r#"
         update reservation
         set state = $3, reservation_id = coalesce($4, reservation_id), lines = coalesce($5, lines),
-            version = version + 1, updated_at = now()
+            stock_seen = coalesce($6, stock_seen), version = version + 1, updated_at = now()
         where order_id = $1 and state = $2
         "#,
         order_id,
@@ -114,10 +125,20 @@ pub async fn advance(
         state,
         reservation_id,
         lines as _,
+        seen.map(Json) as _,
     )
     .execute(connection)
     .await?;
     changed(done.rows_affected(), 1)
+}
+
+/// The stock that the reservation of an order was decided by, if that was recorded.
+pub(crate) async fn stock_seen(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<Option<Vec<Level>>> {
+    let seen = sqlx::query_scalar!(
+        r#"select stock_seen as "seen: Json<Vec<Level>>" from reservation where order_id = $1"#,
+        order_id
+    );
+    Ok(seen.fetch_optional(connection).await?.flatten().map(|Json(seen)| seen))
 }
 
 /// A reservation as columns.

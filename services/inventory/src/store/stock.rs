@@ -4,7 +4,7 @@ use events::Sku;
 use sqlx::PgConnection;
 
 use super::changed;
-use crate::domain::{Demand, Stock};
+use crate::domain::{Demand, Level, Stock};
 
 /// A row of `stock`.
 #[derive(Debug)]
@@ -150,6 +150,22 @@ pub async fn update(connection: &mut PgConnection, stock: &Stock) -> sqlx::Resul
     .execute(connection)
     .await?;
     changed(done.rows_affected(), 1)
+}
+
+/// Sets the stock of a SKU whatever it was: for a replay.
+pub(crate) async fn overwrite(connection: &mut PgConnection, level: &Level) -> sqlx::Result<()> {
+    sqlx::query!(
+        r#"
+        insert into stock (sku, on_hand, reserved) values ($1, $2, $3)
+        on conflict (sku) do update set on_hand = excluded.on_hand, reserved = excluded.reserved
+        "#,
+        level.sku.as_str(),
+        level.on_hand,
+        level.reserved,
+    )
+    .execute(connection)
+    .await?;
+    Ok(())
 }
 
 /// At most `limit` SKUs after `after`, in SKU order.

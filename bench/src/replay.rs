@@ -1,0 +1,129 @@
+//! Capture and replay: one flow out of a long stream, and many flows at once. Each command runs as a process of its own.
+
+use std::path::Path;
+use std::process::{Command, ExitCode, Stdio};
+use std::time::Instant;
+
+use anyhow::{Context, ensure};
+use async_nats::header::{HeaderMap, NATS_BATCH_COMMIT, NATS_BATCH_ID, NATS_BATCH_SEQUENCE};
+use clap::{Args, Parser};
+use mesh::clock::{Clock, System};
+use meshctl::target::NatsRecord;
+use serde_json::Value;
+
+use crate::fact::Happened;
+use crate::memory;
+use crate::report::{Goal, Report, Series};
+use crate::shop::{GOODS, Shop};
+
+/// Messages of an atomic batch: the server's limit.
+const BATCH: u64 = 1_000;
+/// Orders a second: as fast as the shop takes them.
+const RATE: f64 = 1_000.0;
+/// Precedes the most memory that a command held, on the last line of its standard error.
+const PEAK: &str = "peak MiB ";
+
+/// How much there is to capture.
+#[derive(Debug, Clone, Copy, PartialEq, Args)]
+pub(crate) struct Size {
+    /// Events of other flows that follow the one that is captured
+    #[arg(long, default_value_t = 1_000_000)]
+    events: u64,
+    /// Flows that are captured at once
+    #[arg(long, default_value_t = 10_000)]
+    flows: u64,
+}
+
+/// What one command took.
+struct Ran {
+    seconds: f64,
+    peak: f64,
+    report: Value,
+}
+
+impl Size {
+    pub(crate) async fn measure(self, report: &mut Report, runs: usize) -> anyhow::Result<()> {
+        let Self { events, flows } = self;
+        report.section(&format!("Replay: one flow before {events} other events, and {flows} flows at once"));
+        let (shop, folder) = (Shop::start(GOODS).await?, tempfile::tempdir()?);
+        let (nats, file) = (shop.nats(), folder.path().join("flows.jsonl").display().to_string());
+        let flow = shop.send(1, RATE).await?.orders.first().context("no order")?.0.to_string();
+        shop.rest().await?;
+        fill(&nats, events).await?;
+
+        let (mut capture, mut replay) = (Series::new("capture of one flow, s"), Series::new("its replay, s"));
+        for run in 0..=runs {
+            let captured = meshctl(Some(&nats), &["capture", &flow, "-o", &file])?;
+            ensure!(captured.report["events"] == 4 && captured.report["gaps"][0].is_null(), "{}", captured.report);
+            let replayed = meshctl(None, &["replay", &file, "--no-build"])?;
+            if run > 0 {
+                capture.push(captured.seconds);
+                replay.push(replayed.seconds);
+            }
+        }
+        report.value(&capture, Goal::Under(2.0));
+        report.value(&replay, Goal::Under(10.0));
+
+        let since = System.now().to_string();
+        shop.send(flows, RATE).await?;
+        shop.rest().await?;
+        let (mut time, mut peak) = (Series::new("capture of all flows, s"), Series::new("its most memory, MiB"));
+        for _ in 0..runs {
+            let captured = meshctl(Some(&nats), &["capture", "--since", &since, "--state", "completed", "-o", &file])?;
+            ensure!(
+                captured.report["events"] == 4 * flows && captured.report["gaps"][0].is_null(),
+                "{}",
+                captured.report
+            );
+            time.push(captured.seconds);
+            peak.push(captured.peak);
+        }
+        report.series(&time);
+        report.value(&peak, Goal::Under(128.0));
+        Ok(())
+    }
+}
+
+/// Publishes events that nobody consumes, each a flow of its own and so spread over all buckets.
+async fn fill(nats: &NatsRecord, events: u64) -> anyhow::Result<()> {
+    let orders = async_nats::ConnectOptions::with_credentials_file(nats.operator_creds.with_file_name("orders.creds"));
+    let client = orders.await?.custom_inbox_prefix("_INBOX_orders").connect(&nats.url).await?;
+    for number in 0..events {
+        let raw = mesh::testing::message(&Happened::of_its_own(usize::try_from(number)?), System.draw_id())?;
+        let of_orders = |text: &str| text.replace(&format!("{}.", <Happened as envelope::Event>::DOMAIN), "orders.");
+        let mut headers = HeaderMap::new();
+        raw.headers.iter().for_each(|(name, value)| headers.append(name.as_str(), of_orders(value)));
+        headers.insert(NATS_BATCH_ID, (number / BATCH).to_string());
+        headers.insert(NATS_BATCH_SEQUENCE, (number % BATCH + 1).to_string());
+        if (number + 1) % BATCH != 0 && number + 1 != events {
+            client.publish_with_headers(of_orders(&raw.subject), headers, raw.body.into()).await?;
+            continue;
+        }
+        headers.insert(NATS_BATCH_COMMIT, "1");
+        let stored = client.request_with_headers(of_orders(&raw.subject), headers, raw.body.into()).await?;
+        let stored: Value = serde_json::from_slice(&stored.payload)?;
+        ensure!(stored["count"] == number % BATCH + 1, "a batch was not stored: {stored}");
+    }
+    Ok(())
+}
+
+fn meshctl(nats: Option<&NatsRecord>, arguments: &[&str]) -> anyhow::Result<Ran> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.arg("meshctl").args(arguments).arg("--json").stdin(Stdio::null());
+    if let Some(nats) = nats {
+        command.env("MESH_NATS_URL", &nats.url).env("MESH_NATS_CREDS", &nats.operator_creds);
+    }
+    let begun = Instant::now();
+    let ended = command.current_dir(Path::new(env!("CARGO_MANIFEST_DIR"))).output()?;
+    let (seconds, errors) = (begun.elapsed().as_secs_f64(), String::from_utf8_lossy(&ended.stderr));
+    ensure!(ended.status.success(), "meshctl {}: {errors}", arguments.join(" "));
+    let peak = errors.rsplit_once(PEAK).context("it did not report its memory")?.1.trim().parse()?;
+    Ok(Ran { seconds, peak, report: serde_json::from_slice(&ended.stdout)? })
+}
+
+/// Runs as `meshctl`, and reports the most memory that it held.
+pub(crate) async fn as_meshctl(arguments: Vec<String>) -> anyhow::Result<ExitCode> {
+    let code = meshctl::outcome::exit_code(meshctl::cli::Cli::parse_from(arguments).run().await);
+    eprintln!("{PEAK}{}", memory::peak()?);
+    Ok(code)
+}

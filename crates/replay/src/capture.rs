@@ -1,0 +1,209 @@
+//! What a capture holds.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use envelope::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+
+use crate::StoredEvent;
+
+/// A gap names so many of its flows, which keeps the first line of a file short.
+const GAP_FLOWS_MAX: usize = 100;
+
+/// The flows of one file.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Capture {
+    /// None for a plain event log.
+    pub header: Option<Header>,
+    /// In the order of their first lines.
+    pub flows: Vec<Flow>,
+    /// The line of each event in the file, by id.
+    pub lines: BTreeMap<Uuid, usize>,
+}
+
+/// Where a capture comes from, and what it lacks.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Header {
+    /// When it was taken.
+    pub time: Timestamp,
+    /// How its flows were selected, for people.
+    pub selection: String,
+    /// The build of each service that reported its deliveries. Those of any other service are not known.
+    pub builds: BTreeMap<String, String>,
+    /// The fields that hold pseudonyms.
+    pub pseudonyms: Vec<String>,
+    /// What could not be captured.
+    pub gaps: Vec<Gap>,
+}
+
+/// Something that a capture lacks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Gap {
+    /// Why.
+    pub cause: GapCause,
+    /// Whose part it is, if it is one service's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
+    /// For people; of the first flow.
+    pub detail: String,
+    /// How many flows have it.
+    pub count: usize,
+    /// The first hundred of them.
+    pub flows: Vec<Uuid>,
+}
+
+/// Why a capture lacks something.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum GapCause {
+    /// Events are no longer in the stream.
+    Expired,
+    /// A service did not report its deliveries and its state.
+    NoAnswer,
+    /// A service could not export its state.
+    NoState,
+    /// Events about other keys than the flow's own were not looked for in the whole stream.
+    Unread,
+}
+
+/// One flow: its events, and what the services read and did.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Flow {
+    /// The correlation id of its events.
+    pub id: Uuid,
+    /// What each service's handlers read, by service.
+    pub states: BTreeMap<String, Value>,
+    /// In stream order.
+    pub events: Vec<StoredEvent>,
+    /// The deliveries that did not end in plain success.
+    pub deliveries: Vec<Delivery>,
+    /// The order of the transactions of each service that did not follow stream order.
+    pub turns: Vec<Turn>,
+}
+
+/// The position of one transaction among those of its service in a flow.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Turn {
+    /// The occurrence that was delivered, or that a request or a timer published.
+    pub event: Uuid,
+    /// The service.
+    pub service: String,
+    /// Its subscriber, operation or timer.
+    pub name: String,
+    /// From 1.
+    pub position: usize,
+}
+
+/// How one subscriber ended with one event.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delivery {
+    /// The service.
+    pub service: String,
+    /// Its subscriber.
+    pub subscriber: String,
+    /// The occurrence id of the event.
+    pub event: Uuid,
+    /// How it ended.
+    pub ending: Ending,
+    /// Why, as a code.
+    pub reason: Option<String>,
+    /// The last failure.
+    pub error: Option<String>,
+}
+
+/// How a delivery ended, or how far it had come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Ending {
+    /// Plain success.
+    Handled,
+    /// The handler decided to change nothing.
+    NoEffect,
+    /// It had not been made yet.
+    Pending,
+    /// It failed, and has attempts left.
+    Retrying,
+    /// It waits for a person, a deployment or an earlier event.
+    Parked,
+    /// It was rejected, or its retries are exhausted.
+    Dead,
+    /// It was parked or dead, and an operator discarded it.
+    Discarded,
+}
+
+impl Ending {
+    /// Whether the handler failed, or could not be run.
+    pub fn is_failure(self) -> bool {
+        matches!(self, Self::Retrying | Self::Parked | Self::Dead | Self::Discarded)
+    }
+}
+
+impl Header {
+    /// Notes a gap of one flow. Gaps of one cause and service are counted together.
+    pub fn add_gap(&mut self, cause: GapCause, service: Option<&str>, flow: Uuid, detail: String) {
+        let known = self.gaps.iter_mut().find(|gap| gap.cause == cause && gap.service.as_deref() == service);
+        let Some(gap) = known else {
+            let service = service.map(str::to_owned);
+            return self.gaps.push(Gap { cause, service, detail, count: 1, flows: vec![flow] });
+        };
+        gap.count += 1;
+        if gap.flows.len() < GAP_FLOWS_MAX {
+            gap.flows.push(flow);
+        }
+    }
+}
+
+impl Flow {
+    /// The event with this id.
+    pub fn event(&self, id: Uuid) -> Option<&StoredEvent> {
+        self.events.iter().find(|event| event.id() == id)
+    }
+
+    /// The event that caused this one.
+    pub fn cause_of(&self, event: &StoredEvent) -> Option<&StoredEvent> {
+        self.event(event.metadata().causation_id?)
+    }
+
+    /// The events whose cause is not in the flow, as when its beginning has expired.
+    pub fn orphans(&self) -> impl Iterator<Item = &StoredEvent> {
+        self.events.iter().filter(|event| event.metadata().causation_id.is_some() && self.cause_of(event).is_none())
+    }
+
+    /// The recorded ending of a delivery.
+    pub fn delivery(&self, service: &str, subscriber: &str, event: Uuid) -> Option<&Delivery> {
+        let is_it = |known: &&Delivery| known.event == event && known.service == service;
+        self.deliveries.iter().filter(is_it).find(|known| known.subscriber == subscriber)
+    }
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.flows.first(), self.count) {
+            (Some(flow), 1) => write!(f, "flow {flow}: ")?,
+            (Some(flow), count) => write!(f, "{count} flows, the first of them {flow}: ")?,
+            (None, _) => {}
+        }
+        f.write_str(&crate::report::plain(&self.detail))
+    }
+}
+
+impl fmt::Display for Delivery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self.ending {
+            Ending::Handled => "handled",
+            Ending::NoEffect => "no effect",
+            Ending::Pending => "not delivered yet",
+            Ending::Retrying => "retrying",
+            Ending::Parked => "parked",
+            Ending::Dead => "dead letter",
+            Ending::Discarded => "discarded dead letter",
+        })?;
+        self.reason.iter().try_for_each(|reason| write!(f, " ({})", crate::report::plain(reason)))
+    }
+}

@@ -1,0 +1,170 @@
+//! Where a replayed flow differs from the captured one. Ids are derived, so events are paired by id. Times are not compared.
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use crate::{Delivery, Ending, Flow, Header, Replayed, Services, StoredEvent};
+
+/// One thing that went another way.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Difference {
+    /// In which service.
+    pub service: String,
+    /// Its subscriber, operation or timer.
+    pub subscriber: String,
+    /// The type of the event that it published, or of the one that it got when `field` is `delivery`.
+    pub event: String,
+    /// The id of that event.
+    pub event_id: Uuid,
+    /// `type`, `key`, `cause`, `data` or a path below it, or `delivery`.
+    pub field: String,
+    /// The captured value; null for none.
+    pub captured: Value,
+    /// The replayed value; null for none.
+    pub replayed: Value,
+    /// Why a request or timer could not be redone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// Sorts differences: by the step of the replay, and within one a failure before what follows from it.
+type Rank = (usize, u8);
+
+/// All differences, in causal order. `header` says whose deliveries the capture knows.
+pub fn compare(captured: &Flow, header: Option<&Header>, replayed: &Replayed, services: &Services) -> Vec<Difference> {
+    let mut found = events(captured, replayed);
+    found.extend(deliveries(captured, header, replayed, services));
+    found.sort_by_key(|(rank, _)| *rank);
+    found.into_iter().map(|(_, difference)| difference).collect()
+}
+
+fn events(captured: &Flow, replayed: &Replayed) -> Vec<(Rank, Difference)> {
+    let of = |event: &StoredEvent, (field, captured, now): (String, Value, Value)| Difference {
+        service: event.service().to_owned(),
+        subscriber: event.emitter().to_owned(),
+        event: event.metadata().event_type.to_string(),
+        event_id: event.id(),
+        field,
+        captured,
+        replayed: now,
+        error: replayed.not_redone.get(&event.id()).cloned(),
+    };
+    let type_of = |event: &StoredEvent| json!(event.metadata().event_type.to_string());
+    let mut found = Vec::new();
+    for new in &replayed.flow.events {
+        let rank = (replayed.published_in.get(&new.id()).copied().unwrap_or_default(), 1);
+        let difference = match captured.event(new.id()) {
+            None => Some(of(new, ("type".to_owned(), Value::Null, type_of(new)))),
+            // The replay knows who published it even where a plain log does not.
+            Some(old) => changed_field((captured, old), (&replayed.flow, new))
+                .map(|change| Difference { subscriber: new.emitter().to_owned(), ..of(old, change) }),
+        };
+        found.extend(difference.map(|difference| (rank, difference)));
+    }
+    for old in captured.events.iter().filter(|old| replayed.flow.event(old.id()).is_none()) {
+        let cause = captured.cause_of(old);
+        let step = [Some(old), cause]
+            .into_iter()
+            .flatten()
+            .find_map(|about| step_of(replayed, old.service(), old.emitter(), about.occurrence()));
+        // Without a step its subscriber is gone, or its cause did not come either.
+        let step = step.or_else(|| replayed.published_in.get(&cause?.id()).copied()).unwrap_or(usize::MAX);
+        found.push(((step, 1), of(old, ("type".to_owned(), type_of(old), Value::Null))));
+    }
+    found
+}
+
+fn step_of(replayed: &Replayed, service: &str, name: &str, event: Uuid) -> Option<usize> {
+    let mut turns = replayed.flow.turns.iter();
+    turns.find(|turn| turn.event == event && turn.service == service && turn.name == name).map(|turn| turn.position)
+}
+
+/// The first field in which two events of one id differ, and both values.
+pub(crate) fn changed_field(old: (&Flow, &StoredEvent), new: (&Flow, &StoredEvent)) -> Option<(String, Value, Value)> {
+    let compared = |(flow, event): (&Flow, &StoredEvent)| {
+        let (metadata, body) = (event.metadata(), &event.raw().body);
+        // Whichever dual-published version of the cause was delivered, it is the same cause.
+        let cause = flow.cause_of(event).map(StoredEvent::occurrence).or(metadata.causation_id);
+        let data = serde_json::from_slice(body).unwrap_or_else(|_| json!(String::from_utf8_lossy(body)));
+        [json!(metadata.event_type.to_string()), json!(metadata.key), json!(cause), data]
+    };
+    let (old, new) = (compared(old), compared(new));
+    let fields = ["type", "key", "cause", "data"].into_iter().zip(old.iter().zip(&new));
+    fields.into_iter().find_map(|(name, (old, new))| first_change(name, old, new))
+}
+
+/// A null field is an absent one, as it is for a subscriber.
+fn first_change(path: &str, old: &Value, new: &Value) -> Option<(String, Value, Value)> {
+    match (old, new) {
+        (Value::Object(before), Value::Object(after)) => (before.keys().chain(after.keys()))
+            .find_map(|name| first_change(&format!("{path}.{name}"), &old[name], &new[name])),
+        (Value::Array(before), Value::Array(after)) => (0..before.len().max(after.len()))
+            .find_map(|index| first_change(&format!("{path}[{index}]"), &old[index], &new[index])),
+        _ => (old != new).then(|| (path.to_owned(), old.clone(), new.clone())),
+    }
+}
+
+fn deliveries(
+    captured: &Flow,
+    header: Option<&Header>,
+    replayed: &Replayed,
+    services: &Services,
+) -> Vec<(Rank, Difference)> {
+    let mut pairs: Vec<(Option<&Delivery>, Option<&Delivery>)> = Vec::new();
+    for new in &replayed.flow.deliveries {
+        let old = captured.delivery(&new.service, &new.subscriber, new.event);
+        let was_reported = header.is_some_and(|header| header.builds.contains_key(&new.service))
+            && captured.events.iter().any(|event| event.occurrence() == new.event);
+        let is_same = match old {
+            Some(old) => ends_alike(old, new),
+            None if was_reported => new.ending == Ending::Handled,
+            None => !new.ending.is_failure(),
+        };
+        pairs.extend((!is_same).then_some((old, Some(new))));
+    }
+    // A failure whose subscriber is gone has not been fixed.
+    let is_stepped = |old: &&Delivery| matches!(services.get(&old.service), Some(Some(_)));
+    let is_gone = |old: &&Delivery| replayed.flow.delivery(&old.service, &old.subscriber, old.event).is_none();
+    let failures = captured.deliveries.iter().filter(|old| old.ending.is_failure());
+    pairs.extend(failures.filter(is_stepped).filter(is_gone).map(|old| (Some(old), None)));
+
+    let words = |delivery: &Delivery| match &delivery.error {
+        Some(error) => json!(format!("{delivery}: {error}")),
+        None => json!(delivery.to_string()),
+    };
+    let difference = |(old, new): (Option<&Delivery>, Option<&Delivery>)| {
+        let Delivery { service, subscriber, event, .. } = new.or(old)?.clone();
+        let event = replayed.flow.events.iter().chain(&captured.events).find(|it| it.occurrence() == event)?;
+        let is_failure = old.into_iter().chain(new).any(|delivery| delivery.ending.is_failure());
+        let step = step_of(replayed, &service, &subscriber, event.occurrence()).unwrap_or(usize::MAX);
+        let difference = Difference {
+            service,
+            subscriber,
+            event: event.metadata().event_type.to_string(),
+            event_id: event.id(),
+            field: "delivery".to_owned(),
+            captured: old.map_or_else(|| json!("handled"), words),
+            replayed: new.map_or(Value::Null, words),
+            error: None,
+        };
+        Some(((step, if is_failure { 0 } else { 2 }), difference))
+    };
+    pairs.into_iter().filter_map(difference).collect()
+}
+
+fn ends_alike(old: &Delivery, new: &Delivery) -> bool {
+    // No operator discards anything in a sandbox.
+    let was_discarded = old.ending == Ending::Discarded && matches!(new.ending, Ending::Dead | Ending::Parked);
+    let error = |delivery: &Delivery| delivery.error.as_deref().map(without_numbers);
+    (old.ending == new.ending || was_discarded)
+        && old.reason == new.reason
+        && (old.error.is_none() || error(old) == error(new))
+}
+
+/// Errors name times, ports and process ids, which differ from run to run.
+fn without_numbers(error: &str) -> Vec<String> {
+    let words = error.split_whitespace().filter(|word| !word.contains(|letter: char| letter.is_ascii_digit()));
+    words.map(str::to_owned).collect()
+}

@@ -1,0 +1,76 @@
+//! An event as the stream stored it.
+
+use envelope::{DecodeError, Event, Metadata, RawMessage, Timestamp, decode_peeked, peek};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::file::line::EventLine;
+
+/// An event with its exact bytes and its position in the stream.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "EventLine", into = "EventLine")]
+pub struct StoredEvent {
+    raw: RawMessage,
+    metadata: Metadata,
+    sequence: u64,
+    stored_at: Timestamp,
+}
+
+impl StoredEvent {
+    /// Reads the envelope of a message. The `Nats-*` headers are dropped: they belong to one publish, and a server that
+    /// got them again would act on them.
+    ///
+    /// # Errors
+    /// When the headers are no envelope, or disagree with the subject.
+    pub fn new(mut raw: RawMessage, sequence: u64, stored_at: Timestamp) -> Result<Self, DecodeError> {
+        raw.headers.retain(|(name, _)| !name.starts_with("Nats-"));
+        raw.headers.sort_by(|(a, _), (b, _)| a.cmp(b));
+        Ok(Self { metadata: peek(&raw)?, raw, sequence, stored_at })
+    }
+
+    /// Subject, headers and body.
+    pub fn raw(&self) -> &RawMessage {
+        &self.raw
+    }
+
+    /// The envelope.
+    pub fn metadata(&self) -> &Metadata {
+        &self.metadata
+    }
+
+    /// Its stream sequence.
+    pub fn sequence(&self) -> u64 {
+        self.sequence
+    }
+
+    /// When the stream stored it.
+    pub fn stored_at(&self) -> Timestamp {
+        self.stored_at
+    }
+
+    /// The body as an `E`, upcast if it is of an older version. None for another type, or a body that does not decode.
+    pub fn decode<E: Event>(&self) -> Option<E> {
+        decode_peeked(&self.metadata, &self.raw).ok()
+    }
+
+    /// The service that published it.
+    pub fn service(&self) -> &str {
+        &self.metadata.event_type.domain
+    }
+
+    /// The name of the subscriber, operation or timer that published it; empty when the publisher did not say.
+    pub fn emitter(&self) -> &str {
+        let name = self.metadata.emitter.split('@').next().unwrap_or_default();
+        name.split_once('/').map_or(name, |(_service, name)| name)
+    }
+
+    /// Its id.
+    pub fn id(&self) -> Uuid {
+        self.metadata.id
+    }
+
+    /// The id that all dual-published versions of it share, and that inboxes go by.
+    pub fn occurrence(&self) -> Uuid {
+        self.metadata.occurrence()
+    }
+}

@@ -1,0 +1,153 @@
+//! Plain event logs: the lines of `meshctl flows tail --json`, and CloudEvents in their JSON format.
+
+use std::collections::{BTreeMap, HashMap};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use envelope::{Metadata, RawMessage, Subject, headers};
+use serde_json::value::RawValue;
+use serde_json::{Map, Value};
+use uuid::Uuid;
+
+use super::read::{Flows, parse};
+use super::text::Lines;
+use super::{FileError, LINE_BYTES_MAX, at, in_full, without_position};
+use crate::{Capture, StoredEvent};
+
+/// The fields of a line of `flows tail --json`, and the CloudEvents attribute that each is.
+const TAIL_FIELDS: [(&str, &str); 7] = [
+    ("id", "id"),
+    ("type", "type"),
+    ("time", "time"),
+    ("key", "partitionkey"),
+    ("flow_id", "correlationid"),
+    ("caused_by", "causationid"),
+    ("occurrence_id", "occurrenceid"),
+];
+/// What `meshctl doctor` has each service publish. It belongs to no flow.
+const ROUTE_PROBE: &str = "route_probed";
+
+pub(super) fn read_lines(first: Vec<u8>, mut lines: Lines<'_>) -> Result<Capture, FileError> {
+    let (mut log, mut next) = (Log::default(), Some(first));
+    while let Some(line) = next {
+        log.add(&line, lines.number)?;
+        next = lines.next()?;
+    }
+    Ok(log.flows.into_capture(None))
+}
+
+pub(super) fn read_array(lines: Lines<'_>) -> Result<Capture, FileError> {
+    let (mut number, text) = (lines.number + 1, lines.rest()?);
+    let items: Vec<&RawValue> = serde_json::from_slice(&text).map_err(|error| {
+        let problem = if error.is_eof() { "the array is cut short" } else { "it is not JSON" };
+        at(number + error.line().saturating_sub(1), format!("{problem}: {}", without_position(&error)))
+    })?;
+    let (mut log, mut counted_to) = (Log::default(), 0);
+    for item in items.into_iter().map(RawValue::get) {
+        // The items are slices of the text.
+        let offset = item.as_ptr().addr() - text.as_ptr().addr();
+        number += text[counted_to..offset].iter().filter(|byte| **byte == b'\n').count();
+        counted_to = offset;
+        if item.len() > LINE_BYTES_MAX {
+            return Err(at(number, "the event is longer than the limit of 1 MiB"));
+        }
+        log.add(item.as_bytes(), number)?;
+    }
+    Ok(log.flows.into_capture(None))
+}
+
+#[derive(Default)]
+struct Log {
+    flows: Flows,
+    /// The flow and the hops of each event so far: a log leaves out what follows from the cause.
+    earlier: HashMap<Uuid, (Uuid, u16)>,
+}
+
+/// CloudEvents attributes by name.
+type Attributes = BTreeMap<String, String>;
+
+impl Log {
+    fn add(&mut self, line: &[u8], number: usize) -> Result<(), FileError> {
+        let event = self.event(&parse(line, number)?).map_err(|problem| at(number, problem))?;
+        let metadata = event.metadata();
+        self.earlier.insert(metadata.id, (metadata.correlation_id, metadata.hops));
+        if metadata.event_type.name != ROUTE_PROBE {
+            self.flows.add(event, number);
+        }
+        Ok(())
+    }
+
+    fn event(&self, fields: &Map<String, Value>) -> Result<StoredEvent, String> {
+        let mut attributes = match (fields.contains_key("specversion"), fields.contains_key("flow_id")) {
+            (true, _) => fields.iter().filter_map(|(name, value)| attribute(name, value)).collect(),
+            (false, true) => of_tail(fields),
+            (false, false) => {
+                Err("it is no CloudEvent (`specversion`) and no line of `flows tail --json` (`flow_id`)")?
+            }
+        };
+        let cause = attributes.get("causationid").and_then(|id| self.earlier.get(&id.parse().ok()?)).copied();
+        fill_in(&mut attributes, cause.map(|(flow, _)| flow));
+        // A header is percent-decoded when it is read.
+        let lines: Vec<_> =
+            attributes.iter().map(|(name, value)| (format!("ce-{name}"), value.replace('%', "%25"))).collect();
+        let read = Metadata::from_headers(lines.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        let mut metadata = read.map_err(|error| in_full(&error).replace("header ce-", "attribute "))?;
+        metadata.hops = cause.map_or(u16::from(metadata.causation_id.is_some()), |(_, hops)| hops.saturating_add(1));
+        let subject = Subject::new(&metadata.event_type, &metadata.key).map_err(|error| in_full(&error))?;
+        let mut headers = metadata.to_headers().map_err(|error| in_full(&error))?;
+        headers.retain(|(name, _)| name != headers::CE_DATASCHEMA || metadata.revision > 0);
+        let raw = RawMessage { subject: subject.as_str().to_owned(), headers, body: body(fields)? };
+        StoredEvent::new(raw, self.earlier.len() as u64 + 1, metadata.time).map_err(|error| in_full(&error))
+    }
+}
+
+fn attribute(name: &str, value: &Value) -> Option<(String, String)> {
+    let text = match value {
+        _ if name == "data" || name == "data_base64" => return None,
+        Value::String(text) => text.clone(),
+        Value::Number(_) | Value::Bool(_) => value.to_string(),
+        Value::Null | Value::Array(_) | Value::Object(_) => return None,
+    };
+    Some((name.to_owned(), text))
+}
+
+fn of_tail(fields: &Map<String, Value>) -> Attributes {
+    let text = |name| fields.get(name).and_then(Value::as_str).unwrap_or_default();
+    let copied = TAIL_FIELDS.iter().filter_map(|(field, name)| attribute(name, fields.get(*field)?));
+    let service = text("service");
+    let made = [
+        ("specversion", "1.0".to_owned()),
+        ("source", format!("urn:mesh:{service}")),
+        ("emitter", format!("{service}/{}", text("speaker"))),
+    ];
+    copied.chain(made.map(|(name, value)| (name.to_owned(), value))).collect()
+}
+
+/// Gives defaults to what CloudEvents leaves optional and the mesh requires.
+fn fill_in(attributes: &mut Attributes, flow_of_cause: Option<Uuid>) {
+    let key = attributes.get("partitionkey").or_else(|| attributes.get("subject")).cloned();
+    let flow = attributes
+        .get("correlationid")
+        .cloned()
+        .or_else(|| flow_of_cause.map(|flow| flow.to_string()))
+        .or_else(|| key.clone().filter(|key| key.parse::<Uuid>().is_ok()))
+        .or_else(|| attributes.get("id").cloned())
+        .unwrap_or_default();
+    let defaults = [
+        ("partitionkey", key.unwrap_or_else(|| flow.clone())),
+        ("correlationid", flow),
+        ("time", "1970-01-01T00:00:00Z".to_owned()),
+        ("emitter", "unknown/".to_owned()),
+    ];
+    for (name, value) in defaults {
+        attributes.entry(name.to_owned()).or_insert(value);
+    }
+}
+
+fn body(fields: &Map<String, Value>) -> Result<Vec<u8>, String> {
+    match (fields.get("data"), fields.get("data_base64").and_then(Value::as_str)) {
+        (_, Some(bytes)) => STANDARD.decode(bytes).map_err(|error| format!("`data_base64`: {error}")),
+        (Some(data), None) => Ok(data.to_string().into_bytes()),
+        (None, None) => Err("the event has no `data`".to_owned()),
+    }
+}

@@ -1,0 +1,122 @@
+use serde_json::{Value, json};
+
+use super::*;
+use crate::samples::{FLOW, about, delivery, event, id, time};
+use crate::{Capture, Delivery, Ending, Flow, Header, Turn};
+
+fn flow() -> Flow {
+    let dead = delivery("seats", "hold", 1, Ending::Dead);
+    Flow {
+        id: FLOW,
+        states: [("seats".to_owned(), json!({ "free": 3 }))].into(),
+        events: vec![
+            event(1, "trips.requested", "request", None, r#"{"z":1.50, "a":"ü"}"#),
+            event(2, "seats.held", "hold", Some(1), "{}"),
+        ],
+        deliveries: vec![Delivery { error: Some("two\nlines".to_owned()), ..dead }],
+        turns: vec![Turn { event: id(2), service: "trips".to_owned(), name: "confirm".to_owned(), position: 1 }],
+    }
+}
+
+fn text(flow: &Flow) -> String {
+    let (builds, pseudonyms, gaps) = Default::default();
+    let (mut out, mut counts) = (Vec::new(), Counts::default());
+    write_header(&mut out, &Header { time: time(), selection: String::new(), builds, pseudonyms, gaps }).unwrap();
+    write_flow(&mut out, flow, &mut counts).unwrap();
+    write_end(&mut out, counts).unwrap();
+    String::from_utf8(out).unwrap()
+}
+
+fn parsed(text: impl AsRef<[u8]>) -> Result<Capture, String> {
+    read_from(text.as_ref()).map_err(|error| error.to_string())
+}
+
+#[test]
+fn a_capture_is_read_back_however_it_was_saved() {
+    let text = text(&flow());
+    let windows = format!("\u{feff}\r\n{}", text.replace('\n', "\r\n \r\n"));
+    let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for saved in [text.as_bytes(), text.trim_end().as_bytes(), windows.as_bytes(), &utf16] {
+        assert_eq!(parsed(saved).unwrap().flows, [flow()]);
+    }
+    assert!(text.contains(r#""data":{"z":1.50, "a":"ü"}"#), "{text}");
+}
+
+#[test]
+fn any_body_comes_back_byte_for_byte() {
+    let pieces: [&[u8]; 12] = [b"{", b"}", b"\"a\"", b":", b"1.0", b",", b"\n", b"\r", b" ", b"\xff", b"null", b"{}"];
+    let mut random = fastrand::Rng::with_seed(1);
+    for _ in 0..2_000 {
+        let body: Vec<u8> = (0..random.usize(..7)).flat_map(|_| pieces[random.usize(..12)].to_vec()).collect();
+        let flow = Flow { id: FLOW, events: vec![about("k", 1, "a.b", "c", None, &body)], ..Flow::default() };
+        assert_eq!(parsed(text(&flow)).unwrap().flows, [flow]);
+    }
+}
+
+#[test]
+fn a_file_that_is_cut_anywhere_is_refused() {
+    let text = text(&flow()).into_bytes();
+    for length in 1..text.len() - 1 {
+        let error = parsed(&text[..length]).unwrap_err();
+        assert!(error.contains("cut short"), "{length}: {error}");
+    }
+}
+
+#[test]
+fn a_damaged_file_is_read_or_refused_with_a_line() {
+    let text = text(&flow()).into_bytes();
+    let mut random = fastrand::Rng::with_seed(2);
+    for _ in 0..2_000 {
+        let mut damaged = text.clone();
+        damaged[random.usize(..text.len())] = random.u8(..);
+        if let Err(error) = parsed(damaged) {
+            assert!(error.starts_with("line ") && !error.contains('\n'), "{error}");
+        }
+    }
+}
+
+#[test]
+fn each_mistake_is_named_with_its_line() {
+    let long = format!("\"free\":\"{}\"", "x".repeat(LINE_BYTES_MAX));
+    let cases = [
+        ("mesh-capture/1", "mesh-capture/2", "line 1: the format \"mesh-capture/2\" is unknown"),
+        ("{\"kind\":\"state\"", "state", "line 2: it is not JSON"),
+        ("\"free\":3", "\"free\":3,", "line 2: it is not JSON: trailing comma"),
+        ("\"free\":3", long.as_str(), "line 2: it is longer than the limit of 1 MiB"),
+        ("\"kind\":\"delivery\"", "\"kind\":\"letter\"", "line 4: unknown variant `letter`"),
+        ("\"subscriber\"", "\"subscribr\"", "line 4: unknown field `subscribr`"),
+        ("evt.seats.held", "evt.seats.lost", "line 5: subject \"evt.seats.lost"),
+        ("\"events\":2", "\"events\":3", "line 6: `events` is 3, and the file has 2"),
+    ];
+    for (right, wrong, expected) in cases {
+        let error = parsed(text(&flow()).replace(right, wrong)).unwrap_err();
+        assert!(error.starts_with(expected), "{error}");
+    }
+    assert_eq!(parsed("\n\n").unwrap_err(), "holds no event");
+}
+
+#[test]
+fn plain_logs_give_flows_with_their_causes() {
+    let cloud_event = |number: u64, cause: Option<u64>| {
+        json!({ "specversion": "1.0", "id": id(number), "source": "urn:mesh:trips", "type": "trips.moved.v1",
+                "subject": FLOW, "causationid": cause.map(id), "data": { "n": number } })
+    };
+    let tail = |number: u64, cause: Option<u64>| {
+        json!({ "id": id(number), "flow_id": FLOW, "caused_by": cause.map(id), "type": "trips.moved.v1",
+                "time": time(), "service": "trips", "speaker": "move", "data": { "n": number } })
+    };
+    let three = |line: &dyn Fn(u64, Option<u64>) -> Value| vec![line(1, None), line(2, Some(1)), line(3, Some(2))];
+    let lines = |all: Vec<Value>| all.iter().map(|line| format!("{line}\r\n\r\n")).collect::<String>();
+    let array = format!("\u{feff}\n{:#}", Value::from(three(&cloud_event)));
+    for log in [lines(three(&cloud_event)), lines(three(&tail)), array.clone()] {
+        let capture = parsed(log).unwrap();
+        assert_eq!((capture.header, capture.flows.len(), capture.flows[0].id), (None, 1, FLOW));
+        let last = &capture.flows[0].events[2];
+        assert_eq!((last.metadata().hops, last.metadata().causation_id), (2, Some(id(2))));
+        assert_eq!((&last.metadata().key, &last.raw().body[..]), (&FLOW.to_string(), &br#"{"n":3}"#[..]));
+    }
+    // An empty line and the bracket, then eleven lines for the first event.
+    let error = parsed(array.replacen(&format!("\"id\": \"{}\"", id(2)), "\"id\": \"A234\"", 1)).unwrap_err();
+    assert_eq!(error, "line 14: attribute id is \"A234\", expected a UUID that is not nil");
+    assert!(parsed(format!("{}\n\n{{}}", tail(1, None))).unwrap_err().starts_with("line 3: it is no CloudEvent"));
+}

@@ -1,0 +1,26 @@
+//! Captured flows, and their replay.
+//!
+//! A [`Capture`] is read from a [`file`]. [`run`] takes each of its flows through a [`Sandbox`], one transaction at a time,
+//! and [`compare`] says where the result first differs. `meshctl replay` provides a sandbox of real processes;
+//! `mesh::testing` provides one of a single service without a broker. [`protocol`] is what both ask a service.
+
+mod capture;
+mod compare;
+mod event;
+pub mod file;
+mod order;
+pub mod protocol;
+mod pseudonyms;
+mod report;
+mod run;
+
+pub use capture::{Capture, Delivery, Ending, Flow, Gap, GapCause, Header, Turn};
+pub use compare::{Difference, compare};
+pub use event::StoredEvent;
+pub use order::turns;
+pub use pseudonyms::Pseudonyms;
+pub use report::{FlowReport, Row};
+pub use run::{Mutations, Options, Replayed, RunError, Sandbox, Services, run};
+
+#[cfg(test)]
+mod samples;

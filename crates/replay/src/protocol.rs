@@ -1,0 +1,111 @@
+//! What `meshctl` asks a service over NATS, at `mesh.ctl.<service>.<endpoint>`, in JSON.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+
+use crate::{Delivery, StoredEvent};
+
+/// The endpoint that every running service has. It only reads.
+pub const CAPTURE: &str = "capture";
+/// The endpoint that a service has in a sandbox, and nowhere else.
+pub const REPLAY: &str = "replay";
+/// Set to `replay` for the services of a sandbox.
+pub const SANDBOX_VARIABLE: &str = "MESH_SANDBOX";
+/// Flows in one [`CaptureRequest`].
+pub const FLOWS_MAX: usize = 200;
+
+/// Asks what a service read and did for some flows.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct CaptureRequest {
+    /// The events of each flow.
+    pub flows: Vec<Vec<StoredEvent>>,
+}
+
+/// The answer to a [`CaptureRequest`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct CaptureReply {
+    /// The build that answered.
+    pub build: String,
+    /// The names of its subscribers.
+    pub subscribers: Vec<String>,
+    /// One for each flow, in the order of the request.
+    pub flows: Vec<Part>,
+}
+
+/// One service's part in one flow.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Part {
+    /// What its handlers read.
+    pub state: Option<Value>,
+    /// Why that could not be exported.
+    pub state_error: Option<String>,
+    /// Every delivery to its subscribers, with the time of its transaction where that is known. Times are microseconds
+    /// by the clock of the service's database, and are only compared with each other.
+    pub deliveries: Vec<(Delivery, Option<i64>)>,
+    /// Its events in the flow, as far as its outbox still has them.
+    pub published: Vec<Published>,
+}
+
+/// An event as its publisher's outbox remembers it.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Published {
+    /// Its id.
+    pub id: Uuid,
+    /// Where the stream stored it.
+    pub sequence: u64,
+    /// Just before its commit, while its transaction held its locks.
+    pub at: i64,
+}
+
+/// What a service in a sandbox is told to do. It replies when what it published is in the stream.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Request {
+    /// Report its subscribers and timers.
+    Describe,
+    /// Make its tables hold this exported state.
+    Import(Value),
+    /// Redo the request or timer that published this event of its own.
+    Redo(Box<StoredEvent>),
+    /// Deliver an event to one subscriber.
+    Deliver {
+        /// The event.
+        event: Box<StoredEvent>,
+        /// Who gets it.
+        subscriber: String,
+        /// Whether it may have been delivered before.
+        again: bool,
+        /// Stop after one failed attempt; otherwise retries follow each other without a pause.
+        once: bool,
+    },
+}
+
+/// The reply to a [`Request`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reply {
+    /// To [`Request::Describe`].
+    Described(Description),
+    /// The state was imported, or the event redone.
+    Done,
+    /// The service does not know how to redo the event.
+    Unknown,
+    /// How the delivery ended.
+    Delivered(Delivery),
+    /// Why it could not be done.
+    Failed(String),
+}
+
+/// What a replay has to know about a service.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Description {
+    /// Its build.
+    pub build: String,
+    /// Each subscriber's name, and the event types that it reads.
+    pub subscribers: Vec<(String, Vec<String>)>,
+    /// The names of its timers.
+    pub timers: Vec<String>,
+    /// Whether it exports and imports state.
+    pub has_state: bool,
+}

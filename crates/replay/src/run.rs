@@ -1,0 +1,269 @@
+//! Takes one flow through a sandbox, one transaction at a time. Nothing waits for a clock: a step is taken as soon as
+//! what it depends on has happened.
+
+mod plan;
+mod schedule;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use crate::protocol::{Description, Reply, Request};
+use crate::{Delivery, Ending, Flow, StoredEvent, Turn};
+use plan::{Action, Step};
+use schedule::Schedule;
+
+/// A flow that takes more steps does not come to rest.
+const STEPS_MAX: usize = 10_000;
+/// A service is killed at most so long after it was asked: about what a transaction takes in a sandbox.
+const KILL_WITHIN_MICROS: u64 = 12_000;
+
+/// The services that run in a sandbox. One without a description cannot be stepped, and consumes from the stream.
+pub type Services = BTreeMap<String, Option<Description>>;
+
+/// Where a flow is replayed.
+pub trait Sandbox {
+    /// Why it does not work.
+    type Error;
+
+    /// The services in it. The events of any other service come from the capture.
+    fn services(&self) -> &Services;
+
+    /// Has a service do one thing.
+    fn ask(&mut self, service: &str, request: Request) -> impl Future<Output = Result<Reply, Self::Error>>;
+
+    /// The same, but kills the service so long after asking, and starts it again.
+    fn ask_and_kill(
+        &mut self,
+        service: &str,
+        request: Request,
+        after: Duration,
+    ) -> impl Future<Output = Result<(), Self::Error>>;
+
+    /// Publishes a captured event as it is.
+    fn inject(&mut self, event: &StoredEvent) -> impl Future<Output = Result<(), Self::Error>>;
+
+    /// The events since the last call, injected ones included. With `patient`, it waits a moment for one.
+    fn collect(&mut self, patient: bool) -> impl Future<Output = Result<Vec<StoredEvent>, Self::Error>>;
+}
+
+/// How to replay.
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    /// `<service>/<name>` of operations and timers that the catalogue lists.
+    pub actions: BTreeSet<String>,
+    /// None to follow the capture.
+    pub mutations: Option<Mutations>,
+}
+
+/// How to depart from the capture.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Mutations {
+    /// Deliver every event a second time, some time later.
+    pub duplicate: bool,
+    /// Take the steps that are possible in any order.
+    pub reorder: bool,
+    /// Kill one service during one of its steps.
+    pub crash: bool,
+    /// Decides all of it.
+    pub seed: u64,
+}
+
+/// Why a flow could not be replayed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RunError<E> {
+    /// The sandbox failed.
+    #[error("{0:#}")]
+    Sandbox(E),
+    /// A service did not take its state.
+    #[error("{0} cannot import its state: {1}")]
+    State(String, String),
+    /// A service could not make a delivery at all.
+    #[error("{0} cannot be stepped: {1}")]
+    Step(String, String),
+    /// Events keep causing events.
+    #[error("the flow did not come to rest within {STEPS_MAX} steps")]
+    Restless,
+}
+
+/// What happened in a replay.
+#[derive(Debug, Clone, Default)]
+pub struct Replayed {
+    /// The events in the order of the sandbox's stream, and how every delivery ended.
+    pub flow: Flow,
+    /// The steps in words, in their order.
+    pub steps: Vec<String>,
+    /// The number of the step that published each event.
+    pub(crate) published_in: HashMap<Uuid, usize>,
+    /// Why a service could not redo an event, by its id.
+    pub(crate) not_redone: HashMap<Uuid, String>,
+}
+
+/// Replays one flow.
+///
+/// # Errors
+/// See [`RunError`]. A handler that fails is no error: it is a delivery's ending.
+pub async fn run<S: Sandbox>(
+    sandbox: &mut S,
+    captured: &Flow,
+    options: &Options,
+) -> Result<Replayed, RunError<S::Error>> {
+    let services = sandbox.services().clone();
+    for (service, state) in &captured.states {
+        if services.get(service).is_some_and(|description| description.as_ref().is_some_and(|it| it.has_state))
+            && let Reply::Failed(why) =
+                sandbox.ask(service, Request::Import(state.clone())).await.map_err(RunError::Sandbox)?
+        {
+            return Err(RunError::State(service.clone(), why));
+        }
+    }
+    let schedule = Schedule::new(captured, &services, options);
+    let replayed = Replayed { flow: Flow { id: captured.id, ..Flow::default() }, ..Replayed::default() };
+    let mut run = Run { sandbox, captured, schedule, replayed, follows_capture: options.mutations.is_none() };
+    while run.replayed.steps.len() < STEPS_MAX {
+        if let Some(step) = run.schedule.next(&run.replayed.flow) {
+            run.take(step).await?;
+            continue;
+        }
+        let has_news = run.awaits_free_service(&services) && run.collect(true).await?;
+        if !has_news && !run.schedule.give_up_one() {
+            return Ok(run.replayed);
+        }
+    }
+    Err(RunError::Restless)
+}
+
+struct Run<'a, S> {
+    sandbox: &'a mut S,
+    captured: &'a Flow,
+    schedule: Schedule<'a>,
+    replayed: Replayed,
+    follows_capture: bool,
+}
+
+impl<S: Sandbox> Run<'_, S> {
+    async fn take(&mut self, step: Step) -> Result<(), RunError<S::Error>> {
+        let Some(event) = step.event_in(self.captured, &self.replayed.flow).cloned() else { return Ok(()) };
+        let (who, what) = (format!("{}/{}", step.service, step.name), event.metadata().event_type.to_string());
+        let mut again = step.action == Action::Repeat;
+        if step.action != Action::Inject
+            && let Some(after) = self.schedule.crash(KILL_WITHIN_MICROS)
+        {
+            self.replayed.steps.push(format!("{} is killed while {} works on {what}", step.service, step.name));
+            let request = self.request(&step, &event, again);
+            self.sandbox.ask_and_kill(&step.service, request, after).await.map_err(RunError::Sandbox)?;
+            self.collect(false).await?;
+            again = true;
+        }
+        match step.action {
+            Action::Inject | Action::Redo => {
+                self.replayed.steps.push(format!("{who} publishes {what}"));
+                self.publish(&step, &event).await?;
+            }
+            Action::Deliver | Action::Repeat => {
+                self.replayed.steps.push(format!("{who} gets {what}{}", if again { " again" } else { "" }));
+                self.deliver(&step, self.request(&step, &event, again)).await?;
+            }
+        }
+        if step.action != Action::Repeat {
+            let Step { event, service, name, .. } = step;
+            self.replayed.flow.turns.push(Turn { event, service, name, position: self.replayed.steps.len() });
+        }
+        self.collect(false).await.map(drop)
+    }
+
+    fn request(&self, step: &Step, event: &StoredEvent, again: bool) -> Request {
+        let event = Box::new(event.clone());
+        if step.action == Action::Redo {
+            return Request::Redo(event);
+        }
+        let captured = self.captured.delivery(&step.service, &step.name, step.event);
+        let once = self.follows_capture && captured.is_some_and(|delivery| delivery.ending == Ending::Retrying);
+        Request::Deliver { event, subscriber: step.name.clone(), again, once }
+    }
+
+    /// Has the service redo what published `event`, or else injects all that its transaction published.
+    async fn publish(&mut self, step: &Step, event: &StoredEvent) -> Result<(), RunError<S::Error>> {
+        if self.replayed.flow.event(event.id()).is_some() {
+            // A service that was killed had committed it.
+            return Ok(());
+        }
+        let reply = match step.action {
+            Action::Redo => self.sandbox.ask(&step.service, self.request(step, event, false)).await,
+            _ => Ok(Reply::Unknown),
+        };
+        match reply.map_err(RunError::Sandbox)? {
+            Reply::Failed(why) => drop(self.replayed.not_redone.insert(event.id(), why)),
+            Reply::Unknown => {
+                for event in plan::transaction_of(self.captured, event) {
+                    self.sandbox.inject(event).await.map_err(RunError::Sandbox)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn deliver(&mut self, step: &Step, request: Request) -> Result<(), RunError<S::Error>> {
+        let delivery: Delivery = match self.sandbox.ask(&step.service, request).await.map_err(RunError::Sandbox)? {
+            Reply::Delivered(delivery) => delivery,
+            Reply::Failed(why) => return Err(RunError::Step(step.service.clone(), why)),
+            other => return Err(RunError::Step(step.service.clone(), format!("it replied {other:?}"))),
+        };
+        let deliveries = &mut self.replayed.flow.deliveries;
+        deliveries.retain(|it| (it.event, &it.service, &it.subscriber) != (step.event, &step.service, &step.name));
+        deliveries.push(delivery);
+        Ok(())
+    }
+
+    /// Takes in new events, and tells whether there were any.
+    async fn collect(&mut self, patient: bool) -> Result<bool, RunError<S::Error>> {
+        let events = self.sandbox.collect(patient).await.map_err(RunError::Sandbox)?;
+        let mut any = false;
+        for event in events {
+            if self.replayed.flow.event(event.id()).is_none() {
+                self.replayed.published_in.insert(event.id(), self.replayed.steps.len());
+                self.schedule.offer(&event);
+                self.replayed.flow.events.push(event);
+                any = true;
+            }
+        }
+        Ok(any)
+    }
+
+    /// Whether a service that is not stepped has yet to publish an event whose cause is there.
+    fn awaits_free_service(&self, services: &Services) -> bool {
+        let is_there = |id: Uuid| self.replayed.flow.event(id).is_some();
+        self.captured.events.iter().any(|event| {
+            matches!(services.get(event.service()), Some(None))
+                && !is_there(event.id())
+                && event.metadata().causation_id.is_some_and(is_there)
+        })
+    }
+}
+
+impl Replayed {
+    /// The flow to expect from now on: what happened, with the captured states. An event that has not changed keeps its
+    /// captured line, so that a diff of the file shows the change alone.
+    pub fn into_expectation(self, captured: &Flow, services: &Services) -> Flow {
+        let Flow { events, mut deliveries, mut turns, .. } = self.flow;
+        let is_same = |old: &&StoredEvent, new: &StoredEvent| {
+            crate::compare::changed_field((captured, old), (captured, new)).is_none()
+        };
+        let keep = |new: StoredEvent| captured.event(new.id()).filter(|old| is_same(old, &new)).cloned().unwrap_or(new);
+        let events: Vec<StoredEvent> = events.into_iter().map(keep).collect();
+        let is_there = |delivery: &&Delivery| events.iter().any(|event| event.occurrence() == delivery.event);
+        let is_stepped = |old: &Delivery| matches!(services.get(&old.service), Some(Some(_)));
+        let untouched = |old: &&Delivery| old.ending == Ending::Pending || !is_stepped(old);
+        deliveries.retain(|delivery| delivery.ending != Ending::Handled);
+        deliveries.extend(captured.deliveries.iter().filter(is_there).filter(untouched).cloned());
+        let place = |turn: &Turn| events.iter().position(|event| event.occurrence() == turn.event);
+        let in_stream_order =
+            |service: &String| turns.iter().filter(|it| it.service == *service).map(place).is_sorted();
+        let plain: BTreeSet<String> = turns.iter().map(|turn| turn.service.clone()).filter(in_stream_order).collect();
+        turns.retain(|turn| !plain.contains(&turn.service));
+        Flow { id: captured.id, states: captured.states.clone(), events, deliveries, turns }
+    }
+}

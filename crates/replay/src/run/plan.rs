@@ -1,0 +1,127 @@
+//! The steps that a captured flow consists of, for each service in the order in which it took them.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use uuid::Uuid;
+
+use super::Services;
+use crate::{Flow, StoredEvent};
+
+/// One transaction of one service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Step {
+    pub(super) action: Action,
+    pub(super) service: String,
+    /// The subscriber, operation or timer.
+    pub(super) name: String,
+    /// The occurrence that is delivered or published.
+    pub(super) event: Uuid,
+    /// The types that the subscriber reads.
+    pub(super) reads: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    /// Publish a captured event as it is.
+    Inject,
+    /// Have a service redo its request or timer.
+    Redo,
+    Deliver,
+    /// Deliver a second time.
+    Repeat,
+}
+
+impl Step {
+    /// The event that the step is about: a captured one to publish, a replayed one to deliver.
+    pub(super) fn event_in<'a>(&self, captured: &'a Flow, replayed: &'a Flow) -> Option<&'a StoredEvent> {
+        let is_it = |event: &&StoredEvent| event.occurrence() == self.event;
+        match self.action {
+            Action::Inject | Action::Redo => captured.events.iter().find(is_it),
+            Action::Deliver | Action::Repeat => replayed
+                .events
+                .iter()
+                .filter(is_it)
+                .find(|it| self.reads.contains(&it.metadata().event_type.to_string())),
+        }
+    }
+}
+
+/// A step for each subscriber in the sandbox that reads this event.
+pub(super) fn deliveries(event: &StoredEvent, services: &Services) -> Vec<Step> {
+    let event_type = event.metadata().event_type.to_string();
+    let mut steps = Vec::new();
+    for (service, description) in services {
+        let subscribers = description.iter().flat_map(|description| &description.subscribers);
+        for (name, reads) in subscribers.filter(|(_, reads)| reads.contains(&event_type)) {
+            let (service, name, reads) = (service.clone(), name.clone(), reads.clone());
+            steps.push(Step { action: Action::Deliver, service, name, event: event.occurrence(), reads });
+        }
+    }
+    steps
+}
+
+/// The steps of each service.
+pub(super) fn queues(flow: &Flow, services: &Services, actions: &BTreeSet<String>) -> Vec<VecDeque<Step>> {
+    let mut queues: BTreeMap<String, Vec<Step>> = BTreeMap::new();
+    for event in &flow.events {
+        let begins_transaction = transaction_of(flow, event).next() == Some(event);
+        let own = publisher(flow, event, services, actions).filter(|_| begins_transaction).map(|action| {
+            let (service, name) = (event.service().to_owned(), event.emitter().to_owned());
+            Step { action, service, name, event: event.occurrence(), reads: Vec::new() }
+        });
+        for step in own.into_iter().chain(deliveries(event, services)) {
+            let queue = queues.entry(step.service.clone()).or_default();
+            // Dual-published versions are one delivery.
+            if !queue.contains(&step) {
+                queue.push(step);
+            }
+        }
+    }
+    queues.into_values().map(|steps| in_captured_order(flow, steps)).collect()
+}
+
+/// How an event comes about in a replay; none for one that a subscriber in the sandbox has to publish.
+fn publisher(flow: &Flow, event: &StoredEvent, services: &Services, actions: &BTreeSet<String>) -> Option<Action> {
+    let Some(description) = services.get(event.service()) else { return Some(Action::Inject) };
+    let name = event.emitter();
+    let is_timer = description.iter().flat_map(|it| &it.timers).any(|timer| timer == name);
+    let is_subscriber = description.iter().flat_map(|it| &it.subscribers).any(|(subscriber, _)| subscriber == name);
+    // The reaction to another service's event stays expected when its subscriber is gone: that is a difference.
+    let is_root = match (event.metadata().causation_id, flow.cause_of(event)) {
+        (None, _) => true,
+        (Some(_), None) => return Some(Action::Inject),
+        (Some(_), Some(cause)) => {
+            is_timer
+                || actions.contains(&format!("{}/{name}", event.service()))
+                || (description.is_some() && !is_subscriber && cause.service() == event.service())
+        }
+    };
+    let redoes = description.as_ref().is_some_and(|description| description.has_state);
+    is_root.then_some(if redoes { Action::Redo } else { Action::Inject })
+}
+
+/// All events that were published in one transaction with this one, in stream order.
+pub(super) fn transaction_of<'a>(flow: &'a Flow, event: &'a StoredEvent) -> impl Iterator<Item = &'a StoredEvent> {
+    // A request's later events name its first one as their cause. Those of any other transaction share their cause.
+    let origin = move |event: &StoredEvent| {
+        let cause = flow.cause_of(event).map(StoredEvent::occurrence).or(event.metadata().causation_id);
+        cause.unwrap_or_else(|| event.occurrence())
+    };
+    flow.events.iter().filter(move |other| {
+        (other.service(), other.emitter(), origin(other)) == (event.service(), event.emitter(), origin(event))
+    })
+}
+
+/// A step whose turn is not recorded stays behind the one that precedes it in the stream.
+fn in_captured_order(flow: &Flow, steps: Vec<Step>) -> VecDeque<Step> {
+    let mut position = 0;
+    let placed = steps.into_iter().map(|step| {
+        let turn =
+            flow.turns.iter().find(|it| (it.event, &it.service, &it.name) == (step.event, &step.service, &step.name));
+        position = turn.map_or(position, |turn| turn.position);
+        (position, step)
+    });
+    let mut placed: Vec<(usize, Step)> = placed.collect();
+    placed.sort_by_key(|(position, _)| *position);
+    placed.into_iter().map(|(_, step)| step).collect()
+}

@@ -1,0 +1,45 @@
+//! How the requests and the deadline of a captured order are done again. The handlers read nothing but the order itself.
+
+use events::{OrderCreated, OrderLine};
+use mesh::http::{NoBody, Operation};
+use mesh::{Redo, Replay, StoredEvent, Timer, Tx};
+
+use crate::Settings;
+use crate::deadline::{self, OrderDeadline};
+use crate::domain::{Draft, DraftLine};
+use crate::http::{CancelOrder, PlaceOrder};
+use crate::store::OverdueFlow;
+
+pub(crate) struct Requests(pub(crate) Settings);
+
+impl Replay for Requests {
+    type State = ();
+
+    async fn redo(&self, tx: &mut Tx, event: &StoredEvent) -> anyhow::Result<Redo> {
+        let order_id = event.metadata().correlation_id;
+        match (event.emitter(), event.decode::<OrderCreated>(), event.metadata().causation_id) {
+            // Any other id was not placed here, and production has no row for it either.
+            (PlaceOrder::NAME, Some(created), None) if order_id == tx.derive_id("order") => {
+                PlaceOrder { flow_deadline: self.0.flow_deadline }.execute(tx, (), draft(&created)).await?;
+            }
+            (CancelOrder::NAME, _, None) => drop(CancelOrder.execute(tx, order_id, NoBody {}).await?),
+            (OrderDeadline::NAME, _, Some(created_event_id)) => {
+                let ended = deadline::end(tx, &OverdueFlow { order_id, created_event_id }).await;
+                ended.map_err(|failure| anyhow::anyhow!("{failure}"))?;
+            }
+            _ => return Ok(Redo::Unknown),
+        }
+        Ok(Redo::Done)
+    }
+}
+
+/// What the customer had sent.
+fn draft(created: &OrderCreated) -> Draft {
+    let line = |line: &OrderLine| DraftLine {
+        sku: line.sku.as_str().to_owned(),
+        quantity: line.quantity.into(),
+        unit_price: line.unit_price.minor,
+    };
+    let currency = created.total.currency.as_str().to_owned();
+    Draft { customer_id: created.customer_id, currency, lines: created.lines.iter().map(line).collect() }
+}

@@ -1,0 +1,59 @@
+//! A replay finds what a build does differently, and says where.
+
+use serde_json::json;
+
+use crate::{Project, each, flow};
+
+const THE_REFUND: &str = "service payments, subscriber refund-failed-order, event payments.refund_issued.v1";
+
+#[test]
+fn a_wrong_amount_is_named_in_the_first_lines_with_all_services_and_with_one() {
+    let (project, file) = (Project::with_bug("wrong-refund"), flow("out_of_stock"));
+    let printed = project.expect(1, &["replay", &file]);
+    let first: Vec<&str> = printed.lines().take(3).collect();
+    assert!(first[0].ends_with(&format!("{THE_REFUND}, field data.amount.minor")), "{printed}");
+    assert_eq!(first[1..], ["  captured: 1999", "  replayed: 1899"]);
+
+    let report = project.json(1, &["replay", &file, "--service", "payments"]);
+    let differences = &report["files"][0]["flows"][0]["differences"];
+    assert_eq!(each(differences, "field"), ["data.amount.minor"]);
+    assert_eq!((&differences[0]["captured"], &differences[0]["replayed"]), (&json!(1999), &json!(1899)));
+    // The bug is in a service that does not run here.
+    project.expect(0, &["replay", &file, "--service", "inventory"]);
+}
+
+#[test]
+fn a_refund_that_is_forgotten_is_named_before_what_follows_from_it() {
+    for build in ["forgotten-refund", "removed-refund"] {
+        let printed = Project::with_bug(build).expect(1, &["replay", &flow("out_of_stock")]);
+        let first: Vec<&str> = printed.lines().take(3).collect();
+        assert!(first[0].ends_with(&format!("{THE_REFUND}, field type")), "{printed}");
+        assert_eq!(first[2], "  replayed: (not published)");
+    }
+}
+
+#[test]
+fn a_subscriber_that_depends_on_the_order_of_two_events_is_caught_by_reordering_and_again_by_the_seed() {
+    let (project, file) = (Project::with_bug("no-tombstone"), flow("cancelled_in_flight"));
+    project.expect(0, &["replay", &file]);
+    let report = project.json(1, &["replay", &file, "--mutate", "reorder", "--seed", "1", "--times", "8"]);
+    let failed = &report["files"][0]["failed_runs"][0];
+    assert_eq!(failed["problems"][0], "payments owes RefundIssued, because of PaymentProcessed and OrderCancelled");
+
+    let seed = failed["seed"].to_string();
+    let printed = project.expect(1, &["replay", &file, "--mutate", "reorder", "--seed", &seed]);
+    assert!(printed.starts_with(&format!("--seed {seed}: ")), "{printed}");
+    let step = |text: &str| printed.find(text).unwrap();
+    assert!(step("payments/refund-cancelled-order gets") < step("payments/charge-customer gets"), "{printed}");
+}
+
+#[test]
+fn a_mutated_run_with_a_dead_letter_fails_and_shows_its_duplicates_and_its_crash() {
+    let report =
+        Project::shop().json(1, &["replay", &flow("dead_letter"), "--mutate", "duplicate,crash", "--seed", "3"]);
+    let failed = &report["files"][0]["failed_runs"][0];
+    assert!(failed["problems"][0].as_str().unwrap().contains("dead letter (rejected)"), "{failed}");
+    let count = |text: &str| failed["steps"].to_string().matches(text).count();
+    // Three subscribers get the one event.
+    assert_eq!((count(" gets "), count(" is killed ")), (6, 1), "{failed}");
+}

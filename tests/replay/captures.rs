@@ -1,0 +1,113 @@
+//! The captures in `tests/flows`, as regression tests of the shop.
+
+use std::fs;
+
+use mesh::testing::TestBed;
+use serde_json::{Value, json};
+
+use crate::{Project, SHOP, checkout, each, flow, lines};
+
+fn all() -> Vec<String> {
+    let files = fs::read_dir(checkout("tests/flows")).unwrap().map(|file| file.unwrap().path());
+    let files = files.filter(|path| path.extension().is_some_and(|extension| extension == "jsonl"));
+    files.map(|path| path.to_str().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn every_capture_replays_the_same_and_the_contracts_read_it() {
+    let (project, files) = (Project::shop(), all());
+    assert!(files.len() >= 10, "{files:?}");
+    let replay = [&["replay"], &files.iter().map(String::as_str).collect::<Vec<_>>()[..]].concat();
+    assert_eq!(project.expect(0, &replay).matches(": the same;").count(), files.len());
+    let printed = project.expect(0, &[&replay[..], &["--dry"]].concat());
+    assert_eq!(printed.matches("the contracts read it").count(), files.len());
+}
+
+#[test]
+fn a_race_ends_the_same_twenty_times_because_the_file_says_who_won() {
+    let (project, file) = (Project::shop(), flow("cancelled_before_confirmation"));
+    assert!(project.expect(0, &["replay", &file, "--times", "20"]).contains("the same in 20 of 20 runs"));
+
+    let without_turns = |line: &str| {
+        let mut line: Value = serde_json::from_str(line).unwrap();
+        line.as_object_mut().unwrap().remove("turns");
+        format!("{line}\n")
+    };
+    let in_stream_order: String = fs::read_to_string(file).unwrap().lines().map(without_turns).collect();
+    let printed = project.expect(1, &["replay", &project.write("race.jsonl", &in_stream_order)]);
+    assert!(printed.lines().next().unwrap().contains("subscriber confirm-order, event orders.order_confirmed.v1"));
+}
+
+#[test]
+fn the_shop_ends_well_under_duplicates_reordering_and_crashes() {
+    let (race, failure) = (flow("cancelled_in_flight"), flow("out_of_stock"));
+    let mutated = ["replay", &race, &failure, "--mutate", "duplicate,reorder,crash", "--seed", "7", "--times", "4"];
+    assert_eq!(Project::shop().expect(0, &mutated).matches("4 of 4 mutated runs ended well").count(), 2);
+}
+
+#[tokio::test]
+async fn one_call_replays_a_file_against_one_service_without_a_broker() {
+    let services: [(&str, fn() -> mesh::Service); 4] = [
+        ("orders", || orders::service(orders::Settings::default())),
+        ("payments", payments::service),
+        ("inventory", inventory::service),
+        ("loyalty", loyalty::service),
+    ];
+    for (name, service) in services {
+        for file in all() {
+            let migrate = |url: String| async move { mesh::testing::migrate(&service(), &url).await };
+            let database = testkit::database(name, migrate).await.unwrap();
+            let bed = TestBed::new(service(), database.pool().clone());
+            bed.replay(&file).await.unwrap();
+            if name == "payments" && file.ends_with("insufficient_funds.jsonl") {
+                // The order is settled by now, so a second replay publishes nothing.
+                let error = bed.replay(&file).await.unwrap_err().to_string();
+                assert!(error.contains("subscriber charge-customer, event payments.payment_declined.v1"), "{error}");
+            }
+        }
+    }
+}
+
+/// The events of a capture as CloudEvents in their JSON format.
+fn cloud_events(file: &str) -> Value {
+    let event = |line: &Value| {
+        let headers = line["headers"].as_object().unwrap().iter();
+        let mut event: Value =
+            headers.filter_map(|(name, value)| Some((name.strip_prefix("ce-")?, value.clone()))).collect();
+        event["data"] = line["data"].clone();
+        event
+    };
+    lines(file, "event").iter().map(event).collect()
+}
+
+#[test]
+fn a_plain_log_has_no_state_which_the_report_says_and_load_makes_up_for() {
+    let (project, events) = (Project::shop(), cloud_events(&flow("out_of_stock")));
+    let log = project.write("log.json", &format!("\u{feff}{events:#}").replace('\n', "\r\n"));
+    let printed = project.expect(1, &["replay", &log]);
+    assert!(
+        printed.contains("likely cause: payments ran without its state, as a plain event log holds none"),
+        "{printed}"
+    );
+
+    let money = |minor| json!({ "minor": minor, "currency": "EUR", "scale": 2 });
+    let stream = format!("account-{}", events[0]["data"]["customer_id"].as_str().unwrap());
+    let (opened, deposited) = (json!({ "balance": money(0) }), json!({ "amount": money(5_000) }));
+    let rows = format!("{stream}\t1\topened\t{opened}\n{stream}\t2\tdeposited\t{deposited}\n");
+    project.write(
+        "payments.sql",
+        &format!("copy event_store (stream_id, stream_version, event_type, payload) from stdin;\n{rows}\\.\n"),
+    );
+    project.write("inventory.sql", "insert into stock (sku, on_hand) values ('poster', 0);");
+    project.expect(0, &["replay", &log, "--load", "payments=payments.sql", "--load", "inventory=inventory.sql"]);
+}
+
+#[test]
+fn a_program_that_cannot_be_stepped_consumes_from_the_stream() {
+    // Without the variable the runtime is like any other program.
+    let unstepped = format!("command = [\"env\", \"-u\", \"MESH_SANDBOX\", {SHOP:?}, \"payments\"]");
+    let payments = format!("[services.payments]\n{unstepped}\nmigrate = [{SHOP:?}, \"payments\", \"migrate\"]\n");
+    let report = Project::with_payments(&payments).json(0, &["replay", &flow("unknown_account")]);
+    let emitters = each(&report["files"][0]["flows"][0]["replayed"], "emitter");
+    assert_eq!(emitters, ["place-order", "charge-customer", "cancel-declined-order"]);
+}

@@ -1,0 +1,298 @@
+//! From a running mesh to files, and from those to the same flows again.
+
+use std::fs;
+use std::time::Duration;
+
+use events::{Currency, Money, OrderCreated, OrderLine, Sku};
+use meshctl::dev::demo_data::{PLENTY, POOR, RICH, SOLD_OUT};
+use meshctl::shop::{NewLine, NewOrder, Shop};
+use meshctl::target::{DevRecord, Target};
+use serde_json::{Value, json};
+use sqlx::PgPool;
+use testkit::wait;
+use uuid::Uuid;
+
+use crate::{Project, each, ended_with, lines};
+
+const WITHIN: Duration = Duration::from_secs(60);
+
+/// `dev`, with a build of payments that cannot charge 13.13.
+struct Mesh {
+    project: Project,
+    record: DevRecord,
+    shop: Shop,
+    orders: PgPool,
+    jetstream: async_nats::jetstream::Context,
+}
+
+/// A service that stands still until this is dropped.
+struct Held(u32);
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        crate::safety::signal("-CONT", self.0);
+    }
+}
+
+impl Drop for Mesh {
+    fn drop(&mut self) {
+        let _ = self.project.command(&["dev", "stop", "--state-dir", "state"]).output();
+        // For root, the data of PostgreSQL is where its account may go.
+        if let Ok(elsewhere) = fs::read_link(self.project.path("state/postgres")) {
+            let _ = fs::remove_dir_all(elsewhere);
+        }
+    }
+}
+
+impl Mesh {
+    async fn start() -> Self {
+        let project = Project::with_bug("superstitious");
+        let record: DevRecord =
+            serde_json::from_value(project.json(0, &["dev", "--detach", "--state-dir", "state"])).unwrap();
+        let shop = Shop::of(Target::of_run(record.clone(), "the test")).unwrap();
+        let orders = PgPool::connect(record.services["orders"][0].database_url.as_ref().unwrap()).await.unwrap();
+        let operator = async_nats::ConnectOptions::with_credentials_file(&record.nats.operator_creds).await.unwrap();
+        let jetstream = async_nats::jetstream::new(operator.connect(&record.nats.url).await.unwrap());
+        Self { project, record, shop, orders, jetstream }
+    }
+
+    fn run(&self, code: i32, arguments: &[&str]) -> String {
+        self.project.expect(code, &[arguments, &["--state-dir", "state"]].concat())
+    }
+
+    fn hold(&self, service: &str) -> Held {
+        let pid = self.record.services[service][0].pid;
+        crate::safety::signal("-STOP", pid);
+        Held(pid)
+    }
+
+    async fn place(&self, customer_id: Uuid, sku: &str, unit_price: i64, currency: &str) -> Uuid {
+        let lines = vec![NewLine { sku: sku.to_owned(), quantity: 1, unit_price }];
+        let order = NewOrder { customer_id, currency: currency.to_owned(), lines };
+        let count: i64 = sqlx::query_scalar("select count(*) from orders").fetch_one(&self.orders).await.unwrap();
+        self.shop.place(&order, &format!("order-{count}")).await.unwrap().order_id
+    }
+
+    async fn until(&self, order: Uuid, event: &str) {
+        let broker =
+            meshctl::broker::Broker::connect(&Target::of_run(self.record.clone(), ""), "operator").await.unwrap();
+        let seen = || async {
+            let timeline = meshctl::flows::timeline(&broker, order).await.unwrap();
+            timeline.filter(|timeline| timeline.has(event)).ok_or("not yet")
+        };
+        wait::until(event, WITHIN, seen).await.unwrap();
+    }
+
+    /// Until no outbox and no consumer has anything left.
+    async fn rest(&self) {
+        let stream = self.jetstream.get_stream("EVT").await.unwrap();
+        let look = || async {
+            let before = stream.get_info().await.unwrap().state.last_sequence;
+            for (service, replicas) in &self.record.services {
+                let consumer = stream.consumer_info(service).await.unwrap();
+                let mut waiting = consumer.num_pending + consumer.num_ack_pending as u64;
+                if let Some(url) = &replicas[0].database_url {
+                    let mut db = <sqlx::PgConnection as sqlx::Connection>::connect(url).await.unwrap();
+                    let rows: i64 =
+                        sqlx::query_scalar("select count(*) from mesh.outbox").fetch_one(&mut db).await.unwrap();
+                    waiting += rows.unsigned_abs();
+                }
+                if waiting > 0 {
+                    return Err(format!("{service} is at work"));
+                }
+            }
+            (stream.get_info().await.unwrap().state.last_sequence == before)
+                .then_some(())
+                .ok_or("new events".to_owned())
+        };
+        wait::until("the mesh to rest", WITHIN, look).await.unwrap();
+    }
+
+    async fn cancelled_in_flight(&self) -> Uuid {
+        let _still = self.hold("inventory");
+        let order = self.place(RICH, PLENTY, 1_999, "EUR").await;
+        self.until(order, "payments.payment_processed").await;
+        self.shop.cancel(order, &order.to_string()).await.unwrap();
+        self.until(order, "payments.refund_issued").await;
+        order
+    }
+
+    /// The reservation is in the stream before the cancellation, and orders takes the cancellation first.
+    async fn cancelled_before_the_confirmation(&self) -> Uuid {
+        let still = self.hold("inventory");
+        let order = self.place(RICH, PLENTY, 1_999, "EUR").await;
+        let mut lock = self.orders.begin().await.unwrap();
+        sqlx::query("select from orders where order_id = $1 for update").bind(order).execute(&mut *lock).await.unwrap();
+        let waiting = |count: i64| async move {
+            let look = || async {
+                let blocked =
+                    "select count(*) from pg_stat_activity where datname = 'orders' and wait_event_type = 'Lock'";
+                let now: i64 = sqlx::query_scalar(blocked).fetch_one(&self.orders).await.unwrap();
+                (now == count).then_some(()).ok_or(now)
+            };
+            wait::until("transactions that wait for the order", WITHIN, look).await.unwrap();
+        };
+        let release = async {
+            waiting(1).await;
+            drop(still);
+            waiting(2).await;
+            lock.rollback().await.unwrap();
+        };
+        let key = order.to_string();
+        tokio::join!(self.shop.cancel(order, &key), release).0.unwrap();
+        order
+    }
+
+    async fn past_its_deadline(&self) -> Uuid {
+        let _still = self.hold("inventory");
+        let order = self.place(RICH, PLENTY, 1_999, "EUR").await;
+        self.until(order, "payments.payment_processed").await;
+        let overdue = sqlx::query("update flow_state set deadline_at = now() where order_id = $1");
+        overdue.bind(order).execute(&self.orders).await.unwrap();
+        self.until(order, "payments.refund_issued").await;
+        order
+    }
+
+    /// An order for nothing, which the HTTP interface refuses and payments rejects.
+    async fn free_order(&self) -> Uuid {
+        let (order_id, total) = (Uuid::from_u128(0xf4ee), Money::new(0, Currency::parse("EUR").unwrap()).unwrap());
+        let lines = vec![OrderLine { sku: Sku::parse(PLENTY).unwrap(), quantity: 1, unit_price: total }];
+        let created = OrderCreated { order_id, customer_id: RICH, total, lines };
+        let raw = mesh::testing::message(&created, Uuid::from_u128(0xf4ee1)).unwrap();
+        let creds = self.record.nats.operator_creds.with_file_name("orders.creds");
+        let orders = async_nats::ConnectOptions::with_credentials_file(creds)
+            .await
+            .unwrap()
+            .custom_inbox_prefix("_INBOX_orders");
+        let orders = async_nats::jetstream::new(orders.connect(&self.record.nats.url).await.unwrap());
+        let mut headers = async_nats::HeaderMap::new();
+        raw.headers.iter().for_each(|(name, value)| headers.append(name.as_str(), value.as_str()));
+        orders.publish_with_headers(raw.subject, headers, raw.body.into()).await.unwrap().await.unwrap();
+        order_id
+    }
+
+    /// An order for each way to end, by the name of its file.
+    async fn every_ending(&self) -> Vec<(&'static str, Uuid)> {
+        let mut flows = vec![
+            ("confirmed", self.place(RICH, PLENTY, 1_999, "EUR").await),
+            ("insufficient_funds", self.place(POOR, PLENTY, 1_999, "EUR").await),
+            ("unknown_account", self.place(Uuid::from_u128(3), PLENTY, 1_999, "EUR").await),
+            ("currency_mismatch", self.place(RICH, PLENTY, 1_999, "USD").await),
+            ("out_of_stock", self.place(RICH, SOLD_OUT, 1_999, "EUR").await),
+            ("unknown_sku", self.place(RICH, "teapot", 1_999, "EUR").await),
+            ("unlucky", self.place(RICH, PLENTY, 1_313, "EUR").await),
+            ("dead_letter", self.free_order().await),
+        ];
+        self.rest().await;
+        flows.push(("cancelled_in_flight", self.cancelled_in_flight().await));
+        self.rest().await;
+        flows.push(("cancelled_before_confirmation", self.cancelled_before_the_confirmation().await));
+        self.rest().await;
+        flows.push(("deadline", self.past_its_deadline().await));
+        self.rest().await;
+        flows
+    }
+
+    /// Afterwards each of the failed orders would be confirmed.
+    async fn move_on(&self) {
+        self.shop.deposit(POOR, 1_000_000, "later").await.unwrap();
+        self.shop.open_account(Uuid::from_u128(3), "EUR", "later").await.unwrap();
+        for sku in [SOLD_OUT, "teapot"] {
+            self.shop.set_stock(sku, 50, sku).await.unwrap();
+        }
+        let order = self.place(POOR, SOLD_OUT, 1_999, "EUR").await;
+        self.until(order, "orders.order_confirmed").await;
+        self.rest().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flows_are_captured_after_the_state_has_moved_on_and_replay_the_same_without_the_mesh() {
+    let mesh = Mesh::start().await;
+    let flows = mesh.every_ending().await;
+    mesh.move_on().await;
+    let files: Vec<String> = flows.iter().map(|(name, _)| mesh.project.path(&format!("{name}.jsonl"))).collect();
+    for ((_, flow), file) in flows.iter().zip(&files) {
+        let printed = mesh.run(0, &["capture", &flow.to_string(), "-o", file]);
+        assert!(!printed.contains("gap"), "{printed}");
+        let text = fs::read_to_string(file).unwrap();
+        assert!(
+            [RICH, POOR, Uuid::from_u128(3)].iter().all(|customer| !text.contains(&customer.to_string())),
+            "{text}"
+        );
+    }
+    selectors_and_dead_letters_select(&mesh, &flows);
+    let tail = ["flows", "tail", "--json", "--all", "--count", "4", "--state-dir", "state", "--flow"];
+    let (log, _) = ended_with(0, mesh.project.command(&tail).arg(flows[0].1.to_string()));
+    what_is_missing_is_refused_or_named(&mesh, flows[4].1).await;
+    mesh.run(0, &["dev", "stop"]);
+
+    // The committed captures are written by this test when `BLESS_FLOWS` names their folder.
+    for file in files.iter().filter(|file| !file.ends_with("unlucky.jsonl")) {
+        if let Some(folder) = std::env::var_os("BLESS_FLOWS") {
+            fs::copy(file, std::path::Path::new(&folder).join(file.rsplit('/').next().unwrap())).unwrap();
+        }
+    }
+    let project = &mesh.project;
+    let report = project.json(0, &[&["replay"], &files.iter().map(String::as_str).collect::<Vec<_>>()[..]].concat());
+    for (file, replayed) in files.iter().zip(report["files"].as_array().unwrap()) {
+        let mut captured: Vec<String> =
+            each(&lines(file, "event").iter().map(|it| it["headers"].clone()).collect(), "ce-id");
+        let mut ids = each(&replayed["flows"][0]["replayed"], "id");
+        captured.sort();
+        ids.sort();
+        assert_eq!(ids, captured, "{file}");
+    }
+    let dead = &report["files"][6]["flows"][0]["replayed"][0]["deliveries"][0];
+    assert_eq!((&dead["ending"], &dead["reason"]), (&json!("dead"), &json!("attempts_exhausted")), "{dead}");
+    project.expect(0, &["replay", "all.jsonl"]);
+    assert!(project.expect(1, &["replay", "expired.jsonl"]).contains("likely cause: the file lacks earlier events"));
+    a_fix_finishes_the_flow_and_becomes_what_is_expected(&files[6]);
+    let loyalty = Project::loyalty();
+    assert!(loyalty.expect(0, &["replay", &loyalty.write("tail.jsonl", &log)]).contains("events: 4"));
+}
+
+fn selectors_and_dead_letters_select(mesh: &Mesh, flows: &[(&str, Uuid)]) {
+    let flows_in = |arguments: &[&str]| -> Value {
+        let all = [&["capture", "--state-dir", "state"], arguments].concat();
+        mesh.project.json(0, &all)["flows"].clone()
+    };
+    // All but the two confirmed orders and the two dead letters.
+    assert_eq!(flows_in(&["--state", "cancelled", "--since", "2h", "-o", "some.jsonl"]), 8);
+    assert_eq!(flows_in(&["--since", "2h", "-o", "all.jsonl"]), flows.len() + 1);
+    let letters = mesh.project.json(1, &["dead", "list", "--state-dir", "state"]);
+    let letters = letters["letters"].as_array().unwrap();
+    let letter = letters.iter().find(|letter| letter["reason"] == "attempts_exhausted").unwrap();
+    assert_eq!(flows_in(&["--dead", &format!("payments/{}", letter["id"]), "--raw", "-o", "dead.jsonl"]), 1);
+    let delivery = &lines(&mesh.project.path("dead.jsonl"), "delivery")[0];
+    assert_eq!(delivery["error"], format!("an unlucky total for {RICH}"));
+}
+
+async fn what_is_missing_is_refused_or_named(mesh: &Mesh, out_of_stock: Uuid) {
+    let before = fs::read_dir(mesh.project.path("")).unwrap().count();
+    let unknown = Uuid::from_u128(404).to_string();
+    let printed = mesh.run(2, &["capture", &out_of_stock.to_string(), &unknown, "-o", "unknown.jsonl"]);
+    assert!(printed.contains(&format!("no event of flow \"{unknown}\"")), "{printed}");
+    assert!(mesh.run(2, &["capture", "--dead", "payments/999", "-o", "unknown.jsonl"]).contains("no dead letter 999"));
+    assert_eq!(fs::read_dir(mesh.project.path("")).unwrap().count(), before, "no file, and no part of one");
+
+    let first = lines(&mesh.project.path("out_of_stock.jsonl"), "event")[0]["sequence"].as_u64().unwrap();
+    mesh.jetstream.get_stream("EVT").await.unwrap().delete_message(first).await.unwrap();
+    let printed = mesh.run(0, &["capture", &out_of_stock.to_string(), "-o", "expired.jsonl"]);
+    assert!(printed.contains("the cause of payments.payment_processed.v1 has expired"), "{printed}");
+    assert_eq!(lines(&mesh.project.path("expired.jsonl"), "capture")[0]["gaps"][0]["cause"], "expired");
+}
+
+fn a_fix_finishes_the_flow_and_becomes_what_is_expected(file: &str) {
+    let fixed = Project::shop();
+    let printed = fixed.expect(1, &["replay", file]);
+    let first = printed.lines().next().unwrap();
+    assert!(
+        first.ends_with("service payments, subscriber charge-customer, event orders.order_created.v1, field delivery")
+    );
+    assert!(printed.contains("= finished with OrderConfirmed"), "{printed}");
+    fixed.expect(0, &["replay", file, "--update"]);
+    assert_eq!((lines(file, "event").len(), lines(file, "delivery").len()), (4, 0));
+    fixed.expect(0, &["replay", file]);
+    Project::with_bug("superstitious").expect(1, &["replay", file]);
+}

@@ -1,0 +1,86 @@
+//! A replay touches nothing outside its sandbox, and leaves nothing behind.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::net::TcpListener;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use serde_json::Value;
+use testkit::wait;
+
+use crate::{Project, ended_with, flow, lines};
+
+pub(crate) fn signal(signal: &str, pid: u32) {
+    assert!(Command::new("sh").args(["-c", &format!("kill {signal} {pid}")]).status().unwrap().success());
+}
+
+#[test]
+fn no_address_of_the_environment_or_of_the_project_is_called() {
+    let outside = TcpListener::bind("127.0.0.1:0").unwrap();
+    outside.set_nonblocking(true).unwrap();
+    let (project, address) = (Project::shop(), outside.local_addr().unwrap());
+    let smtp = format!("NOTIFICATIONS_SMTP_URL = \"smtp://{address}\"\nNOTIFICATIONS_FROM");
+    project.write(
+        "mesh.toml",
+        &fs::read_to_string(project.path("mesh.toml")).unwrap().replace("NOTIFICATIONS_FROM", &smtp),
+    );
+
+    let mut replay = project.command(&["replay", &flow("out_of_stock")]);
+    for (name, scheme) in [
+        ("MESH_DATABASE_URL", "postgres"),
+        ("MESH_MIGRATION_DATABASE_URL", "postgres"),
+        ("MESH_RELAY_DATABASE_URL", "postgres"),
+        ("MESH_NATS_URL", "nats"),
+        ("MESH_OTLP_ENDPOINT", "http"),
+        ("NOTIFICATIONS_SMTP_URL", "smtp"),
+    ] {
+        replay.env(name, format!("{scheme}://{address}"));
+    }
+    let (_, errors) = ended_with(0, &mut replay);
+    assert!(errors.contains("notifications does not get NOTIFICATIONS_SMTP_URL in a sandbox"), "{errors}");
+    let url = format!("nats://{address}");
+    assert!(project.expect(2, &["replay", &flow("out_of_stock"), "--nats-url", &url]).contains("takes no address"));
+    assert_eq!(outside.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+}
+
+/// The processes that descend from one.
+fn family(pid: u32) -> Vec<u32> {
+    let parent_of = |entry: &fs::DirEntry| {
+        let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
+        stat.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse::<u32>().ok()
+    };
+    let children = fs::read_dir("/proc").unwrap().flatten().filter(|entry| parent_of(entry) == Some(pid));
+    let children: Vec<u32> = children.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
+    children.iter().flat_map(|child| family(*child)).chain(children.clone()).collect()
+}
+
+#[tokio::test]
+async fn a_kept_sandbox_can_be_looked_at_and_a_kill_leaves_no_process_and_no_file() {
+    let (project, file) = (Project::loyalty(), flow("out_of_stock"));
+    let mut replay = project.command(&["replay", &file, "--keep", "--json"]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut printed = serde_json::Deserializer::from_reader(replay.stdout.take().unwrap()).into_iter::<Value>();
+    let report = printed.next().unwrap().unwrap();
+    let (sandbox, flow_id) = (&report["sandbox"], report["files"][0]["flows"][0]["flow_id"].as_str().unwrap());
+    let state = sandbox["state_dir"].as_str().unwrap();
+
+    let timeline = project.command(&["flows", "show", flow_id, "--json", "--state-dir", state]).output().unwrap();
+    let database = sqlx::PgPool::connect(sandbox["services"]["loyalty"][0]["database_url"].as_str().unwrap()).await;
+    let award =
+        sqlx::query_as::<_, (i64, bool)>("select points, taken_back from award").fetch_all(&database.unwrap()).await;
+    let processes = family(replay.id());
+    replay.kill().unwrap();
+    replay.wait().unwrap();
+
+    assert_eq!(report["passed"], true, "{report}");
+    assert_eq!(award.unwrap(), [(19, true)]);
+    let timeline: Value = serde_json::from_slice(&timeline.stdout).unwrap();
+    assert_eq!(timeline["facts"][0]["id"], lines(&file, "event")[0]["headers"]["ce-id"]);
+    assert!(processes.len() > 3, "{processes:?}");
+    let lives = |pid: &&u32| fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| !line.is_empty());
+    let gone = || async {
+        let left: Vec<&u32> = processes.iter().filter(lives).collect();
+        (left.is_empty() && fs::metadata(state).is_err()).then_some(()).ok_or(format!("{left:?}"))
+    };
+    wait::until("the end of the sandbox", Duration::from_secs(30), gone).await.unwrap();
+}
