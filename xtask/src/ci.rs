@@ -19,17 +19,22 @@ type Work = fn() -> anyhow::Result<()>;
 
 /// All but the tests. Each selects the third-party features of the whole workspace, so that no dependency is compiled more
 /// than twice: once for the programs and once for the lints.
-const STEPS: [(&str, Work); 7] = [
+const STEPS: [(&str, Work); 9] = [
     ("formatting", || tree::run(&mut tree::cargo(&["fmt", "--all", "--check"]))),
     ("lints", || clippy("--workspace --all-targets")),
     // No test is built with this feature: only `cargo xtask chaos teeth` is.
     ("lints of what breaks promises", || {
         clippy("--workspace --features chaos/broken --bin chaos --bin shop-under-chaos --bin broken-shop")
     }),
+    // This is also the runtime as a team's service has it: without `testing` and `failpoints`.
+    ("lints without the shop", || {
+        clippy("--package meshctl --package mesh --no-default-features --features meshctl/shared-features")
+    }),
     ("tidy", || own(&["tidy"])),
     ("query metadata", || own(&["sqlx-prepare", "--check"])),
     ("generated files", || own(&["schemas", "--check"])),
     ("an image", || own(&["image", "--trial"])),
+    ("the release archive", || own(&["dist", "--debug"])),
 ];
 
 /// Runs every step until one fails. Returns whether the tests passed: their summary has said it all.

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// The selections of `cargo mesh`, `cargo xtask`, the debug archive and the trial image.
-const BUILDS: [&str; 4] = [
+/// The selections of `cargo mesh`, `cargo xtask`, the debug archive, the trial image, and the lints without the shop.
+const BUILDS: [&str; 5] = [
     "--package meshctl --features workspace",
     "--package xtask",
     "--workspace --features meshctl/workspace",
     "--package notifications --features workspace",
+    "--package meshctl --no-default-features --features shared-features",
 ];
 
 /// Each package of a build with its features, as `name version features`; our own have their folder as well.
@@ -27,7 +28,8 @@ fn every_build_for_development_shares_its_dependencies() {
         let tested = packages("--workspace", &format!("{edges},dev"));
         for build in BUILDS {
             let packages = packages(build, edges);
-            let again: Vec<_> = packages.difference(&tested).collect();
+            let may_differ = |package: &&String| build.contains("--no-default-features") && package.contains(" (/");
+            let again: Vec<_> = packages.difference(&tested).filter(|package| !may_differ(package)).collect();
             assert!(
                 again.is_empty(),
                 "`cargo build {build}` compiles {again:#?} with other features than `cargo test --workspace`: add what \
@@ -35,4 +37,15 @@ fn every_build_for_development_shares_its_dependencies() {
             );
         }
     }
+}
+
+#[test]
+fn without_its_feature_meshctl_depends_on_nothing_of_the_shop() {
+    let shop = |selection: &str| {
+        let packages = packages(selection, "normal,build");
+        let names = ["events ", "inventory ", "notifications ", "orders ", "payments "];
+        names.into_iter().filter(|name| packages.iter().any(|package| package.starts_with(name))).count()
+    };
+    assert_eq!(shop("--package meshctl"), 5);
+    assert_eq!(shop("--package meshctl --no-default-features"), 0);
 }

@@ -8,7 +8,9 @@ use crate::demo::Demo;
 use crate::dev::Dev;
 use crate::doctor::Doctor;
 use crate::graph::Draw;
+#[cfg(feature = "shop")]
 use crate::load::Load;
+#[cfg(feature = "shop")]
 use crate::order::PlaceOrder;
 use crate::outcome::{EXIT_CODES, Outcome};
 use crate::output::Format;
@@ -38,8 +40,10 @@ enum Verb {
     /// Start the project, send its demo requests and print each flow; ends with 1 unless all finish
     Demo(Demo),
     /// Place an order
+    #[cfg(feature = "shop")]
     Order(PlaceOrder),
     /// Orders at a steady rate, and how they end; ends with 1 unless each ends as it was meant
+    #[cfg(feature = "shop")]
     Load(Load),
     /// What happened in flows, and why they do not go on
     #[command(subcommand)]
@@ -88,7 +92,9 @@ impl Cli {
         match self.verb {
             Verb::Dev(dev) => dev.of_project(selection.project_dir()).run(selection.into_state_dir(), format).await,
             Verb::Demo(demo) => demo.of_project(selection.project_dir()).run(format).await,
+            #[cfg(feature = "shop")]
             Verb::Order(order) => order.run(&selection, format).await,
+            #[cfg(feature = "shop")]
             Verb::Load(load) => load.run(&selection, format).await,
             Verb::Outbox(verb) => outbox::run(verb, &selection.resolve()?, format).await,
             Verb::Dead(verb) => dead::run(verb, &selection.resolve()?, format).await,

@@ -5,6 +5,7 @@
 //! compare a mesh with what an owner declares.
 
 mod installed;
+#[cfg_attr(not(feature = "shop"), path = "declarations/no_shop.rs")]
 pub(crate) mod shop;
 mod sources;
 pub(crate) mod store;

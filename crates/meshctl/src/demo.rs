@@ -1,9 +1,12 @@
 //! `demo`: starts a project, sends its requests and prints each flow. For the shop these are four orders that end in four
 //! ways, with a check that money and stock agree. It ends by capturing one flow and replaying it.
 
+#[cfg(feature = "shop")]
 mod report;
 mod requests;
+#[cfg(feature = "shop")]
 mod run;
+#[cfg(feature = "shop")]
 mod scenario;
 
 use std::fmt;
@@ -91,6 +94,7 @@ struct Shown<P> {
 
 async fn show(project: &Project, options: &Options, format: Format) -> anyhow::Result<Outcome> {
     let mesh = DevMesh::start_project(project, options).await?;
+    #[cfg(feature = "shop")]
     if project.demo.is_shop() {
         let played = run::all(&mesh).await?;
         return replay_and_print(played, mesh, project, format).await;

@@ -1,5 +1,6 @@
 //! `dev`: a whole mesh on this machine, in the foreground or detached.
 
+#[cfg(feature = "shop")]
 pub mod demo_data;
 mod detach;
 mod family;

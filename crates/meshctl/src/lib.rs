@@ -25,10 +25,12 @@ pub mod doctor;
 pub mod flows;
 pub mod graph;
 mod json;
+#[cfg(feature = "shop")]
 pub mod load;
 pub mod nats;
 pub mod operation;
 pub mod ops;
+#[cfg(feature = "shop")]
 pub mod order;
 pub mod outbox;
 pub mod outcome;
@@ -39,6 +41,7 @@ pub mod reconcile;
 pub mod replay;
 pub mod selection;
 pub mod services;
+#[cfg(feature = "shop")]
 pub mod shop;
 pub mod source;
 pub mod streams;

@@ -89,16 +89,15 @@ impl Project {
         if let Some(project) = Self::find(chosen)? {
             return Ok(project);
         }
-        say(format_args!("there is no {FILE} here or above: taking the shop"));
-        Self::shop()
+        Self::shop().inspect(|_| say(format_args!("there is no {FILE} here or above: taking the shop")))
     }
 
     /// The reference project.
     ///
     /// # Errors
-    /// When its files cannot be read.
+    /// When its files cannot be read, or this program was built without the feature `shop`.
     pub fn shop() -> anyhow::Result<Self> {
-        crate::shop::project::load()
+        crate::declarations::shop::project()
     }
 
     /// Reads the project in a folder.

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+#[cfg(feature = "shop")]
 pub use crate::declarations::shop::check_code as code;
 
 use super::compatible::{problems, unmet};

@@ -4,6 +4,7 @@
 mod code;
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use include_dir::{Dir, File, include_dir};
 use serde_json::Value;
@@ -14,8 +15,9 @@ use crate::contracts::files::ContractFiles;
 use crate::contracts::folder::ContractFolder;
 use crate::declaration::{Config, Declaration, STREAM_FILE, Users};
 use crate::json;
+pub(crate) use crate::shop::project::load as project;
 
-pub(crate) static NATS: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../nats");
+static NATS: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../nats");
 static CONTRACTS: [(&str, Dir<'_>); 3] = [
     ("catalogue", include_dir!("$CARGO_MANIFEST_DIR/../../events/catalogue")),
     ("needs", include_dir!("$CARGO_MANIFEST_DIR/../../events/needs")),
@@ -57,6 +59,14 @@ pub(crate) fn declaration() -> anyhow::Result<Declaration> {
     })
 }
 
+/// `events/` and `nats/`, by their paths in a checkout.
+pub(crate) fn files() -> anyhow::Result<BTreeMap<PathBuf, Vec<u8>>> {
+    let events = contracts()?.files.into_iter().map(|(path, content)| (Path::new("events").join(path), content));
+    let nats =
+        files_below(&NATS).into_iter().map(|file| (Path::new("nats").join(file.path()), file.contents().to_vec()));
+    Ok(events.chain(nats).collect())
+}
+
 fn files_below<'a>(folder: &'a Dir<'a>) -> Vec<&'a File<'a>> {
     let files = folder.files().filter(|file| file.path().extension().is_some_and(|extension| extension == "json"));
     files.chain(folder.dirs().flat_map(files_below)).collect()
@@ -82,8 +92,6 @@ pub(crate) fn summary(item: &Value) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
 
     #[test]

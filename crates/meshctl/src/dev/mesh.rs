@@ -8,7 +8,6 @@ use anyhow::Context;
 use futures_util::future::{join_all, try_join_all};
 use testkit::{ChildProcess, Nats, Postgres};
 
-use super::demo_data;
 use super::home::Home;
 use super::ports::Port;
 use super::replica::{Plan, Replica, probes};
@@ -87,8 +86,9 @@ impl DevMesh {
         let mut mesh = Self { replicas: Vec::new(), nats, postgres, home, operator_creds };
         mesh.declare(&submission).await?;
         mesh.start_services(launches, options.replicas).await?;
+        #[cfg(feature = "shop")]
         if options.demo_data && project.demo.is_shop() {
-            demo_data::fill_running(mesh.target()).await.context("cannot fill in the demo data")?;
+            super::demo_data::fill_running(mesh.target()).await.context("cannot fill in the demo data")?;
         }
         Ok(mesh)
     }

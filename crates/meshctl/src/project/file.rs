@@ -83,7 +83,7 @@ pub struct DemoRequest {
 impl Demo {
     /// Whether it is the shop's: four orders, and customers and goods for `dev`.
     pub fn is_shop(&self) -> bool {
-        self.built_in == Some(BuiltIn::Shop)
+        cfg!(feature = "shop") && self.built_in == Some(BuiltIn::Shop)
     }
 }
 

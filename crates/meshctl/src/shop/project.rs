@@ -1,9 +1,6 @@
 //! The shop as a project, for `dev` and `demo` in a folder that has none.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-
-use include_dir::Dir;
+use std::path::PathBuf;
 
 use super::services;
 use crate::declarations::shop;
@@ -17,17 +14,11 @@ pub(crate) fn load() -> anyhow::Result<Project> {
     if let Some(checkout) = checkout() {
         return Project::load(&checkout);
     }
-    let mut files = BTreeMap::from([(PathBuf::from(FILE), MESH_TOML.to_vec())]);
-    add(Path::new("nats"), &shop::NATS, &mut files);
-    files.extend(shop::contracts()?.files.into_iter().map(|(name, bytes)| (Path::new("events").join(name), bytes)));
+    let mut files = shop::files()?;
+    files.insert(PathBuf::from(FILE), MESH_TOML.to_vec());
     let mut project = Project::load(&testkit::install::files("shop", &files)?)?;
     services::without_cargo(&mut project.services)?;
     Ok(project)
-}
-
-fn add(path: &Path, folder: &Dir<'_>, files: &mut BTreeMap<PathBuf, Vec<u8>>) {
-    files.extend(folder.files().map(|file| (path.join(file.path()), file.contents().to_vec())));
-    folder.dirs().for_each(|inner| add(path, inner, files));
 }
 
 fn checkout() -> Option<PathBuf> {

@@ -185,3 +185,11 @@ async fn a_template_that_cannot_be_prepared_is_an_error_and_is_tried_again() {
     assert_eq!(shown, "cannot prepare the template database \"mended\": no such migration");
     testkit::database("mended", |_| async { Ok::<_, String>(()) }).await.unwrap();
 }
+
+#[tokio::test]
+async fn the_server_that_is_found_for_tls_speaks_it() {
+    let postgres = Postgres::start(PostgresOptions::new().without_fsync().mutual_tls()).await.unwrap();
+    let mut connection = PgConnection::connect(&format!("{}?sslmode=require", postgres.url("postgres"))).await.unwrap();
+    let encrypted = sqlx::query_scalar::<_, bool>("select ssl from pg_stat_ssl where pid = pg_backend_pid()");
+    assert!(encrypted.fetch_one(&mut connection).await.unwrap());
+}
