@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use crate::declarations::Submission;
 use crate::outcome::Outcome;
-use crate::output::Format;
+use crate::output::{Escaped, Format};
 use crate::selection::Selection;
 use crate::streams::Folders;
 
@@ -131,7 +131,7 @@ impl fmt::Display for Check {
             State::Failed => "FAILED",
             State::Skipped => "skipped",
         };
-        write!(f, "{word:<8} {}: {}", self.name, self.detail)?;
+        write!(f, "{word:<8} {}: {}", self.name, Escaped(&self.detail))?;
         self.remedy.iter().try_for_each(|remedy| write!(f, "\n         remedy: {remedy}"))
     }
 }

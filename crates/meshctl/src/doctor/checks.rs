@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{Check, Finding, State};
 use crate::broker::RequestError;
 use crate::outbox::{Outbox, seconds};
-use crate::streams::{Action, Plan};
+use crate::streams::{Action, Plan, Verdict};
 
 /// The oldest server that has what the mesh uses: atomic batches with deduplication, consumer reset.
 const OLDEST_SERVER: (u64, u64) = (2, 14);
@@ -139,7 +139,14 @@ pub(super) fn declared(plan: &Plan) -> Vec<Check> {
         .map(|asset| {
             let name = format!("{} {}", asset.kind, asset.name);
             match asset.action {
-                Action::None => Check::ok(name, "as declared"),
+                Action::None => match asset.changes.first().map(|change| (&change.field, &change.verdict)) {
+                    // A pause, or a value that was declared before a rule refused it.
+                    Some((field, Verdict::Note { text })) => {
+                        let remedy = "look with `meshctl streams plan`";
+                        Check::bad(Finding::AssetDrifted, State::Warning, name, format!("{field}: {text}"), remedy)
+                    }
+                    _ => Check::ok(name, "as declared"),
+                },
                 Action::Create => Check::failed(Finding::AssetMissing, name, "missing", "run `meshctl streams apply`"),
                 Action::Update => {
                     let fields: Vec<&str> = asset.changes.iter().map(|change| change.field.as_str()).collect();

@@ -161,3 +161,15 @@ FAILED   stream EVT: missing
 1 check failed";
     assert_eq!(findings.to_string(), expected);
 }
+
+#[test]
+fn a_paused_consumer_is_worth_a_warning() {
+    use crate::streams::Verdict;
+    use crate::streams::plan::FieldChange;
+
+    let (live, verdict) = (json!("2200-01-01T00:00:00Z"), Verdict::Note { text: "nothing is delivered".to_owned() });
+    let changes = vec![FieldChange { field: "pause_until".to_owned(), live, declared: json!(null), verdict }];
+    let asset = AssetPlan { kind: AssetKind::Consumer, name: "payments".to_owned(), action: Action::None, changes };
+    let found = checks::declared(&Plan { assets: vec![asset], unknown_consumers: Vec::new() });
+    assert_eq!((found[0].state, found[0].detail.as_str()), (State::Warning, "pause_until: nothing is delivered"));
+}

@@ -83,7 +83,7 @@ impl Tail {
                     left -= 1;
                 }
                 Ok(_) => {}
-                Err(error) => say(format_args!("{}: {}", message.subject, told(&error))),
+                Err(error) => say(format_args!("{}: {}", message.subject, Escaped(told(&error)))),
             }
         }
         Ok(Outcome::Yes)

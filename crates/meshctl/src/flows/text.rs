@@ -39,7 +39,7 @@ pub(super) fn section(
         return Ok(());
     }
     writeln!(f, "\n{title}:")?;
-    lines.into_iter().try_for_each(|line| writeln!(f, "  {line}"))
+    lines.into_iter().try_for_each(|line| writeln!(f, "  {}", Escaped(line)))
 }
 
 fn state(timeline: &Timeline) -> String {
@@ -73,7 +73,7 @@ fn row(fact: &TimelineFact) -> [String; 5] {
 
 /// Who spoke, because of what, and what is odd about it.
 fn why(fact: &TimelineFact) -> String {
-    let mut parts = vec![fact.speaker.clone()];
+    let mut parts = vec![Escaped(&fact.speaker).to_string()];
     match (&fact.because_of, fact.caused_by) {
         (Some(cause), _) => parts.push(format!("because of {}", spoken(cause))),
         (None, Some(_)) => parts.push("because of a fact that is not here".to_owned()),

@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::{Cause, Why};
 use crate::flows::fact::spoken;
+use crate::output::Escaped;
 
 impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -18,7 +19,7 @@ impl fmt::Display for Cause {
             Self::NotPublished { event_type, waiting_seconds, error, given_up } => {
                 let how = if *given_up { "given up by the relay" } else { "not published yet" };
                 write!(f, "{event_type} is {how}, for {}", crate::outbox::seconds(*waiting_seconds))?;
-                error.iter().try_for_each(|error| write!(f, ": {error}"))
+                error.iter().try_for_each(|error| write!(f, ": {}", Escaped(error)))
             }
             Self::NotReached { subscriber, pending: Some(pending) } => {
                 write!(f, "not reached: {subscriber} has not come to it, {pending} facts are before the service")
@@ -29,23 +30,35 @@ impl fmt::Display for Cause {
                 write!(f, "retrying: {subscriber} failed {attempt} times")?;
                 attempts_max.iter().try_for_each(|most| write!(f, " of {most}"))?;
                 next_at.iter().try_for_each(|at| write!(f, ", next at {at}"))?;
-                write!(f, ": {error}")
+                write!(f, ": {}", Escaped(error))
             }
             Self::ParkedBehind { subscriber, behind } => {
                 write!(f, "parked: {subscriber} keeps it behind the earlier fact {behind}")
             }
             Self::DeadLetter { subscriber, event_id, reason, error, .. } => {
-                write!(f, "dead letter: {subscriber} keeps {event_id} ({reason}): {error}")
+                write!(f, "dead letter: {subscriber} keeps {event_id} ({reason}): {}", Escaped(error))
             }
             Self::NothingEmitted { subscriber, reason: Some(reason) } => {
-                write!(f, "handled, nothing said: {subscriber} decided so ({reason})")
+                write!(f, "handled, nothing said: {subscriber} decided so ({})", Escaped(reason))
             }
             Self::NothingEmitted { subscriber, reason: None } => {
                 write!(f, "handled, nothing said: {subscriber} has a bug, or a rule is missing")
             }
             Self::NoSubscriber { actions } if actions.is_empty() => f.write_str("no subscriber says it"),
             Self::NoSubscriber { actions } => write!(f, "no subscriber says it, only {}", actions.join(", ")),
-            Self::Unknown { missing } => write!(f, "unknown: {missing}"),
+            Self::Unknown { missing } => write!(f, "unknown: {}", Escaped(missing)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_of_a_handler_stays_in_its_line() {
+        let (subscriber, error) = ("charge".to_owned(), "no\n  paid\u{202e}".to_owned());
+        let cause = Cause::Retrying { subscriber, attempt: 2, attempts_max: None, next_at: None, error };
+        assert_eq!(cause.to_string(), r"retrying: charge failed 2 times: no\n  paid\u{202e}");
     }
 }
