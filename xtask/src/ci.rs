@@ -19,7 +19,7 @@ type Work = fn() -> anyhow::Result<()>;
 
 /// All but the tests. Each selects the third-party features of the whole workspace, so that no dependency is compiled more
 /// than twice: once for the programs and once for the lints.
-const STEPS: [(&str, Work); 9] = [
+const STEPS: [(&str, Work); 10] = [
     ("formatting", || tree::run(&mut tree::cargo(&["fmt", "--all", "--check"]))),
     ("lints", || clippy("--workspace --all-targets")),
     // No test is built with this feature: only `cargo xtask chaos teeth` is.
@@ -33,6 +33,7 @@ const STEPS: [(&str, Work); 9] = [
     ("tidy", || own(&["tidy"])),
     ("query metadata", || own(&["sqlx-prepare", "--check"])),
     ("generated files", || own(&["schemas", "--check"])),
+    ("the shop's files against its code", sync),
     ("an image", || own(&["image", "--trial"])),
     ("the release archive", || own(&["dist", "--debug"])),
 ];
@@ -52,6 +53,13 @@ pub(crate) fn run() -> anyhow::Result<bool> {
 fn clippy(selection: &str) -> anyhow::Result<()> {
     let mut clippy = tree::cargo(&["clippy", "--locked", "--quiet"]);
     tree::run(clippy.args(selection.split(' ')).args(["--", "-D", "warnings"]))
+}
+
+/// `meshctl sync --check`. With `--tests` the programs get the features of the tests' build, so only they are compiled.
+fn sync() -> anyhow::Result<()> {
+    tree::run(&mut tree::cargo(&["build", "--workspace", "--bins", "--tests", "--locked", "--quiet"]))?;
+    let meshctl = std::env::current_exe().context("cannot find this program's own file")?.with_file_name("meshctl");
+    tree::run(Command::new(meshctl).args(["sync", "--check", "--no-build"]).current_dir(tree::root()))
 }
 
 /// One of our own verbs, as its own process: what it starts ends with it.

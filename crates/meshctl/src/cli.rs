@@ -16,7 +16,9 @@ use crate::outcome::{EXIT_CODES, Outcome};
 use crate::output::Format;
 use crate::reconcile::Reconcile;
 use crate::replay::Replay;
+use crate::scaffold::{Init, New};
 use crate::selection::Selection;
+use crate::sync::SyncFiles;
 use crate::{contracts, dead, flows, nats, outbox, streams};
 
 /// The command line of the mesh
@@ -35,6 +37,12 @@ pub struct Cli {
 /// What to do.
 #[derive(Debug, Subcommand)]
 enum Verb {
+    /// Create a project: example events and services, with tests
+    Init(Init),
+    /// Add a service, an event or a subscriber to the project
+    New(New),
+    /// Write the schemas, the catalogue, the NATS declarations and the Helm values that follow from the code
+    Sync(SyncFiles),
     /// Run the project on this machine: servers, databases and the services of mesh.toml
     Dev(Dev),
     /// Start the project, send its demo requests and print each flow; ends with 1 unless all finish
@@ -90,6 +98,9 @@ impl Cli {
         let format = if self.json { Format::Json } else { Format::Text };
         let selection = self.selection;
         match self.verb {
+            Verb::Init(init) => init.run(format),
+            Verb::New(new) => new.run(&selection, format).await,
+            Verb::Sync(sync) => sync.run(&selection, format).await,
             Verb::Dev(dev) => dev.of_project(selection.project_dir()).run(selection.into_state_dir(), format).await,
             Verb::Demo(demo) => demo.of_project(selection.project_dir()).run(format).await,
             #[cfg(feature = "shop")]

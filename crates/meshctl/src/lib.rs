@@ -39,10 +39,12 @@ pub mod permissions;
 pub mod project;
 pub mod reconcile;
 pub mod replay;
+pub mod scaffold;
 pub mod selection;
 pub mod services;
 #[cfg(feature = "shop")]
 pub mod shop;
 pub mod source;
 pub mod streams;
+pub mod sync;
 pub mod target;

@@ -1,0 +1,57 @@
+//! A name as a user types it, in the spellings that Rust, subjects and the inbox ask for.
+
+use heck::{ToKebabCase, ToSnakeCase, ToUpperCamelCase};
+
+/// Words that cannot name a module or a field.
+const KEYWORDS: &str = "abstract as async await become box break const continue crate do dyn else enum extern false final fn for \
+    gen if impl in let loop macro match mod move mut override priv pub ref return self static struct super trait true try type \
+    typeof unsafe unsized use virtual where while yield";
+
+/// Modules and crates that the generated code refers to.
+const TAKEN: &str =
+    "contracts core event events lib main mesh schemars serde serde_json sqlx std testkit tests tokio tracing uuid";
+
+/// Words that make a module, a type and a part of a subject.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Name(String);
+
+impl Name {
+    /// Takes `send-mail`, `send_mail` and `SendMail` alike. For clap.
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let snake = text.to_snake_case();
+        let plain = text.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
+        if !plain || !envelope::is_token(&snake) {
+            return Err("begin with a letter, and use at most 32 letters, digits, - and _".to_owned());
+        }
+        if is_keyword(&snake) || TAKEN.split(' ').any(|taken| taken == snake) {
+            return Err(format!("`{snake}` has a meaning in the generated code: choose another name"));
+        }
+        Ok(Self(snake))
+    }
+
+    pub(super) fn snake(&self) -> &str {
+        &self.0
+    }
+
+    pub(super) fn kebab(&self) -> String {
+        self.0.to_kebab_case()
+    }
+
+    pub(super) fn camel(&self) -> String {
+        self.0.to_upper_camel_case()
+    }
+}
+
+fn is_keyword(word: &str) -> bool {
+    KEYWORDS.split(' ').any(|keyword| keyword == word)
+}
+
+/// The Rust field for a field of a body, and its declaration as a field of type `kind`.
+pub(super) fn field(json_name: &str, kind: &str) -> (String, String) {
+    let snake: String = json_name.to_snake_case().chars().filter(char::is_ascii).collect();
+    let usable = snake.starts_with(|first: char| first.is_ascii_lowercase()) && !is_keyword(&snake);
+    let ident = if usable { snake } else { format!("field_{snake}") };
+    let rename = if ident == json_name { String::new() } else { format!("#[serde(rename = {json_name:?})]\n    ") };
+    let declaration = format!("{rename}pub {ident}: {kind}");
+    (ident, declaration)
+}

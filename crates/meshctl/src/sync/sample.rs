@@ -1,0 +1,86 @@
+//! A body that satisfies a schema, the same in every run.
+
+use regex_syntax::hir::{Class, ClassUnicodeRange, Hir, HirKind};
+use serde_json::{Map, Value, json};
+
+/// The name of the sample that `sync` writes.
+pub(crate) const FIRST: &str = "first.json";
+
+/// Tried in this order, since they read better than the shortest text that a pattern takes.
+const TEXTS: [&str; 9] = [
+    "example",
+    "EUR",
+    "EXAMPLE",
+    "someone@example.org",
+    "01900000-0000-7000-8000-000000000001",
+    "2026-01-31T09:30:00.123Z",
+    "2026-01-31",
+    "https://example.org/",
+    "192.0.2.1",
+];
+
+/// Whether `body` satisfies `schema`, formats included.
+pub(crate) fn fits(schema: &Value, body: &Value) -> bool {
+    jsonschema::options().should_validate_formats(true).build(schema).is_ok_and(|validator| validator.is_valid(body))
+}
+
+/// A value for `schema`. The caller checks it: some schemas ask for more than can be guessed.
+pub(crate) fn of(schema: &Value) -> Value {
+    let given = [&schema["examples"][0], &schema["const"], &schema["enum"][0]];
+    if let Some(value) = given.into_iter().find(|value| !value.is_null()) {
+        return value.clone();
+    }
+    if let Some(branch) = [&schema["anyOf"][0], &schema["oneOf"][0]].into_iter().find(|branch| !branch.is_null()) {
+        return of(branch);
+    }
+    match schema["type"].as_str().or_else(|| schema["type"][0].as_str()) {
+        Some("string") => text(schema),
+        Some("integer" | "number") => number(schema),
+        Some("boolean") => json!(true),
+        Some("array") => list(schema),
+        _ => object(schema),
+    }
+}
+
+fn object(schema: &Value) -> Value {
+    let required = schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    Value::Object(required.map(|name| (name.to_owned(), of(&schema["properties"][name]))).collect::<Map<_, _>>())
+}
+
+fn list(schema: &Value) -> Value {
+    if let Some(positions) = schema["prefixItems"].as_array() {
+        return positions.iter().map(of).collect();
+    }
+    // A reference is a type that contains itself, and only an empty list ends that.
+    let least = schema["minItems"].as_u64().unwrap_or(u64::from(schema["items"]["$ref"].is_null()));
+    (0..least).map(|_| of(&schema["items"])).collect()
+}
+
+fn number(schema: &Value) -> Value {
+    let bound = |name: &str| schema[name].as_i64();
+    json!(2.max(bound("minimum").unwrap_or(i64::MIN)).min(bound("maximum").unwrap_or(i64::MAX)))
+}
+
+fn text(schema: &Value) -> Value {
+    let pattern = schema["pattern"].as_str().and_then(|pattern| regex_syntax::parse(pattern).ok());
+    let length = schema["minLength"].as_u64().and_then(|length| usize::try_from(length).ok()).unwrap_or(1);
+    let made = pattern.map_or_else(|| "x".repeat(length), |pattern| shortest(&pattern));
+    TEXTS.into_iter().map(Value::from).find(|text| fits(schema, text)).unwrap_or_else(|| made.into())
+}
+
+/// A short text that matches.
+fn shortest(pattern: &Hir) -> String {
+    match pattern.kind() {
+        HirKind::Empty | HirKind::Look(_) | HirKind::Class(Class::Bytes(_)) => String::new(),
+        HirKind::Literal(literal) => String::from_utf8_lossy(&literal.0).into_owned(),
+        HirKind::Class(Class::Unicode(class)) => {
+            let takes = |letter: &char| class.iter().any(|range| (range.start()..=range.end()).contains(letter));
+            let readable = ['A', 'a', '1'].into_iter().find(takes);
+            readable.or_else(|| class.iter().next().map(ClassUnicodeRange::start)).into_iter().collect()
+        }
+        HirKind::Repetition(repetition) => shortest(&repetition.sub).repeat(repetition.min as usize),
+        HirKind::Capture(capture) => shortest(&capture.sub),
+        HirKind::Concat(parts) => parts.iter().map(shortest).collect(),
+        HirKind::Alternation(branches) => branches.first().map(shortest).unwrap_or_default(),
+    }
+}

@@ -1,0 +1,59 @@
+//! The events of a trip, and the flow that they make. Doc comments end up in the schemas.
+
+use std::num::NonZeroU8;
+use std::time::Duration;
+
+use contracts::{Event, Flow, Step};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// A traveller asked for a trip.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "trips", key = trip_id, entry, effect(undone_by = TripCancelled))]
+pub struct TripRequested {
+    /// The trip. Its events are handled in order.
+    pub trip_id: Uuid,
+    /// The traveller's name.
+    #[event(personal)]
+    #[schemars(pattern(r"\S"))]
+    pub traveller: String,
+    /// The flight number.
+    #[schemars(pattern(r"\S"))]
+    pub flight: String,
+    /// How many seats.
+    pub seats: NonZeroU8,
+}
+
+/// The seats of a trip are booked.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "flights", key = trip_id, end)]
+pub struct FlightBooked {
+    /// The trip.
+    pub trip_id: Uuid,
+}
+
+/// The flight does not exist, or has too few seats left.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "flights", key = trip_id, failure)]
+pub struct FlightRefused {
+    /// The trip.
+    pub trip_id: Uuid,
+}
+
+/// The trip will not take place.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "trips", key = trip_id, undo, end)]
+pub struct TripCancelled {
+    /// The trip.
+    pub trip_id: Uuid,
+}
+
+/// What is expected after what. Nothing conducts the flow: this is how `meshctl flows stuck` knows who is late.
+pub fn trip() -> Flow {
+    Flow::new::<TripRequested>("trip")
+        .step(Step::after::<TripRequested>().expect::<FlightBooked>().or::<FlightRefused>())
+        .step(Step::after::<FlightRefused>().expect::<TripCancelled>().within(Duration::from_secs(10)))
+        .ends_with::<FlightBooked>()
+        .ends_with::<TripCancelled>()
+}

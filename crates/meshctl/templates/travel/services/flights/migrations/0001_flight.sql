@@ -1,0 +1,7 @@
+create table flight (
+    number     text primary key,
+    seats_left integer not null check (seats_left >= 0)
+);
+
+-- Two flights to try it with.
+insert into flight (number, seats_left) values ('XY100', 180), ('XY200', 0);

@@ -1,0 +1,17 @@
+//! Books the seats that trips ask for.
+
+mod book_flight;
+
+use mesh::Service;
+
+fn service() -> Service {
+    Service::new("flights", env!("CARGO_PKG_VERSION"), sqlx::migrate!()).subscribe(book_flight::BookFlight)
+}
+
+#[tokio::main]
+async fn main() -> std::process::ExitCode {
+    service().main().await
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,40 @@
+use events::{FlightBooked, FlightRefused, TripRequested};
+use mesh::testing::{Declared, TestBed, conformance, migrate};
+use testkit::TestDatabase;
+use uuid::Uuid;
+
+use crate::service;
+
+const DECLARED: Declared =
+    Declared { catalogue: "../../contracts/catalogue/flights.json", durable: "../../nats/consumers/flights.json" };
+
+/// The service on a database of its own, without a broker.
+pub async fn bed() -> (TestDatabase, TestBed) {
+    let database = testkit::database("flights", |url| async move { migrate(&service(), &url).await }).await.unwrap();
+    let bed = TestBed::new(service(), database.pool().clone());
+    (database, bed)
+}
+
+fn trip(number: u128, seats: u8) -> TripRequested {
+    let (traveller, flight) = ("Ada".to_owned(), "XY100".to_owned());
+    TripRequested { trip_id: Uuid::from_u128(number), traveller, flight, seats: seats.try_into().unwrap() }
+}
+
+#[tokio::test]
+async fn a_flight_of_180_seats_is_not_overbooked() {
+    let (_database, bed) = bed().await;
+    for request in [trip(1, 179), trip(2, 2), trip(3, 1)] {
+        bed.deliver(&request).await.unwrap();
+    }
+
+    let booked = bed.published::<FlightBooked>().await.unwrap();
+    let refused = bed.published::<FlightRefused>().await.unwrap();
+    assert_eq!(booked.iter().map(|(_, event)| event.trip_id.as_u128()).collect::<Vec<_>>(), [1, 3]);
+    assert_eq!(refused.iter().map(|(_, event)| event.trip_id.as_u128()).collect::<Vec<_>>(), [2]);
+}
+
+/// Delivers the events twice, fails each statement in turn, and checks that each effect happens exactly once.
+#[tokio::test]
+async fn book_flight_conforms() {
+    conformance("book-flight", &DECLARED, bed, &[trip(1, 2), trip(2, 200)]).await.unwrap();
+}

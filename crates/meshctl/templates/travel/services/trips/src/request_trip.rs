@@ -1,0 +1,38 @@
+use std::num::NonZeroU8;
+
+use events::TripRequested;
+use mesh::http::{Operation, Problem, Reply};
+use mesh::{Publishes, Tx, publishes};
+
+/// `POST /trips`. A request that is repeated with its `Idempotency-Key` gets the first reply, and no second trip.
+pub struct RequestTrip;
+
+#[derive(Clone, serde::Deserialize)]
+pub struct NewTrip {
+    traveller: String,
+    flight: String,
+    seats: NonZeroU8,
+}
+
+impl Operation for RequestTrip {
+    const NAME: &'static str = "request-trip";
+    const PUBLISHES: Publishes = publishes![TripRequested];
+    type Path = ();
+    type Body = NewTrip;
+
+    async fn execute(&self, tx: &mut Tx, _path: (), body: NewTrip) -> Result<Reply, Problem> {
+        let NewTrip { traveller, flight, seats } = body;
+        if traveller.trim().is_empty() || flight.trim().is_empty() {
+            return Err(Problem::bad_request("a trip needs a traveller and a flight"));
+        }
+        let trip = TripRequested { trip_id: tx.derive_id("trip"), traveller, flight, seats };
+        // The row and the event are committed together, or not at all.
+        sqlx::query("insert into trip (trip_id, traveller) values ($1, $2)")
+            .bind(trip.trip_id)
+            .bind(&trip.traveller)
+            .execute(&mut **tx)
+            .await?;
+        tx.publish(&trip)?;
+        Ok(Reply::accepted(&trip))
+    }
+}

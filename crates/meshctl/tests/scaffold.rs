@@ -1,0 +1,213 @@
+//! A team's first hour, in folders outside the checkout: `init`, `demo`, `new`, `cargo test`, `dev`, and a second repository.
+#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use meshctl::target::DevRecord;
+use serde_json::{Value, json};
+use testkit::wait;
+
+const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl");
+
+/// A project that `init` made.
+struct Project(PathBuf);
+
+/// A `dev` run, stopped also when the test fails.
+struct Run<'a> {
+    project: &'a Project,
+    state: String,
+}
+
+fn checkout() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
+}
+
+impl Project {
+    fn init(parent: &Path, name: &str, flags: &str) -> Self {
+        let mut init = Command::new(MESHCTL);
+        let output = init.args(["init", name]).args(flags.split_whitespace()).arg("--mesh").arg(checkout());
+        let output = output.current_dir(parent).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let project = Self(parent.join(name));
+        project.share_dependencies();
+        project
+    }
+
+    /// Cargo reuses a compiled dependency only with the same features, and those are the union of what a whole workspace asks
+    /// for. So the project gets all dependencies of ours, which it does not use, and compiles nothing but the mesh and itself.
+    fn share_dependencies(&self) {
+        let ours: toml::Table = fs::read_to_string(checkout().join("Cargo.toml")).unwrap().parse().unwrap();
+        let mut manifest = self.read("events/Cargo.toml");
+        for (name, dependency) in ours["workspace"]["dependencies"].as_table().unwrap() {
+            if dependency.get("path").is_none() && !manifest.contains(&format!("\n{name}.workspace")) {
+                manifest.push_str(&format!("{name} = {dependency}\n"));
+            }
+        }
+        manifest.push_str("mesh = { workspace = true, features = [\"testing\"] }\n");
+        fs::write(self.0.join("events/Cargo.toml"), manifest).unwrap();
+    }
+
+    fn read(&self, path: &str) -> String {
+        fs::read_to_string(self.0.join(path)).unwrap()
+    }
+
+    fn replace(&self, path: &str, old: &str, new: &str) {
+        let text = self.read(path);
+        assert!(text.contains(old), "{path} has no `{old}`:\n{text}");
+        fs::write(self.0.join(path), text.replacen(old, new, 1)).unwrap();
+    }
+
+    /// Runs a command line that has to end with `code`. Returns standard output, or for a failure standard error as well.
+    fn run(&self, code: i32, line: &str) -> String {
+        let mut words = line.split_whitespace();
+        let mut command = Command::new(if words.next() == Some("cargo") { env!("CARGO") } else { MESHCTL });
+        // Build scripts would take the variables of this package for a change.
+        for (name, _) in
+            std::env::vars().filter(|(name, _)| name.starts_with("CARGO_PKG") || name.starts_with("CARGO_MANIFEST"))
+        {
+            command.env_remove(name);
+        }
+        command.env("CARGO_BUILD_BUILD_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap());
+        command.env("CARGO_TARGET_DIR", self.0.join("target")).env("CARGO_NET_OFFLINE", "true");
+        let output = command.args(words).current_dir(&self.0).output().unwrap();
+        let (printed, told) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        assert_eq!(output.status.code(), Some(code), "{line}:\n{printed}\n{told}");
+        assert!(!told.contains("warning: unused"), "{line}:\n{told}");
+        if code == 0 { printed.into_owned() } else { format!("{printed}{told}") }
+    }
+}
+
+impl<'a> Run<'a> {
+    fn start(project: &'a Project, state: &Path) -> Self {
+        let run = Self { project, state: state.display().to_string() };
+        project.run(0, &format!("meshctl dev --detach --no-build --state-dir {}", run.state));
+        run
+    }
+
+    /// Requests a trip, and waits until its flow has `event`. Returns the trip's id.
+    async fn trip(&self, flight: &str, event: &str) -> String {
+        let record: DevRecord = serde_json::from_slice(&fs::read(format!("{}/dev.json", self.state)).unwrap()).unwrap();
+        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let request = client.post(format!("{}/trips", record.services["trips"][0].http_url));
+        let reply = request.json(&json!({ "traveller": "Ada", "flight": flight, "seats": 1 })).send().await.unwrap();
+        let trip: Value = reply.error_for_status().unwrap().json().await.unwrap();
+        let id = trip["trip_id"].as_str().unwrap();
+        let show = ["flows", "show", id, "--json", "--state-dir", &self.state];
+        wait::until(event, Duration::from_secs(30), || async {
+            let shown = String::from_utf8(Command::new(MESHCTL).args(show).output().unwrap().stdout).unwrap();
+            // With its major, it is an event of the flow and not one that is still expected.
+            if shown.contains(&format!("{event}.v1")) { Ok(()) } else { Err(shown) }
+        })
+        .await
+        .unwrap();
+        id.to_owned()
+    }
+}
+
+impl Drop for Run<'_> {
+    fn drop(&mut self) {
+        let _ = Command::new(MESHCTL).args(["dev", "stop", "--state-dir", &self.state]).output();
+        // For root, the data of PostgreSQL is where its account may go.
+        if let Ok(elsewhere) = fs::read_link(Path::new(&self.state).join("postgres")) {
+            let _ = fs::remove_dir_all(elsewhere);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_new_project_runs_grows_and_is_joined_by_a_second_one() {
+    let parent = tempfile::tempdir().unwrap();
+    let travel = Project::init(parent.path(), "travel", "");
+    if std::env::var_os("BLESS").is_some() {
+        return record(&travel, parent.path()).await;
+    }
+    the_example_works_as_it_comes(&travel);
+    grow(&travel);
+
+    let run = Run::start(&travel, &parent.path().join("state"));
+    a_new_subscriber_is_delivered_to(&run).await;
+    a_second_repository_subscribes(parent.path(), &run);
+    drop(run);
+
+    mistakes_are_named(&travel);
+}
+
+/// `BLESS=1` writes the two templates that come from running the example: what its services describe, and a captured flow.
+async fn record(travel: &Project, parent: &Path) {
+    let templates = checkout().join("crates/meshctl/templates/travel");
+    travel.run(0, "cargo build --workspace");
+    let describe = |service: &str| -> Value {
+        let output = Command::new(travel.0.join("target/debug").join(service)).arg("describe").output().unwrap();
+        serde_json::from_slice(&output.stdout).unwrap()
+    };
+    let described = json!([describe("flights"), describe("trips")]);
+    fs::write(templates.join("described.json"), format!("{described:#}\n")).unwrap();
+
+    let run = Run::start(travel, &parent.join("state"));
+    let trip = run.trip("XY200", "trips.trip_cancelled").await;
+    travel.run(0, &format!("meshctl capture {trip} --output captured.jsonl --state-dir {}", run.state));
+    fs::create_dir_all(templates.join("flows")).unwrap();
+    fs::write(templates.join("flows/sold_out.jsonl"), travel.read("captured.jsonl")).unwrap();
+}
+
+fn the_example_works_as_it_comes(travel: &Project) {
+    let demo: Value = serde_json::from_str(&travel.run(0, "meshctl demo --json")).unwrap();
+    let states: Vec<&Value> =
+        demo["requests"].as_array().unwrap().iter().map(|sent| &sent["timeline"]["state"]).collect();
+    assert_eq!(states, ["completed", "cancelled"]);
+    // `init` builds nothing: it brings along `templates/travel/described.json`, the answers of both services to `describe`.
+    travel.run(0, "meshctl sync --check --no-build");
+    travel.run(0, "meshctl contracts check");
+}
+
+/// One of everything that `new` makes. `confirm-trip` gets a body that publishes the new event.
+fn grow(travel: &Project) {
+    travel.run(0, "meshctl new service mailer --no-database --no-sync");
+    travel.run(0, "meshctl new subscriber send-apology --service mailer --on trips.trip_cancelled --no-sync");
+    travel.run(0, "meshctl new event TripConfirmed --service trips --no-sync");
+    travel.run(0, "meshctl new subscriber confirm-trip --service trips --on FlightBooked --no-sync");
+    travel.run(0, "cargo fmt --check");
+
+    let handler = "services/trips/src/confirm_trip.rs";
+    travel.replace(handler, "publishes![]", "publishes![events::TripConfirmed]");
+    let publish = "tx.publish(&events::TripConfirmed { trip_id: received.event.trip_id })?;\nOk(Handled::Effect)";
+    travel.replace(handler, "Ok(Handled::Effect)", publish);
+    assert!(travel.run(1, "meshctl sync --check").contains("differs contracts/catalogue/trips.json"));
+    travel.run(0, "meshctl sync --no-build");
+    let tests = travel.run(0, "cargo test");
+    for test in ["confirm_trip::tests::it_conforms", "book_flight_conforms", "a_trip_without_a_flight_is_cancelled"] {
+        assert!(tests.contains(&format!("{test} ... ok")), "{tests}");
+    }
+}
+
+async fn a_new_subscriber_is_delivered_to(run: &Run<'_>) {
+    run.trip("XY100", "trips.trip_confirmed").await;
+}
+
+fn a_second_repository_subscribes(parent: &Path, run: &Run<'_>) {
+    let billing = Project::init(parent, "billing", "--service invoices");
+    billing.run(0, "meshctl new subscriber open-invoice --service invoices --on trips.trip_requested --from ../travel");
+    assert!(billing.run(0, "cargo test").contains("open_invoice::tests::it_conforms ... ok"));
+    let need: Value =
+        serde_json::from_str(&billing.read("contracts/needs/invoices/trips.trip_requested.v1.schema.json")).unwrap();
+    assert_eq!(need["required"], json!(["flight", "seats", "traveller", "trip_id"]));
+
+    let diff = format!("meshctl streams diff --state-dir {}", run.state);
+    assert!(billing.run(1, &diff).contains("invoices"));
+    billing.run(0, &format!("meshctl streams apply --state-dir {}", run.state));
+    billing.run(0, &diff);
+    run.project.run(0, &diff);
+}
+
+fn mistakes_are_named(travel: &Project) {
+    let events = "events/src/lib.rs";
+    let (line, text) =
+        travel.read(events).lines().map(str::to_owned).enumerate().find(|(_, text)| text.contains("failure)")).unwrap();
+    travel.replace(events, "failure)", "failur)");
+    let refused = travel.run(1, "meshctl sync");
+    let place = format!("{events}:{}:{}", line + 1, text.find("failure").unwrap() + 1);
+    assert!(refused.contains("did you mean `failure`?") && refused.contains(&place), "{refused}");
+}
