@@ -77,7 +77,7 @@ fn name(declared: &Value) -> &str {
 fn copy_of(declared: &Value, copies: u8) -> Value {
     let mut copy = declared.clone();
     let members = copy.as_object_mut().unwrap();
-    for member in ["subjects", "allow_atomic", "duplicate_window"] {
+    for member in ["subjects", "allow_atomic", "duplicate_window", "subject_delete_marker_ttl"] {
         members.remove(member);
     }
     members.insert("num_replicas".to_owned(), json!(copies));
