@@ -119,8 +119,16 @@ async fn answer_all<D: Answering>(verb: Verb, mut requests: Endpoint, desk: &D, 
         // A task of its own: this one is dropped with its client, and a transaction is not cut off in the middle.
         let answered = lifecycle.spawn("control request", async move { desk.answer(verb, &body).await }).await;
         let answer = answered.unwrap_or_else(|error| Err(Refused::failed(&error)));
-        respond(&request, answer.and_then(|answer| fit(answer, client).map_err(Refused::too_large))).await;
+        respond(&request, answer.and_then(|answer| bounded(verb, answer, client))).await;
     }
+}
+
+/// What people read may be shortened to fit a message. What is replayed has to be exact.
+fn bounded(verb: Verb, answer: Bytes, client: &Client) -> Result<Bytes, Refused> {
+    if matches!(verb, Verb::Capture | Verb::Replay) && answer.len() > client.max_payload() {
+        return Err(Refused::too_large(client.max_payload()));
+    }
+    fit(answer, client).map_err(Refused::too_large)
 }
 
 impl Answering for Desk {
