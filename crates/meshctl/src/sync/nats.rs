@@ -2,11 +2,12 @@
 
 use contracts::catalogue::ServiceEntry;
 use contracts::description::ServiceDescription;
+use nats_rules::Api;
 use serde_json::{Value, json};
 
 use super::catalogue::keep_order;
 use super::plan::Plan;
-use crate::declaration::{Config, Users};
+use crate::declaration::{Config, User, Users};
 use crate::permissions::{self, OPERATOR};
 use crate::project::Project;
 
@@ -40,7 +41,9 @@ pub(super) fn plan(
     let before = plan.json::<Users>(&path)?.map(|file| file.users).unwrap_or_default();
     let mut users = before.clone();
     users.retain(|user| !is_described(&user.name));
-    for user in permissions::users(entries, stream["name"].as_str().unwrap_or("EVT"), &buckets).users {
+    let mut derived = permissions::users(entries, stream["name"].as_str().unwrap_or("EVT"), &buckets);
+    permissions::extend_to_domain(&mut derived, &domain(&before).unwrap_or_default());
+    for user in derived.users {
         // The operator comes with the stream, so a project that only adds to a mesh does not declare it again.
         let is_ours = if user.name == OPERATOR { !stream.is_null() } else { is_listed(&user.name) };
         if is_ours && users.iter().all(|kept| kept.name != user.name) {
@@ -49,6 +52,12 @@ pub(super) fn plan(
     }
     keep_order(&mut users, &before, |user| user.name.clone());
     if users == before { Ok(()) } else { plan.set_json(path, &Users { users }) }
+}
+
+/// The JetStream domain that `nats permissions --domain` has written the users for.
+fn domain(users: &[User]) -> Option<Api> {
+    let mut subjects = users.iter().flat_map(|user| &user.permissions.publish.allow);
+    subjects.find_map(|subject| Api::of_domain(subject.strip_prefix("$JS.")?.split_once(".API.")?.0).ok())
 }
 
 /// The filters follow the catalogue; every other setting of an existing file stays.

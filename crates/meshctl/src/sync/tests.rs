@@ -111,6 +111,16 @@ fn what_a_person_tuned_stays() {
 }
 
 #[test]
+fn users_keep_their_jetstream_domain() {
+    let travel = Travel::synced();
+    let allowed = "/users/0/permissions/publish/allow";
+    travel.edit("nats/users.json", |file| *file.pointer_mut(allowed).unwrap() = json!(["$JS.hub.API.STREAM.INFO.EVT"]));
+    travel.sync().unwrap();
+    let subjects = travel.json("nats/users.json").pointer(allowed).unwrap().to_string();
+    assert!(subjects.contains("$JS.hub.API.CONSUMER.MSG.NEXT.EVT.flights"), "{subjects}");
+}
+
+#[test]
 fn files_saved_with_a_byte_order_mark_and_crlf_are_no_difference() {
     let travel = Travel::synced();
     let values = travel.folder.path().join("helm/values/trips.yaml");
