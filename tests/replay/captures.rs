@@ -47,7 +47,8 @@ fn the_shop_ends_well_under_duplicates_reordering_and_crashes() {
 
 #[tokio::test]
 async fn one_call_replays_a_file_against_one_service_without_a_broker() {
-    let services: [(&str, fn() -> mesh::Service); 4] = [
+    type Build = fn() -> mesh::Service;
+    let services: [(&str, Build); 4] = [
         ("orders", || orders::service(orders::Settings::default())),
         ("payments", payments::service),
         ("inventory", inventory::service),

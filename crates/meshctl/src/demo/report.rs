@@ -131,6 +131,7 @@ mod tests {
 
     use super::super::scenario::ALL;
     use super::*;
+    use crate::demo::Played;
 
     fn order(status: &str, reason: Option<&str>) -> Order {
         let order = json!({ "order_id": Uuid::nil(), "status": status, "cancel_reason": reason });
