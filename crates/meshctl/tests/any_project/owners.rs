@@ -3,9 +3,10 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use testkit::{Nats, NatsOptions};
 
 use crate::each;
-use crate::travel::{OPERATOR, World, checkout};
+use crate::travel::{OPERATOR, World, checkout, run};
 
 /// The stream of the shop with a limit of its own.
 fn limited(max_bytes: u64) -> Value {
@@ -110,5 +111,20 @@ async fn contracts_larger_than_a_message_are_installed_whole_and_replaced_whole(
         assert!(world.json(0, "elsewhere", "contracts schemas hotels.hotel_full").await["description"] == description);
         // The record, and parts of 256 KiB.
         assert_eq!(ask(&world, "STREAM.INFO.MESH_DECLARATIONS", json!({})).await["state"]["messages"], messages);
+    }
+}
+
+#[tokio::test]
+async fn declarations_are_installed_where_the_account_demands_a_limit_of_every_stream() {
+    let world = World::new(&OPERATOR).await;
+    let hosted =
+        json!({ "jetstream": { "max_bytes_required": true }, "users": [{ "user": "tenant", "password": "unused" }] });
+    let options = NatsOptions::new().setting("accounts", json!({ "hosted": hosted }));
+    let nats = Nats::start(options.setting("no_auth_user", json!("tenant"))).await.unwrap();
+    world.write("travel/nats/stream.json", &limited(1 << 20));
+    for (folder, line, expected) in [("travel", "streams apply", "travel: installed"), ("elsewhere", "graph", "hotels")]
+    {
+        let ran = run(world.command(folder, &format!("{line} --nats-url {}", nats.url()))).await;
+        assert!(ran.code == 0 && ran.err.is_empty() && ran.out.contains(expected), "{ran:?}");
     }
 }
