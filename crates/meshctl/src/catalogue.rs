@@ -9,7 +9,7 @@ use contracts::catalogue::{FactEntry, ServiceEntry};
 use contracts::flow::Flow;
 
 use crate::declarations::shop;
-pub(crate) use crate::json::{json_files, read_json};
+use crate::json::{json_files, read_json};
 use crate::outcome::Failure;
 
 /// The file with the flows, beside the folder `catalogue`.
@@ -25,7 +25,7 @@ pub struct Catalogue {
 }
 
 impl Catalogue {
-    /// The catalogue that this program was built with.
+    /// The catalogue of the shop, which is built into this program.
     ///
     /// # Errors
     /// When one of its files is no entry.

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::changes::{Changes, read};
 use super::name::{self, Name};
 use super::{fill, source_file, template};
-use crate::catalogue::read_json;
+use crate::json::read_json;
 use crate::outcome::Failure;
 use crate::project::Project;
 
