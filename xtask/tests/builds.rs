@@ -1,4 +1,5 @@
 //! What Cargo would compile for the commands of the README and of CI, read from `cargo tree` without building it.
+#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -16,7 +17,7 @@ const BUILDS: [&str; 5] = [
 fn packages(selection: &str, edges: &str) -> BTreeSet<String> {
     let mut tree = Command::new(env!("CARGO"));
     tree.args(["tree", "--locked", "--prefix", "none", "--format", "{p} {f}", "--edges", edges]);
-    let output = tree.args(selection.split(' ')).output().expect("cargo runs");
+    let output = tree.args(selection.split(' ')).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
 }
