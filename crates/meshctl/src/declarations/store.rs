@@ -1,4 +1,4 @@
-//! Declarations in the mesh itself: the stream `MESH_DECLARATIONS`, which keeps the last message of each subject.
+//! Declarations in the mesh itself: the stream `DECLARATIONS`, which keeps the last message of each subject.
 //!
 //! It is no key-value bucket, because an operator may not publish to `$KV.>`. Every operator may publish to `mesh.ctl.>`, no
 //! service may, and no service's name begins with an underscore.
@@ -22,7 +22,7 @@ use crate::contracts::folder::hash;
 use crate::json;
 use crate::output::say;
 
-pub(crate) const STREAM: &str = "MESH_DECLARATIONS";
+pub(crate) const STREAM: &str = "DECLARATIONS";
 const SUBJECTS: &str = "mesh.ctl._declarations";
 /// Set only where the account demands a limit of every stream, since the server reserves that much.
 const BYTES_MAX: u64 = 16 << 20;

@@ -110,7 +110,7 @@ async fn contracts_larger_than_a_message_are_installed_whole_and_replaced_whole(
         world.expect(0, "travel", "streams apply").await;
         assert!(world.json(0, "elsewhere", "contracts schemas hotels.hotel_full").await["description"] == description);
         // The record, and parts of 256 KiB.
-        assert_eq!(ask(&world, "STREAM.INFO.MESH_DECLARATIONS", json!({})).await["state"]["messages"], messages);
+        assert_eq!(ask(&world, "STREAM.INFO.DECLARATIONS", json!({})).await["state"]["messages"], messages);
     }
 }
 
