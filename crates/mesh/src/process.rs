@@ -1,6 +1,7 @@
 //! One running process of a service: everything is configured, connected and checked before anything is spawned.
 
 pub(crate) mod check;
+mod maintenance;
 mod outage;
 mod pools;
 mod stranded;
@@ -23,14 +24,12 @@ use crate::context::ServiceContext;
 use crate::dead_letter::Redriver;
 use crate::delivery::{Delivery, Registry, SqlInbox};
 use crate::failure::describe;
-use crate::janitor::{self, Janitor};
+use crate::janitor;
 use crate::lifecycle::{Check, Lifecycle};
 use crate::mesh::Mesh;
 use crate::ops::{self, Beat};
-use crate::outbox::vacuum;
-use crate::reconcile::{self, Reconciler};
 use crate::relay::Relay;
-use crate::replayer::sandbox;
+use crate::replayer::{Replayer, sandbox};
 use crate::service::{self, Service};
 use crate::telemetry::Telemetry;
 use crate::{control, http, schema, telemetry, upkeep, wake};
@@ -189,7 +188,7 @@ fn spawn(
     }
     lifecycle.spawn_essential("wake", wake::run(Arc::clone(broker), Arc::clone(context), soft.clone()));
     if role != Role::Sandbox {
-        look_after_the_past(config, mesh, broker);
+        maintenance::spawn(config, mesh, broker);
     }
     lifecycle.spawn_essential("outages", pools.outages(config, context).watch(soft.clone()));
     let tables = schema::Tables::of(service.name, &service.migrations);
@@ -210,13 +209,12 @@ fn spawn(
     }
     let inbox = SqlInbox::new(pools.work.clone(), Arc::clone(context));
     let delivery = Delivery::new(inbox, Arc::clone(context), config.process.newer_version_wait).until(soft);
-    let redriver = Redriver::new(pools.work.clone(), service.registry.clone(), delivery.clone());
-    lifecycle.spawn_essential("operations", Arc::clone(&redriver).follow_operations(soft.clone()));
-    lifecycle.spawn_essential("releases", Arc::clone(&redriver).follow_releases(soft.clone()));
-    let answering = mesh.clone();
-    let serve = move |client| control::serve(client, answering.clone(), Arc::clone(&redriver), Arc::clone(&replayer));
-    lifecycle
-        .spawn_essential("control", answer_control(Arc::clone(broker), Arc::clone(context), lifecycle.clone(), serve));
+    spawn_control(
+        mesh,
+        broker,
+        Redriver::new(pools.work.clone(), service.registry.clone(), delivery.clone()),
+        replayer,
+    );
     if role == Role::Sandbox {
         return;
     }
@@ -237,20 +235,13 @@ fn spawn(
     lifecycle.spawn_essential("consumer", consumer.run(soft.clone()));
 }
 
-/// Starts what looks after the past: comparing what was published with the stream and removing what is no longer needed, which
-/// one replica does for all, telling what keeps PostgreSQL from removing dead rows, and ending what its clock has left behind.
-fn look_after_the_past(config: &Config, mesh: &Mesh, broker: &Arc<Broker>) {
-    let (lifecycle, retention) = (mesh.lifecycle(), config.retention);
-    let parts = || (mesh.pool().clone(), Arc::clone(mesh.context()), Arc::clone(broker), lifecycle.soft().clone());
-    let (pool, context, connection, soft) = parts();
-    let settings = reconcile::Settings { every: retention.reconcile_every, kept: retention.outbox_sent };
-    lifecycle.spawn_essential("reconcile", Reconciler::new(pool, context, connection, soft, settings).run());
-    let (pool, context, connection, soft) = parts();
-    lifecycle.spawn_essential("janitor", Janitor::new(pool, context, connection, soft, retention).run());
-    let (pool, context, _, soft) = parts();
-    lifecycle.spawn_essential("vacuum", vacuum::watch(pool, context, soft));
-    let (pool, context, _, soft) = parts();
-    lifecycle.spawn_essential("stranded", stranded::watch(pool, context, soft));
+/// Starts the control endpoints, and the work on dead letters that they ask for.
+fn spawn_control(mesh: &Mesh, broker: &Arc<Broker>, redriver: Arc<Redriver>, replayer: Arc<Replayer<SqlInbox>>) {
+    let (lifecycle, context, answering) = (mesh.lifecycle(), Arc::clone(mesh.context()), mesh.clone());
+    lifecycle.spawn_essential("operations", Arc::clone(&redriver).follow_operations(lifecycle.soft().clone()));
+    lifecycle.spawn_essential("releases", Arc::clone(&redriver).follow_releases(lifecycle.soft().clone()));
+    let serve = move |client| control::serve(client, answering.clone(), Arc::clone(&redriver), Arc::clone(&replayer));
+    lifecycle.spawn_essential("control", answer_control(Arc::clone(broker), context, lifecycle.clone(), serve));
 }
 
 /// Answers control requests over whatever client is in use.

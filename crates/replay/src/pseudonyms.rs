@@ -73,7 +73,7 @@ impl Pseudonyms {
                 (b'{' | b'[', Some(depth)) => Some(depth + 1),
                 (b'}' | b']', Some(depth)) => depth.checked_sub(1),
                 (b',', Some(0)) => None,
-                (b'"', Some(_)) if !is_name => {
+                (b'"', Some(depth)) if depth == 0 || !is_name => {
                     let value = unquoted(token);
                     let pseudonym = self.of(&value);
                     out.extend(serde_json::Value::from(pseudonym.as_str()).to_string().bytes());

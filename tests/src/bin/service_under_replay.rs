@@ -15,7 +15,7 @@ const UNLUCKY: i64 = 1_313;
 #[tokio::main]
 async fn main() -> ExitCode {
     let build = std::env::var("BUILD").unwrap_or_default();
-    let payments = Service::new("payments", "buggy", sqlx::migrate!("../migrations/payments"))
+    let payments = Service::new("payments", env!("CARGO_PKG_VERSION"), sqlx::migrate!("../migrations/payments"))
         .routes(payments::http::routes())
         .replay(payments::replay::Balances);
     let charges = |service: Service| service.subscribe(ChargeCustomer);

@@ -55,8 +55,11 @@ pub(super) fn parse<T: DeserializeOwned>(line: &[u8], number: usize) -> Result<T
     if !line.trim_ascii_start().starts_with(b"{") {
         return Err(at(number, "it is not JSON, or not an object"));
     }
+    // A line that ends in the middle of a number is a syntax error to serde.
+    let stops_early =
+        |error: &serde_json::Error| error.is_eof() || (error.column() >= line.len() && !line.ends_with(b"}"));
     serde_json::from_slice(line).map_err(|error| match error.classify() {
-        serde_json::error::Category::Eof => at(number, "it is cut short in the middle of its JSON"),
+        _ if stops_early(&error) => at(number, "it is cut short in the middle of its JSON"),
         serde_json::error::Category::Data => at(number, without_position(&error)),
         _ => at(number, format!("it is not JSON: {} in column {}", without_position(&error), error.column())),
     })

@@ -81,7 +81,7 @@ fn each_mistake_is_named_with_its_line() {
     let cases = [
         ("mesh-capture/1", "mesh-capture/2", "line 1: the format \"mesh-capture/2\" is unknown"),
         ("{\"kind\":\"state\"", "state", "line 2: it is not JSON"),
-        ("\"free\":3", "\"free\":3,", "line 2: it is not JSON: trailing comma"),
+        ("\"free\":3", "\"free\":3,", "line 2: it is not JSON: key must be a string"),
         ("\"free\":3", long.as_str(), "line 2: it is longer than the limit of 1 MiB"),
         ("\"kind\":\"delivery\"", "\"kind\":\"letter\"", "line 4: unknown variant `letter`"),
         ("\"subscriber\"", "\"subscribr\"", "line 4: unknown field `subscribr`"),
