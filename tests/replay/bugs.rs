@@ -36,7 +36,7 @@ fn a_refund_that_is_forgotten_is_named_before_what_follows_from_it() {
 fn a_subscriber_that_depends_on_the_order_of_two_events_is_caught_by_reordering_and_again_by_the_seed() {
     let (project, file) = (Project::with_bug("no-tombstone"), flow("cancelled_in_flight"));
     project.expect(0, &["replay", &file]);
-    let report = project.json(1, &["replay", &file, "--mutate", "reorder", "--seed", "1", "--times", "8"]);
+    let report = project.json(1, &["replay", &file, "--mutate", "reorder", "--seed", "1", "--times", "6"]);
     let failed = &report["files"][0]["failed_runs"][0];
     assert_eq!(failed["problems"][0], "payments owes RefundIssued, because of PaymentProcessed and OrderCancelled");
 

@@ -26,7 +26,8 @@ fn every_capture_replays_the_same_and_the_contracts_read_it() {
 #[test]
 fn a_race_ends_the_same_twenty_times_because_the_file_says_who_won() {
     let (project, file) = (Project::shop(), flow("cancelled_before_confirmation"));
-    assert!(project.expect(0, &["replay", &file, "--times", "20"]).contains("the same in 20 of 20 runs"));
+    let printed = project.expect(0, &["replay", &file, "--times", "20"]);
+    assert!(printed.ends_with("the same in 20 of 20 runs\n"), "{printed}");
 
     let without_turns = |line: &str| {
         let mut line: Value = serde_json::from_str(line).unwrap();

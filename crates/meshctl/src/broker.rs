@@ -118,6 +118,11 @@ impl Broker {
     /// # Errors
     /// A usage error for unreadable credentials and for an address that cannot be used; unreachable when no server lets us in.
     pub async fn connect(target: &Target, user: &str) -> anyhow::Result<Self> {
+        Self::connect_with(target, user, || say("the connection to NATS is lost, and is tried again")).await
+    }
+
+    /// The same, and `on_loss` is called whenever the connection is lost.
+    pub(crate) async fn connect_with(target: &Target, user: &str, on_loss: fn()) -> anyhow::Result<Self> {
         let refusals = broadcast::Sender::new(REFUSALS_KEPT);
         let report = refusals.clone();
         let api =
@@ -139,7 +144,7 @@ impl Broker {
                         let _ = report.send(error.to_string());
                     }
                     // Who follows the facts would wait without a word, for a port that is not forwarded any more for instance.
-                    Event::Disconnected => say("the connection to NATS is lost, and is tried again"),
+                    Event::Disconnected => on_loss(),
                     _ => {}
                 }
                 std::future::ready(())

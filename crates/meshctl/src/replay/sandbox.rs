@@ -111,7 +111,9 @@ impl Servers {
         let injector = NatsUser::new(INJECTOR).publish(["evt.>"]).subscribe(["_INBOX.>"]);
         let users = nats_users(&self.declaration.users).into_iter().chain([injector]);
         let nats = Nats::start(NatsOptions::new().default_sync().users(users).tokens()).await?;
-        let operator = Broker::connect(&Target::of_run(record(&nats, &[])?, "the sandbox"), OPERATOR).await?;
+        // The server is ours, and its end is no news.
+        let operator =
+            Broker::connect_with(&Target::of_run(record(&nats, &[])?, "the sandbox"), OPERATOR, || ()).await?;
         let applied = streams::apply(&operator, &self.declaration).await.context("cannot apply nats/")?;
         anyhow::ensure!(applied.applied, "the streams cannot become what nats/ declares:\n{applied}");
         let replicas = try_join_all(self.launches.iter().map(|launch| self.begin(launch, &nats))).await?;

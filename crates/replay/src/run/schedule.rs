@@ -23,6 +23,9 @@ pub(super) struct Schedule<'a> {
     repeats: Vec<Step>,
     /// Steps until a service is killed.
     crash_in: Option<usize>,
+    /// Whether reordering mostly takes the newest step. Even choices rarely let an event overtake one that is several steps
+    /// older, and that is where subscribers go wrong.
+    is_overtaking: bool,
 }
 
 impl<'a> Schedule<'a> {
@@ -33,6 +36,7 @@ impl<'a> Schedule<'a> {
         let mut queues = plan::queues(captured, services, &options.actions);
         let stepped = queues.iter().flatten().filter(|step| step.action != Action::Inject).count();
         let crash_in = (crash && stepped > 0).then(|| random.usize(..stepped));
+        let is_overtaking = random.bool();
         if reorder {
             queues.iter_mut().for_each(|queue| queue.retain(|step| step.action != Action::Deliver));
         }
@@ -42,7 +46,18 @@ impl<'a> Schedule<'a> {
             let ending = |step: &Step| captured.delivery(&step.service, &step.name, step.event).map(|it| it.ending);
             queues.iter_mut().for_each(|queue| queue.retain(|step| ending(step) != Some(Ending::Pending)));
         }
-        Self { captured, services, mutations, random, queues, known, open: Vec::new(), repeats: Vec::new(), crash_in }
+        Self {
+            captured,
+            services,
+            mutations,
+            random,
+            queues,
+            known,
+            open: Vec::new(),
+            repeats: Vec::new(),
+            crash_in,
+            is_overtaking,
+        }
     }
 
     /// Takes note of an event that was just published.
@@ -91,7 +106,8 @@ impl<'a> Schedule<'a> {
         let redo =
             redo.filter(|queue| self.queues[*queue].front().is_some_and(|step| self.is_possible(step, replayed)));
         let choices = self.open.len() + usize::from(redo.is_some());
-        let chosen = (choices > 0).then(|| self.random.usize(..choices))?;
+        let newest = choices.checked_sub(1)?;
+        let chosen = if self.is_overtaking && self.random.u8(..10) > 0 { newest } else { self.random.usize(..choices) };
         if chosen < self.open.len() { Some(self.open.remove(chosen)) } else { self.queues[redo?].pop_front() }
     }
 
