@@ -122,7 +122,7 @@ async fn a_new_project_runs_grows_and_is_joined_by_a_second_one() {
     let parent = tempfile::tempdir().unwrap();
     let travel = Project::init(parent.path(), "travel", "");
     if std::env::var_os("BLESS").is_some() {
-        return record(&travel, parent.path()).await;
+        record(&travel, parent.path()).await;
     }
     the_example_works_as_it_comes(&travel);
     grow(&travel);
@@ -146,7 +146,7 @@ async fn record(travel: &Project, parent: &Path) {
     let described = json!([describe("flights"), describe("trips")]);
     fs::write(templates.join("described.json"), format!("{described:#}\n")).unwrap();
 
-    let run = Run::start(travel, &parent.join("state"));
+    let run = Run::start(travel, &parent.join("recorded"));
     let trip = run.trip("XY200", "trips.trip_cancelled").await;
     travel.run(0, &format!("meshctl capture {trip} --output captured.jsonl --state-dir {}", run.state));
     fs::create_dir_all(templates.join("flows")).unwrap();
@@ -178,7 +178,7 @@ fn grow(travel: &Project) {
     assert!(travel.run(1, "meshctl sync --check").contains("differs contracts/catalogue/trips.json"));
     travel.run(0, "meshctl sync --no-build");
     let tests = travel.run(0, "cargo test");
-    for test in ["confirm_trip::tests::it_conforms", "book_flight_conforms", "a_trip_without_a_flight_is_cancelled"] {
+    for test in ["confirm_trip::tests::it_conforms", "book_flight_conforms", "the_captured_flow_replays"] {
         assert!(tests.contains(&format!("{test} ... ok")), "{tests}");
     }
 }

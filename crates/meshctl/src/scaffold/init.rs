@@ -108,6 +108,7 @@ impl Init {
 fn example(changes: &mut Changes, project: &str) -> (&'static str, String) {
     for (path, text) in travel![
         "events/src/lib.rs",
+        "flows/sold_out.jsonl",
         "services/flights/migrations/0001_flight.sql",
         "services/flights/src/book_flight.rs",
         "services/flights/src/main.rs",

@@ -38,3 +38,10 @@ async fn a_flight_of_180_seats_is_not_overbooked() {
 async fn book_flight_conforms() {
     conformance("book-flight", &DECLARED, bed, &[trip(1, 2), trip(2, 200)]).await.unwrap();
 }
+
+/// A flow that `meshctl capture` took from a running mesh. The service has to publish today what it published then.
+#[tokio::test]
+async fn the_captured_flow_replays() {
+    let (_database, bed) = bed().await;
+    bed.replay("../../flows/sold_out.jsonl").await.unwrap();
+}
