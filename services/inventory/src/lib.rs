@@ -31,8 +31,6 @@ pub fn service() -> Service {
         .replay(replay::Levels)
 }
 
-#[cfg(test)]
-mod testing;
 /// What the runtime ends with when it cannot be configured.
 const USAGE: u8 = 2;
 
@@ -45,5 +43,7 @@ pub async fn run() -> ExitCode {
     service().main().await
 }
 
+#[cfg(test)]
+mod testing;
 #[cfg(test)]
 mod tests;

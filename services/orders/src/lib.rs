@@ -48,8 +48,6 @@ pub fn service(settings: Settings) -> Service {
         .replay(replay::Requests(settings))
 }
 
-#[cfg(test)]
-mod testing;
 /// What the runtime ends with when it cannot be configured.
 const USAGE: u8 = 2;
 
@@ -64,5 +62,7 @@ pub async fn run() -> ExitCode {
     }
 }
 
+#[cfg(test)]
+mod testing;
 #[cfg(test)]
 mod tests;

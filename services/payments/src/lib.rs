@@ -33,8 +33,6 @@ pub fn service() -> Service {
         .replay(replay::Balances)
 }
 
-#[cfg(test)]
-mod testing;
 /// What the runtime ends with when it cannot be configured.
 const USAGE: u8 = 2;
 
@@ -47,5 +45,7 @@ pub async fn run() -> ExitCode {
     service().main().await
 }
 
+#[cfg(test)]
+mod testing;
 #[cfg(test)]
 mod tests;
