@@ -410,5 +410,6 @@ async fn nothing_runs_where_nothing_was_started() {
     let bench = Bench::new();
     bench.expect(0, &["dev", "stop"]);
     bench.expect(3, &["streams", "plan"]);
-    bench.expect(2, &["flows", "show", "not-an-id"]);
+    bench.expect(2, &["flows", "show"]);
+    bench.expect(3, &["flows", "show", "BK-1"]);
 }
