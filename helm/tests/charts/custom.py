@@ -47,6 +47,7 @@ class StreamSpec(BaseModel):
     republish: Republish | None = None
     retention: Literal["limits", "interest", "workqueue"]
     storage: Literal["file", "memory"]
+    subjectDeleteMarkerTtl: str = ""
     subjects: list[str]
 
 
