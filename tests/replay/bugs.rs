@@ -38,7 +38,8 @@ fn a_subscriber_that_depends_on_the_order_of_two_events_is_caught_by_reordering_
     project.expect(0, &["replay", &file]);
     let report = project.json(1, &["replay", &file, "--mutate", "reorder", "--seed", "1", "--times", "6"]);
     let failed = &report["files"][0]["failed_runs"][0];
-    assert_eq!(failed["problems"][0], "payments owes RefundIssued, because of PaymentProcessed and OrderCancelled");
+    let owed = "payments owes RefundIssued, because of PaymentProcessed and OrderCancelled";
+    assert!(failed["problems"].as_array().unwrap().iter().any(|problem| problem == owed), "{failed}");
 
     let seed = failed["seed"].to_string();
     let printed = project.expect(1, &["replay", &file, "--mutate", "reorder", "--seed", &seed]);

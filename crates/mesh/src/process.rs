@@ -209,12 +209,8 @@ fn spawn(
     }
     let inbox = SqlInbox::new(pools.work.clone(), Arc::clone(context));
     let delivery = Delivery::new(inbox, Arc::clone(context), config.process.newer_version_wait).until(soft);
-    spawn_control(
-        mesh,
-        broker,
-        Redriver::new(pools.work.clone(), service.registry.clone(), delivery.clone()),
-        replayer,
-    );
+    let redriver = Redriver::new(pools.work.clone(), service.registry.clone(), delivery.clone());
+    spawn_control(mesh, broker, redriver, replayer);
     if role == Role::Sandbox {
         return;
     }

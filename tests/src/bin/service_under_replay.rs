@@ -27,7 +27,8 @@ async fn main() -> ExitCode {
         "wrong-refund" => charges(payments).subscribe(WrongRefund).subscribe(RefundCancelledOrder),
         "forgotten-refund" => charges(payments).subscribe(ForgottenRefund).subscribe(RefundCancelledOrder),
         "removed-refund" => charges(payments).subscribe(RefundCancelledOrder),
-        "no-tombstone" => charges(payments).subscribe(RefundFailedOrder).subscribe(NoTombstone),
+        // Without `RefundFailedOrder`, which makes up for the bug whenever inventory gets the cancellation first.
+        "no-tombstone" => charges(payments).subscribe(NoTombstone),
         _ => return ExitCode::from(2),
     };
     service.main().await
