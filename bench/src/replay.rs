@@ -18,8 +18,8 @@ use crate::shop::{GOODS, Shop};
 
 /// Messages of an atomic batch: the server's limit.
 const BATCH: u64 = 1_000;
-/// Orders a second: as fast as the shop takes them.
-const RATE: f64 = 1_000.0;
+/// Orders a second: few enough that even a debug build of the shop refuses none.
+const RATE: f64 = 70.0;
 /// Precedes the most memory that a command held, on the last line of its standard error.
 const PEAK: &str = "peak MiB ";
 
