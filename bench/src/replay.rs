@@ -18,7 +18,7 @@ use crate::shop::{GOODS, Shop};
 
 /// Messages of an atomic batch: the server's limit.
 const BATCH: u64 = 1_000;
-/// Orders a second: few enough that even a debug build of the shop refuses none.
+/// Orders a second: well below what the shop takes, since one refused order ends the benchmark.
 const RATE: f64 = 70.0;
 /// Precedes the most memory that a command held, on the last line of its standard error.
 const PEAK: &str = "peak MiB ";
