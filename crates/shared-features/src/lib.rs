@@ -25,5 +25,6 @@ use sha2 as _;
 use simdutf8 as _;
 use tokio_util as _;
 use tracing_subscriber as _;
+use utoipa as _;
 use uuid as _;
 use zerocopy as _;
