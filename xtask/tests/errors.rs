@@ -110,20 +110,20 @@ fn every_error_of_the_code_is_told_somewhere() {
 #[test]
 fn the_tables_of_the_page_are_those_of_the_code() {
     let verdict = "crates/mesh/src/delivery/verdict.rs";
-    same("reason for giving up", &arms(verdict, "DeadReason", "code"), &rows("### `dead`: waits for a person"));
-    same("reason for parking", &arms(verdict, "ParkReason", "code"), &rows("### `parked`: waits for something"));
+    same("reason for giving up", &arms(verdict, "DeadReason", "code"), &rows("### Dead"));
+    same("reason for parking", &arms(verdict, "ParkReason", "code"), &rows("### Parked"));
 
     let mut unreadable = arms("crates/envelope/src/decode.rs", "DecodeError", "reason");
     unreadable.extend(arms("crates/envelope/src/profile.rs", "ProfileError", "reason"));
     unreadable.extend(sources("crates/mesh/src").iter().flat_map(|file| undecodable(&source(file))));
-    same("unreadable message", &unreadable, &rows("### `parked`: cannot be read"));
+    same("unreadable message", &unreadable, &rows("### Parked as undecodable"));
 
     let findings =
         variants("crates/meshctl/src/doctor/finding.rs", "Finding").iter().map(|name| snake_case(name)).collect();
-    same("finding", &findings, &rows("## What `meshctl doctor` finds"));
+    same("finding", &findings, &rows("## Findings of `meshctl doctor`"));
 
     let kinds = arms("crates/mesh/src/http/problem/kind.rs", "Kind", "slug");
-    same("problem type", &kinds, &rows("## What an HTTP request is refused with"));
+    same("problem type", &kinds, &rows("## HTTP errors"));
 }
 
 /// Their members are compared in `crates/mesh/src/ops/tests.rs`.
