@@ -17,8 +17,8 @@ const TEXTBOOK_TIME: Duration = Duration::from_secs(10);
 
 /// Drains `rows` facts, `runs` times after one that warms up.
 pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usize) -> anyhow::Result<()> {
-    let mut relay = Series::new("relay, facts/s");
-    let mut textbook = Series::new("textbook poller, facts/s");
+    let mut relay = Series::new("relay, events/s");
+    let mut textbook = Series::new("textbook poller, events/s");
     for run in 0..=runs {
         eprintln!("P3 run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
         let rig = Rig::start(Sync::Always).await?;

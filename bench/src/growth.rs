@@ -57,9 +57,9 @@ pub(crate) async fn against_size(report: &mut Report, runs: usize) -> anyhow::Re
         memory: Series::new(format!("{name}, most memory, MiB")),
     };
     let mut backlogs = [
-        size(Table::Outbox, 10_000, "backlog of 10,000", "facts"),
-        size(Table::Outbox, 100_000, "backlog of 100,000", "facts"),
-        size(Table::Outbox, 1_000_000, "backlog of 1,000,000", "facts"),
+        size(Table::Outbox, 10_000, "backlog of 10,000", "events"),
+        size(Table::Outbox, 100_000, "backlog of 100,000", "events"),
+        size(Table::Outbox, 1_000_000, "backlog of 1,000,000", "events"),
     ];
     let mut inboxes = [
         size(Table::Inbox, 100_000, "inbox of 100,000 rows", "messages"),

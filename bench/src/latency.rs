@@ -38,7 +38,7 @@ pub(crate) async fn commit_to_stored(report: &mut Report, runs: usize) -> anyhow
                 p99.push(histogram.value_at_quantile(0.99) as f64 / 1_000.0);
             }
         }
-        report.section(&format!("P4 {}: commit to stored at {RATE} facts/s", sync.label()));
+        report.section(&format!("P4 {}: commit to stored at {RATE} events/s", sync.label()));
         report.value(&p50, Goal::Under(p50_goal));
         report.value(&p99, Goal::Under(p99_goal));
     }

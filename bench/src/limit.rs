@@ -25,11 +25,11 @@ pub(crate) async fn against_bare(
     sync: Sync,
 ) -> anyhow::Result<()> {
     let (name, servers) = title(copies, sync);
-    let mut relay = Series::new("relay, facts/s");
+    let mut relay = Series::new("relay, events/s");
     let mut batched = Series::new("bare client, atomic batches of 1000, messages/s");
     let mut pipelined = Series::new("bare client, pipelined singles, messages/s");
     let mut moved = Series::new("bare move of rows, rows/s");
-    let mut allowed = Series::new("bare batches and moves with all cores busy, facts/s");
+    let mut allowed = Series::new("bare batches and moves with all cores busy, events/s");
     let mut costs = Costs::new();
     for run in 0..=runs {
         eprintln!("{name} run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
@@ -79,7 +79,7 @@ struct Costs(Vec<Series>);
 impl Costs {
     fn new() -> Self {
         let names = Shares::NAMES.into_iter().chain(["a bare publish in a batch", "a bare move"]);
-        let cores = names.map(|name| format!("time of a core for a fact: {name}, us"));
+        let cores = names.map(|name| format!("time of a core for an event: {name}, us"));
         let server = Occupancy::NAMES.map(|state| format!("under the relay, nats-server {state}, % of the time"));
         Self(cores.chain(server).map(Series::new).collect())
     }

@@ -38,7 +38,7 @@ struct Measured {
 pub(crate) async fn against_peers(report: &mut Report, runs: usize, rows: usize) -> anyhow::Result<()> {
     let facts = rows.min(FACTS_MOST);
     let installed = Installed::prepare().await?;
-    let mut relay = Series::new("relay, facts/s");
+    let mut relay = Series::new("relay, events/s");
     let names = PEERS.iter().map(|peer| peer.name).chain(["textbook poller in Rust"]);
     let mut measured: Vec<Measured> = names.map(Measured::of).collect();
     for run in 0..=runs {
@@ -55,7 +55,7 @@ pub(crate) async fn against_peers(report: &mut Report, runs: usize, rows: usize)
             measured.iter_mut().zip(drained).for_each(|(measured, drained)| measured.push(&drained));
         }
     }
-    report.section(&format!("P9: relay against peers, {facts} facts, same PostgreSQL and nats-server, sync always"));
+    report.section(&format!("P9: relay against peers, {facts} events, same PostgreSQL and nats-server, sync always"));
     for Measured { name, rate, .. } in &measured {
         report.ratio(&format!("relay / {name}"), &relay, rate, Goal::AtLeast(1.0));
     }
@@ -69,7 +69,7 @@ pub(crate) async fn against_peers(report: &mut Report, runs: usize, rows: usize)
 
 impl Measured {
     fn of(name: &'static str) -> Self {
-        let (rate, reordered) = (format!("{name}, facts/s"), format!("{name}, out of order"));
+        let (rate, reordered) = (format!("{name}, events/s"), format!("{name}, out of order"));
         Self { name, rate: Series::new(rate), reordered: Series::new(reordered) }
     }
 

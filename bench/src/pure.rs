@@ -26,7 +26,7 @@ pub(crate) fn measured(report: &mut Report) -> anyhow::Result<()> {
     // Cargo puts it into a folder of its profile, beside which criterion has its own.
     let target = program.ancestors().nth(2).context("this program lies in no target folder")?;
     let benchmarks = read(&target.join("criterion"))?;
-    report.section("Pure: what happens to a fact where no server is involved, a sample for each run");
+    report.section("Pure: what happens to an event where no server is involved, a sample for each run");
     for (name, samples) in benchmarks {
         let mut series = Series::new(format!("{name}, ns"));
         samples.into_iter().for_each(|sample| series.push(sample));

@@ -12,8 +12,8 @@ const BEFORE: usize = 50_000;
 
 /// Drains `rows` facts with and without a held snapshot, `runs` times after one that warms up.
 pub(crate) async fn held(report: &mut Report, runs: usize, rows: usize) -> anyhow::Result<()> {
-    let mut free = Series::new("relay, facts/s");
-    let mut held = Series::new("relay with a held snapshot, facts/s");
+    let mut free = Series::new("relay, events/s");
+    let mut held = Series::new("relay with a held snapshot, events/s");
     for run in 0..=runs {
         eprintln!("P7 run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
         let without = one(rows, false).await?;

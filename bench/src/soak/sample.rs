@@ -94,7 +94,7 @@ impl Kind {
             Self::Memory | Self::HotTables | Self::History => "MiB",
             Self::DeadRows => "rows",
             Self::Connections => "connections",
-            Self::Waiting => "facts",
+            Self::Waiting => "events",
             Self::Open => "orders",
         }
     }
@@ -106,7 +106,7 @@ impl Kind {
             Self::History => "tables of what has happened",
             Self::DeadRows => "dead rows",
             Self::Connections => "connections",
-            Self::Waiting => "unpublished facts",
+            Self::Waiting => "unpublished events",
             Self::Open => "orders without an end",
         }
     }
