@@ -14,7 +14,7 @@ fn hadolint_finds_nothing() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
-/// M11: Kubernetes cannot tell that a user with a name is not root, and there is no shell to start anything with.
+/// Kubernetes cannot tell that a user with a name is not root, and there is no shell to start anything with.
 #[test]
 fn the_image_is_one_program_and_a_user_by_number() {
     let file = read("Dockerfile").unwrap();

@@ -1,4 +1,4 @@
-//! What the charts promise, one test for each promise. R1 to R45 are complaints about charts of others that ours must not earn.
+//! The charts' guarantees, one test for each. Many guard against mistakes that are common in other charts.
 
 #![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a helper of a test fails the test")]
 

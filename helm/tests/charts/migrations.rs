@@ -27,7 +27,7 @@ fn disabled_migrations_are_not_there() {
     assert!(rendering.manifest.of("Job").is_empty());
 }
 
-/// R1, R2, R4, M1: before the first install nothing of the release exists, and after it pods may wait for the hook.
+/// Before the first install nothing of the release exists, and after it pods may wait for the hook.
 #[test]
 fn a_hook_comes_before_and_uses_nothing_of_the_release() {
     let rendering = service(&["migrations.mode=hook", "database.tls.caSecret=ca"]);
@@ -61,7 +61,7 @@ fn referenced(pod: &Value) -> Vec<String> {
     }
 }
 
-/// R3: the hook would wait for a database that comes after it.
+/// The hook would wait for a database that comes after it.
 #[test]
 fn a_hook_and_a_database_of_the_same_release_are_refused() {
     let trial = Values::new().file("helm/examples/values-shop-trial.yaml").set("orders.migrations.mode=hook");
@@ -69,7 +69,7 @@ fn a_hook_and_a_database_of_the_same_release_are_refused() {
     assert!(said.contains("would wait for ever: use initContainer"), "{said}");
 }
 
-/// R5, R6, R39, M6: a pod of a Job cannot be changed, a Job that vanishes looks like drift, an endless one blocks Helm.
+/// A pod of a Job cannot be changed, a Job that vanishes looks like drift, an endless one blocks Helm.
 #[test]
 fn jobs_can_be_upgraded_and_end() {
     for (title, rendering) in rendered() {
@@ -147,7 +147,7 @@ fn only_migrate_connects_as_the_owner() {
     assert!(variable("serve").is_null());
 }
 
-/// R41: behind a pooler, the relay goes by it.
+/// Behind a pooler, the relay goes by it.
 #[test]
 fn the_relay_may_have_an_address_of_its_own() {
     let own = ["database.relay.existingSecret=direct", "database.relay.urlKey=url"];

@@ -60,7 +60,7 @@ fn a_resource_says_what_is_declared() {
     assert_eq!(spec(&team, "Consumer", "loyalty"), expected);
 }
 
-/// R27: who takes a release away, or a resource, means neither the facts nor the positions in them.
+/// Who takes a release away, or a resource, means neither the facts nor the positions in them.
 #[test]
 fn nothing_is_deleted_with_a_resource() {
     let manifest = helm().template("mesh", &values()).unwrap().manifest;
@@ -74,7 +74,7 @@ fn nothing_is_deleted_with_a_resource() {
 fn what_nack_cannot_do_is_refused() {
     let said = |values: &Values| helm().template("mesh", values).map(drop).unwrap_err();
     let absent = said(&Values::new().set("nats.url=nats://nats:4222").set("provisioning.mode=nack"));
-    // R26: without its loop the controller does not mend what was changed behind its back.
+    // Without its loop the controller does not mend what was changed behind its back.
     assert!(absent.contains("install its chart first, with jetstream.controlLoop=true"), "{absent}");
     let unknown = values()
         .set("provisioning.consumers.loyalty.filter_subjects={evt.a.b.v1.*}")

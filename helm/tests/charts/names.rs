@@ -89,7 +89,7 @@ fn every_argument_is_a_command_that_exists() {
     }
 }
 
-/// R34: names and labels have limits, and what is cut must not become the same.
+/// Names and labels have limits, and what is cut must not become the same.
 #[test]
 fn the_longest_release_has_valid_and_distinct_names() {
     let longest = "a".repeat(53);

@@ -15,7 +15,7 @@ fn there_is_no_policy_unless_it_is_wanted() {
     assert!(service(&[]).manifest.of("NetworkPolicy").is_empty());
 }
 
-/// R31: a policy that forgets names, metrics or a server turns a service off.
+/// A policy that forgets names, metrics or a server turns a service off.
 #[test]
 fn a_policy_leaves_open_all_that_the_service_needs() {
     let rendering = service(&[
@@ -39,7 +39,7 @@ fn a_policy_leaves_open_all_that_the_service_needs() {
     assert_eq!(serving["from"], json!([{ "podSelector": {} }]));
 }
 
-/// R31: with a pooler there are two databases to reach, and a migration that comes before everything has its own way.
+/// With a pooler there are two databases to reach, and a migration that comes before everything has its own way.
 #[test]
 fn the_server_behind_a_pooler_can_be_reached_and_so_can_both_from_the_hook() {
     let rendering = service(&[
@@ -65,7 +65,7 @@ fn selects(policy: &Object, labels: &Value) -> bool {
     selected.iter().all(|(label, value)| labels[label] == *value)
 }
 
-/// R31: where a namespace denies everything, whatever runs once needs a way out as well.
+/// Where a namespace denies everything, whatever runs once needs a way out as well.
 #[test]
 fn what_runs_once_reaches_what_it_needs_and_nothing_else() {
     let (of_service, of_mesh) = (service(&["networkPolicy.enabled=true"]), mesh(&["networkPolicy.enabled=true"]));
@@ -84,7 +84,7 @@ fn what_runs_once_reaches_what_it_needs_and_nothing_else() {
     check(&of_mesh, "shop-mesh-provisioning", provisioning.at("/spec/template/metadata/labels"), &[(4222, "TCP")]);
 }
 
-/// R31: a policy sees the port of the pod that resolves names, not that of the Service before it.
+/// A policy sees the port of the pod that resolves names, not that of the Service before it.
 #[test]
 fn names_can_be_resolved_where_dns_has_ports_of_its_own() {
     let set = ["networkPolicy.enabled=true", "networkPolicy.dns.ports={5353,8053}"];
@@ -106,7 +106,7 @@ fn what_is_not_used_is_not_left_open() {
     assert_eq!(egress, [(53, "UDP"), (53, "TCP"), (4222, "TCP")]);
 }
 
-/// R30: Prometheus selects by labels that everybody chooses otherwise.
+/// Prometheus selects by labels that everybody chooses otherwise.
 #[test]
 fn labels_and_namespace_of_monitoring_objects_can_be_chosen() {
     let rendering = service(&[

@@ -30,7 +30,7 @@ fn a_packed_chart_renders_what_the_folder_renders() {
     }
 }
 
-/// M13: a dependency that has to be fetched makes a chart useless where there is no network.
+/// A dependency that has to be fetched makes a chart useless where there is no network.
 #[test]
 fn every_dependency_is_in_the_repository() {
     for name in CHARTS {
@@ -69,7 +69,7 @@ fn a_chart_that_has_lost_the_declaration_is_refused() {
     assert!(link.contains("mesh: files/nats/stream.json is missing"), "{link}");
 }
 
-/// M14: who works with `helm dependency update` gets the same chart.
+/// Who works with `helm dependency update` gets the same chart.
 #[test]
 fn updating_the_dependencies_changes_nothing() {
     let copy = copied();
@@ -85,7 +85,7 @@ fn updating_the_dependencies_changes_nothing() {
     }
 }
 
-/// R43: a chart whose default image is another version than the chart was written for.
+/// A chart whose default image is another version than the chart was written for.
 #[test]
 fn charts_programs_and_images_have_one_version() {
     let manifest = read("Cargo.toml").unwrap();

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{mesh, rendered, service};
 
-/// R23: namespaces that enforce the standard `restricted` refuse one forgotten container.
+/// Namespaces that enforce the standard `restricted` refuse one forgotten container.
 #[test]
 fn every_container_passes_the_restricted_standard() {
     for (title, rendering) in rendered() {
@@ -27,7 +27,7 @@ fn every_container_passes_the_restricted_standard() {
     }
 }
 
-/// R40: Kubernetes makes variables of the Services of a namespace, which look like somebody's configuration.
+/// Kubernetes makes variables of the Services of a namespace, which look like somebody's configuration.
 #[test]
 fn no_pod_gets_the_variables_of_services_or_a_token() {
     for (title, rendering) in rendered() {
@@ -38,7 +38,7 @@ fn no_pod_gets_the_variables_of_services_or_a_token() {
     }
 }
 
-/// R17: the image has no shell and nothing but the program, so whatever is executed cannot be.
+/// The image has no shell and nothing but the program, so whatever is executed cannot be.
 #[test]
 fn nothing_is_executed_in_a_container_and_no_command_replaces_the_program() {
     for (title, rendering) in rendered() {
@@ -77,7 +77,7 @@ fn a_key_of_the_security_context_can_be_left_out() {
     assert_eq!(security["runAsNonRoot"], true);
 }
 
-/// R33: a test in an image of others cannot be mirrored.
+/// A test in an image of others cannot be mirrored.
 #[test]
 fn the_test_runs_the_image_of_the_service() {
     for (title, rendering) in rendered() {
@@ -123,7 +123,7 @@ fn the_test_asks_as_the_service_and_changes_nothing() {
     }
 }
 
-/// R20: a liveness that depends on NATS or the database restarts every pod in an outage of either.
+/// A liveness that depends on NATS or the database restarts every pod in an outage of either.
 #[test]
 fn liveness_asks_the_process_and_readiness_what_it_depends_on() {
     let rendering = service(&["relay.mode=deployment"]);

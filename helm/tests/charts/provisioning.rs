@@ -170,7 +170,7 @@ fn nothing_is_applied_where_somebody_else_does_it() {
     assert!(rendering.manifest.of("Job").is_empty() && rendering.manifest.of("ConfigMap").is_empty());
 }
 
-/// R32: another declaration is another Job; a ConfigMap alone would be read by nobody.
+/// Another declaration is another Job; a ConfigMap alone would be read by nobody.
 #[test]
 fn a_changed_declaration_is_applied() {
     let name = |set: &[&str]| mesh(set).manifest.of("Job")[0].name().to_owned();
@@ -178,7 +178,7 @@ fn a_changed_declaration_is_applied() {
     assert_ne!(name(&[]), name(&["provisioning.maxAgeDays=30"]));
 }
 
-/// R21, R36: the servers for a trial.
+/// The servers for a trial.
 #[test]
 fn the_servers_for_a_trial_start_by_themselves_and_restart_on_a_change() {
     let values = Values::new().set("global.devStack.enabled=true");

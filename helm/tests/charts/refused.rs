@@ -11,7 +11,7 @@ fn says(set: &[&str], words: &[&str]) {
     }
 }
 
-/// R29: a misspelt key is silently nothing.
+/// A misspelt key is silently nothing.
 #[test]
 fn unknown_keys_are_refused_by_both_helms() {
     let cases = [

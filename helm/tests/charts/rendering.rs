@@ -69,7 +69,7 @@ fn both_helms_render_the_same_objects() {
     }
 }
 
-/// R13, R45: what is drawn anew at each rendering changes passwords and never comes to rest.
+/// What is drawn anew at each rendering changes passwords and never comes to rest.
 #[test]
 fn rendering_twice_gives_the_same_bytes() {
     for (chart, name, values) in cases() {
@@ -132,7 +132,7 @@ fn every_operator_knows_every_member_of_its_resources() {
     assert_eq!(said.matches("spec.misspelt is not known").count(), resources.len(), "{said}");
 }
 
-/// R28: charts are put into others, whose `global` they have to bear.
+/// Charts are put into others, whose `global` they have to bear.
 #[test]
 fn a_chart_bears_the_globals_of_others() {
     for (chart, _, values) in cases() {
@@ -140,7 +140,7 @@ fn a_chart_bears_the_globals_of_others() {
     }
 }
 
-/// R37, R38: what others host may vanish, and CRDs in a chart are never upgraded.
+/// What others host may vanish, and CRDs in a chart are never upgraded.
 #[test]
 fn nothing_of_others_is_rendered_by_default_and_no_crd_is_shipped() {
     for (title, rendering) in super::rendered().filter(|(title, _)| title != "shop, trial") {
@@ -164,7 +164,7 @@ fn the_values_for_the_official_chart_of_nats_keep_what_is_acknowledged() {
     let values: serde_json::Value = serde_saphyr::from_str(&text).unwrap();
     assert_eq!(values.pointer("/config/jetstream/merge/sync_interval").unwrap(), "always");
     assert_eq!(values.pointer("/config/cluster/replicas").unwrap(), 3);
-    // R22: a server that is followed by the next too early leaves its streams without a majority.
+    // A server that is followed by the next too early leaves its streams without a majority.
     assert!(values.pointer("/statefulSet/merge/spec/minReadySeconds").unwrap().as_u64() >= Some(10));
     assert!(values.pointer("/container/merge/readinessProbe/initialDelaySeconds").unwrap().as_u64() >= Some(30));
     // The users are in the file and under the name that the chart `mesh` gives them.

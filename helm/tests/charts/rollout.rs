@@ -4,7 +4,7 @@ use charts::Values;
 
 use super::{helm, refusal, rendered, service};
 
-/// R9, R10, R11, M3, M4: who scales owns the number, and a chart that names it as well takes it back at each upgrade.
+/// Who scales owns the number, and a chart that names it as well takes it back at each upgrade.
 #[test]
 fn an_autoscaler_owns_the_number_of_pods() {
     assert_eq!(service(&[]).manifest.the("Deployment", "shop").at("/spec/replicas"), 2);
@@ -28,7 +28,7 @@ fn the_autoscaler_of_kubernetes_looks_at_the_processor() {
     assert_eq!(scaler.at("/spec/behavior/scaleDown/stabilizationWindowSeconds"), 300);
 }
 
-/// R24, R25: an error of the scaler must not scale to the maximum, and numbers of metadata are strings.
+/// An error of the scaler must not scale to the maximum, and numbers of metadata are strings.
 #[test]
 fn keda_scales_on_what_waits_for_the_durable_and_falls_back() {
     let rendering =
@@ -50,7 +50,7 @@ fn keda_scales_on_what_waits_for_the_durable_and_falls_back() {
     assert_eq!(trigger["metadata"], expected);
 }
 
-/// R12, M15: a budget over a single pod blocks the drain of its node.
+/// A budget over a single pod blocks the drain of its node.
 #[test]
 fn a_budget_is_only_there_where_a_pod_can_be_spared() {
     let two = service(&["relay.mode=deployment"]);
@@ -70,7 +70,7 @@ fn a_budget_is_only_there_where_a_pod_can_be_spared() {
     );
 }
 
-/// R18: a process that is killed while it drains repeats or loses time.
+/// A process that is killed while it drains repeats or loses time.
 #[test]
 fn the_grace_is_longer_than_the_drain() {
     let grace =
@@ -83,7 +83,7 @@ fn the_grace_is_longer_than_the_drain() {
     assert!(short.contains("terminationGracePeriodSeconds is 34") && short.contains("= 35"), "{short}");
 }
 
-/// M9: there is no `sleep` to execute, and Kubernetes sleeps by itself from 1.30 on.
+/// There is no `sleep` to execute, and Kubernetes sleeps by itself from 1.30 on.
 #[test]
 fn requests_are_still_served_while_the_pod_leaves_the_service() {
     let pause = |version: &str| {
@@ -105,7 +105,7 @@ fn a_rollout_takes_no_pod_away_before_another_is_ready() {
     }
 }
 
-/// R35: without the hash, pods of the rollout before are counted and the new ones end up on one node.
+/// Without the hash, pods of the rollout before are counted and the new ones end up on one node.
 #[test]
 fn pods_are_spread_over_nodes_and_zones_by_rollout() {
     for (title, rendering) in rendered() {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{rendered, service};
 
-/// R13, R14, R16: what a chart draws, looks up or is given in values ends up in two places that differ.
+/// What a chart draws, looks up or is given in values ends up in two places that differ.
 #[test]
 fn no_template_draws_or_looks_up_and_no_secret_is_made() {
     for chart in ["mesh-common", "service", "mesh", "shop"] {
@@ -58,7 +58,7 @@ fn keys(value: &Value, into: &mut Vec<String>) {
     }
 }
 
-/// R44: a file of a mounted Secret follows the Secret; one that is mounted by itself (`subPath`) never changes.
+/// A file of a mounted Secret follows the Secret; one that is mounted by itself (`subPath`) never changes.
 #[test]
 fn credentials_of_nats_are_a_file_that_follows_its_secret() {
     let rendering = service(&["nats.credsKey=seed.nk"]);
