@@ -31,7 +31,7 @@ fn whoever_installs_the_mesh_learns_what_services_wait_for() {
 #[test]
 fn the_page_installs_in_the_order_that_works() {
     let page = read("docs/install.md").unwrap();
-    let (_, page) = page.split_once("\n## For good\n").unwrap();
+    let (_, page) = page.split_once("\n## Production\n").unwrap();
     let steps = [
         "helm install cnpg cloudnative-pg",
         "helm template mesh helm/mesh --values keys.json",

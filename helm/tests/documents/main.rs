@@ -1,4 +1,4 @@
-//! The README of each chart tells of each of its values, in the words of `values.yaml`. With `BLESS` set, it is written.
+//! The charts' documentation against the charts: every value has a comment in `values.yaml`, and the pages name what exists.
 
 #![expect(clippy::unwrap_used, reason = "a helper of a test fails the test")]
 
@@ -10,9 +10,6 @@ use std::fs;
 use charts::{read, root};
 use serde_json::Value;
 use testkit::install;
-
-const BEGIN: &str = "<!-- generated: values -->\n";
-const END: &str = "<!-- end -->";
 
 /// A value that somebody may set, as `values.yaml` introduces it.
 #[derive(Debug, PartialEq)]
@@ -62,41 +59,13 @@ fn settings(values: &str) -> Result<Vec<Setting>, String> {
     Ok(found)
 }
 
-fn table(values: &str) -> Result<String, String> {
-    let parsed: Value = serde_saphyr::from_str(values).map_err(|error| error.to_string())?;
-    let mut table = "| value | default | meaning |\n|---|---|---|\n".to_owned();
-    for Setting { path, meaning } in settings(values)? {
-        let value = parsed.pointer(&format!("/{}", path.replace('.', "/"))).unwrap_or(&Value::Null);
-        let default = match value {
-            Value::Null => "not set".to_owned(),
-            Value::String(text) if text.is_empty() => String::new(),
-            Value::Object(members) if !members.is_empty() => "see `values.yaml`".to_owned(),
-            Value::Array(items) if items.iter().any(Value::is_object) => "see `values.yaml`".to_owned(),
-            other => format!("`{}`", other.to_string().trim_matches('"')),
-        };
-        table.push_str(&format!("| `{path}` | {default} | {} |\n", meaning.replace('|', "\\|")));
-    }
-    Ok(table)
-}
-
 #[test]
-fn every_readme_tells_of_every_value() {
+fn every_value_has_a_comment_and_the_readme_links_to_them() {
     for chart in ["service", "mesh", "shop"] {
         let values = read(&format!("helm/{chart}/values.yaml")).unwrap();
-        let table = table(&values).unwrap_or_else(|error| panic!("helm/{chart}/values.yaml: {error}"));
-        let path = root().join("helm").join(chart).join("README.md");
-        let committed = fs::read_to_string(&path).unwrap();
-        let (before, rest) = committed.split_once(BEGIN).unwrap();
-        let (_, after) = rest.split_once(END).unwrap();
-        let expected = format!("{before}{BEGIN}{table}{END}{after}");
-        if std::env::var_os("BLESS").is_some() {
-            fs::write(&path, expected).unwrap();
-        } else {
-            assert!(
-                committed == expected,
-                "helm/{chart}/README.md is not as values.yaml says: run `cargo xtask schemas`"
-            );
-        }
+        let found = settings(&values).unwrap_or_else(|error| panic!("helm/{chart}/values.yaml: {error}"));
+        assert!(found.len() > 10, "{chart}: {found:?}");
+        assert!(read(&format!("helm/{chart}/README.md")).unwrap().contains("](values.yaml)"), "{chart}");
     }
 }
 
