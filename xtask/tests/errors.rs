@@ -52,8 +52,8 @@ const ELSEWHERE: [(&str, &str, &str); 21] = [
     ("crates/mesh/src/relay/mod.rs", "TurnError", "passes by itself"),
     ("crates/mesh/src/testing/conformance/mod.rs", "Rule", "of tests"),
     ("crates/mesh/src/testing/conformance/mod.rs", "ConformanceError", "of tests"),
-    ("crates/meshctl/src/broker.rs", "RequestError", "a cause, in the words of who answered"),
-    ("crates/meshctl/src/outcome.rs", "Failure", "carries the texts of `meshctl`, which are on the page"),
+    ("crates/meshctl/src/client/broker.rs", "RequestError", "a cause, in the words of who answered"),
+    ("crates/meshctl/src/base/outcome.rs", "Failure", "carries the texts of `meshctl`, which are on the page"),
 ];
 
 /// Texts that are not in the attribute of an error.
@@ -118,8 +118,10 @@ fn the_tables_of_the_page_are_those_of_the_code() {
     unreadable.extend(sources("crates/mesh/src").iter().flat_map(|file| undecodable(&source(file))));
     same("unreadable message", &unreadable, &rows("### Parked as undecodable"));
 
-    let findings =
-        variants("crates/meshctl/src/doctor/finding.rs", "Finding").iter().map(|name| snake_case(name)).collect();
+    let findings = variants("crates/meshctl/src/commands/doctor/finding.rs", "Finding")
+        .iter()
+        .map(|name| snake_case(name))
+        .collect();
     same("finding", &findings, &rows("## Findings of `meshctl doctor`"));
 
     let kinds = arms("crates/mesh/src/http/problem/kind.rs", "Kind", "slug");

@@ -3,23 +3,23 @@
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 
-use crate::capture::Capture;
-use crate::demo::Demo;
-use crate::dev::Dev;
-use crate::doctor::Doctor;
-use crate::graph::Draw;
+use crate::base::outcome::{EXIT_CODES, Outcome};
+use crate::base::output::Format;
+use crate::client::selection::Selection;
+use crate::commands::capture::Capture;
+use crate::commands::demo::Demo;
+use crate::commands::dev::Dev;
+use crate::commands::doctor::Doctor;
+use crate::commands::graph::Draw;
+use crate::commands::reconcile::Reconcile;
+use crate::commands::replay::Replay;
+use crate::commands::scaffold::{Init, New};
 #[cfg(feature = "shop")]
-use crate::load::Load;
+use crate::commands::shop::load::Load;
 #[cfg(feature = "shop")]
-use crate::order::PlaceOrder;
-use crate::outcome::{EXIT_CODES, Outcome};
-use crate::output::Format;
-use crate::reconcile::Reconcile;
-use crate::replay::Replay;
-use crate::scaffold::{Init, New};
-use crate::selection::Selection;
-use crate::sync::SyncFiles;
-use crate::{contracts, dead, flows, nats, outbox, streams};
+use crate::commands::shop::order::PlaceOrder;
+use crate::commands::sync::SyncFiles;
+use crate::commands::{contracts, dead, flows, nats, outbox, streams};
 
 /// The command line of the mesh
 #[derive(Debug, Parser)]
@@ -59,7 +59,7 @@ enum Verb {
     /// Save flows of a running mesh to a file
     Capture(Capture),
     /// Run captured flows again in a private sandbox, and show where they first go another way
-    #[command(after_help = crate::replay::EXIT_CODES)]
+    #[command(after_help = crate::commands::replay::EXIT_CODES)]
     Replay(Replay),
     /// Who says what because of what: drawn, or checked
     Graph(Draw),
@@ -93,7 +93,7 @@ impl Cli {
     /// Does what the command line says.
     ///
     /// # Errors
-    /// Whatever stops the verb; see [`crate::outcome::exit_code`].
+    /// Whatever stops the verb; see [`crate::base::outcome::exit_code`].
     pub async fn run(self) -> anyhow::Result<Outcome> {
         let format = if self.json { Format::Json } else { Format::Text };
         let selection = self.selection;

@@ -5,8 +5,6 @@
 //! compare a mesh with what an owner declares.
 
 mod installed;
-#[cfg_attr(not(feature = "shop"), path = "declarations/no_shop.rs")]
-pub(crate) mod shop;
 mod sources;
 pub(crate) mod store;
 mod submission;
@@ -21,13 +19,13 @@ pub(crate) use installed::{Installed, Record, asset};
 pub(crate) use sources::{Contracts, Sources};
 pub(crate) use submission::Submission;
 
-use crate::broker::Broker;
-use crate::catalogue::Catalogue;
-use crate::contracts::files::ContractFiles;
-use crate::flows::read::STREAM;
-use crate::output::say;
-use crate::permissions;
-use crate::project::{self, Project};
+use crate::base::output::say;
+use crate::client::broker::Broker;
+use crate::commands::flows::read::STREAM;
+use crate::project::catalogue::Catalogue;
+use crate::project::contracts::files::ContractFiles;
+use crate::project::permissions;
+use crate::project::{self, Project, shop};
 
 /// What is declared about the events of a mesh, by all of its owners together.
 #[derive(Debug, Clone, Default, PartialEq)]

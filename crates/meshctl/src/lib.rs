@@ -1,50 +1,47 @@
-//! The command line of the mesh: runs one on a developer's machine, declares stream and permissions, and answers what
-//! happened to an order and why it is not finished.
+//! The library behind `meshctl`, the command line of the mesh. It creates projects, runs them on a developer's machine,
+//! applies their NATS declarations, and inspects the flows, outboxes and dead letters of a running mesh.
 //!
-//! Verbs talk to services through NATS, as the user `operator`, and never to their databases. What a verb decides is pure
-//! and apart from what it asks the servers.
+//! Commands reach services through NATS, as the user `operator`, and never through their databases. A command's decisions
+//! are pure functions, apart from its I/O.
 
 #[cfg(feature = "shared-features")]
 use shared_features as _;
 
-pub mod broker;
-pub mod capture;
-pub mod catalogue;
+// The layers, top to bottom: each uses only those below it.
 pub mod cli;
-mod clock;
-pub mod confirm;
-pub mod contracts;
-pub mod control;
-mod credentials;
-pub mod dead;
-pub mod declaration;
+
+mod commands;
+
 pub mod declarations;
-pub mod demo;
-pub mod dev;
-pub mod doctor;
-pub mod flows;
-pub mod graph;
-mod json;
-#[cfg(feature = "shop")]
-pub mod load;
-pub mod nats;
-pub mod operation;
-pub mod ops;
-#[cfg(feature = "shop")]
-pub mod order;
-pub mod outbox;
-pub mod outcome;
-pub mod output;
-pub mod permissions;
+
+mod client;
+
 pub mod project;
-pub mod reconcile;
-pub mod replay;
-pub mod scaffold;
-pub mod selection;
-pub mod services;
+
+mod base;
+
+// The public paths, which stay when a module moves between folders. Code in this crate uses the real paths.
+pub use base::{confirm, outcome, output};
 #[cfg(feature = "shop")]
-pub mod shop;
-pub mod source;
-pub mod streams;
-pub mod sync;
-pub mod target;
+pub use client::shop;
+pub use client::{broker, control, heartbeat as ops, operation, selection, services, target};
+#[cfg(feature = "shop")]
+pub use commands::shop::{load, order};
+pub use commands::{
+    capture, dead, demo, doctor, flows, graph, nats, outbox, reconcile, replay, scaffold, streams, sync,
+};
+pub use project::{catalogue, nats as declaration, permissions, source};
+
+/// `meshctl contracts`: checks, documents and lists event contracts.
+pub mod contracts {
+    pub use crate::commands::contracts::*;
+    pub use crate::project::contracts::folder;
+}
+
+/// `meshctl dev`: runs a whole mesh on this machine.
+pub mod dev {
+    #[cfg(feature = "shop")]
+    pub use crate::client::shop::demo_data;
+    pub use crate::client::state_dir as state;
+    pub use crate::commands::dev::*;
+}

@@ -13,7 +13,7 @@ fn main() -> ExitCode {
         Err(error) => return exit_code(Err(error).context("cannot start the runtime")),
     };
     #[cfg(feature = "shop")]
-    if let Some(code) = runtime.block_on(meshctl::shop::services::run_if_asked()) {
+    if let Some(code) = runtime.block_on(meshctl::project::shop::services::run_if_asked()) {
         return code;
     }
     exit_code(runtime.block_on(Cli::parse().run()))

@@ -1,17 +1,24 @@
 //! A project: the folder with `mesh.toml`, and the services, contracts and NATS declarations that it names.
 
+pub mod catalogue;
+pub(crate) mod contracts;
 mod declared;
 mod environment;
 mod file;
+pub mod nats;
+pub mod permissions;
 pub mod programs;
+#[cfg_attr(not(feature = "shop"), path = "project/no_shop.rs")]
+pub mod shop;
+pub mod source;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use crate::outcome::Failure;
-use crate::output::say;
+use crate::base::outcome::Failure;
+use crate::base::output::say;
 pub use file::{Demo, DemoRequest};
 
 /// The file that makes a folder a project.
@@ -97,7 +104,7 @@ impl Project {
     /// # Errors
     /// When its files cannot be read, or this program was built without the feature `shop`.
     pub fn shop() -> anyhow::Result<Self> {
-        crate::declarations::shop::project()
+        shop::project()
     }
 
     /// Reads the project in a folder.

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::Submission;
-use crate::declaration::{Config, Declaration};
-use crate::streams::AssetKind;
+use crate::commands::streams::AssetKind;
+use crate::project::nats::{Config, Declaration};
 
 /// What one owner applied last.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

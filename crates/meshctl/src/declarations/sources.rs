@@ -4,14 +4,15 @@
 
 use std::path::Path;
 
-use super::{Declarations, Installed, Submission, fall_back, files_of, running, shop, store};
-use crate::broker::Broker;
-use crate::contracts::files::ContractFiles;
-use crate::declaration::Declaration;
-use crate::output::say;
-use crate::permissions::OPERATOR;
+use super::{Declarations, Installed, Submission, fall_back, files_of, running, store};
+use crate::base::output::say;
+use crate::client::broker::Broker;
+use crate::client::selection::Selection;
 use crate::project::Project;
-use crate::selection::Selection;
+use crate::project::contracts::files::ContractFiles;
+use crate::project::nats::Declaration;
+use crate::project::permissions::OPERATOR;
+use crate::project::shop;
 
 /// Where a folder without `mesh.toml` may have contracts.
 const CONTRACTS_HERE: &str = "events";

@@ -16,11 +16,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::installed::{Installed, Parts, Record};
-use crate::broker::{Broker, RequestError};
-use crate::contracts::files::ContractFiles;
-use crate::contracts::folder::hash;
-use crate::json;
-use crate::output::say;
+use crate::base::json;
+use crate::base::output::say;
+use crate::client::broker::{Broker, RequestError};
+use crate::project::contracts::files::ContractFiles;
+use crate::project::contracts::folder::hash;
 
 pub(crate) const STREAM: &str = "DECLARATIONS";
 const SUBJECTS: &str = "mesh.ctl._declarations";

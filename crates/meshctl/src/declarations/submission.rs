@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use super::{Installed, fall_back, files_of, shop};
-use crate::contracts::files::ContractFiles;
-use crate::declaration::{Declaration, STREAM_FILE};
+use super::{Installed, fall_back, files_of};
 use crate::project::Project;
+use crate::project::contracts::files::ContractFiles;
+use crate::project::nats::{Declaration, STREAM_FILE};
+use crate::project::shop;
 
 /// The owner of folders that belong to no project, unless `--owner` names one.
 const UNNAMED: &str = "unnamed";

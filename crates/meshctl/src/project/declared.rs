@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::Project;
-use crate::catalogue::Catalogue;
-use crate::declaration::{Config, Declaration, Users, folder};
-use crate::json::read_json;
-use crate::permissions;
+use crate::base::json::read_json;
+use crate::project::catalogue::Catalogue;
+use crate::project::nats::{Config, Declaration, Users, folder};
+use crate::project::permissions;
 
 const DEFAULT_STREAM: &str = include_str!("../../../../nats/stream.json");
 const DEFAULT_OPS_STREAM: &str = include_str!("../../../../nats/streams/OPS.json");

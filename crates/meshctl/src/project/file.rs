@@ -10,7 +10,7 @@ use toml::Spanned;
 
 use super::environment::SET_FOR_EACH_SERVICE;
 use super::{Program, Project, Service};
-use crate::permissions::OPERATOR;
+use crate::project::permissions::OPERATOR;
 
 type Variables = BTreeMap<Spanned<String>, String>;
 

@@ -9,8 +9,8 @@ use serde::Deserialize;
 use tokio::process::Command;
 
 use super::{FILE, Program, Project, Service};
-use crate::outcome::Failure;
-use crate::output::say;
+use crate::base::outcome::Failure;
+use crate::base::output::say;
 
 /// How to run one service.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,0 +1,7 @@
+//! Terminal output, exit codes, prompts, the clock and JSON files. Knows nothing of a mesh.
+
+pub(crate) mod clock;
+pub mod confirm;
+pub(crate) mod json;
+pub mod outcome;
+pub mod output;

@@ -1,0 +1,14 @@
+//! Talks to a running mesh: selects it, connects to NATS, and calls the services' control endpoints.
+
+pub mod broker;
+pub(crate) mod consumers;
+pub mod control;
+pub(crate) mod credentials;
+pub mod heartbeat;
+pub mod operation;
+pub mod selection;
+pub mod services;
+#[cfg(feature = "shop")]
+pub mod shop;
+pub mod state_dir;
+pub mod target;

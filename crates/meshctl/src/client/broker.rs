@@ -1,0 +1,268 @@
+//! The connection to NATS as the operator.
+
+use std::fmt::Display;
+use std::path::Path;
+use std::time::Duration;
+
+use async_nats::jetstream::{self, context::ContextBuilder};
+use async_nats::{Auth, AuthError, Client, ConnectOptions, Event, HeaderMap, Message, Request};
+use nats_rules::Api;
+use serde::Serialize;
+use serde_json::Value;
+use tokio::sync::broadcast::{self, error::RecvError};
+
+use crate::base::outcome::Failure;
+use crate::base::output::{Escaped, say};
+use crate::client::credentials::{self, Credentials, PemFiles};
+use crate::client::target::{NatsTls, Target, servers};
+use crate::project::permissions::inbox_prefix;
+
+/// How long a server or a service may take to answer. One under load, or whose database or stream is just getting another
+/// leader, takes seconds: it is slow, and not down.
+pub const ANSWER_WITHIN: Duration = Duration::from_secs(8);
+
+/// How many refusals a slow request may fall behind.
+const REFUSALS_KEPT: usize = 64;
+
+/// A connection, and what the server refused on it.
+#[derive(Debug, Clone)]
+pub struct Broker {
+    /// For core NATS.
+    pub client: Client,
+    /// For streams and consumers.
+    pub jetstream: jetstream::Context,
+    /// How people call the mesh, for questions about what is to be done to it.
+    pub mesh: String,
+    /// What the server refuses is told here only: the reply to a refused request never comes.
+    refusals: broadcast::Sender<String>,
+    api: Api,
+}
+
+/// Why a request has no answer.
+#[derive(Debug, thiserror::Error)]
+pub enum RequestError {
+    /// JetStream or a service answered with an error.
+    #[error("{} ({code})", Escaped(description))]
+    Api {
+        /// Of the answer; JetStream's `err_code`.
+        code: u64,
+        /// In the words of whoever answered.
+        description: String,
+    },
+    /// The server refused the publish or the subscription.
+    #[error("the server refused it: {0}")]
+    Refused(String),
+    /// Nobody listens.
+    #[error("nobody answers on {0}")]
+    NobodyListens(String),
+    /// No answer in time, or the connection is gone.
+    #[error("no answer on {subject}: {why}")]
+    NoAnswer {
+        /// Where it was asked.
+        subject: String,
+        /// In the client's words.
+        why: String,
+    },
+    /// Somebody answered, and this build cannot read it.
+    #[error("the form of the answer on {subject} is not known here: {why}")]
+    Unreadable {
+        /// Where it was asked.
+        subject: String,
+        /// What does not fit.
+        why: String,
+    },
+}
+
+impl RequestError {
+    /// The field `error` of an answer of JetStream.
+    pub(crate) fn of_api(error: &Value) -> Self {
+        Self::Api {
+            code: error["err_code"].as_u64().unwrap_or_default(),
+            description: error["description"].as_str().unwrap_or_default().to_owned(),
+        }
+    }
+
+    /// No such stream or consumer.
+    pub fn is_not_found(&self) -> bool {
+        const STREAM_NOT_FOUND: u64 = 10_059;
+        const CONSUMER_NOT_FOUND: u64 = 10_014;
+        matches!(self, Self::Api { code: STREAM_NOT_FOUND | CONSUMER_NOT_FOUND, .. })
+    }
+
+    /// The server did not let the question through, and will not later.
+    pub fn is_refused(&self) -> bool {
+        matches!(self, Self::Refused(_))
+    }
+
+    /// Of a question to JetStream: there is none for whoever asks.
+    pub fn is_not_enabled(&self) -> bool {
+        const NOT_ENABLED: u64 = 10_076;
+        const NOT_ENABLED_FOR_ACCOUNT: u64 = 10_039;
+        matches!(self, Self::NobodyListens(_) | Self::Api { code: NOT_ENABLED | NOT_ENABLED_FOR_ACCOUNT, .. })
+    }
+
+    /// The error of a verb that cannot go on without the answer.
+    pub fn during(self, doing: impl Display) -> anyhow::Error {
+        match self {
+            Self::Api { .. } | Self::Refused(_) | Self::Unreadable { .. } => {
+                anyhow::Error::new(self).context(doing.to_string())
+            }
+            Self::NobodyListens(_) | Self::NoAnswer { .. } => Failure::unreachable(format!("{doing}: {self}")),
+        }
+    }
+}
+
+impl Broker {
+    /// Connects as `user`, with the credentials of the target.
+    ///
+    /// # Errors
+    /// A usage error for unreadable credentials and for an address that cannot be used; unreachable when no server lets us in.
+    pub async fn connect(target: &Target, user: &str) -> anyhow::Result<Self> {
+        Self::connect_with(target, user, || say("the connection to NATS is lost, and is tried again")).await
+    }
+
+    /// The same, and `on_loss` is called whenever the connection is lost.
+    pub(crate) async fn connect_with(target: &Target, user: &str, on_loss: fn()) -> anyhow::Result<Self> {
+        let refusals = broadcast::Sender::new(REFUSALS_KEPT);
+        let report = refusals.clone();
+        let api =
+            Api::of_servers(&target.nats_url).map_err(|why| Failure::usage(format!("the address of NATS: {why}")))?;
+        let mut files = PemFiles::default();
+        let options = secured(options(target.credentials.as_deref())?, &target.tls, &mut files)?
+            .name("meshctl")
+            // One that is advertised without an address would keep us out. Who is to go on with another server names it.
+            .ignore_discovered_servers()
+            .custom_inbox_prefix(inbox_prefix(user))
+            .connection_timeout(ANSWER_WITHIN)
+            .request_timeout(Some(ANSWER_WITHIN))
+            .event_callback(move |event| {
+                // They are read at every connect, so they live as long as the client.
+                let _files = &files;
+                match event {
+                    Event::ServerError(error) => {
+                        // Nobody may be waiting for an answer just now.
+                        let _ = report.send(error.to_string());
+                    }
+                    // Who follows the facts would wait without a word, for a port that is not forwarded any more for instance.
+                    Event::Disconnected => on_loss(),
+                    _ => {}
+                }
+                std::future::ready(())
+            });
+        let client = options.connect(servers(&target.nats_url)?).await.map_err(|error| {
+            Failure::unreachable(format!("cannot connect to NATS at {} ({}): {error}", target.nats_url, target.origin))
+        })?;
+        let jetstream = ContextBuilder::new().timeout(ANSWER_WITHIN).api_prefix(api.prefix()).build(client.clone());
+        Ok(Self { client, jetstream, mesh: target.name().to_owned(), refusals, api })
+    }
+
+    /// The JetStream domain that the address names, if any.
+    pub fn domain(&self) -> Option<&str> {
+        self.api.domain()
+    }
+
+    /// Sends a request and waits for the answer, or for the refusal.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub async fn request(&self, subject: &str, body: Vec<u8>) -> Result<Vec<u8>, RequestError> {
+        self.request_with_headers(subject, HeaderMap::new(), body).await
+    }
+
+    /// The same, with headers.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub async fn request_with_headers(
+        &self,
+        subject: &str,
+        headers: HeaderMap,
+        body: Vec<u8>,
+    ) -> Result<Vec<u8>, RequestError> {
+        let mut request = Request::new().payload(body.into());
+        if !headers.is_empty() {
+            request = request.headers(headers);
+        }
+        // Listens before it asks.
+        let refusals = self.refusals.subscribe();
+        tokio::select! {
+            answer = self.client.send_request(subject.to_owned(), request) => match answer {
+                Ok(message) => match service_error(&message) {
+                    Some(error) => Err(error),
+                    None => Ok(message.payload.into()),
+                },
+                Err(error) if error.kind() == async_nats::RequestErrorKind::NoResponders => {
+                    Err(RequestError::NobodyListens(subject.to_owned()))
+                }
+                Err(error) => Err(RequestError::NoAnswer { subject: subject.to_owned(), why: error.to_string() }),
+            },
+            refusal = refusal_of(subject, refusals) => Err(RequestError::Refused(refusal)),
+        }
+    }
+
+    /// Asks the JetStream API; `subject` is without its prefix `$JS.API.`.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub async fn api<B: Serialize + Sync>(&self, subject: &str, body: &B) -> Result<Value, RequestError> {
+        let subject = format!("{}.{subject}", self.api.prefix());
+        let unreadable =
+            |error: serde_json::Error| RequestError::Unreadable { subject: subject.clone(), why: error.to_string() };
+        let body = serde_json::to_vec(body).map_err(unreadable)?;
+        let answer: Value = serde_json::from_slice(&self.request(&subject, body).await?).map_err(unreadable)?;
+        match answer.get("error") {
+            None => Ok(answer),
+            Some(error) => Err(RequestError::of_api(error)),
+        }
+    }
+}
+
+/// What a service says instead of an answer: in headers, by the rules of the services framework.
+pub(crate) fn service_error(message: &Message) -> Option<RequestError> {
+    let headers = message.headers.as_ref()?;
+    let description = headers.get("Nats-Service-Error")?.to_string();
+    let code = headers.get("Nats-Service-Error-Code").and_then(|code| code.as_str().parse().ok()).unwrap_or_default();
+    Some(RequestError::Api { code, description })
+}
+
+/// Waits until the server refuses the publish to `subject`, or the subscription that would take the reply.
+async fn refusal_of(subject: &str, mut refusals: broadcast::Receiver<String>) -> String {
+    let quoted = format!("\"{subject}\"");
+    loop {
+        match refusals.recv().await {
+            Ok(refusal) if refusal.contains(&quoted) || refusal.contains("Subscription") => return refusal,
+            Ok(_) | Err(RecvError::Lagged(_)) => {}
+            // The client is gone, and with it the request.
+            Err(RecvError::Closed) => std::future::pending().await,
+        }
+    }
+}
+
+fn options(path: Option<&Path>) -> anyhow::Result<ConnectOptions> {
+    let Some(path) = path else { return Ok(ConnectOptions::new()) };
+    let credentials = Credentials::read(path)?;
+    Ok(ConnectOptions::with_auth_callback(move |nonce| std::future::ready(sign(&credentials, &nonce))))
+}
+
+fn secured(mut options: ConnectOptions, tls: &NatsTls, files: &mut PemFiles) -> anyhow::Result<ConnectOptions> {
+    if let Some(authorities) = &tls.nats_ca {
+        options = options.add_root_certificates(files.readable(authorities)?);
+    }
+    options = match (&tls.nats_cert, &tls.nats_key) {
+        (Some(certificate), Some(key)) => {
+            options.add_client_certificate(files.readable(certificate)?, files.readable(key)?)
+        }
+        (None, None) => options,
+        _ => return Err(Failure::usage("--nats-cert and --nats-key go together")),
+    };
+    // Whoever names files of TLS must not speak without it because of a slip in the address.
+    Ok(options.require_tls(*tls != NatsTls::default()))
+}
+
+fn sign(credentials: &credentials::Credentials, nonce: &[u8]) -> Result<Auth, AuthError> {
+    let mut auth = Auth::new();
+    auth.signature = Some(credentials.key.sign(nonce).map_err(AuthError::new)?);
+    auth.nkey = Some(credentials.key.public_key());
+    auth.jwt = credentials.jwt.clone();
+    Ok(auth)
+}

@@ -1,0 +1,80 @@
+//! Questions to running services, `mesh.ctl.<service>.<verb>`.
+
+use std::time::Duration;
+
+use async_nats::StatusCode;
+use futures_util::StreamExt;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::{Instant, timeout_at};
+
+use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError, service_error};
+
+/// How long after an answer another replica may still answer.
+const STRAGGLERS_WITHIN: Duration = Duration::from_millis(300);
+
+/// Where a service is asked.
+pub fn subject(service: &str, verb: &str) -> String {
+    format!("mesh.ctl.{service}.{verb}")
+}
+
+/// Asks any replica of a service.
+///
+/// # Errors
+/// See [`RequestError`]; an answer in another form is one too.
+pub async fn ask<A: DeserializeOwned>(broker: &Broker, service: &str, verb: &str) -> Result<A, RequestError> {
+    let subject = subject(service, verb);
+    read(&subject, &broker.request(&subject, Vec::new()).await?)
+}
+
+/// Asks any replica of a service something in particular.
+///
+/// # Errors
+/// As [`ask`].
+pub async fn ask_for<A: DeserializeOwned>(
+    broker: &Broker,
+    service: &str,
+    verb: &str,
+    question: &Value,
+) -> Result<A, RequestError> {
+    let subject = subject(service, verb);
+    read(&subject, &broker.request(&subject, question.to_string().into_bytes()).await?)
+}
+
+/// Asks every replica of a service; none may answer.
+///
+/// # Errors
+/// When the question cannot be asked, or an answer has another form.
+pub async fn ask_all<A: DeserializeOwned>(broker: &Broker, service: &str, verb: &str) -> Result<Vec<A>, RequestError> {
+    ask_everybody(broker, &subject(service, verb)).await
+}
+
+/// Asks everybody who listens on a subject; none may answer.
+///
+/// # Errors
+/// As [`ask_all`].
+pub async fn ask_everybody<A: DeserializeOwned>(broker: &Broker, subject: &str) -> Result<Vec<A>, RequestError> {
+    let lost = |why: String| RequestError::NoAnswer { subject: subject.to_owned(), why };
+    let inbox = broker.client.new_inbox();
+    let mut replies = broker.client.subscribe(inbox.clone()).await.map_err(|error| lost(error.to_string()))?;
+    let asked = broker.client.publish_with_reply(subject.to_owned(), inbox, "".into()).await;
+    asked.map_err(|error| lost(error.to_string()))?;
+    let mut answers = Vec::new();
+    let mut deadline = Instant::now() + ANSWER_WITHIN;
+    while let Ok(Some(message)) = timeout_at(deadline, replies.next()).await {
+        if message.status == Some(StatusCode::NO_RESPONDERS) {
+            break;
+        }
+        if let Some(error) = service_error(&message) {
+            return Err(error);
+        }
+        answers.push(read(subject, &message.payload)?);
+        deadline = Instant::now() + STRAGGLERS_WITHIN;
+    }
+    Ok(answers)
+}
+
+fn read<A: DeserializeOwned>(subject: &str, answer: &[u8]) -> Result<A, RequestError> {
+    serde_json::from_slice(answer)
+        .map_err(|error| RequestError::Unreadable { subject: subject.to_owned(), why: error.to_string() })
+}

@@ -1,0 +1,211 @@
+//! What a service does for an operator over a while: asked for once, followed until it ends.
+
+mod look;
+mod order;
+mod work;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::base::outcome::Failure;
+use crate::base::output::{Escaped, Progress, say};
+use crate::client::broker::Broker;
+use crate::client::control;
+pub use order::{Details, Order};
+pub use work::Work;
+
+/// How often a running operation is asked about.
+const ASK_EVERY: Duration = Duration::from_millis(250);
+
+/// An operation and how far it is, as its service tells it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Operation {
+    /// Whose.
+    pub service: String,
+    /// Its id.
+    pub operation_id: Uuid,
+    /// `redrive`, `discard` or `retry`.
+    pub action: String,
+    /// `running`, `finished` or `stopped`.
+    pub state: String,
+    /// Why it stopped before its end.
+    pub stop_reason: Option<String>,
+    /// Why it was asked for.
+    pub reason: String,
+    /// By whom.
+    pub requested_by: String,
+    /// When.
+    pub requested_at: String,
+    /// All members.
+    #[serde(default)]
+    pub total: u64,
+    /// Members by outcome.
+    #[serde(default)]
+    pub outcomes: BTreeMap<String, u64>,
+    /// The first members that did not go through.
+    #[serde(default)]
+    pub troubles: Vec<Trouble>,
+    /// Everything else.
+    #[serde(flatten)]
+    pub rest: Map<String, Value>,
+}
+
+/// A member that did not go through.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Trouble {
+    /// The letter's number.
+    pub member: i64,
+    /// Its fact.
+    pub event_id: Uuid,
+    /// Its subscriber.
+    pub subscriber: Option<String>,
+    /// `failed`, `waits` or `refused`.
+    pub outcome: String,
+    /// In the words of the service.
+    pub detail: Option<String>,
+}
+
+impl Operation {
+    /// Whether everything was done and nothing stayed behind.
+    pub fn is_right(&self) -> bool {
+        let stayed = ["failed", "waits", "refused"].iter().any(|outcome| self.outcomes.contains_key(*outcome));
+        self.state == "finished" && !stayed
+    }
+
+    fn done(&self) -> u64 {
+        self.outcomes.values().sum()
+    }
+
+    /// Asks until it has ended, or has not got on for `patience`. It goes on when nobody asks.
+    ///
+    /// # Errors
+    /// When its service does not answer any more, or it does not get on; what it said last is kept.
+    pub async fn follow(&mut self, broker: &Broker, patience: Duration) -> anyhow::Result<()> {
+        let mut bar = Progress::new("done", self.total);
+        if self.state == "running" {
+            say(format_args!("{} works on operation {}, with or without you", self.service, self.operation_id));
+        }
+        let question = json!({ "operation_id": self.operation_id });
+        let mut moved = (self.done(), Instant::now());
+        while self.state == "running" {
+            bar.at(self.done());
+            if moved.0 != self.done() {
+                moved = (self.done(), Instant::now());
+            } else if moved.1.elapsed() >= patience {
+                let Self { service, operation_id, .. } = self;
+                return Err(Failure::unreachable(format!(
+                    "{service} still works on operation {operation_id}: `meshctl dead operation {service} {operation_id}` \
+                     shows how far it is"
+                )));
+            }
+            tokio::time::sleep(ASK_EVERY).await;
+            let asked = control::ask_for(broker, &self.service, "operation.show", &question).await;
+            *self = asked.map_err(|error| error.during(format!("cannot follow operation {}", self.operation_id)))?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { service, operation_id, action, state, total, .. } = self;
+        write!(f, "{service}: {action} of {total} {state}")?;
+        if let Some(reason) = &self.stop_reason {
+            write!(f, " ({})", Escaped(reason))?;
+        }
+        let open = total.saturating_sub(self.done());
+        let outcomes = self.outcomes.iter().map(|(outcome, count)| format!("{count} {}", spoken(outcome)));
+        let outcomes: Vec<String> = outcomes.chain((open > 0).then(|| format!("{open} not done"))).collect();
+        if !outcomes.is_empty() {
+            write!(f, ": {}", outcomes.join(", "))?;
+        }
+        let (who, why) = (Escaped(&self.requested_by), Escaped(&self.reason));
+        write!(f, "\n  operation {operation_id} of {who} at {}: {why}", self.requested_at)?;
+        for trouble in &self.troubles {
+            let subscriber = trouble.subscriber.as_deref().unwrap_or_default();
+            let detail = Escaped(trouble.detail.as_deref().unwrap_or("no detail"));
+            write!(f, "\n  {service}/{} {subscriber} {}: {detail}", trouble.member, trouble.outcome)?;
+        }
+        Ok(())
+    }
+}
+
+/// An outcome in words that read well behind a number.
+fn spoken(outcome: &str) -> &str {
+    match outcome {
+        "settled" => "settled before",
+        "waits" => "waiting",
+        "returned" => "back in the outbox",
+        other => other,
+    }
+}
+
+/// Several of them.
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+pub struct Operations(pub Vec<Operation>);
+
+impl Operations {
+    /// Whether all are [right](Operation::is_right).
+    pub fn are_right(&self) -> bool {
+        self.0.iter().all(Operation::is_right)
+    }
+}
+
+impl fmt::Display for Operations {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() {
+            return f.write_str("nothing to do");
+        }
+        self.0.iter().try_for_each(|operation| writeln!(f, "{operation}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn operation(state: &str, outcomes: &Value, troubles: &Value) -> Operation {
+        serde_json::from_value(json!({
+            "service": "payments", "build": "1", "instance": "x", "operation_id": Uuid::from_u128(1), "action": "redrive",
+            "state": state, "stop_reason": null, "reason": "mended", "requested_by": "kim",
+            "requested_at": "2026-01-31T09:30:00Z", "finished_at": null, "rate_per_second": 20, "total": 4,
+            "outcomes": outcomes, "troubles": troubles,
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn an_operation_tells_what_became_of_each_member() {
+        let trouble = json!([{
+            "member": 17, "event_id": Uuid::from_u128(2), "subscriber": "charge-customer", "outcome": "failed",
+            "detail": "no such account"
+        }]);
+        let told = operation("stopped", &json!({ "redriven": 1, "settled": 1, "failed": 1 }), &trouble);
+        let expected = "\
+payments: redrive of 4 stopped: 1 failed, 1 redriven, 1 settled before, 1 not done
+  operation 00000000-0000-0000-0000-000000000001 of kim at 2026-01-31T09:30:00Z: mended
+  payments/17 charge-customer failed: no such account";
+        assert_eq!(told.to_string(), expected);
+        assert_eq!(serde_json::to_value(&told).unwrap()["rate_per_second"], 20, "what is not known here is passed on");
+    }
+
+    #[test]
+    fn it_is_right_when_nothing_stayed_behind() {
+        assert!(operation("finished", &json!({ "redriven": 3, "settled": 1 }), &json!([])).is_right());
+        for (state, outcomes) in [
+            ("stopped", json!({ "redriven": 4 })),
+            ("finished", json!({ "redriven": 3, "failed": 1 })),
+            ("finished", json!({ "redriven": 3, "waits": 1 })),
+            ("finished", json!({ "redriven": 3, "refused": 1 })),
+        ] {
+            assert!(!operation(state, &outcomes, &json!([])).is_right(), "{state} {outcomes}");
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Operations of several services, of which one may fail and hide nothing of the others.
+
+use std::time::Duration;
+
+use super::{Operation, Operations};
+use crate::base::outcome::first_of;
+use crate::base::output::Format;
+use crate::client::broker::Broker;
+
+/// How long an operation is followed that does not get on. Its service finishes it without anybody who waits.
+const PATIENCE: Duration = Duration::from_secs(300);
+
+/// What was begun, and what went wrong on the way.
+#[derive(Debug, Default)]
+pub struct Work {
+    operations: Vec<Operation>,
+    failures: Vec<anyhow::Error>,
+}
+
+impl Work {
+    /// Takes an operation that was begun, or why it was not.
+    pub fn add(&mut self, begun: anyhow::Result<Operation>) {
+        match begun {
+            Ok(operation) => self.operations.push(operation),
+            Err(error) => self.failures.push(error),
+        }
+    }
+
+    /// Whether nothing was begun, nor tried.
+    pub fn is_nothing(&self) -> bool {
+        self.operations.is_empty() && self.failures.is_empty()
+    }
+
+    /// Follows each operation until it ends or its service falls silent or does not get on.
+    pub async fn follow(&mut self, broker: &Broker) {
+        for operation in &mut self.operations {
+            if let Err(error) = operation.follow(broker, PATIENCE).await {
+                self.failures.push(error);
+            }
+        }
+    }
+
+    /// Prints how far each operation is; whether all of them are [right](Operation::is_right).
+    ///
+    /// # Errors
+    /// The first thing that went wrong. The others are said before.
+    pub fn tell(self, format: Format) -> anyhow::Result<bool> {
+        let Self { operations, failures } = self;
+        let operations = Operations(operations);
+        if failures.is_empty() || !operations.0.is_empty() {
+            format.print(&operations)?;
+        }
+        ending(&operations, failures)
+    }
+}
+
+fn ending(operations: &Operations, failures: Vec<anyhow::Error>) -> anyhow::Result<bool> {
+    first_of(failures)?;
+    Ok(operations.are_right())
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::anyhow;
+    use serde_json::json;
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn finished(outcome: &str) -> anyhow::Result<Operation> {
+        let operation = json!({
+            "service": "payments", "operation_id": Uuid::from_u128(1), "action": "redrive", "state": "finished",
+            "stop_reason": null, "reason": "mended", "requested_by": "kim", "requested_at": "2026-01-31T09:30:00Z",
+            "total": 1, "outcomes": { (outcome): 1 }, "troubles": [],
+        });
+        Ok(serde_json::from_value(operation)?)
+    }
+
+    #[test]
+    fn what_one_service_fails_with_is_the_end_and_takes_nothing_from_the_others() {
+        let end = |begun: Vec<anyhow::Result<Operation>>| {
+            let mut work = Work::default();
+            begun.into_iter().for_each(|begun| work.add(begun));
+            let Work { operations, failures } = work;
+            (operations.len(), ending(&Operations(operations), failures).map_err(|error| error.to_string()))
+        };
+        assert_eq!(end(Vec::new()), (0, Ok(true)));
+        assert_eq!(end(vec![finished("redriven"), finished("redriven")]), (2, Ok(true)));
+        assert_eq!(end(vec![finished("redriven"), finished("failed")]), (2, Ok(false)));
+        let begun = vec![finished("redriven"), Err(anyhow!("orders refused")), Err(anyhow!("no answer"))];
+        assert_eq!(end(begun), (1, Err("orders refused".to_owned())));
+    }
+}

@@ -1,0 +1,144 @@
+//! What asking a set of services gave.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use anyhow::bail;
+use serde::Serialize;
+
+use crate::base::outcome::{Failure, Outcome};
+use crate::client::broker::RequestError;
+
+/// What asking a set of services gave. Each of them answered or is missing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Asked<A> {
+    /// What each said that answered, by name.
+    pub answered: BTreeMap<String, A>,
+    /// The others.
+    pub missing: Missing,
+}
+
+/// What the answer of several services is without.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct Missing {
+    /// Who should answer and does not.
+    pub silent: BTreeSet<String>,
+    /// Who answered with an error, and with which.
+    pub refused: BTreeMap<String, String>,
+    /// Whether JetStream was away, which knows who else should answer.
+    pub jetstream_away: bool,
+}
+
+impl<A> Asked<A> {
+    /// One service that is asked alone, so that no other is missing.
+    pub fn alone(service: &str, answer: A) -> Self {
+        Self { answered: BTreeMap::from([(service.to_owned(), answer)]), missing: Missing::default() }
+    }
+
+    /// Nobody was asked yet; these are missing all the same.
+    pub fn without(missing: Missing) -> Self {
+        Self { answered: BTreeMap::new(), missing }
+    }
+
+    /// Takes what a service answered, or why it did not.
+    pub fn take(&mut self, service: String, answer: Result<A, RequestError>) {
+        match answer {
+            Ok(answer) => {
+                self.answered.insert(service, answer);
+            }
+            Err(RequestError::NobodyListens(_) | RequestError::NoAnswer { .. }) => {
+                self.missing.silent.insert(service);
+            }
+            Err(error) => {
+                self.missing.refused.insert(service, error.to_string());
+            }
+        }
+    }
+}
+
+impl Missing {
+    /// Whether nothing is missing.
+    pub fn is_nothing(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Who is missing, and why.
+    pub fn by_name(&self) -> impl Iterator<Item = (&str, &str)> {
+        let silent = self.silent.iter().map(|service| (service.as_str(), "no answer"));
+        silent.chain(self.refused.iter().map(|(service, why)| (service.as_str(), why.as_str())))
+    }
+
+    /// How a verb ends that did its work with those that answered.
+    ///
+    /// # Errors
+    /// When others are missing, so that a script knows that this is not the whole answer; unreachable when one is or may be
+    /// silent.
+    pub fn ended(&self, outcome: Outcome) -> anyhow::Result<Outcome> {
+        if self.is_nothing() {
+            return Ok(outcome);
+        }
+        if self.silent.is_empty() && !self.jetstream_away {
+            bail!("this is not all: {self}");
+        }
+        Err(Failure::unreachable(format!(
+            "this is not all: {self}; start what is down, or name one service to leave the others out"
+        )))
+    }
+}
+
+impl fmt::Display for Missing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let silent: Vec<&str> = self.silent.iter().map(String::as_str).collect();
+        let silent = (!silent.is_empty()).then(|| format!("no answer from {}", silent.join(", ")));
+        let refused = self.refused.iter().map(|(service, why)| format!("{service} cannot say: {why}"));
+        let away = self.jetstream_away.then(|| "JetStream is away, which knows who else there should be".to_owned());
+        let parts: Vec<String> = silent.into_iter().chain(refused).chain(away).collect();
+        f.write_str(&parts.join("; "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn silent(service: &str) -> RequestError {
+        RequestError::NobodyListens(format!("mesh.ctl.{service}.status"))
+    }
+
+    fn late(service: &str) -> RequestError {
+        RequestError::NoAnswer { subject: format!("mesh.ctl.{service}.status"), why: "timed out".to_owned() }
+    }
+
+    fn unable() -> RequestError {
+        RequestError::Api { code: 503, description: "the database does not answer".to_owned() }
+    }
+
+    #[test]
+    fn who_refuses_is_not_silent() {
+        let mut asked = Asked::without(Missing::default());
+        asked.take("orders".to_owned(), Ok(7));
+        asked.take("notifications".to_owned(), Err(silent("notifications")));
+        asked.take("payments".to_owned(), Err(late("payments")));
+        asked.take("inventory".to_owned(), Err(unable()));
+        assert_eq!(asked.answered, BTreeMap::from([("orders".to_owned(), 7)]));
+        let told = "no answer from notifications, payments; inventory cannot say: the database does not answer (503)";
+        assert_eq!(asked.missing.to_string(), told);
+    }
+
+    #[test]
+    fn an_answer_that_is_not_whole_never_ends_as_one() {
+        let ended = |errors: Vec<RequestError>| {
+            let mut asked: Asked<()> = Asked::without(Missing::default());
+            errors.into_iter().enumerate().for_each(|(at, error)| asked.take(at.to_string(), Err(error)));
+            asked.missing.ended(Outcome::Yes)
+        };
+        assert_eq!(ended(Vec::new()).unwrap(), Outcome::Yes);
+        let unreachable = ended(vec![unable(), silent("orders")]).unwrap_err();
+        assert!(matches!(unreachable.downcast_ref(), Some(Failure::Unreachable(_))), "{unreachable}");
+        let refused = ended(vec![unable()]).unwrap_err();
+        assert!(refused.downcast_ref::<Failure>().is_none(), "{refused}");
+        let unknown = Missing { jetstream_away: true, ..Missing::default() }.ended(Outcome::Yes).unwrap_err();
+        assert!(matches!(unknown.downcast_ref(), Some(Failure::Unreachable(_))), "{unknown}");
+        assert!(unknown.to_string().contains("JetStream is away"), "{unknown}");
+    }
+}

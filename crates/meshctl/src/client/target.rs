@@ -1,0 +1,152 @@
+//! Which mesh a verb talks to, and where its parts are.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use async_nats::ServerAddr;
+use serde::{Deserialize, Serialize};
+
+use crate::base::outcome::Failure;
+
+/// The files of TLS with the NATS server.
+#[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args)]
+pub struct NatsTls {
+    /// Authorities by which the NATS server is trusted, as a PEM file [default: those of the system]
+    #[arg(long, global = true, env = "MESH_NATS_CA", value_name = "FILE")]
+    pub nats_ca: Option<PathBuf>,
+    /// Certificate that the NATS server is shown, as a PEM file, when it asks for one
+    #[arg(long, global = true, env = "MESH_NATS_CERT", value_name = "FILE")]
+    pub nats_cert: Option<PathBuf>,
+    /// Key of that certificate, as a PEM file
+    #[arg(long, global = true, env = "MESH_NATS_KEY", value_name = "FILE")]
+    pub nats_key: Option<PathBuf>,
+}
+
+/// The file `dev.json`: what is running, for whoever wants to talk to it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DevRecord {
+    /// The supervisor.
+    pub pid: u32,
+    /// The broker.
+    pub nats: NatsRecord,
+    /// The replicas of each service.
+    pub services: BTreeMap<String, Vec<ServiceRecord>>,
+}
+
+/// Where the broker of a `dev` run is.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NatsRecord {
+    /// For clients.
+    pub url: String,
+    /// HTTP endpoint of the server's own state.
+    pub monitor_url: String,
+    /// File with the seed of a user that may read everything.
+    pub operator_creds: PathBuf,
+}
+
+/// Where one replica of a service is.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceRecord {
+    /// Its HTTP surface.
+    pub http_url: String,
+    /// Its database, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub database_url: Option<String>,
+    /// Its process.
+    pub pid: u32,
+}
+
+/// One mesh.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Target {
+    /// The NATS servers, separated by commas.
+    pub nats_url: String,
+    /// The operator's credentials; none for an open server.
+    pub credentials: Option<PathBuf>,
+    /// Files of TLS; none for a server without it.
+    pub tls: NatsTls,
+    /// The `dev` run, if it is one.
+    pub dev: Option<DevRecord>,
+    /// Where this was learned from, for errors.
+    pub origin: String,
+}
+
+impl Target {
+    /// The mesh of a `dev` run.
+    pub fn of_run(dev: DevRecord, origin: &str) -> Self {
+        Self {
+            nats_url: dev.nats.url.clone(),
+            credentials: Some(dev.nats.operator_creds.clone()),
+            tls: NatsTls::default(),
+            dev: Some(dev),
+            origin: origin.to_owned(),
+        }
+    }
+
+    /// How people call it: a `dev` run by its place, another mesh by its servers.
+    pub fn name(&self) -> &str {
+        if self.dev.is_some() { &self.origin } else { &self.nats_url }
+    }
+
+    /// The first replica's HTTP address of a service, for verbs that speak to it as a client would.
+    ///
+    /// # Errors
+    /// A usage error when it is not known.
+    pub fn http_url(&self, service: &str) -> anyhow::Result<&str> {
+        let replicas = self.dev.as_ref().and_then(|dev| dev.services.get(service));
+        let first = replicas.and_then(|replicas| replicas.first()).map(|replica| replica.http_url.as_str());
+        first.ok_or_else(|| Failure::usage(format!("the HTTP address of {service} is not known here: name it")))
+    }
+}
+
+/// The servers of a cluster as they are named, separated by commas.
+///
+/// # Errors
+/// A usage error, which does not repeat what was given: it may hold what must not be printed.
+pub(crate) fn servers(urls: &str) -> anyhow::Result<Vec<ServerAddr>> {
+    let named = urls.split(',').map(str::trim).filter(|url| !url.is_empty());
+    let servers: Result<Vec<ServerAddr>, _> = named.map(str::parse).collect();
+    match servers {
+        // By the text: a parser takes a password with `/` or `#` in it for a host or a path, and those are printed.
+        _ if urls.replace("?domain=", "").contains(['@', '?', '&', '#']) || urls.contains("%40") => {
+            Err(Failure::usage(
+                "the address of NATS must not contain a user, a password or a token; --nats-creds names a file that does",
+            ))
+        }
+        Ok(servers) if !servers.is_empty() => Ok(servers),
+        _ => Err(Failure::usage("the address of NATS has to be like nats://host:port, several separated by commas")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_is_named_by_all_its_servers() {
+        let hosts = |urls: &str| -> Vec<String> {
+            servers(urls).unwrap().iter().map(|server| format!("{}:{}", server.host(), server.port())).collect()
+        };
+        assert_eq!(hosts("nats://a:4222"), ["a:4222"]);
+        assert_eq!(hosts("nats://a:4222, tls://b:4333,c,"), ["a:4222", "b:4333", "c:4222"]);
+    }
+
+    #[test]
+    fn an_address_that_cannot_be_used_is_not_repeated() {
+        for urls in [
+            "nats://kim:secret@a:4222",
+            "nats://:secret@a",
+            "nats://a,nats://secret@b",
+            "nats://kim:/secret@a",
+            "nats://secret#@a",
+            "ws://a?token=secret",
+            "http://secret",
+            "",
+            ",",
+        ] {
+            let refused = servers(urls).unwrap_err();
+            assert!(matches!(refused.downcast_ref(), Some(Failure::Usage(_))), "{urls}");
+            assert!(!refused.to_string().contains("secret"), "{refused}");
+        }
+    }
+}

@@ -1,0 +1,19 @@
+//! One module for each subcommand: its arguments, its work and its report.
+
+pub mod capture;
+pub(crate) mod contracts;
+pub mod dead;
+pub mod demo;
+pub(crate) mod dev;
+pub mod doctor;
+pub mod flows;
+pub mod graph;
+pub mod nats;
+pub mod outbox;
+pub mod reconcile;
+pub mod replay;
+pub mod scaffold;
+#[cfg(feature = "shop")]
+pub(crate) mod shop;
+pub mod streams;
+pub mod sync;

@@ -1,0 +1,146 @@
+//! `capture`: saves flows of a running mesh to a file. It reads the stream and asks the services, and changes nothing.
+
+pub(crate) mod output;
+mod parts;
+mod select;
+pub(crate) mod spool;
+
+use std::fmt;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use clap::Args;
+use replay::file::Counts;
+use replay::{Gap, Header, Pseudonyms};
+use serde::Serialize;
+
+use crate::base::clock;
+use crate::base::outcome::{Failure, Outcome};
+use crate::base::output::{Format, Progress, say};
+use crate::client::broker::Broker;
+use crate::client::selection::Selection;
+use crate::commands::flows::list::Selector;
+use crate::declarations;
+use crate::project::Project;
+use crate::project::permissions::OPERATOR;
+use output::Output;
+use parts::Services;
+pub(crate) use select::Wanted;
+
+/// Which flows, and where to.
+#[derive(Debug, Clone, Args)]
+#[command(group = clap::ArgGroup::new("which").required(true).multiple(true)
+    .args(["flows", "dead", "since", "state", "anomalous", "fact", "service"]))]
+pub struct Capture {
+    /// Flows by id, or by the key that they start from
+    #[arg(value_name = "FLOW", conflicts_with = "Selector")]
+    flows: Vec<String>,
+    /// The flow of this dead letter, e.g. payments/17; may be repeated
+    #[arg(long, value_name = "SERVICE/NUMBER", conflicts_with = "Selector")]
+    dead: Vec<String>,
+    #[command(flatten)]
+    selector: Selector,
+    /// The file to write
+    #[arg(short, long, value_name = "FILE")]
+    output: PathBuf,
+    /// Keep personal fields as they are
+    #[arg(long)]
+    raw: bool,
+    /// Read the whole stream for a named flow's events about other keys, however long that takes
+    #[arg(long)]
+    all: bool,
+}
+
+/// What was written.
+#[derive(Debug, Serialize)]
+pub(crate) struct Captured {
+    file: PathBuf,
+    #[serde(flatten)]
+    counts: Counts,
+    /// The fields that hold pseudonyms.
+    pseudonyms: Vec<String>,
+    gaps: Vec<Gap>,
+}
+
+impl Capture {
+    /// Writes the file whole, or not at all.
+    ///
+    /// # Errors
+    /// A usage error for an unknown flow and for a file that cannot be written; unreachable when the stream cannot be read.
+    pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+        let broker = Broker::connect(&selection.resolve()?, OPERATOR).await?;
+        let personal =
+            if self.raw { None } else { Some(personal_fields(&broker, selection.project()?.as_ref()).await?) };
+        let wanted = if self.flows.is_empty() && self.dead.is_empty() {
+            Wanted::Selected(self.selector)
+        } else {
+            Wanted::Named { flows: self.flows, dead: self.dead, all: self.all }
+        };
+        format.print(&capture(&broker, &wanted, personal, &self.output).await?)?;
+        Ok(Outcome::Yes)
+    }
+}
+
+/// The fields that the mesh's catalogue marks as personal.
+pub(crate) async fn personal_fields(broker: &Broker, project: Option<&Project>) -> anyhow::Result<Vec<String>> {
+    Ok(declarations::of_mesh(broker, project).await?.personal_fields.into_iter().collect())
+}
+
+/// Captures flows into a file; without `personal` they are left raw.
+pub(crate) async fn capture(
+    broker: &Broker,
+    wanted: &Wanted,
+    personal: Option<Vec<String>>,
+    file: &Path,
+) -> anyhow::Result<Captured> {
+    if personal.as_ref().is_some_and(Vec::is_empty) {
+        say("the catalogue marks no field as personal, so nothing is replaced; personal.json names such fields");
+    }
+    let mut output = Output::new(file, personal.is_none())?;
+    let (found, services) = tokio::join!(wanted.read(broker), Services::discover(broker));
+    let (mut spool, services) = (found?, services?);
+    let fields = personal.unwrap_or_default();
+    let pseudonyms = Pseudonyms::new(secret()?, fields.clone());
+    let (builds, gaps) = Default::default();
+    let mut header = Header { time: clock::now(), selection: wanted.to_string(), builds, pseudonyms: fields, gaps };
+    let (mut progress, mut done) = (Progress::new("capturing flows", spool.len() as u64), 0);
+    while let Some(mut batch) = spool.next_batch()? {
+        services.complete(broker, &mut batch, &mut header.builds).await?;
+        for mut found in batch {
+            pseudonyms.apply(&mut found.flow).map_err(|why| {
+                Failure::usage(format!(
+                    "flow {}: a pseudonym does not fit ({why}); --raw keeps the values",
+                    found.flow.id
+                ))
+            })?;
+            for (cause, service, detail) in found.gaps {
+                header.add_gap(cause, service.as_deref(), found.flow.id, detail);
+            }
+            output.add(&found.flow)?;
+            done += 1;
+            progress.at(done);
+        }
+    }
+    let counts = output.finish(&header)?;
+    Ok(Captured { file: file.to_owned(), counts, pseudonyms: header.pseudonyms, gaps: header.gaps })
+}
+
+/// The key of one capture's pseudonyms.
+fn secret() -> anyhow::Result<[u8; 32]> {
+    let mut secret = [0; 32];
+    let read = std::fs::File::open("/dev/urandom").and_then(|mut random| random.read_exact(&mut secret));
+    read.map(|()| secret).context("cannot draw a key for the pseudonyms")
+}
+
+impl fmt::Display for Captured {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Counts { flows, events, .. } = self.counts;
+        let plural = |count: usize| if count == 1 { "" } else { "s" };
+        write!(f, "{}: {flows} flow{}, {events} event{}", self.file.display(), plural(flows), plural(events))?;
+        if !self.pseudonyms.is_empty() {
+            write!(f, ", pseudonyms for {}", self.pseudonyms.join(", "))?;
+        }
+        self.gaps.iter().try_for_each(|gap| write!(f, "\ngap: {gap}"))
+    }
+}

@@ -1,0 +1,159 @@
+//! Asks each service for its part in some flows: what it read, how its deliveries ended, and in which order.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use envelope::{HOPS_MAX, ids};
+use futures_util::future::join_all;
+use replay::protocol::{CAPTURE, CaptureReply, CaptureRequest, Part};
+use replay::{Ending, GapCause, StoredEvent};
+
+use super::spool::{Found, event_at};
+use crate::client::broker::{Broker, RequestError};
+use crate::client::{control, services};
+
+/// The services of the mesh.
+#[derive(Debug)]
+pub(super) struct Services {
+    answering: Vec<String>,
+    /// Who cannot be asked, and why.
+    others: Vec<(String, String)>,
+}
+
+/// One service's answer for one flow.
+type Answer = Result<CaptureReply, String>;
+
+impl Services {
+    pub(super) async fn discover(broker: &Broker) -> anyhow::Result<Self> {
+        let asked = services::discover(broker, BTreeSet::new()).await?;
+        let (new, old): (Vec<_>, Vec<_>) = asked.answered.into_iter().partition(|(_, verbs)| verbs.contains(CAPTURE));
+        let old = old.into_iter().map(|(name, _)| (name, "its build predates capture".to_owned()));
+        let silent = asked.missing.by_name().map(|(name, why)| (name.to_owned(), why.to_owned()));
+        Ok(Self { answering: new.into_iter().map(|(name, _)| name).collect(), others: old.chain(silent).collect() })
+    }
+
+    /// Adds states, deliveries, turns and gaps to the flows, and notes the builds that answered.
+    pub(super) async fn complete(
+        &self,
+        broker: &Broker,
+        batch: &mut [Found],
+        builds: &mut BTreeMap<String, String>,
+    ) -> anyhow::Result<()> {
+        let mut answers = self.ask_all(broker, batch).await;
+        // An event that an outbox adds has deliveries of its own, and those may lead to further events.
+        for _ in 0..HOPS_MAX {
+            if !fetch_published(broker, batch, &answers).await? {
+                break;
+            }
+            answers = self.ask_all(broker, batch).await;
+        }
+        for (index, found) in batch.iter_mut().enumerate() {
+            let answers: Vec<(&String, &Answer)> =
+                self.answering.iter().zip(answers.iter().map(|it| &it[index])).collect();
+            note_missing_events(found, &answers, self.others.is_empty());
+            for (service, why) in &self.others {
+                note_silence(found, service, why);
+            }
+            for (service, answer) in answers {
+                match answer {
+                    Ok(reply) => {
+                        builds.entry(service.clone()).or_insert_with(|| reply.build.clone());
+                        reply.flows.iter().for_each(|part| take_part(found, service, &reply.subscribers, part));
+                    }
+                    Err(why) => note_silence(found, service, why),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// For each service, an answer for each flow.
+    async fn ask_all(&self, broker: &Broker, batch: &[Found]) -> Vec<Vec<Answer>> {
+        let flows: Vec<Vec<StoredEvent>> = batch.iter().map(|found| found.flow.events.clone()).collect();
+        join_all(self.answering.iter().map(|service| ask_each(broker, service, &flows))).await
+    }
+}
+
+async fn ask_each(broker: &Broker, service: &str, flows: &[Vec<StoredEvent>]) -> Vec<Answer> {
+    match ask(broker, service, flows).await {
+        Ok(CaptureReply { build, subscribers, flows: parts }) if parts.len() == flows.len() => {
+            let one =
+                |part| Ok(CaptureReply { build: build.clone(), subscribers: subscribers.clone(), flows: vec![part] });
+            parts.into_iter().map(one).collect()
+        }
+        Ok(_) => vec![Err("it answered for other flows".to_owned()); flows.len()],
+        // The answers together may be more than a message holds.
+        Err(RequestError::Api { .. }) if flows.len() > 1 => {
+            let (first, second) = flows.split_at(flows.len() / 2);
+            [Box::pin(ask_each(broker, service, first)).await, Box::pin(ask_each(broker, service, second)).await]
+                .concat()
+        }
+        Err(error) => vec![Err(error.to_string()); flows.len()],
+    }
+}
+
+async fn ask(broker: &Broker, service: &str, flows: &[Vec<StoredEvent>]) -> Result<CaptureReply, RequestError> {
+    let subject = control::subject(service, CAPTURE);
+    let unreadable =
+        |error: serde_json::Error| RequestError::Unreadable { subject: subject.clone(), why: error.to_string() };
+    let request = serde_json::to_vec(&CaptureRequest { flows: flows.to_vec() }).map_err(unreadable)?;
+    serde_json::from_slice(&broker.request(&subject, request).await?).map_err(unreadable)
+}
+
+fn parts<'a>(answers: impl IntoIterator<Item = &'a Answer>) -> impl Iterator<Item = &'a Part> {
+    answers.into_iter().flatten().flat_map(|reply| &reply.flows)
+}
+
+/// Fetches the events that an outbox lists and a flow lacks. Tells whether there were any.
+async fn fetch_published(broker: &Broker, batch: &mut [Found], answers: &[Vec<Answer>]) -> anyhow::Result<bool> {
+    let mut any = false;
+    for (index, Found { flow, .. }) in batch.iter_mut().enumerate() {
+        for published in parts(answers.iter().map(|each| &each[index])).flat_map(|part| &part.published) {
+            if flow.event(published.id).is_none()
+                && let Some(Ok(event)) = event_at(broker, published.sequence).await?
+                && event.id() == published.id
+            {
+                flow.events.push(event);
+                any = true;
+            }
+        }
+        flow.events.sort_by_key(StoredEvent::sequence);
+    }
+    Ok(any)
+}
+
+fn take_part(found: &mut Found, service: &str, subscribers: &[String], part: &Part) {
+    let flow = &mut found.flow;
+    flow.turns.extend(replay::turns(flow, service, subscribers, part));
+    flow.states.extend(part.state.clone().map(|state| (service.to_owned(), state)));
+    let deliveries = part.deliveries.iter().map(|(delivery, _)| delivery);
+    flow.deliveries.extend(deliveries.filter(|delivery| delivery.ending != Ending::Handled).cloned());
+    if let Some(error) = &part.state_error {
+        // The error may quote a personal value, so it goes to the terminal and not into the file.
+        crate::base::output::say(format_args!("flow {}: {service} cannot export its state: {error:?}", flow.id));
+        found.gaps.push((GapCause::NoState, Some(service.to_owned()), format!("{service} could not export its state")));
+    }
+}
+
+fn note_silence(found: &mut Found, service: &str, why: &str) {
+    let detail = format!("the state and the deliveries of {service} are missing: {why}");
+    found.gaps.push((GapCause::NoAnswer, Some(service.to_owned()), detail));
+}
+
+fn note_missing_events(found: &mut Found, answers: &[(&String, &Answer)], all_answer: bool) {
+    let flow = &found.flow;
+    let listed: Vec<_> = parts(answers.iter().map(|(_, answer)| *answer)).flat_map(|part| &part.published).collect();
+    let orphan = flow.orphans().next().map(|event| format!("the cause of {}", event.metadata().event_type));
+    let gone = listed.iter().find(|row| flow.event(row.id).is_none()).map(|row| format!("event {}", row.id));
+    let begins_late =
+        flow.events.first().map(StoredEvent::metadata).filter(|it| it.sequence > 1 && ids::flow(&it.key) == flow.id);
+    let earlier = begins_late.map(|first| format!("what came before {}", first.event_type));
+    if let Some(what) = orphan.or(gone).or(earlier) {
+        found.gaps.push((GapCause::Expired, None, format!("{what} has expired, or is otherwise not in the stream")));
+    }
+    // Outboxes that still list all that was found would list the rest as well.
+    let outboxes_know = all_answer && flow.events.iter().all(|event| listed.iter().any(|row| row.id == event.id()));
+    if found.is_own_key_only && !outboxes_know {
+        let detail = "events about other keys than the flow's own may be missing; --all reads the whole stream";
+        found.gaps.push((GapCause::Unread, None, detail.to_owned()));
+    }
+}

@@ -1,0 +1,136 @@
+//! Which flows are wanted, and where in the stream to look for them.
+
+use std::fmt;
+
+use async_nats::jetstream::consumer::DeliverPolicy;
+use envelope::{RawMessage, Timestamp, bucket, ids};
+use replay::StoredEvent;
+use serde::Deserialize;
+use serde_json::json;
+use uuid::Uuid;
+
+use super::spool::Spool;
+use crate::base::outcome::Failure;
+use crate::client::broker::{Broker, RequestError};
+use crate::client::control;
+use crate::commands::flows::list::Selector;
+use crate::commands::flows::read;
+
+const EVERYTHING: &str = "evt.>";
+/// So many messages since a flow began are read for its events about other keys: a fraction of a second. Beyond that the
+/// services' outboxes say where those are.
+const READ_FOR_OTHER_KEYS: u64 = 20_000;
+/// For more flows than this, one pass over the stream is quicker than a pass over each one's bucket.
+const BUCKET_PASSES_MAX: usize = 32;
+
+/// The flows to capture.
+#[derive(Debug, Clone)]
+pub(crate) enum Wanted {
+    /// By id or key, and by dead letter.
+    Named { flows: Vec<String>, dead: Vec<String>, all: bool },
+    /// As `flows list` selects them.
+    Selected(Selector),
+}
+
+/// What `dead.show` says of a dead letter's event.
+#[derive(Debug, Deserialize)]
+struct DeadLetter {
+    flow_id: Option<Uuid>,
+    key: String,
+    subject: String,
+    headers: Vec<(String, String)>,
+    payload_text: Option<String>,
+    stream_sequence: u64,
+    kept_at: Timestamp,
+}
+
+impl Wanted {
+    pub(super) async fn read(&self, broker: &Broker) -> anyhow::Result<Spool> {
+        let mut spool = match self {
+            Self::Named { flows, dead, all } => named(broker, flows, dead, *all).await?,
+            Self::Selected(selector) => {
+                let flows = selector.flows(broker).await?;
+                let none = || Failure::usage("no flow is selected; `meshctl flows list` takes the same flags");
+                let start_sequence = flows.first().ok_or_else(none)?.0;
+                let mut spool = Spool::new(flows.into_iter().map(|(_, flow)| flow))?;
+                spool.read(broker, EVERYTHING, DeliverPolicy::ByStartSequence { start_sequence }, u64::MAX).await?;
+                spool
+            }
+        };
+        spool.close();
+        Ok(spool)
+    }
+}
+
+async fn named(broker: &Broker, flows: &[String], dead: &[String], all: bool) -> anyhow::Result<Spool> {
+    // Ids are written in lower case, however they were typed.
+    let key = |name: &String| name.trim().parse().map_or_else(|_| name.clone(), |id: Uuid| id.to_string());
+    let mut wanted: Vec<(Uuid, String)> = flows.iter().map(key).map(|key| (ids::flow(&key), key)).collect();
+    let mut letters = Vec::new();
+    for name in dead {
+        let (flow, letter) = dead_letter(broker, name).await?;
+        let is_own_key = ids::flow(&letter.key) == flow;
+        wanted.push((flow, if is_own_key { letter.key.clone() } else { flow.to_string() }));
+        letters.push(letter);
+    }
+    let mut spool = Spool::new(wanted.iter().map(|(flow, _)| *flow))?;
+    if wanted.len() <= BUCKET_PASSES_MAX {
+        for (flow, key) in &wanted {
+            spool.read(broker, &format!("evt.*.*.*.{}", bucket(key)), read::since(*flow), u64::MAX).await?;
+        }
+    }
+    // A flow of which nothing was found under its key may be anywhere.
+    let firsts: Option<Vec<u64>> = wanted.iter().map(|(flow, _)| spool.first(*flow)).collect();
+    let (from, most) = match firsts.and_then(|firsts| firsts.into_iter().min()) {
+        Some(start_sequence) if !all => (DeliverPolicy::ByStartSequence { start_sequence }, READ_FOR_OTHER_KEYS),
+        _ => (DeliverPolicy::All, u64::MAX),
+    };
+    if !spool.read(broker, EVERYTHING, from, most).await? {
+        wanted.iter().for_each(|(flow, _)| spool.mark_own_key_only(*flow));
+    }
+    // A dead letter outlives its event's time in the stream.
+    letters.into_iter().filter_map(DeadLetter::into_event).try_for_each(|event| spool.add(&event))?;
+    match wanted.iter().find(|(flow, _)| spool.first(*flow).is_none()) {
+        Some((_, key)) => {
+            Err(Failure::usage(format!("the stream has no event of flow {key:?}: it is unknown, or has expired")))
+        }
+        None => Ok(spool),
+    }
+}
+
+async fn dead_letter(broker: &Broker, name: &str) -> anyhow::Result<(Uuid, DeadLetter)> {
+    let parsed = name.split_once('/').and_then(|(service, id)| Some((service, id.parse::<i64>().ok()?)));
+    let parsed = parsed.filter(|(service, _)| envelope::is_token(service));
+    let (service, id) = parsed.ok_or_else(|| Failure::usage(format!("{name:?} is not like payments/17")))?;
+    let letter: DeadLetter = match control::ask_for(broker, service, "dead.show", &json!({ "id": id })).await {
+        Err(RequestError::Api { code: 404, description }) => {
+            return Err(Failure::usage(format!("{name}: {description}")));
+        }
+        shown => shown.map_err(|error| error.during(format!("cannot ask {service} for its dead letter")))?,
+    };
+    let no_flow =
+        || Failure::usage(format!("{name} is in no flow, as its headers cannot be read; `dead show` prints it"));
+    Ok((letter.flow_id.ok_or_else(no_flow)?, letter))
+}
+
+impl DeadLetter {
+    fn into_event(self) -> Option<StoredEvent> {
+        let raw = RawMessage { subject: self.subject, headers: self.headers, body: self.payload_text?.into_bytes() };
+        StoredEvent::new(raw, self.stream_sequence, self.kept_at).ok()
+    }
+}
+
+impl fmt::Display for Wanted {
+    /// Without the names of flows, which may be personal keys.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Named { flows, dead, .. } => {
+                let named = (!flows.is_empty()).then(|| format!("{} by name", flows.len()));
+                let parts: Vec<String> =
+                    named.into_iter().chain(dead.iter().map(|name| format!("--dead {name}"))).collect();
+                f.write_str(&parts.join(" "))
+            }
+            Self::Selected(selector) => selector.fmt(f),
+        }
+    }
+}

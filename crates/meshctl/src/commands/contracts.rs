@@ -1,0 +1,174 @@
+//! `contracts`: the facts as files, of this or of another repository.
+//!
+//! Everything is decided from the files, in the layout of `events/README.md`, so that a team that keeps its contracts
+//! elsewhere, in whatever language, has the same gate.
+
+pub mod check;
+pub mod compatible;
+mod docs;
+mod list;
+mod waiver;
+
+use std::fmt;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use serde::Serialize;
+
+use crate::base::clock;
+use crate::base::outcome::{Failure, Outcome};
+use crate::base::output::Format;
+use crate::client::selection::Selection;
+use crate::commands::graph::Finding;
+use crate::declarations::{Contracts, Sources};
+use crate::project::Project;
+use crate::project::contracts::files::ContractFiles;
+use crate::project::contracts::folder::ContractFolder;
+
+/// What to do with contracts.
+#[derive(Debug, Clone, Subcommand)]
+pub enum Verb {
+    /// Whether they may be released: nothing edited, every change compatible, samples and needs hold; ends with 1 if not
+    Check(Folders),
+    /// A page about every fact: who says it, who hears it, its members
+    Docs(Docs),
+    /// The schemas that there are, or one of them
+    Schemas(Schemas),
+}
+
+/// Where the contracts are.
+#[derive(Debug, Clone, Args)]
+pub struct Folders {
+    /// A folder with schemas/, catalogue/ and needs/; several are looked at together, so that one may hear the facts of
+    /// another [default: the project's contracts, else those installed in the running mesh]
+    #[arg(long, value_name = "DIR")]
+    dir: Vec<PathBuf>,
+}
+
+/// What to describe.
+#[derive(Debug, Clone, Args)]
+pub struct Docs {
+    /// An AsyncAPI document instead of a page
+    #[arg(long)]
+    asyncapi: bool,
+    #[command(flatten)]
+    folders: Folders,
+}
+
+/// What to show.
+#[derive(Debug, Clone, Args)]
+pub struct Schemas {
+    /// Print the newest schema of this fact, <domain>.<fact> or <domain>.<fact>.v<major>
+    fact: Option<String>,
+    /// Enter new files into schemas/lock.json; what is in it stays as it is
+    #[arg(long, conflicts_with = "fact")]
+    lock: bool,
+    #[command(flatten)]
+    folders: Folders,
+}
+
+/// What the gate found.
+#[derive(Debug, Serialize)]
+struct Report {
+    ok: bool,
+    facts: usize,
+    services: usize,
+    findings: Vec<Finding>,
+}
+
+/// Runs the subcommand on the folders that it names, else on the project in the working directory.
+///
+/// # Errors
+/// When a folder or a file cannot be read.
+pub fn run(verb: Verb, format: Format) -> anyhow::Result<Outcome> {
+    let contracts = verb.named()?.map_or_else(|| Sources::local(Project::find(None)?).contracts(), Ok)?;
+    verb.run_on(contracts, format)
+}
+
+impl Verb {
+    /// The same for the project or the mesh that the command line selects.
+    pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+        let contracts = match (self.named()?, &self) {
+            (Some(named), _) => named,
+            (None, Self::Check(_)) => Sources::find_with_others(selection).await?.contracts()?,
+            (None, _) => Sources::find(selection).await?.contracts()?,
+        };
+        self.run_on(contracts, format)
+    }
+
+    /// The contracts that `--dir` names, if it names any.
+    fn named(&self) -> anyhow::Result<Option<Contracts>> {
+        let (Self::Check(folders) | Self::Docs(Docs { folders, .. }) | Self::Schemas(Schemas { folders, .. })) = self;
+        let own: Vec<ContractFiles> =
+            folders.dir.iter().map(|path| ContractFiles::named(path)).collect::<Result<_, _>>()?;
+        Ok((!own.is_empty()).then_some(Contracts { own, others: Vec::new() }))
+    }
+
+    fn run_on(self, contracts: Contracts, format: Format) -> anyhow::Result<Outcome> {
+        let Contracts { own: files, others } = contracts;
+        if let [ContractFiles { path, files, .. }] = files.as_slice()
+            && files.is_empty()
+        {
+            return Err(Failure::usage(format!(
+                "there are no contracts in {}: `meshctl sync` writes them",
+                path.display()
+            )));
+        }
+        let read = |all: &[ContractFiles]| all.iter().map(ContractFolder::of).collect::<anyhow::Result<Vec<_>>>();
+        let (own, others) = (read(&files)?, read(&others)?);
+        match self {
+            Self::Check(folders) => {
+                let mut findings = check::among(&own, others);
+                if folders.dir.is_empty() {
+                    findings.extend(against_code(&own)?);
+                }
+                let report = Report::new(&own, waiver::apply(findings, &files, clock::now())?);
+                format.print(&report)?;
+                return Ok(Outcome::from_answer(report.ok));
+            }
+            Self::Docs(Docs { asyncapi: true, .. }) => {
+                let titles: Vec<&str> = files.iter().map(|files| files.title.as_str()).collect();
+                Format::Json.print(&list::Document(docs::asyncapi(&titles.join(", "), &[own, others].concat())))?;
+            }
+            Self::Docs(_) => format.print(&docs::page(&[own, others].concat()))?,
+            Self::Schemas(Schemas { lock: true, .. }) => return list::lock(&own, format),
+            Self::Schemas(schemas) => return list::run(&schemas, &[own, others].concat(), format),
+        }
+        Ok(Outcome::Yes)
+    }
+}
+
+impl Report {
+    fn new(folders: &[ContractFolder], findings: Vec<Finding>) -> Self {
+        Self {
+            ok: !findings.iter().any(Finding::is_error),
+            facts: folders.iter().map(|folder| folder.facts().len()).sum(),
+            services: folders.iter().map(|folder| folder.catalogue.services.len()).sum(),
+            findings,
+        }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.findings.iter().try_for_each(|finding| writeln!(f, "{finding}"))?;
+        let wrong = self.findings.iter().filter(|finding| finding.is_error()).count();
+        let verdict = if self.ok { "may be released".to_owned() } else { format!("{wrong} wrong") };
+        write!(f, "{} facts of {} services: {verdict}", self.facts, self.services)
+    }
+}
+
+/// Compares the shop's contract files with its event types, which are built into this program.
+#[cfg(feature = "shop")]
+fn against_code(folders: &[ContractFolder]) -> anyhow::Result<Vec<Finding>> {
+    let of_shop = folders.iter().filter(|folder| super::shop::contracts::is_source_of_code(folder));
+    Ok(of_shop.map(check::code).collect::<anyhow::Result<Vec<_>>>()?.concat())
+}
+
+#[cfg(not(feature = "shop"))]
+fn against_code(_: &[ContractFolder]) -> anyhow::Result<Vec<Finding>> {
+    Ok(Vec::new())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,74 @@
+//! Findings that a person has signed off for a while: `waivers/<name>.md` beside the schemas.
+//!
+//! The file says in lines of their own `rule: <rule>`, `subject: <subject>` and `expires: <yyyy-mm-dd>`; the rest is for
+//! people. A waiver is told on every run, and one that has expired is itself a finding.
+
+use envelope::Timestamp;
+
+use crate::base::json;
+use crate::base::outcome::Failure;
+use crate::commands::graph::{Finding, Severity};
+use crate::project::contracts::files::ContractFiles;
+
+/// One of them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Waiver {
+    name: String,
+    rule: String,
+    subject: String,
+    /// The first day on which it does not hold any more, `yyyy-mm-dd`.
+    expires: String,
+}
+
+/// Turns findings that are waived today into warnings.
+pub(super) fn apply(
+    mut findings: Vec<Finding>,
+    folders: &[ContractFiles],
+    now: Timestamp,
+) -> anyhow::Result<Vec<Finding>> {
+    let today: String = now.to_string().chars().take("yyyy-mm-dd".len()).collect();
+    for waiver in read(folders)? {
+        if waiver.expires <= today {
+            let detail = format!("it waives {} of {} and expired on {}", waiver.rule, waiver.subject, waiver.expires);
+            findings.push(Finding::error("waiver-expired", waiver.name, detail));
+            continue;
+        }
+        let mut used = false;
+        for finding in &mut findings {
+            if finding.rule == waiver.rule && finding.subject == waiver.subject {
+                used = true;
+                finding.severity = Severity::Warning;
+                finding.detail += &format!(" (waived by {} until {})", waiver.name, waiver.expires);
+            }
+        }
+        if !used {
+            findings.push(Finding::warning("waiver-unused", waiver.name, "nothing of the kind was found"));
+        }
+    }
+    Ok(findings)
+}
+
+fn read(folders: &[ContractFiles]) -> anyhow::Result<Vec<Waiver>> {
+    let mut waivers = Vec::new();
+    for (name, bytes) in folders.iter().flat_map(|folder| folder.below("waivers")) {
+        let waiver = parse(name, &String::from_utf8_lossy(&json::plain(bytes))).ok_or_else(|| {
+            Failure::usage(format!("waivers/{name} has to say rule:, subject: and expires: yyyy-mm-dd"))
+        })?;
+        waivers.push(waiver);
+    }
+    waivers.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(waivers)
+}
+
+fn parse(name: &str, text: &str) -> Option<Waiver> {
+    let value = |word: &str| {
+        text.lines().find_map(|line| line.strip_prefix(word)?.strip_prefix(':').map(|value| value.trim().to_owned()))
+    };
+    let expires = value("expires")?;
+    let is_date = expires.len() == 10
+        && expires
+            .char_indices()
+            .all(|(at, letter)| if matches!(at, 4 | 7) { letter == '-' } else { letter.is_ascii_digit() });
+    is_date.then_some(())?;
+    Some(Waiver { name: name.to_owned(), rule: value("rule")?, subject: value("subject")?, expires })
+}

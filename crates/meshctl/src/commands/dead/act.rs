@@ -1,0 +1,108 @@
+//! `dead redrive` and `dead discard`: shown, confirmed, done, followed.
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::preview::{Preview, Previews};
+use super::select::{Filter, LetterName};
+use crate::base::confirm::confirm;
+use crate::base::outcome::Outcome;
+use crate::base::output::{Format, say};
+use crate::client::broker::Broker;
+use crate::client::operation::{Details, Order};
+
+/// What is recorded when no reason is given.
+const NO_REASON: &str = "none given";
+
+/// Which letters to run again, and how fast.
+#[derive(Debug, Clone, Args)]
+pub struct Redrive {
+    #[command(flatten)]
+    selection: Selection,
+    /// Why, for the record
+    #[arg(long, value_name = "TEXT", default_value = NO_REASON)]
+    because: String,
+    /// Letters per second, of each service
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    rate: u16,
+    #[command(flatten)]
+    order: Order,
+}
+
+/// Which letters to give up for good.
+#[derive(Debug, Clone, Args)]
+pub struct Discard {
+    #[command(flatten)]
+    selection: Selection,
+    /// Why, for the record
+    #[arg(long, value_name = "TEXT")]
+    because: String,
+    #[command(flatten)]
+    order: Order,
+}
+
+/// Letters by number or by what they have in common.
+#[derive(Debug, Clone, Args)]
+struct Selection {
+    /// By service and number, e.g. payments/17
+    letters: Vec<LetterName>,
+    #[command(flatten)]
+    filter: Filter,
+    /// Every letter that waits
+    #[arg(long, conflicts_with = "letters")]
+    all: bool,
+}
+
+/// One of the two.
+struct Action<'a> {
+    verb: &'static str,
+    because: &'a str,
+    rate: Option<u16>,
+    selection: &'a Selection,
+    order: &'a Order,
+}
+
+impl Redrive {
+    pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
+        let Self { selection, because, rate, order } = &self;
+        Action { verb: "redrive", because, rate: Some(*rate), selection, order }.run(broker, format).await
+    }
+}
+
+impl Discard {
+    pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
+        let Self { selection, because, order } = &self;
+        Action { verb: "discard", because, rate: None, selection, order }.run(broker, format).await
+    }
+}
+
+impl Action<'_> {
+    async fn run(&self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
+        let Selection { letters, filter, all } = self.selection;
+        let (filters, missing) = filter.by_service(broker, letters, *all).await?;
+        let question = |filter: Value| json!({ "action": self.verb, "filter": filter });
+        let questions = filters.into_iter().map(|(service, filter)| (service, question(filter))).collect();
+        let (asked, mut work) = self.order.look::<Preview>(broker, "dead.preview", questions, missing).await?;
+        let (previews, missing) = (Previews(asked.answered.into_values().collect()), asked.missing);
+        if self.order.dry_run {
+            format.print(&previews)?;
+            return missing.ended(Outcome::Yes);
+        }
+        let count = previews.eligible();
+        if count > 0 || previews.leave_something() {
+            say(previews.to_string().trim_end());
+        }
+        if count > 0 && !confirm(&broker.mesh, &format!("{} {count} letters", self.verb), count, self.order.yes)? {
+            say("nothing was done");
+            return Ok(Outcome::No);
+        }
+        for Preview { service, token, .. } in &previews.0 {
+            let Some(token) = *token else { continue };
+            let details = Details { token, reason: self.because, rate_per_second: self.rate };
+            work.add(self.order.begin(broker, service, &format!("dead.{}", self.verb), details).await);
+        }
+        work.follow(broker).await;
+        let all_right = work.tell(format)?;
+        missing.ended(Outcome::from_answer(all_right && !previews.leave_something()))
+    }
+}

@@ -1,0 +1,147 @@
+//! `demo`: starts a project, sends its requests and prints each flow. For the shop these are four orders that end in four
+//! ways, with a check that money and stock agree. It ends by capturing one flow and replaying it.
+
+mod requests;
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde::Serialize;
+use uuid::Uuid;
+
+use crate::base::outcome::Outcome;
+use crate::base::output::{Format, say};
+use crate::client::broker::Broker;
+use crate::commands::capture::{self, Wanted};
+use crate::commands::dev::Signals;
+use crate::commands::dev::mesh::{DevMesh, Options};
+use crate::commands::replay::{self, Replay};
+#[cfg(feature = "shop")]
+use crate::commands::shop;
+use crate::commands::streams::Folders;
+use crate::project::Project;
+use crate::project::permissions::OPERATOR;
+
+const CAPTURE_FILE: &str = "flow.jsonl";
+
+/// How to run it.
+#[derive(Debug, Clone, Args)]
+pub struct Demo {
+    /// Take the services' programs as they are
+    #[arg(long)]
+    no_build: bool,
+    #[command(flatten)]
+    folders: Folders,
+
+    #[arg(skip)]
+    project_dir: Option<PathBuf>,
+}
+
+impl Demo {
+    /// Runs the project in this folder, in place of the one that the working directory is in.
+    #[must_use]
+    pub fn of_project(self, directory: Option<&Path>) -> Self {
+        Self { project_dir: directory.map(Path::to_owned), ..self }
+    }
+
+    /// Runs the demonstration and leaves nothing behind.
+    ///
+    /// # Errors
+    /// When the mesh does not come up or cannot be talked to.
+    pub async fn run(self, format: Format) -> anyhow::Result<Outcome> {
+        let project = Project::find_or_shop(self.project_dir.as_deref())?;
+        requests::check(&project)?;
+        let mut told = Signals::new()?;
+        let logs = testkit::scratch::dir("demo")?;
+        let options = Options {
+            data: None,
+            logs: logs.path().to_owned(),
+            replicas: 1,
+            declaration: self.folders,
+            build: !self.no_build,
+            demo_data: true,
+        };
+        tokio::select! {
+            outcome = show(&project, &options, format) => outcome,
+            // All of it ends with the work that is dropped here.
+            () = told.end() => Ok(Outcome::No),
+        }
+    }
+}
+
+/// What a demonstration did on its mesh.
+trait Played: Serialize + fmt::Display {
+    fn all_right(&self) -> bool;
+
+    /// The flow to capture and replay.
+    fn worth_replaying(&self) -> Option<Uuid>;
+}
+
+#[cfg(feature = "shop")]
+impl Played for shop::demo::Report {
+    fn all_right(&self) -> bool {
+        self.has_no_problems()
+    }
+
+    fn worth_replaying(&self) -> Option<Uuid> {
+        self.out_of_stock_order()
+    }
+}
+
+/// All that a demonstration prints.
+#[derive(Debug, Serialize)]
+struct Shown<P> {
+    #[serde(flatten)]
+    played: P,
+    #[serde(skip)]
+    flow: Option<Uuid>,
+    replay: Option<replay::Report>,
+}
+
+async fn show(project: &Project, options: &Options, format: Format) -> anyhow::Result<Outcome> {
+    let mesh = DevMesh::start_project(project, options).await?;
+    #[cfg(feature = "shop")]
+    if project.demo.is_shop() {
+        let played = shop::demo::all(&mesh).await?;
+        return replay_and_print(played, mesh, project, format).await;
+    }
+    let played = requests::send_all(project, &mesh).await?;
+    replay_and_print(played, mesh, project, format).await
+}
+
+/// Captures one flow, stops the mesh, and replays the flow without it.
+async fn replay_and_print(
+    played: impl Played,
+    mesh: DevMesh,
+    project: &Project,
+    format: Format,
+) -> anyhow::Result<Outcome> {
+    let (folder, flow) = (testkit::scratch::dir("capture")?, played.worth_replaying());
+    let file = folder.path().join(CAPTURE_FILE);
+    if let Some(flow) = flow {
+        say(format_args!("capturing flow {flow}"));
+        let broker = Broker::connect(&mesh.target(), OPERATOR).await?;
+        let wanted = Wanted::Named { flows: vec![flow.to_string()], dead: Vec::new(), all: false };
+        capture::capture(&broker, &wanted, Some(capture::personal_fields(&broker, Some(project)).await?), &file)
+            .await?;
+    }
+    say("stopping");
+    mesh.stop().await?;
+    let mut shown = Shown { played, flow, replay: None };
+    if flow.is_some() {
+        say("replaying it in a sandbox");
+        shown.replay = Some(Replay::of_file(&file, project).await?.calling_the_file(CAPTURE_FILE));
+    }
+    format.print(&shown)?;
+    Ok(Outcome::from_answer(shown.played.all_right() && shown.replay.is_none_or(|replay| replay.passed)))
+}
+
+impl<P: Played> fmt::Display for Shown<P> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", self.played.to_string().trim_end())?;
+        let Some((flow, replay)) = self.flow.zip(self.replay.as_ref()) else { return Ok(()) };
+        writeln!(f, "\nCAPTURED, AND REPLAYED AFTER THE MESH HAD STOPPED\n")?;
+        write!(f, "$ meshctl capture {flow} -o {CAPTURE_FILE}\n$ meshctl replay {CAPTURE_FILE}\n{replay}")
+    }
+}

@@ -1,0 +1,224 @@
+//! A whole mesh of child processes: servers, databases, services.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Context;
+use futures_util::future::{join_all, try_join_all};
+use testkit::{ChildProcess, Nats, Postgres};
+
+use super::home::Home;
+use super::ports::Port;
+use super::replica::{Plan, Replica, probes};
+use super::servers::nats_users;
+use crate::base::output::say;
+use crate::client::broker::Broker;
+use crate::client::target::{DevRecord, NatsRecord, Target};
+use crate::commands::streams::{self, Folders};
+use crate::declarations::{Submission, store};
+use crate::project::Project;
+use crate::project::permissions::OPERATOR;
+use crate::project::programs::{self, Launch};
+
+/// What to run.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// Where the data is kept; without it, it goes with the run.
+    pub data: Option<PathBuf>,
+    /// Where the logs of the services are.
+    pub logs: PathBuf,
+    /// Processes of each service.
+    pub replicas: usize,
+    /// The folder `nats/`, and those of teams.
+    pub declaration: Folders,
+    /// Whether to build the services first, where that is possible.
+    pub build: bool,
+    /// Whether to fill in customers and goods.
+    pub demo_data: bool,
+}
+
+/// A running mesh. Dropping it ends all of it; so does the end of this process, however it comes.
+#[derive(Debug)]
+pub struct DevMesh {
+    // The services are dropped before the servers that they talk to.
+    replicas: Vec<Replica>,
+    nats: Nats,
+    postgres: Postgres,
+    home: Home,
+    operator_creds: PathBuf,
+}
+
+/// Processes that stand still.
+#[derive(Debug)]
+pub struct Held(Vec<Arc<ChildProcess>>);
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|process| process.cont());
+    }
+}
+
+impl DevMesh {
+    /// Starts the shop and returns when every service is ready.
+    ///
+    /// # Errors
+    /// As [`DevMesh::start_project`].
+    pub async fn start(options: &Options) -> anyhow::Result<Self> {
+        Self::start_project(&Project::shop()?, options).await
+    }
+
+    /// Starts a project and returns when every service is ready.
+    ///
+    /// # Errors
+    /// When a build fails, or a server, a migration or a service does not come up; with the end of its log.
+    pub async fn start_project(project: &Project, options: &Options) -> anyhow::Result<Self> {
+        let submission = Submission::of_run(project, &options.declaration.dir)?;
+        let launches = if options.build { programs::build(project).await? } else { programs::find(project).await? };
+        let home = Home::open(options.data.as_deref(), &options.logs)?;
+        say("starting nats-server and PostgreSQL");
+        let (nats_options, postgres_options) = home.server_options()?;
+        let (nats, postgres) = tokio::try_join!(
+            Nats::start(nats_options.users(nats_users(&submission.declaration.users)).tokens()),
+            Postgres::start(postgres_options),
+        )?;
+        let operator_creds = nats.creds_file(OPERATOR)?.to_owned();
+        let mut mesh = Self { replicas: Vec::new(), nats, postgres, home, operator_creds };
+        mesh.declare(&submission).await?;
+        mesh.start_services(launches, options.replicas).await?;
+        #[cfg(feature = "shop")]
+        if options.demo_data && project.demo.is_shop() {
+            crate::client::shop::demo_data::fill_running(mesh.target())
+                .await
+                .context("cannot fill in the demo data")?;
+        }
+        Ok(mesh)
+    }
+
+    async fn declare(&self, submission: &Submission) -> anyhow::Result<()> {
+        let operator = Broker::connect(&self.target(), OPERATOR).await?;
+        // The server is this run's own, whatever the project was called when its data was kept.
+        let (installed, take_over) = (store::read(&operator).await?, true);
+        let report =
+            streams::install(&operator, submission, &installed, take_over).await.context("cannot apply nats/")?;
+        anyhow::ensure!(report.applied == Some(true), "the kept streams cannot become what nats/ declares:\n{report}");
+        Ok(())
+    }
+
+    async fn start_services(&mut self, launches: Vec<Launch>, replicas: usize) -> anyhow::Result<()> {
+        let names: Vec<&str> = launches.iter().map(|launch| launch.service.name.as_str()).collect();
+        say(format_args!("starting {}", names.join(", ")));
+        let plans = try_join_all(launches.into_iter().map(|launch| self.prepare(launch))).await?;
+        let http = probes()?;
+        let mut starts = Vec::new();
+        for plan in plans {
+            for index in 0..replicas {
+                let port = Port::take(plan.launch.service.port.filter(|_| index == 0))?;
+                starts.push(Plan { index, ..plan.clone() }.start(port, &http));
+            }
+        }
+        self.replicas = try_join_all(starts).await?;
+        Ok(())
+    }
+
+    /// Makes the database of a service that has one, and brings its tables up to date.
+    async fn prepare(&self, launch: Launch) -> anyhow::Result<Plan> {
+        let name = launch.service.name.clone();
+        let mut plan = Plan {
+            env: launch.service.dev_environment(self.home.files())?,
+            launch,
+            index: 0,
+            database_url: None,
+            nats_url: self.nats.url(),
+            nats_creds: self.nats.creds_file(&name)?.to_owned(),
+            logs: self.home.logs().to_owned(),
+        };
+        if plan.launch.service.database {
+            self.postgres.create_role_database(&name, &name).await?;
+            plan.database_url = Some(self.postgres.url_for(&name, &name));
+            plan.migrate().await?;
+        }
+        Ok(plan)
+    }
+
+    /// What `dev.json` says.
+    pub fn record(&self) -> DevRecord {
+        let mut services = BTreeMap::new();
+        for replica in &self.replicas {
+            services.entry(replica.service().to_owned()).or_insert_with(Vec::new).push(replica.record());
+        }
+        let nats = NatsRecord {
+            url: self.nats.url(),
+            monitor_url: self.nats.monitor_url(),
+            operator_creds: self.operator_creds.clone(),
+        };
+        DevRecord { pid: std::process::id(), nats, services }
+    }
+
+    /// How verbs reach it.
+    pub fn target(&self) -> Target {
+        Target::of_run(self.record(), "the mesh of this run")
+    }
+
+    /// Makes all processes of a service stand still until the value is dropped. They keep their connections.
+    pub fn hold(&self, service: &str) -> Held {
+        let replicas = self.replicas.iter().filter(|replica| replica.service() == service);
+        let processes: Vec<_> = replicas.map(Replica::process).collect();
+        processes.iter().for_each(|process| process.stop());
+        Held(processes)
+    }
+
+    /// The mails that customers were sent: one file for each fact.
+    ///
+    /// # Errors
+    /// When the directory cannot be read.
+    pub fn mails(&self) -> anyhow::Result<usize> {
+        let files = std::fs::read_dir(self.home.files().join("mails")).context("cannot look at the mails")?;
+        let is_mail = |file: &std::fs::DirEntry| file.path().extension().is_some_and(|extension| extension == "eml");
+        Ok(files.flatten().filter(is_mail).count())
+    }
+
+    /// Where the logs are.
+    pub fn logs(&self) -> PathBuf {
+        self.home.logs().to_owned()
+    }
+
+    /// Starts again whatever ends, and tells `changed` about it. Never returns by itself.
+    ///
+    /// # Errors
+    /// When something cannot be started again.
+    pub async fn keep_alive(&self, changed: impl Fn() -> anyhow::Result<()> + Sync) -> anyhow::Result<()> {
+        let services = try_join_all(self.replicas.iter().map(|replica| replica.keep_alive(&changed)));
+        tokio::try_join!(services, self.keep_nats(), self.keep_postgres()).map(drop)
+    }
+
+    async fn keep_nats(&self) -> anyhow::Result<()> {
+        loop {
+            let status = self.nats.process().wait_exit(super::FOR_EVER).await?;
+            say(format_args!("nats-server ended with {status}, starting it again"));
+            self.nats.restart().await?;
+        }
+    }
+
+    async fn keep_postgres(&self) -> anyhow::Result<()> {
+        loop {
+            let status = self.postgres.process().wait_exit(super::FOR_EVER).await?;
+            say(format_args!("PostgreSQL ended with {status}, starting it again"));
+            self.postgres.restart().await?;
+        }
+    }
+
+    /// Ends it in order: services finish what is in flight, then the servers stop.
+    ///
+    /// # Errors
+    /// When a server that keeps its data does not stop by itself; it is killed then.
+    pub async fn stop(self) -> anyhow::Result<()> {
+        join_all(self.replicas.iter().map(Replica::stop)).await;
+        if self.home.keeps_data() {
+            // What is not kept may be cut off.
+            self.nats.term().await?;
+            self.postgres.stop().await?;
+        }
+        Ok(())
+    }
+}

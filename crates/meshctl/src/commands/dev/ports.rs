@@ -1,0 +1,67 @@
+//! Where the services of a run listen.
+
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::ops::RangeInclusive;
+
+use crate::base::outcome::Failure;
+
+/// Where the replicas listen that get no known port. Below the ports that the system gives to outgoing connections, which
+/// could take one between two starts of a service.
+const OTHERS: RangeInclusive<u16> = 8_090..=9_999;
+
+/// A port of 127.0.0.1 that no other run takes.
+///
+/// The service listens with TCP; the run holds the UDP port of the same number meanwhile, which nobody else wants. It is
+/// free again when this process ends, however it ends.
+#[derive(Debug)]
+pub(crate) struct Port {
+    number: u16,
+    _held: UdpSocket,
+}
+
+impl Port {
+    /// The preferred port when it is free, else any free one.
+    ///
+    /// # Errors
+    /// When no port is free.
+    pub(crate) fn take(preferred: Option<u16>) -> anyhow::Result<Self> {
+        let free = preferred.into_iter().chain(OTHERS).find_map(Self::hold);
+        free.ok_or_else(|| {
+            Failure::usage(format!("no port from {} to {} is free on 127.0.0.1", OTHERS.start(), OTHERS.end()))
+        })
+    }
+
+    /// The address for the service.
+    pub(crate) fn address(&self) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.number).into()
+    }
+
+    fn hold(number: u16) -> Option<Self> {
+        let held = UdpSocket::bind((Ipv4Addr::LOCALHOST, number)).ok()?;
+        // The listener is closed again here; the service opens its own.
+        TcpListener::bind((Ipv4Addr::LOCALHOST, number)).ok()?;
+        Some(Self { number, _held: held })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_taken_port_gives_way_to_a_free_one() {
+        // Whoever holds that port here: it, another run, or this.
+        let first = Port::take(Some(8080)).unwrap();
+        let second = Port::take(Some(8080)).unwrap();
+        assert_ne!(first.number, second.number);
+        assert!(OTHERS.contains(&second.number));
+        let _listening = TcpListener::bind(first.address());
+        drop(first);
+        assert_ne!(Port::take(Some(8080)).unwrap().number, 8080);
+    }
+
+    #[test]
+    fn without_a_preference_it_is_any_free_port() {
+        assert!(OTHERS.contains(&Port::take(None).unwrap().number));
+    }
+}

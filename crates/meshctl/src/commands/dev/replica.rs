@@ -1,0 +1,193 @@
+//! One process of one service, kept alive.
+
+use std::ffi::OsString;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::Context;
+use testkit::{ChildProcess, Program, wait};
+use tokio::time::Instant;
+
+use super::ports::Port;
+use crate::base::output::say;
+use crate::client::target::ServiceRecord;
+use crate::project::programs::{CommandLine, Launch};
+
+/// How long a service may take to be ready.
+const READY_WITHIN: Duration = Duration::from_secs(60);
+/// How long a service may take to finish what is in flight; longer than its own default of 20 seconds.
+const DRAIN_WITHIN: Duration = Duration::from_secs(25);
+/// Pause before a service that ended is started again; doubled while it ends young.
+const RESTART_PAUSE: Duration = Duration::from_millis(250);
+const RESTART_PAUSE_MAX: Duration = Duration::from_secs(10);
+/// From this age on, an end is not blamed on the start.
+const GROWN_UP: Duration = Duration::from_secs(30);
+/// Lines of its log that are shown when a service ends.
+const SHOWN_LINES: usize = 15;
+/// How long one probe of a service may take.
+const PROBE_WITHIN: Duration = Duration::from_secs(2);
+/// A program that need not serve HTTP counts as started when it has run for so long.
+const STARTED_AFTER: Duration = Duration::from_secs(1);
+
+/// The client that asks services whether they are ready.
+pub(super) fn probes() -> anyhow::Result<reqwest::Client> {
+    reqwest::Client::builder().no_proxy().timeout(PROBE_WITHIN).build().context("cannot make an HTTP client")
+}
+
+/// All that it takes to run one replica, again and again.
+#[derive(Debug, Clone)]
+pub(crate) struct Plan {
+    /// The service and its program.
+    pub(crate) launch: Launch,
+    /// Which replica, from 0.
+    pub(crate) index: usize,
+    /// Its whole environment, but for the addresses below.
+    pub(crate) env: Vec<(OsString, OsString)>,
+    /// Its database, if it has one.
+    pub(crate) database_url: Option<String>,
+    /// The broker.
+    pub(crate) nats_url: String,
+    /// Its own credentials there.
+    pub(crate) nats_creds: PathBuf,
+    /// The directory of the logs.
+    pub(crate) logs: PathBuf,
+}
+
+/// A running replica.
+#[derive(Debug)]
+pub(crate) struct Replica {
+    plan: Plan,
+    port: Port,
+    process: Mutex<Arc<ChildProcess>>,
+}
+
+impl Plan {
+    /// Brings the tables of the service up to date.
+    ///
+    /// # Errors
+    /// With the last lines of its log.
+    pub(crate) async fn migrate(&self) -> anyhow::Result<()> {
+        let Some(migrate) = &self.launch.migrate else { return Ok(()) };
+        let service = &self.launch.service.name;
+        let child = ChildProcess::spawn(self.program(&format!("{service}-migrate"), migrate))?;
+        let status = child.wait_exit(READY_WITHIN).await?;
+        anyhow::ensure!(status.success(), "{service} migrate ended with {status}:\n{}", child.log_tail(SHOWN_LINES));
+        Ok(())
+    }
+
+    /// Starts the replica and waits until it takes requests and facts.
+    ///
+    /// # Errors
+    /// With the last lines of its log, when it ends before or is not ready in time.
+    pub(super) async fn start(self, port: Port, http: &reqwest::Client) -> anyhow::Result<Replica> {
+        let replica = self.begin(port)?;
+        replica.ready(http).await.map(|()| replica)
+    }
+
+    /// Starts the replica without waiting for it.
+    pub(crate) fn begin(self, port: Port) -> anyhow::Result<Replica> {
+        let process = Mutex::new(Arc::new(self.spawn(port.address())?));
+        Ok(Replica { plan: self, port, process })
+    }
+
+    fn spawn(&self, address: SocketAddr) -> anyhow::Result<ChildProcess> {
+        let program = self
+            .program(&format!("{}-{}", self.launch.service.name, self.index), &self.launch.serve)
+            .env("MESH_NATS_URL", &self.nats_url)
+            .env("MESH_NATS_CREDS", &self.nats_creds)
+            .env("MESH_LISTEN", address.to_string());
+        Ok(ChildProcess::spawn(program)?)
+    }
+
+    fn program(&self, name: &str, command: &CommandLine) -> Program {
+        let log = self.logs.join(format!("{name}.log"));
+        let program = Program::new(name, &command.program).args(&command.arguments).clear_env().log_to(log);
+        let database = self.database_url.iter().map(|url| ("MESH_DATABASE_URL".into(), url.into()));
+        let env = self.env.iter().cloned().chain(database);
+        env.fold(program.current_dir(&self.launch.directory), |program, (name, value)| program.env(name, value))
+    }
+}
+
+impl Replica {
+    /// Its entry in `dev.json`.
+    pub(crate) fn record(&self) -> ServiceRecord {
+        ServiceRecord {
+            http_url: format!("http://{}", self.port.address()),
+            database_url: self.plan.database_url.clone(),
+            pid: self.process().pid(),
+        }
+    }
+
+    /// The service that it is a replica of.
+    pub(crate) fn service(&self) -> &str {
+        &self.plan.launch.service.name
+    }
+
+    /// Whether it is a Cargo binary of the project, and so built on the runtime.
+    pub(crate) fn is_cargo_binary(&self) -> bool {
+        matches!(self.plan.launch.service.program, crate::project::Program::Cargo(_))
+    }
+
+    /// The process of the moment.
+    pub(crate) fn process(&self) -> Arc<ChildProcess> {
+        Arc::clone(&self.process.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    async fn ready(&self, http: &reqwest::Client) -> anyhow::Result<()> {
+        let process = self.process();
+        let url = format!("http://{}/readyz", self.port.address());
+        let (begun, service) = (Instant::now(), &self.plan.launch.service);
+        let answer = wait::until("an answer of /readyz", READY_WITHIN, || async {
+            if let Some(status) = process.exit_status() {
+                return Ok(Err(anyhow::anyhow!("{} ended with {status}:\n{}", process.name(), self.last_words())));
+            }
+            match http.get(&url).send().await {
+                Ok(response) if response.status().is_success() => Ok(Ok(())),
+                // It serves HTTP, and has no such route.
+                Ok(response) if response.status().is_client_error() => Ok(Ok(())),
+                Ok(response) => Err(format!("{}: {}", response.status(), response.text().await.unwrap_or_default())),
+                Err(_) if !service.serves_http() && begun.elapsed() > STARTED_AFTER => Ok(Ok(())),
+                Err(error) => Err(error.to_string()),
+            }
+        });
+        answer.await.map_err(|late| anyhow::anyhow!("{}: {late}:\n{}", process.name(), self.last_words()))?
+    }
+
+    /// Starts it again whenever it ends, and tells `changed` that it has another process. Never returns by itself.
+    ///
+    /// # Errors
+    /// When it cannot be started at all.
+    pub(super) async fn keep_alive(&self, changed: &(impl Fn() -> anyhow::Result<()> + Sync)) -> anyhow::Result<()> {
+        let mut pause = RESTART_PAUSE;
+        loop {
+            let since = Instant::now();
+            let process = self.process();
+            let status = process.wait_exit(super::FOR_EVER).await?;
+            say(format_args!("{} ended with {status}, starting it again:\n{}", process.name(), self.last_words()));
+            pause = if since.elapsed() > GROWN_UP { RESTART_PAUSE } else { (pause * 2).min(RESTART_PAUSE_MAX) };
+            tokio::time::sleep(pause).await;
+            self.restart()?;
+            changed()?;
+        }
+    }
+
+    /// Puts a new process in the place of one that has ended.
+    pub(crate) fn restart(&self) -> anyhow::Result<()> {
+        let next = self.plan.spawn(self.port.address());
+        let next = next.with_context(|| format!("cannot start {} again", self.service()))?;
+        *self.process.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+        Ok(())
+    }
+
+    /// Lets it finish what is in flight, and ends it when it does not.
+    pub(crate) async fn stop(&self) {
+        self.process().shutdown(DRAIN_WITHIN).await;
+    }
+
+    /// The end of its log.
+    pub(crate) fn last_words(&self) -> String {
+        self.process().log_tail(SHOWN_LINES)
+    }
+}

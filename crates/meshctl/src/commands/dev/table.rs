@@ -1,0 +1,46 @@
+//! What a ready run says about itself.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use serde::Serialize;
+
+use crate::client::target::DevRecord;
+use crate::project::Project;
+
+/// The record of a run, and for people its addresses and what to do next.
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+pub(crate) struct Table {
+    record: DevRecord,
+    #[serde(skip)]
+    logs: PathBuf,
+    #[serde(skip)]
+    next: &'static str,
+}
+
+impl Table {
+    pub(super) fn new(record: DevRecord, logs: PathBuf, project: &Project) -> Self {
+        let next = if project.demo.is_shop() {
+            "place an order:    meshctl order --wait\nsee its timeline:  meshctl flows show ORDER_ID"
+        } else {
+            "watch the events:  meshctl flows tail\nlist the flows:    meshctl flows list"
+        };
+        Self { record, logs, next }
+    }
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let services =
+            self.record.services.iter().flat_map(|(name, replicas)| {
+                replicas.iter().map(move |replica| (name.as_str(), replica.http_url.clone()))
+            });
+        let servers = [("NATS", self.record.nats.url.clone()), ("NATS monitor", self.record.nats.monitor_url.clone())];
+        for (name, url) in services.chain(servers) {
+            writeln!(f, "{name:<13} {url}")?;
+        }
+        writeln!(f, "{:<13} {}", "logs", self.logs.display())?;
+        write!(f, "\n{}", self.next)
+    }
+}

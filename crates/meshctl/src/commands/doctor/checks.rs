@@ -1,0 +1,251 @@
+//! The judgements of `doctor`. Pure.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{Check, Finding, State};
+use crate::client::broker::RequestError;
+use crate::commands::outbox::{Outbox, seconds};
+use crate::commands::streams::{Action, Plan, Verdict};
+
+/// The oldest server that has what the mesh uses: atomic batches with deduplication, consumer reset.
+const OLDEST_SERVER: (u64, u64) = (2, 14);
+/// From this age on, a committed fact that is not published is no passing backlog.
+const STALE_SECONDS: f64 = 30.0;
+
+/// A process that refuses to start says on standard error what it lacks, and is not there to be asked.
+const ENDED: &str = "when it ends at once, its standard error says why, and docs/errors.md what to do";
+/// What a replica tells of itself is the text of an error.
+const NAMED: &str = "put right what it names; docs/errors.md says how";
+
+/// The answer of `mesh.ctl.<service>.status`, as far as it is judged.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub(super) struct Status {
+    ready: bool,
+    #[serde(default)]
+    checks: Vec<ServiceCheck>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+struct ServiceCheck {
+    name: String,
+    ok: bool,
+    detail: Option<String>,
+}
+
+/// A consumer at one moment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct Load {
+    pub(super) pending: u64,
+    pub(super) ack_pending: u64,
+    pub(super) redelivered: u64,
+    /// Pull requests that wait for facts; none means that nobody asks.
+    pub(super) waiting: u64,
+}
+
+impl Load {
+    pub(super) fn of(info: &Value) -> Self {
+        let count = |field: &str| info[field].as_u64().unwrap_or_default();
+        Self {
+            pending: count("num_pending"),
+            ack_pending: count("num_ack_pending"),
+            redelivered: count("num_redelivered"),
+            waiting: count("num_waiting"),
+        }
+    }
+}
+
+pub(super) fn version(version: &str) -> Check {
+    let mut numbers = version.split(['.', '-']).map_while(|number| number.parse::<u64>().ok());
+    let found = (numbers.next().unwrap_or_default(), numbers.next().unwrap_or_default());
+    let detail = format!("nats-server {version}");
+    if found >= OLDEST_SERVER {
+        return Check::ok("server version", detail);
+    }
+    let (major, minor) = OLDEST_SERVER;
+    Check::failed(
+        Finding::ServerTooOld,
+        "server version",
+        detail,
+        format!("upgrade nats-server to {major}.{minor} or newer"),
+    )
+}
+
+/// Judges `/varz` of the monitoring endpoint.
+pub(super) fn sync(varz: &Value) -> Check {
+    let always = varz["jetstream"]["config"]["sync_always"] == true;
+    if always {
+        return Check::ok("disk sync", "every acknowledged fact is on disk");
+    }
+    Check::bad(
+        Finding::SyncLazy,
+        State::Warning,
+        "disk sync",
+        "the server acknowledges facts before they are on disk",
+        "set `jetstream { sync_interval: always }`: a power failure may lose what was acknowledged since the last sync",
+    )
+}
+
+/// Judges why the stream does not say how it is; nothing when JetStream is there. The stream may then be missing, or closed to
+/// the operator.
+pub(super) fn jetstream(error: &RequestError) -> Option<Check> {
+    if error.is_not_found() || error.is_refused() {
+        return None;
+    }
+    if error.is_not_enabled() {
+        let remedy = "turn it on: `jetstream {}` in the server's configuration";
+        return Some(Check::failed(Finding::JetstreamOff, "JetStream", error.to_string(), remedy));
+    }
+    Some(jetstream_away(error.to_string()))
+}
+
+/// JetStream, or a part of it, has nobody who could answer.
+pub(super) fn jetstream_away(detail: String) -> Check {
+    let remedy = "start the nats-servers that are down, one after the other: of three, two have to run";
+    Check::failed(Finding::JetstreamAway, "JetStream", detail, remedy)
+}
+
+/// Judges the copies of a stream, by what its leader says of the others; nothing when there are none.
+pub(super) fn copies(stream: &str, info: &Value) -> Option<Check> {
+    let others = info["cluster"]["replicas"].as_array().filter(|others| !others.is_empty())?;
+    let name = format!("copies of {stream}");
+    let behind: Vec<String> = others.iter().filter_map(behind).collect();
+    if behind.is_empty() {
+        return Some(Check::ok(name, format!("all {} agree", others.len() + 1)));
+    }
+    let remedy = "start the nats-servers that are named, or look in their logs why they do not catch up";
+    Some(Check::bad(Finding::CopyBehind, State::Warning, name, behind.join("; "), remedy))
+}
+
+/// What is wrong with a copy, if anything.
+fn behind(copy: &Value) -> Option<String> {
+    let (server, lag) = (copy["name"].as_str().unwrap_or("?"), copy["lag"].as_u64().unwrap_or_default());
+    match (copy["offline"] == true, copy["current"] == true) {
+        (true, _) => Some(format!("{server} is offline, {lag} operations behind")),
+        (false, true) => None,
+        // It has all that there was when it fell silent.
+        (false, false) if lag == 0 => Some(format!("{server} is not heard of")),
+        (false, false) => Some(format!("{server} is {lag} operations behind")),
+    }
+}
+
+/// Judges what is on the server against `nats/`: streams, buckets and consumers, then what nobody declared.
+pub(super) fn declared(plan: &Plan) -> Vec<Check> {
+    let mut checks: Vec<Check> = plan
+        .assets
+        .iter()
+        .map(|asset| {
+            let name = format!("{} {}", asset.kind, asset.name);
+            match asset.action {
+                Action::None => match asset.changes.first().map(|change| (&change.field, &change.verdict)) {
+                    // A pause, or a value that was declared before a rule refused it.
+                    Some((field, Verdict::Note { text })) => {
+                        let remedy = "look with `meshctl streams plan`";
+                        Check::bad(Finding::AssetDrifted, State::Warning, name, format!("{field}: {text}"), remedy)
+                    }
+                    _ => Check::ok(name, "as declared"),
+                },
+                Action::Create => Check::failed(Finding::AssetMissing, name, "missing", "run `meshctl streams apply`"),
+                Action::Update => {
+                    let fields: Vec<&str> = asset.changes.iter().map(|change| change.field.as_str()).collect();
+                    let detail = format!("differs from nats/ in {}", fields.join(", "));
+                    Check::failed(
+                        Finding::AssetDrifted,
+                        name,
+                        detail,
+                        "look with `meshctl streams diff`, then `meshctl streams apply`",
+                    )
+                }
+            }
+        })
+        .collect();
+    checks.extend(plan.unknown_consumers.iter().map(|name| {
+        let remedy = "declare it in nats/consumers/, or delete it if nobody needs its position";
+        Check::bad(
+            Finding::ConsumerUndeclared,
+            State::Warning,
+            format!("consumer {name}"),
+            "not declared in nats/",
+            remedy,
+        )
+    }));
+    checks
+}
+
+/// Judges a consumer by what was seen of it within a few seconds.
+pub(super) fn pulling(service: &str, seen: &[Load], max_ack_pending: Option<u64>) -> Check {
+    let name = format!("delivery to {service}");
+    let Some(last) = seen.last() else {
+        let detail = "its consumer cannot be looked at";
+        return Check::bad(Finding::DeliveryUnseen, State::Skipped, name, detail, "run `meshctl streams apply`");
+    };
+    let Load { pending, ack_pending, redelivered, .. } = last;
+    let detail = format!("{pending} facts wait, {ack_pending} are in hand, {redelivered} were redelivered");
+    // A pull request is used up by the facts that it brings, so that a busy service is seen without one at times.
+    let asked = seen.iter().any(|load| load.waiting > 0);
+    let moving = seen.iter().any(|load| load.pending != last.pending);
+    if !asked && !moving {
+        let remedy = format!("start {service}, or look in its log why it does not pull");
+        return Check::failed(Finding::NobodyPulls, name, format!("nobody asks for facts; {detail}"), remedy);
+    }
+    if max_ack_pending.is_some_and(|max| seen.iter().all(|load| load.ack_pending >= max)) {
+        let remedy = format!(
+            "{service} has all it may have in hand and does not settle it: look in its log, and at its database"
+        );
+        return Check::failed(Finding::NothingSettled, name, detail, remedy);
+    }
+    Check::ok(name, detail)
+}
+
+/// Judges the replicas of a service that answered.
+pub(super) fn replicas(service: &str, answers: &[Status]) -> Check {
+    let name = format!("service {service}");
+    let faults: Vec<String> = answers
+        .iter()
+        .flat_map(|answer| answer.checks.iter().filter(|check| !check.ok))
+        .map(|check| format!("{}: {}", check.name, check.detail.as_deref().unwrap_or("does not hold")))
+        .collect();
+    let ready = answers.iter().filter(|answer| answer.ready).count();
+    let detail = format!("{ready} of {} replicas are ready", answers.len());
+    if answers.is_empty() {
+        return Check::failed(Finding::ServiceSilent, name, "nobody answers", format!("start {service}; {ENDED}"));
+    }
+    if ready < answers.len() {
+        let faults = if faults.is_empty() { "they are draining".to_owned() } else { faults.join("; ") };
+        let detail = format!("{detail}; {faults}");
+        return Check::failed(Finding::ReplicasNotReady, name, detail, NAMED);
+    }
+    if faults.is_empty() {
+        return Check::ok(name, detail);
+    }
+    let detail = format!("{detail}; {}", faults.join("; "));
+    Check::bad(Finding::ReplicasTroubled, State::Warning, name, detail, NAMED)
+}
+
+pub(super) fn outbox(outbox: &Outbox) -> Check {
+    let name = format!("outbox of {}", outbox.service);
+    let detail = format!("{} facts wait, {} were given up", outbox.pending, outbox.failed);
+    let look = format!("look with `meshctl outbox status {}`", outbox.service);
+    if outbox.failed > 0 {
+        return Check::failed(Finding::OutboxGaveUp, name, detail, look);
+    }
+    if outbox.pending > 0 && outbox.oldest_pending_seconds > STALE_SECONDS {
+        let detail = format!("{detail}; the oldest for {}", seconds(outbox.oldest_pending_seconds));
+        return Check::failed(Finding::OutboxStale, name, detail, look);
+    }
+    Check::ok(name, detail)
+}
+
+/// Judges how long a fact took from the table to a reader, or why it did not come.
+pub(super) fn route(service: &str, arrival: Result<Duration, String>) -> Check {
+    let name = format!("route from {service}");
+    match arrival {
+        Ok(took) => Check::ok(name, format!("a fact came from the table to a reader in {} ms", took.as_millis())),
+        Err(why) => {
+            let remedy = format!("ask with `meshctl outbox status {service}` what holds its facts up");
+            Check::failed(Finding::RouteBroken, name, why, remedy)
+        }
+    }
+}

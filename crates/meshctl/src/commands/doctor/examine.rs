@@ -1,0 +1,197 @@
+//! Asks the servers and the services what [`super::checks`] judges.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use async_nats::HeaderMap;
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+
+use super::checks::{self, Load, Status};
+use super::expected::{Expected, Local};
+use super::{Check, Finding, State, replies, route};
+use crate::base::outcome::Failure;
+use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
+use crate::client::control;
+use crate::client::services::{self, Verbs};
+use crate::client::target::Target;
+use crate::commands::{outbox, streams};
+use crate::project::nats::{Config, Declaration};
+use crate::project::permissions::OPERATOR;
+
+/// How often a consumer is looked at, and after which pause.
+const LOOKS: usize = 10;
+const BETWEEN_LOOKS: Duration = Duration::from_millis(200);
+
+/// A fact that there is not.
+const PROBE: &str = "evt.doctor.probe.v1.0";
+
+/// All checks, in the order in which one rests on the other.
+pub(super) async fn all(
+    target: &Target,
+    local: Local,
+    monitor_url: Option<&str>,
+    probe: bool,
+) -> anyhow::Result<Vec<Check>> {
+    let broker = match Broker::connect(target, OPERATOR).await {
+        Ok(broker) => broker,
+        Err(error) => {
+            let remedy = "start the server, or name the right address and credentials";
+            return Ok(vec![Check::failed(Finding::BrokerUnreachable, "broker", format!("{error:#}"), remedy)]);
+        }
+    };
+    let server = broker.client.server_info();
+    let mut found =
+        vec![Check::ok("broker", format!("connected to {}", target.nats_url)), checks::version(&server.version)];
+    found.push(sync(monitor_url).await);
+    let expected = local.resolve(&broker).await?;
+    found.extend(expected.check.clone());
+    let declaration = &expected.submission.declaration;
+    let stream = declaration.stream_name();
+    let info = broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await;
+    let away = info.as_ref().err().and_then(checks::jetstream);
+    // Whatever else it was asked would wait in vain. Services answer without it.
+    let is_there = away.is_none();
+    found.extend(away);
+    found.push(permissions(&broker, declaration).await);
+    found.extend(replies::check(&broker).await);
+    if is_there {
+        found.extend(assets(&broker, &expected).await);
+    }
+    let consumers = declaration.consumers.iter().filter(|_| is_there);
+    let deliveries = join_all(consumers.map(|(service, config)| pulling(&broker, stream, service, config)));
+    let copies = copies(&broker, stream, info.ok());
+    let services = examine_services(&broker, declaration, probe && is_there);
+    let (copies, deliveries, services) = tokio::join!(copies, deliveries, services);
+    found.extend(copies);
+    found.extend(deliveries);
+    found.extend(services);
+    Ok(found)
+}
+
+/// The copies of a busy stream are behind for moments, and only who stays behind is worth a word.
+async fn copies(broker: &Broker, stream: &str, info: Option<Value>) -> Option<Check> {
+    let mut found = checks::copies(stream, &info?)?;
+    for _ in 1..LOOKS {
+        if found.state == State::Ok {
+            break;
+        }
+        tokio::time::sleep(BETWEEN_LOOKS).await;
+        let Ok(info) = broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await else { break };
+        found = checks::copies(stream, &info)?;
+    }
+    Some(found)
+}
+
+/// Streams, buckets and consumers against what is declared.
+async fn assets(broker: &Broker, expected: &Expected) -> Vec<Check> {
+    match streams::compare(broker, &expected.submission, &expected.installed, false).await {
+        Ok(report) => checks::declared(&report.plan),
+        // The stream answered, and something beside it has nobody who could.
+        Err(error) if matches!(error.downcast_ref(), Some(Failure::Unreachable(_))) => {
+            vec![checks::jetstream_away(format!("{error:#}"))]
+        }
+        Err(error) => {
+            let remedy = "let the operator read the JetStream API";
+            vec![Check::failed(Finding::StreamUnreadable, "stream", format!("{error:#}"), remedy)]
+        }
+    }
+}
+
+/// Every service that answers, and every one that should.
+async fn examine_services(broker: &Broker, declaration: &Declaration, probe: bool) -> Vec<Check> {
+    let found = match services::discover(broker, services::declared(declaration)).await {
+        Ok(found) => found,
+        Err(error) => {
+            let remedy = "give the operator the permissions of nats/users.json";
+            return vec![Check::failed(Finding::ServicesUnknown, "services", format!("{error:#}"), remedy)];
+        }
+    };
+    let nothing = Verbs::new();
+    let silent = found.missing.silent.iter().map(|name| (name, &nothing));
+    let all: BTreeMap<&String, &Verbs> = found.answered.iter().chain(silent).collect();
+    let examined = all.into_iter().map(|(name, verbs)| {
+        let probe = probe && verbs.contains("route.probe") && route::is_there(declaration, name);
+        examine_service(broker, name, verbs, probe)
+    });
+    join_all(examined).await.into_iter().flatten().collect()
+}
+
+async fn sync(monitor_url: Option<&str>) -> Check {
+    let remedy = "name the monitoring endpoint with --monitor-url";
+    let Some(url) = monitor_url else {
+        return Check::bad(
+            Finding::SyncUnknown,
+            State::Skipped,
+            "disk sync",
+            "only the monitoring endpoint tells",
+            remedy,
+        );
+    };
+    match varz(url).await {
+        Ok(varz) => checks::sync(&varz),
+        Err(error) => {
+            let detail = format!("the monitoring endpoint does not answer: {:#}", anyhow::Error::new(error));
+            Check::bad(Finding::SyncUnknown, State::Skipped, "disk sync", detail, remedy)
+        }
+    }
+}
+
+async fn varz(monitor_url: &str) -> reqwest::Result<Value> {
+    let http = reqwest::Client::builder().timeout(ANSWER_WITHIN).build()?;
+    http.get(format!("{}/varz", monitor_url.trim_end_matches('/'))).send().await?.error_for_status()?.json().await
+}
+
+/// Tries to say a fact as the operator, who must not. The header makes the server throw it away should it let it pass.
+async fn permissions(broker: &Broker, declaration: &Declaration) -> Check {
+    let name = "permissions";
+    let remedy = "give the users of the server what nats/users.json lists, and nothing else";
+    let mut headers = HeaderMap::new();
+    headers.insert("Nats-Expected-Stream", format!("not-{}", declaration.stream_name()));
+    match broker.request_with_headers(PROBE, headers, Vec::new()).await {
+        Err(RequestError::Refused(_)) => Check::ok(name, "the operator may not say a fact, as declared"),
+        Ok(_) => Check::failed(Finding::OperatorSpeaks, name, "the operator may say facts", remedy),
+        Err(error) => {
+            let detail = format!("cannot be tried: {error}");
+            Check::bad(Finding::PermissionsUntried, State::Skipped, name, detail, remedy)
+        }
+    }
+}
+
+async fn pulling(broker: &Broker, stream: &str, service: &str, config: &Config) -> Check {
+    let mut seen = Vec::new();
+    for _ in 0..LOOKS {
+        let Ok(info) = broker.api(&format!("CONSUMER.INFO.{stream}.{service}"), &json!({})).await else { break };
+        seen.push(Load::of(&info));
+        if seen.last().is_some_and(|load| load.waiting > 0) {
+            break;
+        }
+        tokio::time::sleep(BETWEEN_LOOKS).await;
+    }
+    checks::pulling(service, &seen, config.get("max_ack_pending").and_then(Value::as_u64))
+}
+
+async fn examine_service(broker: &Broker, service: &str, verbs: &Verbs, probe: bool) -> Vec<Check> {
+    let replicas = match control::ask_all::<Status>(broker, service, "status").await {
+        Ok(answers) => checks::replicas(service, &answers),
+        Err(error) => {
+            let remedy = "use a meshctl of the same release";
+            Check::failed(Finding::ServiceUnreadable, format!("service {service}"), error.to_string(), remedy)
+        }
+    };
+    if replicas.state == State::Failed || !verbs.contains("outbox") {
+        return vec![replicas];
+    }
+    let outbox = match control::ask::<outbox::Outbox>(broker, service, "outbox").await {
+        Ok(outbox) => checks::outbox(&outbox),
+        Err(error) => {
+            let remedy = "look in its log, and at its database";
+            Check::failed(Finding::OutboxUnknown, format!("outbox of {service}"), error.to_string(), remedy)
+        }
+    };
+    let mut found = vec![replicas, outbox];
+    if probe {
+        found.push(route::probe(broker, service).await);
+    }
+    found
+}

@@ -1,0 +1,78 @@
+//! Whether a service may publish to any subject that a request names for its reply (`allow_responses`). With that it can
+//! publish as any other service, by sending itself such a request.
+
+use std::collections::BTreeSet;
+
+use futures_util::{FutureExt, StreamExt};
+use serde::Deserialize;
+
+use super::{Check, State};
+use crate::base::clock;
+use crate::client::broker::Broker;
+use crate::client::control;
+
+const NAME: &str = "replies";
+const PING: &str = "$SRV.PING";
+
+/// The answer to [`PING`].
+#[derive(Debug, Deserialize)]
+struct Pong {
+    name: String,
+}
+
+/// Pings all services with a reply subject that is no inbox. Nothing when none runs, or they cannot be asked.
+pub(super) async fn check(broker: &Broker) -> Option<Check> {
+    let subject = format!("{}.{}", nats_rules::REPLY_PROBE, clock::draw_id().simple());
+    let mut replies = broker.client.subscribe(subject.clone()).await.ok()?;
+    broker.client.publish_with_reply(PING, subject, "".into()).await.ok()?;
+    // Each answers in order: once it has answered this ping, its reply to the first has come or was refused.
+    let running: Vec<Pong> = control::ask_everybody(broker, PING).await.ok()?;
+    let mut unconfined = BTreeSet::new();
+    while let Some(Some(reply)) = tokio::task::unconstrained(replies.next()).now_or_never() {
+        unconfined.extend(serde_json::from_slice::<Pong>(&reply.payload).map(|pong| pong.name));
+    }
+    if unconfined.is_empty() {
+        return (!running.is_empty()).then(|| Check::ok(NAME, "services may reply to inboxes only"));
+    }
+    let names = Vec::from_iter(unconfined).join(", ");
+    let remedy =
+        "give the NATS users what `meshctl nats permissions` prints, without allow_responses (helm/UPGRADING.md)";
+    Some(Check {
+        state: State::Warning,
+        remedy: Some(remedy.to_owned()),
+        ..Check::ok(NAME, format!("{names} may reply to any subject, and so publish as another service"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use async_nats::service::ServiceExt;
+    use testkit::{Nats, NatsOptions, NatsUser};
+
+    use super::*;
+    use crate::client::target::{NatsTls, Target};
+    use crate::project::permissions::OPERATOR;
+
+    #[tokio::test]
+    async fn a_service_with_allow_responses_is_named() {
+        let service = |name: &str| NatsUser::new(name).subscribe(["$SRV.>", "_INBOX.>"]).publish(["_INBOX_operator.>"]);
+        let operator = NatsUser::new(OPERATOR).publish(["$SRV.>"]).subscribe([">"]);
+        let users = [operator, service("confined"), service("legacy").allow_responses()];
+        let nats = Nats::start(NatsOptions::new().users(users)).await.unwrap();
+        let credentials = Some(nats.creds_file(OPERATOR).unwrap().to_owned());
+        let target =
+            Target { nats_url: nats.url(), credentials, tls: NatsTls::default(), dev: None, origin: String::new() };
+        let broker = Broker::connect(&target, OPERATOR).await.unwrap();
+        assert_eq!(check(&broker).await, None);
+        let mut running = Vec::new();
+        for (name, state, detail) in [("confined", State::Ok, "services may"), ("legacy", State::Warning, "legacy may")]
+        {
+            let client = nats.connect(name).await.unwrap();
+            running.push(client.service_builder().start(name, "1.0.0").await.unwrap());
+            // Nobody listens there, which the server says after it has taken the subscriptions.
+            client.request("_INBOX_operator.nobody", "".into()).await.unwrap_err();
+            let found = check(&broker).await.unwrap();
+            assert!(found.state == state && found.detail.starts_with(detail), "{found}");
+        }
+    }
+}

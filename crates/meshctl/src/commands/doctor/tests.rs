@@ -1,0 +1,175 @@
+use serde_json::json;
+
+use super::checks::{self, Load, Status};
+use super::*;
+use crate::client::broker::RequestError;
+use crate::commands::outbox::Outbox;
+use crate::commands::streams::{Action, AssetKind, AssetPlan, Plan};
+
+fn status(ready: bool, checks: &serde_json::Value) -> Status {
+    serde_json::from_value(json!({ "service": "orders", "ready": ready, "checks": checks })).unwrap()
+}
+
+fn outbox(pending: u64, oldest: f64, failed: u64) -> Outbox {
+    let outbox = json!({ "service": "orders", "pending": pending, "oldest_pending_seconds": oldest, "failed": failed });
+    serde_json::from_value(outbox).unwrap()
+}
+
+#[test]
+fn a_server_before_2_14_is_too_old() {
+    for (version, state) in [
+        ("2.14.0", State::Ok),
+        ("2.15.1", State::Ok),
+        ("3.0.0", State::Ok),
+        ("2.15.0-dev", State::Ok),
+        ("2.12.6", State::Failed),
+        ("2.9.25", State::Failed),
+        ("", State::Failed),
+    ] {
+        assert_eq!(checks::version(version).state, state, "{version}");
+    }
+}
+
+#[test]
+fn acknowledging_before_the_disk_is_worth_a_warning() {
+    assert_eq!(checks::sync(&json!({ "jetstream": { "config": { "sync_always": true } } })).state, State::Ok);
+    let lazy = checks::sync(&json!({ "jetstream": { "config": { "sync_interval": 120_000_000_000_u64 } } }));
+    assert_eq!(lazy.state, State::Warning);
+    assert!(lazy.remedy.unwrap().contains("sync_interval: always"));
+}
+
+#[test]
+fn jetstream_that_is_off_is_not_taken_for_one_without_a_leader() {
+    let api = |code| RequestError::Api { code, description: "in its words".to_owned() };
+    let subject = "$JS.API.STREAM.INFO.EVT".to_owned();
+    let late = RequestError::NoAnswer { subject: subject.clone(), why: "timed out".to_owned() };
+    for (error, finding) in [
+        (RequestError::NobodyListens(subject), Some(Finding::JetstreamOff)),
+        (api(10_039), Some(Finding::JetstreamOff)),
+        (api(10_008), Some(Finding::JetstreamAway)),
+        (late, Some(Finding::JetstreamAway)),
+        // It is there: the stream is missing, or not for the operator to see.
+        (api(10_059), None),
+        (RequestError::Refused("Permissions Violation".to_owned()), None),
+    ] {
+        let check = checks::jetstream(&error);
+        assert_eq!(check.and_then(|check| check.finding), finding, "{error}");
+    }
+}
+
+#[test]
+fn a_copy_of_the_stream_that_is_behind_is_named_with_its_lag() {
+    let judge = |copies: &[serde_json::Value]| {
+        let check = checks::copies("EVT", &json!({ "cluster": { "leader": "a", "replicas": copies } }))?;
+        Some((check.state, check.detail))
+    };
+    assert_eq!(judge(&[]), None, "one server has one copy");
+    assert_eq!(checks::copies("EVT", &json!({ "state": {} })), None);
+    // What is on its way is no lag. Who is not offline is not called so.
+    let well = json!({ "name": "b", "current": true, "lag": 3 });
+    assert_eq!(judge(&[well.clone(), well.clone()]), Some((State::Ok, "all 3 agree".to_owned())));
+    for (bad, detail) in [
+        (json!({ "name": "c", "current": false, "lag": 812 }), "c is 812 operations behind"),
+        (json!({ "name": "c", "current": false }), "c is not heard of"),
+        (json!({ "name": "c", "current": false, "offline": true, "lag": 812 }), "c is offline, 812 operations behind"),
+        (json!({ "name": "c", "current": true, "offline": true }), "c is offline, 0 operations behind"),
+    ] {
+        assert_eq!(judge(&[well.clone(), bad]), Some((State::Warning, detail.to_owned())));
+    }
+}
+
+#[test]
+fn what_is_declared_is_called_what_it_is() {
+    let asset = |kind, action| AssetPlan { kind, name: "x".to_owned(), action, changes: Vec::new() };
+    let assets = vec![
+        asset(AssetKind::Stream, Action::None),
+        asset(AssetKind::Bucket, Action::Create),
+        asset(AssetKind::Consumer, Action::Update),
+    ];
+    let found = checks::declared(&Plan { assets, unknown_consumers: vec!["reports".to_owned()] });
+    let found: Vec<_> = found.iter().map(|check| (check.name.as_str(), check.state)).collect();
+    let expected = [
+        ("stream x", State::Ok),
+        ("bucket x", State::Failed),
+        ("consumer x", State::Failed),
+        ("consumer reports", State::Warning),
+    ];
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn a_consumer_that_nobody_pulls_from_has_failed() {
+    let idle = Load { waiting: 1, ..Load::default() };
+    let deserted = Load { pending: 7, ..Load::default() };
+    let busy = [Load { pending: 9, ..deserted }, deserted];
+    assert_eq!(checks::pulling("orders", &[idle], Some(256)).state, State::Ok);
+    assert_eq!(checks::pulling("orders", &[deserted, deserted], Some(256)).state, State::Failed);
+    assert_eq!(checks::pulling("orders", &busy, Some(256)).state, State::Ok);
+    assert_eq!(checks::pulling("orders", &[], Some(256)).state, State::Skipped);
+}
+
+#[test]
+fn a_consumer_with_everything_in_hand_is_stuck() {
+    let full = Load { pending: 7, ack_pending: 256, waiting: 1, ..Load::default() };
+    assert_eq!(checks::pulling("orders", &[full, full], Some(256)).state, State::Failed);
+    assert_eq!(checks::pulling("orders", &[full, Load { ack_pending: 200, ..full }], Some(256)).state, State::Ok);
+}
+
+#[test]
+fn a_service_is_as_well_as_its_replicas() {
+    let well = status(true, &json!([{ "name": "database", "ok": true }]));
+    let shaky = status(true, &json!([{ "name": "broker", "ok": false, "detail": "no answer" }]));
+    let down = status(false, &json!([{ "name": "database", "ok": false, "detail": "refused" }]));
+    let of = |answers: &[&Status]| {
+        let answers: Vec<Status> = answers.iter().map(|answer| (*answer).clone()).collect();
+        let check = checks::replicas("orders", &answers);
+        (check.state, check.detail)
+    };
+    assert_eq!(of(&[&well, &well]), (State::Ok, "2 of 2 replicas are ready".into()));
+    assert_eq!(of(&[&well, &shaky]).0, State::Warning);
+    assert_eq!(of(&[&well, &down]), (State::Failed, "1 of 2 replicas are ready; database: refused".into()));
+    assert_eq!(of(&[]), (State::Failed, "nobody answers".into()));
+}
+
+#[test]
+fn an_outbox_fails_by_age_or_by_giving_up() {
+    assert_eq!(checks::outbox(&outbox(0, 0.0, 0)).state, State::Ok);
+    assert_eq!(checks::outbox(&outbox(900, 2.0, 0)).state, State::Ok);
+    assert_eq!(checks::outbox(&outbox(1, 31.0, 0)).state, State::Failed);
+    assert_eq!(checks::outbox(&outbox(0, 0.0, 1)).state, State::Failed);
+}
+
+#[test]
+fn a_route_is_as_good_as_the_fact_that_came_by_it() {
+    let came = checks::route("orders", Ok(std::time::Duration::from_millis(7)));
+    assert_eq!((came.state, came.detail.as_str()), (State::Ok, "a fact came from the table to a reader in 7 ms"));
+    let lost = checks::route("orders", Err("not in the stream".to_owned()));
+    assert_eq!((lost.state, lost.finding), (State::Failed, Some(Finding::RouteBroken)));
+}
+
+#[test]
+fn findings_name_the_remedy() {
+    let checks = vec![
+        Check::ok("broker", "connected to nats://nats:4222"),
+        Check::failed(Finding::AssetMissing, "stream EVT", "missing", "run `meshctl streams apply`"),
+    ];
+    let findings = Findings { healthy: false, checks };
+    let expected = "\
+ok       broker: connected to nats://nats:4222
+FAILED   stream EVT: missing
+         remedy: run `meshctl streams apply`
+1 check failed";
+    assert_eq!(findings.to_string(), expected);
+}
+
+#[test]
+fn a_paused_consumer_is_worth_a_warning() {
+    use crate::commands::streams::Verdict;
+    use crate::commands::streams::plan::FieldChange;
+
+    let (live, verdict) = (json!("2200-01-01T00:00:00Z"), Verdict::Note { text: "nothing is delivered".to_owned() });
+    let changes = vec![FieldChange { field: "pause_until".to_owned(), live, declared: json!(null), verdict }];
+    let asset = AssetPlan { kind: AssetKind::Consumer, name: "payments".to_owned(), action: Action::None, changes };
+    let found = checks::declared(&Plan { assets: vec![asset], unknown_consumers: Vec::new() });
+    assert_eq!((found[0].state, found[0].detail.as_str()), (State::Warning, "pause_until: nothing is delivered"));
+}

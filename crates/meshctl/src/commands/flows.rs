@@ -1,0 +1,152 @@
+//! `flows`: what happened in a flow, from the stream alone, and why it does not go on, from what services say.
+
+pub mod cause;
+pub mod evidence;
+pub mod fact;
+pub mod kinds;
+pub(crate) mod list;
+pub mod name;
+pub mod occurrence;
+pub mod phrase;
+pub mod progress;
+pub mod read;
+pub mod scan;
+pub mod state;
+mod stopped;
+mod stuck;
+mod tail;
+mod text;
+pub mod timeline;
+mod uncovered;
+
+use std::fmt;
+
+use clap::{Args, Subcommand};
+use contracts::catalogue::ServiceEntry;
+use serde::Serialize;
+use uuid::Uuid;
+
+use crate::base::clock;
+use crate::base::outcome::Outcome;
+use crate::base::output::{Format, say};
+use crate::client::broker::Broker;
+use crate::client::target::Target;
+use crate::declarations::{self, Declarations};
+use crate::project::Project;
+use crate::project::permissions::OPERATOR;
+
+use cause::Why;
+use kinds::Kinds;
+use name::FlowName;
+pub use text::duration;
+use timeline::Timeline;
+
+/// What to do with flows.
+#[derive(Debug, Clone, Subcommand)]
+pub enum Verb {
+    /// The flows of a while, newest first, and how they are
+    List(list::List),
+    /// What does not go on, by cause; ends with 1 when there is any, a service is stopped, or a flow is not declared
+    Stuck(stuck::Stuck),
+    /// The story of one flow, what is still expected and why it does not come; ends with 1 when there is no such flow
+    Show(Show),
+    /// Facts as they are stored
+    Tail(tail::Tail),
+}
+
+/// Facts that are looked through for those of one flow about other keys: what takes a second or two.
+const LOOKED_THROUGH: u64 = 100_000;
+
+/// Which flow.
+#[derive(Debug, Clone, Args)]
+pub struct Show {
+    /// The key that the flow started from, such as an order id or a booking code, or the id of the flow
+    key: FlowName,
+    /// Look for facts about other keys than its own, too, however much was stored since it began
+    #[arg(long)]
+    all: bool,
+}
+
+/// Runs the subcommand, with the project in the working directory if there is one.
+///
+/// # Errors
+/// When the stream or the declarations cannot be read.
+pub async fn run(verb: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
+    verb.run_in(target, Project::find(None)?.as_ref(), format).await
+}
+
+impl Verb {
+    pub(crate) async fn run_in(
+        self,
+        target: &Target,
+        project: Option<&Project>,
+        format: Format,
+    ) -> anyhow::Result<Outcome> {
+        let broker = Broker::connect(target, OPERATOR).await?;
+        let declarations = declarations::of_mesh(&broker, project).await?;
+        match self {
+            Self::Show(show) => show.run(&broker, &declarations, format).await,
+            Self::List(list) => list.run(&broker, &Kinds::new(&declarations), format).await,
+            Self::Stuck(stuck) => stuck.run(&broker, &declarations, format).await,
+            Self::Tail(tail) => tail.run(&broker, &declarations.personal_fields, format).await,
+        }
+    }
+}
+
+impl Show {
+    async fn run(self, broker: &Broker, declarations: &Declarations, format: Format) -> anyhow::Result<Outcome> {
+        let found = read::named(broker, &self.key, if self.all { u64::MAX } else { LOOKED_THROUGH }).await?;
+        let hint = if found.unread.is_some() { " under its own key; --all looks at the other keys too" } else { "" };
+        let Some(timeline) = timeline_of(self.key.id(), found, declarations) else {
+            say(format_args!("there is no fact of flow {} in the stream{hint}", self.key));
+            return Ok(Outcome::No);
+        };
+        format.print(&explained(broker, timeline, &declarations.catalogue.services).await?)?;
+        Ok(Outcome::Yes)
+    }
+}
+
+/// A flow, and why it does not go on.
+#[derive(Debug, Serialize)]
+struct Explained {
+    #[serde(flatten)]
+    timeline: Timeline,
+    /// The key that it started from.
+    key: String,
+    /// One entry for each step that holds up the others; empty when nothing is owed.
+    why: Vec<Why>,
+}
+
+/// Asks the services that owe something.
+async fn explained(broker: &Broker, timeline: Timeline, services: &[ServiceEntry]) -> anyhow::Result<Explained> {
+    let sights = evidence::gather(broker, std::slice::from_ref(&timeline), services).await?;
+    let why = cause::of(&timeline, services, |service| sights.get(service).cloned().unwrap_or_default());
+    Ok(Explained { key: timeline.name(), timeline, why })
+}
+
+impl fmt::Display for Explained {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.timeline)?;
+        text::section(f, "why it does not go on", self.why.iter().map(Why::to_string))
+    }
+}
+
+/// The flow as the stream tells it now; nothing when it has no fact there.
+///
+/// # Errors
+/// When the stream cannot be read.
+pub async fn timeline(broker: &Broker, flow_id: Uuid) -> anyhow::Result<Option<Timeline>> {
+    let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
+    Ok(timeline_of(flow_id, read::flow(broker, flow_id, LOOKED_THROUGH).await?, &declarations))
+}
+
+fn timeline_of(flow_id: Uuid, found: read::Found, declarations: &Declarations) -> Option<Timeline> {
+    let timeline = Timeline::of(flow_id, found.facts, &Kinds::new(declarations), clock::now())?;
+    Some(match found.unread {
+        Some(unread) => timeline.without_other_keys(unread),
+        None => timeline,
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,64 @@
+//! Causes as people read them.
+
+use std::fmt;
+
+use super::{Cause, Why};
+use crate::base::output::Escaped;
+use crate::commands::flows::fact::spoken;
+
+impl fmt::Display for Why {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let owed: Vec<String> = self.expect.iter().map(|fact| spoken(fact)).collect();
+        write!(f, "{} of {}: {}", owed.join(" or "), self.service, self.cause)
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotPublished { event_type, waiting_seconds, error, given_up } => {
+                let how = if *given_up { "given up by the relay" } else { "not published yet" };
+                write!(f, "{event_type} is {how}, for {}", crate::commands::outbox::seconds(*waiting_seconds))?;
+                error.iter().try_for_each(|error| write!(f, ": {}", Escaped(error)))
+            }
+            Self::NotReached { subscriber, pending: Some(pending) } => {
+                write!(f, "not reached: {subscriber} has not come to it, {pending} facts are before the service")
+            }
+            Self::NotReached { subscriber, pending: None } => write!(f, "not reached: {subscriber} has not come to it"),
+            Self::SubscriberDown => f.write_str("subscriber down: no process of the service answers"),
+            Self::Retrying { subscriber, attempt, attempts_max, next_at, error } => {
+                write!(f, "retrying: {subscriber} failed {attempt} times")?;
+                attempts_max.iter().try_for_each(|most| write!(f, " of {most}"))?;
+                next_at.iter().try_for_each(|at| write!(f, ", next at {at}"))?;
+                write!(f, ": {}", Escaped(error))
+            }
+            Self::ParkedBehind { subscriber, behind } => {
+                write!(f, "parked: {subscriber} keeps it behind the earlier fact {behind}")
+            }
+            Self::DeadLetter { subscriber, event_id, reason, error, .. } => {
+                write!(f, "dead letter: {subscriber} keeps {event_id} ({reason}): {}", Escaped(error))
+            }
+            Self::NothingEmitted { subscriber, reason: Some(reason) } => {
+                write!(f, "handled, nothing said: {subscriber} decided so ({})", Escaped(reason))
+            }
+            Self::NothingEmitted { subscriber, reason: None } => {
+                write!(f, "handled, nothing said: {subscriber} has a bug, or a rule is missing")
+            }
+            Self::NoSubscriber { actions } if actions.is_empty() => f.write_str("no subscriber says it"),
+            Self::NoSubscriber { actions } => write!(f, "no subscriber says it, only {}", actions.join(", ")),
+            Self::Unknown { missing } => write!(f, "unknown: {}", Escaped(missing)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_of_a_handler_stays_in_its_line() {
+        let (subscriber, error) = ("charge".to_owned(), "no\n  paid\u{202e}".to_owned());
+        let cause = Cause::Retrying { subscriber, attempt: 2, attempts_max: None, next_at: None, error };
+        assert_eq!(cause.to_string(), r"retrying: charge failed 2 times: no\n  paid\u{202e}");
+    }
+}

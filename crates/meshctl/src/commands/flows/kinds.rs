@@ -1,0 +1,91 @@
+//! The declared kinds of flows, each with the events that mean that it will not succeed. Pure.
+
+use std::collections::BTreeSet;
+
+use contracts::OutcomeKind;
+use contracts::flow::{Flow, Step};
+
+use crate::declarations::Declarations;
+use crate::project::catalogue::Catalogue;
+
+/// What timelines are read by. It is worked out once, for any number of flows.
+#[derive(Debug, Clone, Default)]
+pub struct Kinds {
+    kinds: Vec<Kind>,
+    /// Fields that summaries leave out.
+    pub(super) personal_fields: BTreeSet<String>,
+}
+
+/// One kind of flow.
+#[derive(Debug, Clone)]
+pub(super) struct Kind {
+    pub(super) flow: Flow,
+    /// Failures, compensations, and ends that only these lead to.
+    pub(super) setbacks: BTreeSet<String>,
+}
+
+impl Kinds {
+    /// The kinds of a mesh.
+    pub fn new(declarations: &Declarations) -> Self {
+        Self { personal_fields: declarations.personal_fields.clone(), ..Self::of(&declarations.catalogue) }
+    }
+
+    pub(super) fn of(catalogue: &Catalogue) -> Self {
+        let kind = |flow: &Flow| Kind { flow: flow.clone(), setbacks: setbacks(flow, catalogue) };
+        Self { kinds: catalogue.flows.iter().map(kind).collect(), personal_fields: BTreeSet::new() }
+    }
+
+    /// The kind that this event begins.
+    pub(super) fn begun_by(&self, event: &str) -> Option<&Kind> {
+        self.kinds.iter().find(|kind| kind.flow.entry == event)
+    }
+
+    /// Whether any kind of flow names this event.
+    pub(super) fn mentions(&self, event: &str) -> bool {
+        self.kinds.iter().any(|kind| events_of(&kind.flow).any(|named| named == event))
+    }
+}
+
+fn events_of(flow: &Flow) -> impl Iterator<Item = &String> {
+    flow.steps.iter().flat_map(|step| openers(step).chain(&step.expect)).chain(&flow.terminal)
+}
+
+fn openers(step: &Step) -> impl Iterator<Item = &String> {
+    std::iter::once(&step.after).chain(&step.given)
+}
+
+/// The catalogue says which events are failures and compensations. The steps add what it marks as no more than an end.
+fn setbacks(flow: &Flow, catalogue: &Catalogue) -> BTreeSet<String> {
+    let declared = || catalogue.services.iter().flat_map(|entry| &entry.facts);
+    let marked =
+        |part| declared().filter(move |event| event.outcome.contains(&part)).map(|event| event.event_type.fact());
+    let undos: BTreeSet<String> =
+        marked(OutcomeKind::Undo).chain(declared().filter_map(|event| event.undone_by.clone())).collect();
+    let effects: BTreeSet<String> = marked(OutcomeKind::Effect).collect();
+    let mut setbacks: BTreeSet<String> = marked(OutcomeKind::Failure).chain(undos.iter().cloned()).collect();
+    setbacks.extend(events_of(flow).filter(|event| catalogue.event(event).is_none() && guess(flow, event)).cloned());
+    // What makes a compensation due, other than the effect that is to be undone.
+    let compensations = flow.steps.iter().filter(|step| step.expect.iter().all(|event| undos.contains(event)));
+    let unexplained = compensations.filter(|step| !openers(step).any(|event| setbacks.contains(event)));
+    let trigger = |step| openers(step).filter(|event| !effects.contains(*event) && **event != flow.entry).last();
+    let triggers: Vec<String> = unexplained.filter_map(trigger).cloned().collect();
+    setbacks.extend(triggers);
+    // A flow with one end has it for success too.
+    if flow.terminal.len() > 1 {
+        let after_setback = flow.steps.iter().filter(|step| openers(step).any(|event| setbacks.contains(event)));
+        let ends = after_setback.filter(|step| step.expect.len() == 1).flat_map(|step| &step.expect);
+        let ends: Vec<String> = ends.filter(|end| flow.terminal.contains(end)).cloned().collect();
+        setbacks.extend(ends);
+    }
+    setbacks
+}
+
+/// For an event that the catalogue does not have: something other than an end is owed only given it, or it leads to nothing but
+/// an end of that kind.
+fn guess(flow: &Flow, event: &str) -> bool {
+    let is_join = |step: &&Step| step.expect.iter().all(|owed| flow.terminal.contains(owed));
+    let given =
+        |event: &str| flow.steps.iter().filter(|step| !is_join(step)).any(|step| step.given.as_deref() == Some(event));
+    let mut only = flow.steps.iter().filter(|step| step.after == event && step.given.is_none()).peekable();
+    given(event) || only.peek().is_some() && only.all(|step| is_join(&step) && step.expect.iter().all(|end| given(end)))
+}

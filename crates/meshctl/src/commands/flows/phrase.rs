@@ -1,0 +1,126 @@
+//! The body of any event in a few words.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value};
+use uuid::Uuid;
+
+use crate::project::shop;
+
+/// Fields whose values speak for themselves.
+const UNNAMED: [&str; 3] = ["amount", "reason", "total"];
+/// Characters of one value, and of a whole summary.
+const VALUE_MAX: usize = 40;
+const SUMMARY_MAX: usize = 120;
+
+/// The fields of a body, each with its name, without ids and empty values.
+pub fn phrase(data: &Value) -> String {
+    summary(data, "", &BTreeSet::new())
+}
+
+/// The same without the event's key, which stands beside it, and without personal fields.
+pub(super) fn summary(data: &Value, key: &str, personal_fields: &BTreeSet<String>) -> String {
+    let parts = data.as_object().map(|fields| Summary { key, personal_fields }.fields(fields)).unwrap_or_default();
+    shortened(&parts.join(", "), SUMMARY_MAX)
+}
+
+struct Summary<'a> {
+    key: &'a str,
+    personal_fields: &'a BTreeSet<String>,
+}
+
+impl Summary<'_> {
+    fn fields(&self, fields: &Map<String, Value>) -> Vec<String> {
+        let shown = fields.iter().filter(|(name, value)| !self.personal_fields.contains(*name) && **value != self.key);
+        shown.filter_map(|(name, value)| self.field(name, value)).collect()
+    }
+
+    fn field(&self, name: &str, value: &Value) -> Option<String> {
+        let known: Option<Vec<String>> = value.as_array().and_then(|items| items.iter().map(shop::summary).collect());
+        if let Some(items) = known.filter(|items| !items.is_empty()) {
+            return Some(items.join(", "));
+        }
+        let text = self.value(value)?;
+        Some(if UNNAMED.contains(&name) && !value.is_number() { text } else { format!("{name} {text}") })
+    }
+
+    fn value(&self, value: &Value) -> Option<String> {
+        let listed =
+            |parts: Vec<String>, open, close| (!parts.is_empty()).then(|| format!("{open}{}{close}", parts.join(", ")));
+        match value {
+            Value::Null => None,
+            Value::String(text) if text.is_empty() || Uuid::try_parse(text).is_ok() => None,
+            Value::String(text) => Some(shortened(text, VALUE_MAX)),
+            Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
+            Value::Array(items) => listed(items.iter().filter_map(|item| self.value(item)).collect(), '[', ']'),
+            Value::Object(fields) => money(value).or_else(|| listed(self.fields(fields), '(', ')')),
+        }
+    }
+}
+
+fn shortened(text: &str, most: usize) -> String {
+    text.char_indices().nth(most).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}
+
+/// `{"minor": 1999, "currency": "EUR", "scale": 2}` as `19.99 EUR`. Digits are moved, nothing is computed in floats.
+pub fn money(value: &Value) -> Option<String> {
+    let minor = value["minor"].as_i64()?;
+    let currency = value["currency"].as_str()?;
+    // The body is anybody's, and the scale is a width to pad to.
+    let scale = usize::from(u8::try_from(value["scale"].as_u64()?).ok()?);
+    let digits = format!("{:0>width$}", minor.unsigned_abs(), width = scale + 1);
+    let (whole, fraction) = digits.split_at(digits.len() - scale);
+    let sign = if minor < 0 { "-" } else { "" };
+    let point = if scale == 0 { "" } else { "." };
+    Some(format!("{sign}{whole}{point}{fraction} {currency}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn money_moves_the_point_by_its_scale() {
+        let of = |minor: i64, currency: &str, scale: u64| {
+            money(&json!({ "minor": minor, "currency": currency, "scale": scale })).unwrap()
+        };
+        assert_eq!(of(1999, "EUR", 2), "19.99 EUR");
+        assert_eq!(of(5, "EUR", 2), "0.05 EUR");
+        assert_eq!(of(-1999, "EUR", 2), "-19.99 EUR");
+        assert_eq!(of(1999, "JPY", 0), "1999 JPY");
+        assert_eq!(of(1, "KWD", 3), "0.001 KWD");
+        assert_eq!(money(&json!(1999)), None);
+    }
+
+    #[test]
+    fn a_body_is_told_by_what_it_has() {
+        let created = json!({
+            "order_id": Uuid::max(), "total": { "minor": 3998, "currency": "EUR", "scale": 2 },
+            "lines": [{ "sku": "mug", "quantity": 2 }]
+        });
+        assert_eq!(phrase(&created), "2 x mug, 39.98 EUR");
+        let failed = json!({
+            "reason": "out_of_stock", "shortages": [{ "sku": "mug", "requested": 2, "available": 0 }]
+        });
+        assert_eq!(phrase(&failed), "out_of_stock, 0 of 2 mug");
+        let failed = json!({ "shortages": [{ "sku": "mug", "requested": 5, "missing": 3 }] });
+        assert_eq!(phrase(&failed), "2 of 5 mug");
+        assert_eq!(phrase(&json!({ "order_id": Uuid::max() })), "");
+        assert_eq!(phrase(&Value::Null), "");
+    }
+
+    #[test]
+    fn any_body_is_summarised_without_its_key_its_ids_and_its_personal_fields() {
+        let booked = json!({
+            "code": "BK-1", "ticket_id": Uuid::max(), "fare": { "minor": 12000, "currency": "CHF", "scale": 2 },
+            "legs": [{ "from": "ZRH", "to": "LIS" }], "seats": 2, "refundable": false, "notes": [], "total": 3,
+            "traveller": { "email": "kim@example.org", "tier": "gold" }
+        });
+        let expected =
+            "fare 120.00 CHF, legs [(from ZRH, to LIS)], refundable false, seats 2, total 3, traveller (tier gold)";
+        assert_eq!(summary(&booked, "BK-1", &["email".to_owned()].into()), expected);
+        assert_eq!(phrase(&json!({ "lines": ["one", "two"] })), "lines [one, two]");
+        assert_eq!(phrase(&json!({ "note": "ü".repeat(41) })), format!("note {}…", "ü".repeat(40)));
+    }
+}

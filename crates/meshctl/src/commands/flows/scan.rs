@@ -1,0 +1,155 @@
+//! All flows of a while, out of the stream.
+
+use std::collections::HashMap;
+use std::str::FromStr;
+
+use async_nats::jetstream::consumer::DeliverPolicy;
+use envelope::{Timestamp, ids};
+use time::Duration;
+use uuid::Uuid;
+
+use super::fact::StoredFact;
+use super::kinds::Kinds;
+use super::read;
+use super::timeline::{Timeline, TimelineFact};
+use crate::base::outcome::Failure;
+use crate::base::output::Progress;
+use crate::client::broker::Broker;
+use crate::declarations;
+use crate::project::Project;
+
+/// Facts that are looked at together. All of them are in memory until their flows are told: half a gigabyte or so.
+const FACTS_MAX: u64 = 1_000_000;
+
+/// What was read.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Scanned {
+    /// Flows that began in the while, complete but for the bodies of their facts.
+    pub flows: Vec<Timeline>,
+    /// The last place of the stream that was read.
+    pub as_of: u64,
+    /// Flows that have facts in the while and began before it, so that they would be told in part only.
+    pub begun_earlier: usize,
+}
+
+/// A time to begin at: an instant, or so long ago.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Since {
+    /// So long before now.
+    Ago(Duration),
+    /// Then.
+    At(Timestamp),
+}
+
+impl Since {
+    /// The instant, seen from `now`.
+    pub fn before(self, now: Timestamp) -> Timestamp {
+        match self {
+            Self::Ago(ago) => Timestamp::from_offset(now.as_offset() - ago),
+            Self::At(at) => at,
+        }
+    }
+}
+
+impl FromStr for Since {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let unusable =
+            || format!("{text:?} is neither like 90s, 15m, 2h or 7d nor an instant like 2026-01-31T09:30:00Z");
+        if text.contains('T') {
+            let format = &time::format_description::well_known::Rfc3339;
+            return time::OffsetDateTime::parse(text, format)
+                .map(Timestamp::from_offset)
+                .map(Self::At)
+                .map_err(|_| unusable());
+        }
+        let unit = text.chars().last().ok_or_else(unusable)?;
+        let seconds = match unit {
+            's' => 1,
+            'm' => 60,
+            'h' => 3_600,
+            'd' => 86_400,
+            _ => return Err(unusable()),
+        };
+        let count: u32 = text[..text.len() - unit.len_utf8()].parse().map_err(|_| unusable())?;
+        Ok(Self::Ago(Duration::seconds(i64::from(count) * seconds)))
+    }
+}
+
+/// Reads everything that was stored since `start`, and tells the flows that began then or later as they stand at `now`.
+///
+/// # Errors
+/// When the stream cannot be read; a usage error when it has more since then than can be looked at.
+pub async fn since(broker: &Broker, start: Timestamp, now: Timestamp) -> anyhow::Result<Scanned> {
+    let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
+    of_kinds(broker, &Kinds::new(&declarations), start, now).await
+}
+
+/// The same by declarations that are at hand.
+///
+/// # Errors
+/// As [`since`].
+pub async fn of_kinds(broker: &Broker, kinds: &Kinds, start: Timestamp, now: Timestamp) -> anyhow::Result<Scanned> {
+    let consumer = read::open(broker, "evt.>", DeliverPolicy::ByStartTime { start_time: start.as_offset() }).await?;
+    let total = consumer.cached_info().num_pending;
+    if total > FACTS_MAX {
+        return Err(Failure::usage(format!(
+            "{total} facts were stored since then, and no more than {FACTS_MAX} are looked at: name a later --since"
+        )));
+    }
+    let mut flows: HashMap<Uuid, Vec<StoredFact>> = HashMap::new();
+    let mut as_of = 0;
+    if total > 0 {
+        let mut progress = Progress::new("reading the stream", total);
+        let mut messages = consumer.messages().await?;
+        loop {
+            let message = read::next(&mut messages).await?;
+            let info = message.info().map_err(|error| anyhow::anyhow!("a delivery without its place: {error}"))?;
+            let left = info.pending;
+            as_of = info.stream_sequence;
+            // What is no envelope is no fact of any flow.
+            if let Ok(fact) = StoredFact::read(&message)
+                && !fact.is_probe()
+            {
+                flows.entry(fact.metadata.correlation_id).or_default().push(fact.without_body());
+            }
+            progress.at(total.saturating_sub(left));
+            if left == 0 {
+                break;
+            }
+        }
+    }
+    let window = Window { start, is_whole_stream: !read::holds_older(broker, start).await?, as_of };
+    Ok(told(flows, kinds, window, now))
+}
+
+/// The part of the stream that was read.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Window {
+    pub(super) start: Timestamp,
+    pub(super) is_whole_stream: bool,
+    pub(super) as_of: u64,
+}
+
+pub(super) fn told(flows: HashMap<Uuid, Vec<StoredFact>>, kinds: &Kinds, window: Window, now: Timestamp) -> Scanned {
+    let tell = |(flow_id, facts): (Uuid, Vec<StoredFact>)| Timeline::of(flow_id, facts, kinds, now);
+    let (earlier, flows): (Vec<Timeline>, Vec<Timeline>) =
+        flows.into_iter().filter_map(tell).partition(|flow| flow.kind.is_none() && began_before(flow, kinds, window));
+    Scanned { flows, as_of: window.as_of, begun_earlier: earlier.len() }
+}
+
+/// Whether a flow whose entry event was not read has it before the window.
+fn began_before(flow: &Timeline, kinds: &Kinds, window: Window) -> bool {
+    let is_earlier = |id: Uuid| {
+        let made = i64::try_from(ids::millis(id)).unwrap_or(i64::MAX);
+        matches!(id.get_version_num(), 7 | 8).then_some(made < window.start.unix_millis())
+    };
+    // A time-ordered flow id tells. Else the id of a reaction has the time of the request behind it, and a later request, such as
+    // a cancellation, is known by being part of a declared flow.
+    let is_sequel = |first: &TimelineFact| match first.caused_by {
+        Some(_) => is_earlier(first.occurrence_id).unwrap_or(true),
+        None => kinds.mentions(first.fact()),
+    };
+    is_earlier(flow.flow_id).unwrap_or_else(|| !window.is_whole_stream && flow.facts.first().is_some_and(is_sequel))
+}

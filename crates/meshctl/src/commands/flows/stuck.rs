@@ -1,0 +1,243 @@
+//! `flows stuck`: what does not go on, by cause.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use clap::Args;
+use contracts::catalogue::ServiceEntry;
+use envelope::Timestamp;
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::cause::{self, Cause, Why};
+use super::evidence::{self, Sight};
+use super::fact::spoken;
+use super::kinds::Kinds;
+use super::scan::{self, Scanned, Since};
+use super::state::FlowState;
+use super::stopped::{self, Stopped};
+use super::text::duration;
+use super::timeline::Timeline;
+use super::uncovered::{self, Uncovered, is_uncovered};
+use crate::base::clock;
+use crate::base::outcome::Outcome;
+use crate::base::output::Format;
+use crate::client::broker::Broker;
+use crate::declarations::Declarations;
+
+/// Flows that are named of one group.
+pub(super) const NAMED: usize = 100;
+/// Of these, people see so many.
+const SHOWN: usize = 3;
+
+/// Which flows.
+#[derive(Debug, Clone, Args)]
+pub struct Stuck {
+    /// Flows that began since then: 15m, 2h, 7d, or an instant like 2026-01-31T09:30:00Z
+    #[arg(long, value_name = "TIME", default_value = "24h")]
+    pub(super) since: Since,
+    /// Only what this service owes
+    #[arg(long)]
+    pub(super) service: Option<String>,
+    /// Flows that are in time as well
+    #[arg(long)]
+    pub(super) open: bool,
+}
+
+/// What was found.
+#[derive(Debug, Serialize)]
+pub(super) struct Report {
+    /// Flows that began before were not looked at.
+    since: Timestamp,
+    /// Those of them that are known of, by a fact that was stored since then.
+    begun_earlier: usize,
+    as_of: u64,
+    /// Flows that do not go on.
+    flows: usize,
+    groups: Vec<Group>,
+    /// Flows of which nothing can be said, by the declaration that is missing.
+    uncovered: Vec<Uncovered>,
+    stopped: Vec<Stopped>,
+}
+
+/// Flows that do not go on for one cause.
+#[derive(Debug, PartialEq, Serialize)]
+pub(super) struct Group {
+    pub(super) service: String,
+    pub(super) expect: Vec<String>,
+    /// The cause of the oldest of them.
+    #[serde(flatten)]
+    pub(super) cause: Cause,
+    pub(super) count: usize,
+    pub(super) oldest: Timestamp,
+    pub(super) newest: Timestamp,
+    /// The oldest hundred.
+    pub(super) flow_ids: Vec<Uuid>,
+    /// The keys that those started from.
+    keys: Vec<String>,
+    #[serde(skip)]
+    age_ms: i64,
+}
+
+impl Stuck {
+    pub(super) async fn run(
+        self,
+        broker: &Broker,
+        declarations: &Declarations,
+        format: Format,
+    ) -> anyhow::Result<Outcome> {
+        let (now, services) = (clock::now(), &declarations.catalogue.services);
+        let mut scanned = scan::of_kinds(broker, &Kinds::new(declarations), self.since.before(now), now).await?;
+        scanned.flows.retain(|flow| flow.state.is_open() || is_uncovered(flow));
+        let (sights, mut stopped) =
+            tokio::try_join!(evidence::gather(broker, &scanned.flows, services), stopped::find(broker))?;
+        stopped.retain(|stopped| self.service.as_ref().is_none_or(|service| stopped.service == *service));
+        let report = Report { stopped, ..self.report(scanned, services, &sights, now) };
+        format.print(&report)?;
+        Ok(Outcome::from_answer(report.is_fine()))
+    }
+
+    /// Who owes an uncovered flow anything is not known, so it concerns whoever publishes or consumes one of its events.
+    fn concerns(&self, flow: &Timeline, services: &[ServiceEntry]) -> bool {
+        let Some(service) = &self.service else { return true };
+        let mut reactions =
+            services.iter().filter(|entry| entry.service == *service).flat_map(|entry| &entry.reactions);
+        flow.facts.iter().any(|fact| fact.service == *service) || reactions.any(|reaction| flow.has(&reaction.on))
+    }
+
+    /// What holds up the flows that are open.
+    pub(super) fn report(
+        &self,
+        open: Scanned,
+        services: &[ServiceEntry],
+        sights: &BTreeMap<String, Sight>,
+        now: Timestamp,
+    ) -> Report {
+        let Scanned { mut flows, as_of, begun_earlier } = open;
+        flows.sort_by_key(|flow| flow.started_at.unix_millis());
+        let uncovered =
+            uncovered::groups(flows.iter().filter(|flow| is_uncovered(flow) && self.concerns(flow, services)));
+        let mut explained: Vec<(Timeline, Vec<Why>)> = Vec::new();
+        for flow in flows {
+            let mut whys = cause::of(&flow, services, |service| sights.get(service).cloned().unwrap_or_default());
+            whys.retain(|why| self.service.as_ref().is_none_or(|service| why.service == *service));
+            let overdue = matches!(flow.state, FlowState::Late | FlowState::Stuck);
+            // The only way on may be behind a dead letter or a stopped service before anything is late.
+            let is_blocked = whys.iter().any(|why| why.cause.needs_a_person() || why.cause == Cause::SubscriberDown);
+            if !whys.is_empty() && (self.open || overdue || is_blocked) {
+                explained.push((flow, whys));
+            }
+        }
+        let flows = explained.len();
+        let groups = groups(explained, now);
+        Report { since: self.since.before(now), begun_earlier, as_of, flows, groups, uncovered, stopped: Vec::new() }
+    }
+}
+
+impl Report {
+    fn is_fine(&self) -> bool {
+        self.groups.is_empty() && self.uncovered.is_empty() && self.stopped.is_empty()
+    }
+}
+
+/// Groups by cause, largest first; the flows are in the order of their age.
+fn groups(explained: Vec<(Timeline, Vec<Why>)>, now: Timestamp) -> Vec<Group> {
+    let mut groups: BTreeMap<(String, String), Group> = BTreeMap::new();
+    for (flow, whys) in explained {
+        for why in whys {
+            let signature = (why.service.clone(), signature(&why));
+            let group = groups.entry(signature).or_insert_with(|| Group {
+                service: why.service.clone(),
+                expect: why.expect.clone(),
+                cause: why.cause.clone(),
+                count: 0,
+                oldest: flow.started_at,
+                newest: flow.started_at,
+                flow_ids: Vec::new(),
+                keys: Vec::new(),
+                age_ms: now.unix_millis() - flow.started_at.unix_millis(),
+            });
+            group.count += 1;
+            group.newest = flow.started_at;
+            if group.flow_ids.len() < NAMED {
+                group.flow_ids.push(flow.flow_id);
+                group.keys.push(flow.name());
+            }
+        }
+    }
+    let mut groups: Vec<Group> = groups.into_values().collect();
+    groups.sort_by_key(|group| std::cmp::Reverse(group.count));
+    groups
+}
+
+/// What two flows have in common that are held up by the same: who, and the error without its numbers and ids.
+fn signature(why: &Why) -> String {
+    let (kind, who, what) = match &why.cause {
+        Cause::NotPublished { given_up, error, .. } => ("not_published", given_up.to_string(), error.clone()),
+        Cause::NotReached { subscriber, .. } => ("not_reached", subscriber.clone(), None),
+        Cause::SubscriberDown => ("subscriber_down", String::new(), None),
+        Cause::Retrying { subscriber, error, .. } => ("retrying", subscriber.clone(), Some(error.clone())),
+        Cause::ParkedBehind { subscriber, .. } => ("parked_behind", subscriber.clone(), None),
+        Cause::DeadLetter { subscriber, reason, error, .. } => {
+            ("dead_letter", subscriber.clone(), Some(format!("{reason} {error}")))
+        }
+        Cause::NothingEmitted { subscriber, reason } => ("nothing_emitted", subscriber.clone(), reason.clone()),
+        Cause::NoSubscriber { actions } => ("no_subscriber", actions.join(","), None),
+        Cause::Unknown { missing } => ("unknown", String::new(), Some(missing.clone())),
+    };
+    format!("{kind} {who} {} {}", why.expect.join(","), normal(&what.unwrap_or_default()))
+}
+
+/// A text in which every word with a digit is alike: ids, counts, times.
+pub(super) fn normal(text: &str) -> String {
+    let word = |word: &str| {
+        if word.contains(|letter: char| letter.is_ascii_digit()) { "#".to_owned() } else { word.to_owned() }
+    };
+    text.split_whitespace().map(word).collect::<Vec<_>>().join(" ")
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (since, uncovered) = (self.since, self.uncovered.iter().map(|group| group.count).sum::<usize>());
+        if self.is_fine() {
+            writeln!(f, "every flow that began since {since} goes on")?;
+        }
+        if self.flows > 0 {
+            writeln!(f, "{} flows that began since {since} do not go on", self.flows)?;
+        }
+        if uncovered > 0 {
+            writeln!(f, "{uncovered} flows since {since} are covered by no declaration, and may be stuck")?;
+        }
+        self.stopped.iter().try_for_each(|stopped| writeln!(f, "{stopped}"))?;
+        if self.begun_earlier > 0 {
+            writeln!(f, "{} that began earlier were not looked at: name an earlier --since", self.begun_earlier)?;
+        }
+        self.groups.iter().try_for_each(|group| write!(f, "\n{group}"))?;
+        self.uncovered.iter().try_for_each(|group| write!(f, "\n{group}"))
+    }
+}
+
+impl fmt::Display for Group {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let owed: Vec<String> = self.expect.iter().map(|fact| spoken(fact)).collect();
+        writeln!(
+            f,
+            "{} x {} of {}, the oldest since {}",
+            self.count,
+            owed.join(" or "),
+            self.service,
+            duration(self.age_ms)
+        )?;
+        writeln!(f, "  {}", self.cause)?;
+        some_of(f, &self.keys, self.count)
+    }
+}
+
+/// The first few of `count` flows, one a line.
+pub(super) fn some_of(f: &mut fmt::Formatter<'_>, keys: &[String], count: usize) -> fmt::Result {
+    keys.iter().take(SHOWN).try_for_each(|key| writeln!(f, "  {key}"))?;
+    if count > SHOWN {
+        writeln!(f, "  and {} more", count - SHOWN)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,127 @@
+//! `flows tail`: facts as they are stored, one a line.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use clap::Args;
+use envelope::{DecodeError, Timestamp, ids};
+use serde::Serialize;
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::fact::{StoredFact, spoken};
+use super::name::FlowName;
+use super::phrase::summary;
+use super::read::Following;
+use crate::base::outcome::Outcome;
+use crate::base::output::{Escaped, Format, reader_gone, say};
+use crate::client::broker::Broker;
+
+/// What to follow.
+#[derive(Debug, Clone, Args)]
+pub struct Tail {
+    /// Only the events of this flow that are about its own key: that key, such as an order id or a booking code, or the flow's id
+    #[arg(long, value_name = "KEY")]
+    flow: Option<FlowName>,
+    /// Begin with everything that is stored, instead of what comes next
+    #[arg(long)]
+    all: bool,
+    /// End after so many facts; without it, Ctrl-C ends it, and so does whoever stops reading
+    #[arg(long, value_name = "N")]
+    count: Option<u64>,
+}
+
+/// One line.
+#[derive(Debug, Serialize)]
+struct Line {
+    stream_sequence: u64,
+    stored_at: Timestamp,
+    time: Timestamp,
+    id: Uuid,
+    /// Shared by the majors in which one occurrence is told; nothing when there is one.
+    occurrence_id: Option<Uuid>,
+    flow_id: Uuid,
+    key: String,
+    caused_by: Option<Uuid>,
+    #[serde(rename = "type")]
+    event_type: String,
+    service: String,
+    speaker: String,
+    data: Value,
+    #[serde(skip)]
+    fact: String,
+    #[serde(skip)]
+    summary: String,
+}
+
+impl Tail {
+    pub(super) async fn run(
+        self,
+        broker: &Broker,
+        personal: &BTreeSet<String>,
+        format: Format,
+    ) -> anyhow::Result<Outcome> {
+        let flow_id = self.flow.as_ref().map(FlowName::id);
+        let filter = self.flow.filter(|flow| !flow.may_be_derived()).map_or("evt.>".to_owned(), |flow| flow.subjects());
+        let mut messages = match self.all {
+            true => Following::from_the_first(broker, &filter).await?,
+            false => Following::from_now_on(broker, &filter).await?,
+        };
+        let mut left = self.count.unwrap_or(u64::MAX);
+        while left > 0 {
+            let message = tokio::select! {
+                message = messages.next() => message?,
+                interrupted = tokio::signal::ctrl_c() => {
+                    interrupted?;
+                    return Ok(Outcome::Yes);
+                }
+                () = reader_gone() => return Ok(Outcome::Yes),
+            };
+            match StoredFact::read(&message) {
+                Ok(fact) if flow_id.is_none_or(|flow| flow == fact.metadata.correlation_id) => {
+                    format.print_line(&Line::new(fact, personal))?;
+                    left -= 1;
+                }
+                Ok(_) => {}
+                Err(error) => say(format_args!("{}: {}", message.subject, Escaped(told(&error)))),
+            }
+        }
+        Ok(Outcome::Yes)
+    }
+}
+
+/// The error with its causes.
+fn told(error: &DecodeError) -> String {
+    let causes = std::iter::successors(std::error::Error::source(error), |error| error.source());
+    causes.fold(format!("no fact: {error}"), |text, cause| format!("{text}: {cause}"))
+}
+
+impl Line {
+    fn new(fact: StoredFact, personal: &BTreeSet<String>) -> Self {
+        Self {
+            stream_sequence: fact.stream_sequence,
+            stored_at: fact.stored_at,
+            time: fact.metadata.time,
+            id: fact.metadata.id,
+            occurrence_id: fact.metadata.occurrence_id,
+            flow_id: fact.metadata.correlation_id,
+            caused_by: fact.metadata.causation_id,
+            event_type: fact.metadata.event_type.to_string(),
+            service: fact.service().to_owned(),
+            speaker: fact.speaker().to_owned(),
+            fact: fact.fact(),
+            summary: summary(&fact.data, &fact.metadata.key, personal),
+            key: fact.metadata.key,
+            data: fact.data,
+        }
+    }
+}
+
+impl fmt::Display for Line {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { stored_at, flow_id, key, service, fact, summary, .. } = self;
+        let flow = if ids::flow(key) == *flow_id { key } else { &flow_id.to_string() };
+        let line = format!("{stored_at}  {flow}  {service:<10}  {:<17}  {}", spoken(fact), Escaped(summary));
+        f.write_str(line.trim_end())
+    }
+}

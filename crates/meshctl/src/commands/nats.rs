@@ -1,0 +1,158 @@
+//! `nats permissions`: who may do what, derived from the catalogue; `nats keys`: who they are.
+
+mod keys;
+
+use std::fmt;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use contracts::catalogue::ServiceEntry;
+use serde::Serialize;
+
+use crate::base::json::read_json;
+use crate::base::outcome::Outcome;
+use crate::base::output::Format;
+use crate::client::selection::Selection;
+use crate::commands::streams::Folder;
+use crate::declarations::{Contracts, Sources};
+use crate::project::Project;
+use crate::project::catalogue::Catalogue;
+use crate::project::nats::{Declaration, User, Users};
+use crate::project::permissions;
+
+/// What to do with users.
+#[derive(Debug, Clone, Subcommand)]
+pub enum Verb {
+    /// Prints nats/users.json as the catalogue asks for it: the least that each service needs
+    Permissions(Permissions),
+    /// Makes a key for each user that has none in a folder; prints the public keys as values of the chart `mesh`
+    Keys(keys::Keys),
+}
+
+/// What to do with the result.
+#[derive(Debug, Clone, Args)]
+pub struct Permissions {
+    /// Compare with this file instead, or with users.json of the folder; ends with 1 when it is different
+    #[arg(long, value_name = "FILE", num_args = 0..=1)]
+    check: Option<Option<PathBuf>>,
+    /// A folder with the catalogue of services that are kept elsewhere: their users only, to be added to those of the mesh;
+    /// several are read together [default: the project's, else what is installed in the running mesh]
+    #[arg(long, value_name = "DIR")]
+    catalogue: Vec<PathBuf>,
+    /// Also allow the same in this JetStream domain, for users of a leaf node
+    #[arg(long, value_name = "NAME", value_parser = nats_rules::Api::of_domain)]
+    domain: Option<nats_rules::Api>,
+    #[command(flatten)]
+    folder: Folder,
+}
+
+/// Users of the file that are not as the catalogue asks.
+#[derive(Debug, Serialize)]
+struct Comparison {
+    differing_users: Vec<String>,
+}
+
+/// Runs the subcommand on the folders that it names, else on the project in the working directory.
+///
+/// # Errors
+/// When the catalogue or the declaration cannot be read.
+pub fn run(verb: Verb, format: Format) -> anyhow::Result<Outcome> {
+    verb.run_on(&Sources::local(Project::find(None)?), format)
+}
+
+impl Verb {
+    /// The same for the project or the mesh that the command line selects.
+    pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+        // Users are made before their server runs, so it is not asked where flags say who they are.
+        let is_said = match &self {
+            Self::Permissions(permissions) => !permissions.catalogue.is_empty() || permissions.folder.dir.is_some(),
+            Self::Keys(keys) => keys.names_users(),
+        };
+        let sources = if is_said { Sources::local(selection.project()?) } else { Sources::find(selection).await? };
+        self.run_on(&sources, format)
+    }
+
+    fn run_on(self, sources: &Sources, format: Format) -> anyhow::Result<Outcome> {
+        match self {
+            Self::Permissions(permissions) => permissions.run(sources, format),
+            Self::Keys(keys) => keys::run(&keys, sources),
+        }
+    }
+}
+
+impl Permissions {
+    fn run(self, sources: &Sources, format: Format) -> anyhow::Result<Outcome> {
+        let declaration = declaration(&self.folder, sources)?;
+        let buckets: Vec<String> = declaration.buckets.keys().cloned().collect();
+        let mut users = permissions::users(&self.services(sources)?, declaration.stream_name(), &buckets);
+        // A project's declaration fills in the users that its file lacks, which a check must not overlook.
+        let file =
+            sources.project().filter(|_| self.folder.dir.is_none()).map(|project| project.nats.join("users.json"));
+        let file = file.filter(|file| file.is_file()).map(|file| read_json::<Users>(&file)).transpose()?;
+        let declared = file.map_or(declaration.users, |file| file.users);
+        // The operator comes with the mesh, once, and not with each team that adds to it.
+        let has_operator = self.catalogue.is_empty() && declared.iter().any(|user| user.name == permissions::OPERATOR);
+        users.users.retain(|user| has_operator || user.name != permissions::OPERATOR);
+        permissions::extend_to_domain(&mut users, &self.domain.unwrap_or_default());
+        let committed = match self.check {
+            Some(Some(file)) => read_json::<Users>(&file)?.users,
+            Some(None) => declared,
+            None => {
+                // A file for the server's operators either way.
+                Format::Json.print(&users)?;
+                return Ok(Outcome::Yes);
+            }
+        };
+        let comparison = Comparison { differing_users: differing(&users.users, &committed) };
+        format.print(&comparison)?;
+        Ok(Outcome::from_answer(comparison.differing_users.is_empty()))
+    }
+
+    /// The services that get a user: those of the catalogue, and those of the project that it does not have.
+    fn services(&self, sources: &Sources) -> anyhow::Result<Vec<ServiceEntry>> {
+        if !self.catalogue.is_empty() {
+            return Ok(Catalogue::load(&self.catalogue)?.services);
+        }
+        let contracts = sources.contracts()?;
+        let Some(project) = sources.project() else { return Ok(contracts.declarations()?.catalogue.services) };
+        let mut services = Contracts { others: Vec::new(), ..contracts }.declarations()?.catalogue.services;
+        for service in &project.services {
+            if services.iter().all(|entry| entry.service != service.name) {
+                services.push(ServiceEntry { service: service.name.clone(), ..ServiceEntry::default() });
+            }
+        }
+        Ok(services)
+    }
+}
+
+fn declaration(folder: &Folder, sources: &Sources) -> anyhow::Result<Declaration> {
+    folder.dir.as_deref().map_or_else(|| sources.declaration(), Declaration::load)
+}
+
+/// The names of users that are in one list only, or not the same in both.
+fn differing(derived: &[User], committed: &[User]) -> Vec<String> {
+    let odd = |one: &[User], other: &[User]| -> Vec<String> {
+        one.iter().filter(|user| !other.contains(user)).map(|user| user.name.clone()).collect()
+    };
+    let mut names = odd(derived, committed);
+    names.extend(odd(committed, derived));
+    names.sort();
+    names.dedup();
+    names
+}
+
+impl fmt::Display for Users {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<&str> = self.users.iter().map(|user| user.name.as_str()).collect();
+        f.write_str(&names.join("\n"))
+    }
+}
+
+impl fmt::Display for Comparison {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.differing_users.as_slice() {
+            [] => f.write_str("the users are as the catalogue asks"),
+            names => write!(f, "the users differ from the catalogue in: {}", names.join(", ")),
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! `outbox retry`: facts that were given up, back on their way.
+
+use std::fmt;
+
+use clap::Args;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use uuid::Uuid;
+
+use crate::base::confirm::confirm;
+use crate::base::outcome::{Failure, Outcome};
+use crate::base::output::{Format, say};
+use crate::client::broker::Broker;
+use crate::client::operation::{Details, Order};
+use crate::client::services::{self, Asked};
+
+/// Which facts.
+#[derive(Debug, Clone, Args)]
+pub struct Retry {
+    /// The fact
+    event_id: Option<Uuid>,
+    /// Of this key
+    #[arg(long, value_name = "KEY")]
+    key: Option<String>,
+    /// Of this type, with its major
+    #[arg(long = "type", value_name = "TYPE")]
+    event_type: Option<String>,
+    /// Of this service
+    #[arg(long, value_name = "NAME")]
+    service: Option<String>,
+    /// Everything that was given up
+    #[arg(long)]
+    all: bool,
+    /// Why, for the record
+    #[arg(long, value_name = "TEXT", default_value = "none given")]
+    because: String,
+    #[command(flatten)]
+    order: Order,
+}
+
+/// What a service would put back.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Preview {
+    service: String,
+    token: Option<Uuid>,
+    eligible: u64,
+    included: u64,
+    more: bool,
+    #[serde(flatten)]
+    rest: Map<String, Value>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+struct Previews(Vec<Preview>);
+
+impl Retry {
+    pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
+        let Asked { answered, missing } = self.found(broker).await?;
+        let question = json!({ "event_id": self.event_id, "key": self.key, "event_type": self.event_type });
+        let questions = answered.into_keys().map(|service| (service, question.clone())).collect();
+        let (asked, mut work) = self.order.look::<Preview>(broker, "outbox.preview", questions, missing).await?;
+        let (previews, missing) = (Previews(asked.answered.into_values().collect()), asked.missing);
+        if self.order.dry_run {
+            format.print(&previews)?;
+            return missing.ended(Outcome::Yes);
+        }
+        let count: u64 = previews.0.iter().map(|preview| preview.eligible).sum();
+        if count > 0 {
+            say(previews.to_string().trim_end());
+            if !confirm(&broker.mesh, &format!("retry {count} facts"), count, self.order.yes)? {
+                say("nothing was done");
+                return Ok(Outcome::No);
+            }
+        }
+        for Preview { service, token, .. } in &previews.0 {
+            let Some(token) = *token else { continue };
+            let details = Details { token, reason: &self.because, rate_per_second: None };
+            work.add(self.order.begin(broker, service, "outbox.retry", details).await);
+        }
+        let all_right = work.tell(format)?;
+        missing.ended(Outcome::from_answer(all_right && !previews.are_cut()))
+    }
+
+    async fn found(&self, broker: &Broker) -> anyhow::Result<Asked<()>> {
+        let narrowed = self.event_id.is_some() || self.key.is_some() || self.event_type.is_some();
+        if !narrowed && self.service.is_none() && !self.all {
+            return Err(Failure::usage("which facts? Name one, a key, a type or a service, or say --all"));
+        }
+        services::find(broker, self.service.as_deref(), "outbox.preview").await
+    }
+}
+
+impl Previews {
+    /// Whether more was given up than one retry takes: the rest stays.
+    fn are_cut(&self) -> bool {
+        self.0.iter().any(|preview| preview.more)
+    }
+}
+
+impl fmt::Display for Previews {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for Preview { service, eligible, included, more, .. } in &self.0 {
+            writeln!(f, "{service}: {eligible} to put back")?;
+            if *included > 0 {
+                writeln!(f, "  {included} of them before those in their keys")?;
+            }
+            if *more {
+                writeln!(f, "  there are more than one retry takes: repeat it afterwards")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_one_retry_does_not_take_is_said_and_stays() {
+        let preview = |more: bool| -> Preview {
+            let preview = json!({ "service": "orders", "token": null, "eligible": 7, "included": 2, "more": more });
+            serde_json::from_value(preview).unwrap()
+        };
+        assert!(!Previews(vec![preview(false)]).are_cut());
+        let cut = Previews(vec![preview(false), preview(true)]);
+        assert!(cut.are_cut());
+        let expected = "\
+orders: 7 to put back
+  2 of them before those in their keys
+orders: 7 to put back
+  2 of them before those in their keys
+  there are more than one retry takes: repeat it afterwards
+";
+        assert_eq!(cut.to_string(), expected);
+    }
+}

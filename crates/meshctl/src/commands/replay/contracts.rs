@@ -1,0 +1,102 @@
+//! Whether today's contracts read the events of a file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use replay::{Capture, Flow, StoredEvent};
+use serde_json::Value;
+
+use crate::base::outcome::Failure;
+use crate::project::Project;
+use crate::project::catalogue::Catalogue;
+use crate::project::contracts::folder::ContractFolder;
+
+/// The event types of a project.
+pub(super) struct Contracts {
+    /// The newest schema of each type that has one.
+    schemas: BTreeMap<String, jsonschema::Validator>,
+    /// Types that a service of the catalogue publishes or consumes.
+    listed: BTreeSet<String>,
+    /// Services whose catalogue entry lists all that they publish.
+    publishers: BTreeSet<String>,
+}
+
+/// What is worth saying about a file that can be replayed.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// What the file lacks, beside the gaps that it lists.
+    pub(super) gaps: Vec<String>,
+    /// Events that break their schema.
+    pub(super) unreadable: Vec<String>,
+}
+
+impl Contracts {
+    pub(super) fn of(project: &Project, catalogue: &Catalogue) -> anyhow::Result<Self> {
+        let mut schemas = BTreeMap::new();
+        if project.contracts.join("schemas").is_dir() {
+            // Sorted by revision, so the newest stays.
+            for file in ContractFolder::read(&project.contracts)?.schemas {
+                let schema = jsonschema::options().should_validate_formats(true).build(&file.schema);
+                let schema = schema.map_err(|error| Failure::usage(format!("{}: {error}", file.name)))?;
+                schemas.insert(format!("{}.v{}", file.fact, file.major), schema);
+            }
+        }
+        let mut listed = BTreeSet::new();
+        for entry in &catalogue.services {
+            listed.extend(entry.facts.iter().map(|event| event.event_type.to_string()));
+            listed.extend(entry.reactions.iter().flat_map(contracts::catalogue::Reaction::types));
+        }
+        Ok(Self { schemas, listed, publishers: catalogue.services.iter().map(|entry| entry.service.clone()).collect() })
+    }
+
+    /// # Errors
+    /// A usage error for an event type that the project should know and does not.
+    pub(super) fn check(&self, path: &Path, capture: &Capture) -> anyhow::Result<Findings> {
+        let (mut findings, mut foreign) = (Findings::default(), BTreeSet::new());
+        for flow in &capture.flows {
+            let line = |event: &StoredEvent| capture.lines.get(&event.id()).copied().unwrap_or_default();
+            for event in &flow.events {
+                let (name, line) = (event.metadata().event_type.to_string(), line(event));
+                // An event that was a dead letter in production is in the file because it cannot be read.
+                if failed(flow, event) {
+                    continue;
+                }
+                if let Some(schema) = self.schemas.get(&name) {
+                    findings.unreadable.extend(breach(schema, event).map(|why| format!("line {line}: {name}: {why}")));
+                } else if !self.listed.contains(&name) {
+                    if self.publishers.contains(event.service()) {
+                        return Err(Failure::usage(format!(
+                            "{}: line {line}: unknown event type {name}",
+                            path.display()
+                        )));
+                    }
+                    if foreign.insert(name.clone()) {
+                        findings.gaps.push(format!(
+                            "line {line}: event type {name} is unknown to this project, and is not checked"
+                        ));
+                    }
+                }
+            }
+            let is_listed =
+                capture.header.iter().flat_map(|header| &header.gaps).any(|gap| gap.flows.contains(&flow.id));
+            if let Some(orphan) = flow.orphans().next().filter(|_| !is_listed) {
+                let (line, name) = (line(orphan), &orphan.metadata().event_type);
+                findings.gaps.push(format!("line {line}: the cause of {name} is not in the file"));
+            }
+        }
+        Ok(findings)
+    }
+}
+
+fn failed(flow: &Flow, event: &StoredEvent) -> bool {
+    flow.deliveries.iter().any(|delivery| delivery.event == event.occurrence() && delivery.ending.is_failure())
+}
+
+fn breach(schema: &jsonschema::Validator, event: &StoredEvent) -> Option<String> {
+    if let Err(error) = envelope::profile::check(&event.raw().body) {
+        return Some(error.to_string());
+    }
+    let body: Value = serde_json::from_slice(&event.raw().body).unwrap_or_default();
+    let error = schema.validate(&body).err()?;
+    Some(format!("data{}: {error}", error.instance_path().to_string().replace('/', ".")))
+}

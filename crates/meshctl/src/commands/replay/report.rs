@@ -1,0 +1,179 @@
+//! What `replay` prints.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use replay::{Capture, FlowReport};
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::contracts::Findings;
+use crate::base::output::Escaped;
+use crate::client::target::DevRecord;
+
+/// The text shows so many flows, or failed runs, of one file. JSON has all.
+const SHOWN_MAX: usize = 5;
+
+/// All files.
+#[derive(Debug, Serialize)]
+pub(crate) struct Report {
+    /// What the exit code says.
+    pub(crate) passed: bool,
+    files: Vec<FileReport>,
+    /// The sandbox, with `--keep`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) sandbox: Option<Kept>,
+}
+
+/// A sandbox that stays up.
+#[derive(Debug, Serialize)]
+pub(super) struct Kept {
+    pub(super) state_dir: PathBuf,
+    #[serde(flatten)]
+    pub(super) record: DevRecord,
+}
+
+/// One file.
+#[derive(Debug, Serialize)]
+pub(super) struct FileReport {
+    pub(super) file: PathBuf,
+    pub(super) passed: bool,
+    pub(super) updated: bool,
+    flow_count: usize,
+    event_count: usize,
+    /// What the file lacks.
+    pub(super) gaps: Vec<String>,
+    /// Events that today's schemas refuse.
+    unreadable: Vec<String>,
+    runs: u64,
+    runs_passed: u64,
+    /// Of the first run that differs, else of the first.
+    flows: Vec<FlowReport>,
+    /// Of the mutated runs.
+    seeds: Vec<u64>,
+    failed_runs: Vec<FailedRun>,
+}
+
+/// A flow that did not end well in a mutated run.
+#[derive(Debug, Serialize)]
+pub(super) struct FailedRun {
+    pub(super) seed: u64,
+    pub(super) flow_id: Uuid,
+    pub(super) problems: Vec<String>,
+    pub(super) steps: Vec<String>,
+}
+
+impl Report {
+    pub(super) fn new(files: Vec<FileReport>) -> Self {
+        Self { passed: files.iter().all(|file| file.passed), files, sandbox: None }
+    }
+
+    /// The same with another name for its file, whose real place is of no use to a reader.
+    pub(crate) fn calling_the_file(mut self, name: &str) -> Self {
+        self.files.iter_mut().for_each(|file| file.file = name.into());
+        self
+    }
+
+    /// Without a run, the contracts decide.
+    pub(super) fn dry(files: Vec<FileReport>) -> Self {
+        Self::new(files.into_iter().map(|file| FileReport { passed: file.unreadable.is_empty(), ..file }).collect())
+    }
+}
+
+impl FileReport {
+    pub(super) fn new(file: &Path, capture: &Capture, findings: Findings) -> Self {
+        let listed = capture.header.iter().flat_map(|header| &header.gaps).map(ToString::to_string);
+        Self {
+            file: file.to_owned(),
+            passed: true,
+            updated: false,
+            flow_count: capture.flows.len(),
+            event_count: capture.flows.iter().map(|flow| flow.events.len()).sum(),
+            gaps: listed.chain(findings.gaps).collect(),
+            unreadable: findings.unreadable,
+            runs: 0,
+            runs_passed: 0,
+            flows: Vec::new(),
+            seeds: Vec::new(),
+            failed_runs: Vec::new(),
+        }
+    }
+
+    pub(super) fn add_run(&mut self, flows: Vec<FlowReport>) {
+        let is_same = flows.iter().all(|flow| flow.same);
+        if self.runs == 0 || (self.passed && !is_same) {
+            self.flows = flows;
+        }
+        self.count(is_same);
+    }
+
+    pub(super) fn add_mutated_run(&mut self, seed: u64, failed: Vec<FailedRun>) {
+        self.count(failed.is_empty());
+        self.seeds.push(seed);
+        self.failed_runs.extend(failed);
+    }
+
+    fn count(&mut self, passed: bool) {
+        self.runs += 1;
+        self.runs_passed += u64::from(passed);
+        self.passed &= passed;
+    }
+
+    fn verdict(&self) -> String {
+        let Self { flow_count: flows, event_count: events, runs, runs_passed, .. } = self;
+        let differing = self.flows.iter().filter(|flow| !flow.same).count();
+        match (self.seeds.first(), runs) {
+            (_, 0) if self.passed => format!("whole, and the contracts read it; flows: {flows}, events: {events}"),
+            (_, 0) => format!("whole, and the contracts refuse {} of {events} events", self.unreadable.len()),
+            (Some(seed), _) => format!("{runs_passed} of {runs} mutated runs ended well, from seed {seed} on"),
+            (None, 1) if self.updated => format!("updated; flows that changed: {differing} of {flows}"),
+            (None, 1) if self.passed => format!("the same; flows: {flows}, events: {events}"),
+            (None, 1) => format!("flows that differ: {differing} of {flows}"),
+            (None, _) => format!("the same in {runs_passed} of {runs} runs"),
+        }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // What differs comes first.
+        let (passed, failed): (Vec<_>, Vec<_>) = self.files.iter().partition(|file| file.passed);
+        for file in failed.into_iter().chain(passed) {
+            file.details(f, self.files.len() == 1)?;
+            writeln!(f, "{}: {}", Escaped(file.file.display()), file.verdict())?;
+        }
+        let Some(Kept { state_dir, record }) = &self.sandbox else { return Ok(()) };
+        writeln!(f, "\nThe sandbox stays up until Ctrl-C. Its services answer requests, and consume nothing more.")?;
+        for (name, replica) in record.services.iter().filter_map(|(name, replicas)| Some((name, replicas.first()?))) {
+            writeln!(f, "{name:<13} {}  {}", replica.http_url, replica.database_url.as_deref().unwrap_or_default())?;
+        }
+        writeln!(f, "look at it:   meshctl --state-dir {} flows list --since 3650d", state_dir.display())
+    }
+}
+
+impl FileReport {
+    fn details(&self, f: &mut fmt::Formatter<'_>, is_alone: bool) -> fmt::Result {
+        let shows_same = is_alone && self.flows.len() <= SHOWN_MAX;
+        let (same, differing): (Vec<_>, Vec<_>) = self.flows.iter().partition(|flow| flow.same);
+        for flow in differing.into_iter().chain(same.into_iter().filter(|_| shows_same)).take(SHOWN_MAX) {
+            writeln!(f, "{flow}")?;
+        }
+        for (index, FailedRun { seed, flow_id, problems, steps }) in self.failed_runs.iter().take(SHOWN_MAX).enumerate()
+        {
+            writeln!(f, "--seed {seed}: flow {flow_id} did not end well")?;
+            problems.iter().try_for_each(|problem| writeln!(f, "  {}", Escaped(problem)))?;
+            if index == 0 {
+                writeln!(f)?;
+                steps.iter().zip(1..).try_for_each(|(step, number)| writeln!(f, "  {number:>3}. {}", Escaped(step)))?;
+            }
+            writeln!(f)?;
+        }
+        let mut seeds: Vec<String> = self.failed_runs.iter().skip(SHOWN_MAX).map(|run| run.seed.to_string()).collect();
+        seeds.dedup();
+        if !seeds.is_empty() {
+            writeln!(f, "further seeds that fail: {}", seeds.join(", "))?;
+        }
+        self.unreadable.iter().try_for_each(|line| writeln!(f, "{}", Escaped(line)))?;
+        self.gaps.iter().try_for_each(|gap| writeln!(f, "gap: {}", Escaped(gap)))
+    }
+}

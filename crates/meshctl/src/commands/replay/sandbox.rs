@@ -1,0 +1,173 @@
+//! The private servers of a replay, and a fresh mesh on them for each run.
+
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::str::FromStr;
+
+use anyhow::Context;
+use futures_util::future::try_join_all;
+use tempfile::TempDir;
+use testkit::{Nats, NatsOptions, NatsUser, Postgres, PostgresOptions};
+
+use super::report::{Kept, Report};
+use super::stepped::SteppedMesh;
+use crate::base::outcome::Failure;
+use crate::base::output::say;
+use crate::client::broker::Broker;
+use crate::client::state_dir::{RunLock, StateDir};
+use crate::client::target::{DevRecord, NatsRecord, Target};
+use crate::commands::dev::ports::Port;
+use crate::commands::dev::replica::{Plan, Replica};
+use crate::commands::dev::servers::nats_users;
+use crate::commands::streams;
+use crate::project::Project;
+use crate::project::nats::Declaration;
+use crate::project::permissions::OPERATOR;
+use crate::project::programs::{self, Launch};
+
+/// The NATS user that publishes captured events. No service can have this name.
+const INJECTOR: &str = "meshctl-replay";
+
+/// SQL for the database of a service.
+#[derive(Debug, Clone)]
+pub(super) struct Load {
+    service: String,
+    file: PathBuf,
+}
+
+/// What all runs of a replay share. Dropping it ends everything; so does the end of this process, however it comes.
+#[derive(Debug)]
+pub(super) struct Servers {
+    postgres: Option<Postgres>,
+    launches: Vec<Launch>,
+    declaration: Declaration,
+    loads: Vec<Load>,
+    /// Logs, and the files of the services.
+    directory: TempDir,
+    runs: u64,
+}
+
+impl FromStr for Load {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (service, file) = text.split_once('=').ok_or("expected SERVICE=FILE.sql")?;
+        Ok(Self { service: service.to_owned(), file: file.into() })
+    }
+}
+
+impl Load {
+    pub(super) fn check(&self, project: &Project) -> anyhow::Result<()> {
+        if !project.service(&self.service)?.database {
+            return Err(Failure::usage(format!("--load: {} has no database", self.service)));
+        }
+        let readable = std::fs::File::open(&self.file).map(drop);
+        readable.map_err(|error| Failure::usage(format!("cannot read {}: {error}", self.file.display())))
+    }
+
+    /// By psql, so that the output of pg_dump works as it is.
+    async fn run(&self, postgres: &Postgres, url: &str) -> anyhow::Result<()> {
+        let mut psql = tokio::process::Command::new(postgres.programs().join("psql"));
+        psql.args(["--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--single-transaction", "--dbname", url]);
+        psql.arg("--file").arg(&self.file).env_clear().env("PGCLIENTENCODING", "UTF8");
+        let ended = psql.stdin(Stdio::null()).kill_on_drop(true).output().await.context("cannot run psql")?;
+        if ended.status.success() {
+            return Ok(());
+        }
+        Err(Failure::usage(format!("--load {}: {}", self.service, String::from_utf8_lossy(&ended.stderr).trim_end())))
+    }
+}
+
+impl Servers {
+    pub(super) async fn start(project: &Project, build: bool, loads: &[Load]) -> anyhow::Result<Self> {
+        let declaration = project.declaration()?;
+        let launches = if build { programs::build(project).await? } else { programs::find(project).await? };
+        for service in &project.services {
+            for name in service.addresses_left_out() {
+                say(format_args!(
+                    "{} does not get {name} in a sandbox; `replay_env` in mesh.toml can set it",
+                    service.name
+                ));
+            }
+        }
+        // Nothing here outlives this process, so nothing has to reach the disk.
+        let postgres = match project.services.iter().any(|service| service.database) {
+            true => Some(Postgres::start(PostgresOptions::new().without_fsync()).await?),
+            false => None,
+        };
+        Ok(Self {
+            postgres,
+            launches,
+            declaration,
+            loads: loads.to_vec(),
+            directory: testkit::scratch::dir("replay")?,
+            runs: 0,
+        })
+    }
+
+    /// A mesh with an empty stream and empty databases. The one before it has to be dropped.
+    pub(super) async fn open(&mut self) -> anyhow::Result<SteppedMesh> {
+        self.runs += 1;
+        let injector = NatsUser::new(INJECTOR).publish(["evt.>"]).subscribe(["_INBOX.>"]);
+        let users = nats_users(&self.declaration.users).into_iter().chain([injector]);
+        let nats = Nats::start(NatsOptions::new().default_sync().users(users).tokens()).await?;
+        // The server is ours, and its end is no news.
+        let operator =
+            Broker::connect_with(&Target::of_run(record(&nats, &[])?, "the sandbox"), OPERATOR, || ()).await?;
+        let applied = streams::apply(&operator, &self.declaration).await.context("cannot apply nats/")?;
+        anyhow::ensure!(applied.applied, "the streams cannot become what nats/ declares:\n{applied}");
+        let replicas = try_join_all(self.launches.iter().map(|launch| self.begin(launch, &nats))).await?;
+        let injector = async_nats::jetstream::new(nats.connect(INJECTOR).await?);
+        let mesh = SteppedMesh::new(replicas, operator, injector, nats).await?;
+        if let Some(postgres) = &self.postgres {
+            for load in &self.loads {
+                load.run(postgres, &postgres.url_for(&load.service, &database(&load.service, self.runs))).await?;
+            }
+        }
+        Ok(mesh)
+    }
+
+    async fn begin(&self, launch: &Launch, nats: &Nats) -> anyhow::Result<Replica> {
+        let name = &launch.service.name;
+        let files = self.directory.path().join(format!("run-{}", self.runs));
+        std::fs::create_dir_all(&files).with_context(|| format!("cannot make {}", files.display()))?;
+        let mut plan = Plan {
+            launch: launch.clone(),
+            index: 0,
+            env: launch.service.sandbox_environment(&files)?,
+            database_url: None,
+            nats_url: nats.url(),
+            nats_creds: nats.creds_file(name)?.to_owned(),
+            logs: files,
+        };
+        if let Some(postgres) = self.postgres.as_ref().filter(|_| launch.service.database) {
+            postgres
+                .execute(&format!("drop database if exists {} with (force)", database(name, self.runs - 1)))
+                .await?;
+            postgres.create_role_database(name, &database(name, self.runs)).await?;
+            plan.database_url = Some(postgres.url_for(name, &database(name, self.runs)));
+            plan.migrate().await?;
+        }
+        plan.begin(Port::take(None)?)
+    }
+
+    /// Lets other commands find the mesh, as they find a `dev` run, for as long as the result lives.
+    pub(super) async fn announce(&self, mesh: &SteppedMesh, report: &mut Report) -> anyhow::Result<RunLock> {
+        let (state_dir, record) = (self.directory.path().to_owned(), record(&mesh.nats, &mesh.replicas)?);
+        let lock = StateDir::new(&state_dir).lock().await?;
+        lock.publish(&record)?;
+        report.sandbox = Some(Kept { state_dir, record });
+        Ok(lock)
+    }
+}
+
+fn database(service: &str, run: u64) -> String {
+    format!("{service}_{run}")
+}
+
+fn record(nats: &Nats, replicas: &[Replica]) -> anyhow::Result<DevRecord> {
+    let services = replicas.iter().map(|replica| (replica.service().to_owned(), vec![replica.record()])).collect();
+    let operator_creds = nats.creds_file(OPERATOR)?.to_owned();
+    let nats = NatsRecord { url: nats.url(), monitor_url: nats.monitor_url(), operator_creds };
+    Ok(DevRecord { pid: std::process::id(), nats, services })
+}

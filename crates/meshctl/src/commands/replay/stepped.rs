@@ -1,0 +1,170 @@
+//! A mesh of real processes that takes one step at a time.
+//!
+//! A service of the runtime is told each step over NATS, and its relay publishes as in production. Any other program
+//! consumes from the stream, and each step waits until it has acknowledged everything.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use async_nats::jetstream;
+use futures_util::future::try_join_all;
+use replay::protocol::{Description, REPLAY, Reply, Request};
+use replay::{Sandbox, Services, StoredEvent};
+use serde_json::{Value, json};
+use testkit::{Nats, wait};
+use tokio::time::Instant;
+
+use crate::client::broker::{Broker, service_error};
+use crate::client::control;
+use crate::commands::capture::spool::event_at;
+use crate::commands::dev::replica::Replica;
+use crate::commands::flows::read::STREAM;
+
+const READY_WITHIN: Duration = Duration::from_secs(60);
+/// All attempts of a handler that runs into its time-out.
+const STEP_WITHIN: Duration = Duration::from_secs(360);
+const AT_REST_WITHIN: Duration = Duration::from_secs(30);
+/// How long a program that is not stepped may take to publish after it has acknowledged.
+const PUBLISHES_WITHIN: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub(super) struct SteppedMesh {
+    // Dropped before the server that they talk to.
+    pub(super) replicas: Vec<Replica>,
+    services: Services,
+    operator: Broker,
+    injector: jetstream::Context,
+    /// The last sequence of the stream that was collected.
+    collected: u64,
+    pub(super) nats: Nats,
+}
+
+impl SteppedMesh {
+    /// Waits until every service is ready.
+    pub(super) async fn new(
+        replicas: Vec<Replica>,
+        operator: Broker,
+        injector: jetstream::Context,
+        nats: Nats,
+    ) -> anyhow::Result<Self> {
+        let mut mesh = Self { replicas, services: Services::new(), operator, injector, collected: 0, nats };
+        let descriptions = try_join_all(mesh.replicas.iter().map(|replica| mesh.ready(replica))).await?;
+        mesh.services = mesh.replicas.iter().map(|replica| replica.service().to_owned()).zip(descriptions).collect();
+        Ok(mesh)
+    }
+
+    /// The description of a service that can be stepped; none for one that pulls from its consumer, or has none.
+    async fn ready(&self, replica: &Replica) -> anyhow::Result<Option<Description>> {
+        let (name, begun) = (replica.service(), Instant::now());
+        let ready = wait::until(name, READY_WITHIN, || async {
+            if let Some(status) = replica.process().exit_status() {
+                return Ok(Err(anyhow::anyhow!("{name} ended with {status}:\n{}", replica.last_words())));
+            }
+            match self.request(name, &Request::Describe).await {
+                Ok(Reply::Described(description)) => return Ok(Ok(Some(description))),
+                Ok(other) => return Ok(Err(anyhow::anyhow!("{name} replied {other:?}"))),
+                Err(error) if replica.is_cargo_binary() => return Err(format!("{error:#}")),
+                Err(_) => {}
+            }
+            match self.consumer(name).await {
+                Ok(Some(consumer)) if consumer["num_waiting"] != 0 => Ok(Ok(None)),
+                Ok(None) if begun.elapsed() > PUBLISHES_WITHIN => Ok(Ok(None)),
+                _ => Err("it neither takes steps nor pulls from its consumer".to_owned()),
+            }
+        });
+        ready.await.map_err(|late| anyhow::anyhow!("{late}:\n{}", replica.last_words()))?
+    }
+
+    async fn request(&self, service: &str, request: &Request) -> anyhow::Result<Reply> {
+        let body = async_nats::Request::new().payload(serde_json::to_vec(request)?.into()).timeout(Some(STEP_WITHIN));
+        let reply = self.operator.client.send_request(control::subject(service, REPLAY), body).await?;
+        service_error(&reply).map_or(Ok(()), Err)?;
+        Ok(serde_json::from_slice(&reply.payload)?)
+    }
+
+    async fn consumer(&self, service: &str) -> anyhow::Result<Option<Value>> {
+        match self.operator.api(&format!("CONSUMER.INFO.{STREAM}.{service}"), &json!({})).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            info => Ok(Some(info?)),
+        }
+    }
+
+    fn replica(&self, service: &str) -> anyhow::Result<&Replica> {
+        self.replicas.iter().find(|replica| replica.service() == service).context("no such service")
+    }
+
+    /// Waits until the programs that are not stepped have acknowledged all that is in the stream.
+    async fn at_rest(&self) -> anyhow::Result<()> {
+        for (name, _) in self.services.iter().filter(|(_, description)| description.is_none()) {
+            let acknowledged = wait::until("its acknowledgements", AT_REST_WITHIN, || async {
+                match self.consumer(name).await.map_err(|error| format!("{error:#}"))? {
+                    Some(info) if info["num_pending"] != 0 || info["num_ack_pending"] != 0 => {
+                        Err(format!("{} waiting, {} not acknowledged", info["num_pending"], info["num_ack_pending"]))
+                    }
+                    _ => Ok(()),
+                }
+            });
+            let replica = self.replica(name)?;
+            acknowledged.await.map_err(|late| anyhow::anyhow!("{name}: {late}:\n{}", replica.last_words()))?;
+        }
+        Ok(())
+    }
+}
+
+impl Sandbox for SteppedMesh {
+    type Error = anyhow::Error;
+
+    fn services(&self) -> &Services {
+        &self.services
+    }
+
+    async fn ask(&mut self, service: &str, request: Request) -> anyhow::Result<Reply> {
+        let replica = self.replica(service)?;
+        let process = replica.process();
+        tokio::select! {
+            reply = self.request(service, &request) => reply.with_context(|| format!("{service} does not answer")),
+            Ok(status) = process.wait_exit(STEP_WITHIN) => {
+                anyhow::bail!("{service} ended with {status}:\n{}", replica.last_words())
+            }
+        }
+    }
+
+    async fn ask_and_kill(&mut self, service: &str, request: Request, after: Duration) -> anyhow::Result<()> {
+        let replica = self.replica(service)?;
+        // Whether it has answered by then makes no difference: the answer is lost, as an acknowledgement would be.
+        let _ = tokio::time::timeout(after, self.request(service, &request)).await;
+        replica.process().kill9().await;
+        replica.restart()?;
+        // The server may still route a request to the dead process, where nobody would ever answer it.
+        let answers = wait::until("the new process", READY_WITHIN, || async {
+            let ready = tokio::time::timeout(PUBLISHES_WITHIN, self.ready(replica)).await;
+            ready.map_err(|_| "no answer")
+        });
+        answers.await?.map(drop)
+    }
+
+    async fn inject(&mut self, event: &StoredEvent) -> anyhow::Result<()> {
+        let (raw, mut headers) = (event.raw(), async_nats::HeaderMap::new());
+        raw.headers.iter().for_each(|(name, value)| headers.append(name.as_str(), value.as_str()));
+        let published = self.injector.publish_with_headers(raw.subject.clone(), headers, raw.body.clone().into());
+        published.await?.await.with_context(|| format!("cannot publish {}", event.metadata().event_type)).map(drop)
+    }
+
+    async fn collect(&mut self, patient: bool) -> anyhow::Result<Vec<StoredEvent>> {
+        self.at_rest().await?;
+        if patient {
+            let next = || async { event_at(&self.operator, self.collected + 1).await.ok().flatten().ok_or("no event") };
+            // That none comes is an answer too.
+            let _ = wait::until("an event", PUBLISHES_WITHIN, next).await;
+            self.at_rest().await?;
+        }
+        let mut events = Vec::new();
+        while let Some(event) = event_at(&self.operator, self.collected + 1).await? {
+            self.collected += 1;
+            events.push(
+                event.with_context(|| format!("message {} of the sandbox's stream is no event", self.collected))?,
+            );
+        }
+        Ok(events)
+    }
+}

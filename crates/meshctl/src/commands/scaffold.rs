@@ -1,0 +1,85 @@
+//! `init` and `new`: a project, a service, an event or a subscriber, as code that compiles and is declared.
+//!
+//! They create files and add lines to existing ones. They replace nothing, and write only once every file is known to be free.
+
+mod changes;
+mod event;
+mod foreign;
+mod init;
+mod manifest;
+mod name;
+mod service;
+mod source_file;
+mod subscriber;
+
+use std::path::Path;
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+
+use crate::base::outcome::Outcome;
+use crate::base::output::Format;
+use crate::client::selection::Selection;
+use crate::commands::sync::{self, SyncFiles};
+use crate::project::Project;
+pub use init::Init;
+
+/// What to add.
+#[derive(Debug, Clone, Args)]
+pub struct New {
+    #[command(subcommand)]
+    part: Part,
+    /// Write the code only; `meshctl sync` declares it later
+    #[arg(long, global = true)]
+    no_sync: bool,
+}
+
+#[derive(Debug, Clone, Subcommand)]
+enum Part {
+    /// A service without subscribers; outside a project, a project around it as well
+    Service(service::NewService),
+    /// An event that a service may publish
+    Event(event::NewEvent),
+    /// A subscriber, with a table and a conformance test
+    Subscriber(subscriber::NewSubscriber),
+}
+
+impl New {
+    /// Writes the code, then runs `sync`.
+    ///
+    /// # Errors
+    /// A usage error when a name cannot be used or is taken; those of `sync`.
+    pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+        let changes = match (&self.part, selection.project()?) {
+            (Part::Service(service), None) => Init::around(service).changes(Path::new("."))?,
+            (_, None) => return Err(sync::no_project()),
+            (Part::Service(service), Some(project)) => service.changes(&project)?,
+            (Part::Event(event), Some(project)) => event.changes(&project)?,
+            (Part::Subscriber(subscriber), Some(project)) => subscriber.changes(&project)?,
+        };
+        let mut report = changes.write()?;
+        if !self.no_sync {
+            let synced = SyncFiles::default().of(&Project::load(&report.root)?).await;
+            report.synced =
+                Some(synced.context("the code is written, and not yet declared: run `meshctl sync` again")?);
+        }
+        format.print(&report)?;
+        Ok(Outcome::Yes)
+    }
+}
+
+/// A template with each `{{name}}` replaced.
+fn fill(template: &str, values: &[(&str, &str)]) -> String {
+    values.iter().fold(template.to_owned(), |text, (name, value)| text.replace(&["{{", name, "}}"].concat(), value))
+}
+
+/// The text of a file in `templates/`.
+macro_rules! template {
+    ($path:expr) => {
+        include_str!(concat!("../../../templates/", $path))
+    };
+}
+use template;
+
+#[cfg(test)]
+mod tests;

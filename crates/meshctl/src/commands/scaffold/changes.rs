@@ -1,0 +1,120 @@
+//! What a scaffold writes: all of it, or nothing when a file is in the way.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::{fmt, io};
+
+use anyhow::Context;
+use serde::Serialize;
+
+use super::source_file::formatted;
+use crate::base::outcome::Failure;
+use crate::commands::sync;
+
+/// New files, and existing ones with lines added, by absolute path.
+#[derive(Debug)]
+pub(super) struct Changes {
+    root: PathBuf,
+    created: BTreeMap<PathBuf, String>,
+    edited: BTreeMap<PathBuf, String>,
+    /// What the user does next.
+    pub(super) next: String,
+}
+
+/// What was written. Paths are relative to `root`.
+#[derive(Debug, Serialize)]
+pub(super) struct Report {
+    pub(super) root: PathBuf,
+    created: Vec<PathBuf>,
+    edited: Vec<PathBuf>,
+    pub(super) synced: Option<sync::Report>,
+    next: String,
+}
+
+impl Changes {
+    pub(super) fn new(root: &Path) -> Self {
+        Self { root: root.to_owned(), created: BTreeMap::new(), edited: BTreeMap::new(), next: String::new() }
+    }
+
+    /// A new file; a relative path is below the root.
+    pub(super) fn create(&mut self, path: impl AsRef<Path>, text: impl Into<String>) {
+        self.created.insert(self.root.join(path), text.into());
+    }
+
+    /// Adds to a file, which keeps its byte order mark and its line ends. Rust that was formatted stays formatted.
+    pub(super) fn edit(
+        &mut self,
+        path: impl AsRef<Path>,
+        add: impl FnOnce(&str) -> anyhow::Result<String>,
+    ) -> anyhow::Result<()> {
+        let path = self.root.join(path);
+        let saved = read(&path)?;
+        let before = saved.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let mut after = add(&before).with_context(|| path.display().to_string())?;
+        if is_rust(&path) && formatted(&self.root, &before).as_ref() == Some(&before) {
+            after = formatted(&self.root, &after).unwrap_or(after);
+        }
+        if saved.contains("\r\n") {
+            after = after.replace('\n', "\r\n");
+        }
+        if saved.starts_with('\u{feff}') {
+            after.insert(0, '\u{feff}');
+        }
+        self.edited.insert(path, after);
+        Ok(())
+    }
+
+    pub(super) fn write(self) -> anyhow::Result<Report> {
+        let relative = |path: &PathBuf| path.strip_prefix(&self.root).unwrap_or(path).to_owned();
+        refuse_existing(self.created.keys().cloned())?;
+        // Rust comes last, since a new project brings the settings of rustfmt with it.
+        let (rust, others): (Vec<_>, Vec<_>) = self.created.iter().partition(|(path, _)| is_rust(path));
+        for (path, text) in others.into_iter().chain(rust) {
+            let tidy = if is_rust(path) { formatted(&self.root, text) } else { None };
+            create(path, tidy.as_ref().unwrap_or(text)).with_context(|| format!("cannot create {}", path.display()))?;
+        }
+        for (path, text) in &self.edited {
+            fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))?;
+        }
+        let (created, edited) =
+            (self.created.keys().map(relative).collect(), self.edited.keys().map(relative).collect());
+        Ok(Report { root: self.root, created, edited, synced: None, next: self.next })
+    }
+}
+
+/// A usage error that names those of the paths that exist. A link that leads nowhere exists too.
+pub(super) fn refuse_existing(paths: impl IntoIterator<Item = PathBuf>) -> anyhow::Result<()> {
+    let taken = paths.into_iter().filter(|path| path.symlink_metadata().is_ok());
+    let taken: String = taken.map(|path| format!("\n  {}", path.display())).collect();
+    if taken.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::usage(format!("nothing was written: choose another name, or move away what exists already:{taken}")))
+}
+
+pub(super) fn read(path: &Path) -> anyhow::Result<String> {
+    fs::read_to_string(path).map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
+}
+
+fn is_rust(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "rs")
+}
+
+fn create(path: &Path, text: &str) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    File::create_new(path)?.write_all(text.as_bytes())
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.created.iter().try_for_each(|path| writeln!(f, "created {}", path.display()))?;
+        self.edited.iter().try_for_each(|path| writeln!(f, "updated {}", path.display()))?;
+        match self.synced.as_ref().map(sync::Report::changed) {
+            None | Some(0) => {}
+            Some(files) => writeln!(f, "synced  {files} generated file(s)")?,
+        }
+        write!(f, "\n{}", self.next)
+    }
+}

@@ -1,0 +1,140 @@
+//! `init`: a new project.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use clap::Args;
+use contracts::description::ServiceDescription;
+
+use super::changes::{Changes, refuse_existing};
+use super::manifest::{self, Origin};
+use super::name::Name;
+use super::service::{self, NewService};
+use super::{fill, template};
+use crate::base::outcome::{Failure, Outcome};
+use crate::base::output::Format;
+use crate::commands::sync::SyncFiles;
+use crate::project::{self, Project};
+
+/// Files that are copied from `templates/travel/` as they are.
+macro_rules! travel {
+    ($($path:literal),* $(,)?) => { [$(($path, template!(concat!("travel/", $path)))),*] };
+}
+
+/// What to create.
+#[derive(Debug, Clone, Args)]
+pub struct Init {
+    /// The folder, which also names the project
+    #[arg(value_name = "DIR")]
+    folder: PathBuf,
+    /// The mesh's sources: a checkout, or a git URL with an optional #REVISION [default: what this program was installed from]
+    #[arg(long, value_name = "PATH_OR_GIT_URL")]
+    mesh: Option<String>,
+    /// Begin with one service of this name instead of the example
+    #[arg(long, value_name = "NAME", value_parser = service::parse_name)]
+    service: Option<Name>,
+    /// That service has no database
+    #[arg(long, requires = "service")]
+    no_database: bool,
+}
+
+impl Init {
+    /// The project for a service that is asked for outside any.
+    pub(super) fn around(service: &NewService) -> Self {
+        let NewService { name, mesh, no_database } = service.clone();
+        Self { folder: PathBuf::from("."), mesh, service: Some(name), no_database }
+    }
+
+    /// Creates the project. Nothing is built.
+    ///
+    /// # Errors
+    /// A usage error when a file is in the way, or the mesh's sources cannot be found.
+    pub fn run(self, format: Format) -> anyhow::Result<Outcome> {
+        let mut report = self.changes(&self.folder)?.write()?;
+        report.synced = Some(SyncFiles::default().with(&Project::load(&report.root)?, &self.descriptions()?)?);
+        format.print(&report)?;
+        Ok(Outcome::Yes)
+    }
+
+    /// What the services would answer to `describe`, so that `init` need not build them.
+    fn descriptions(&self) -> anyhow::Result<Vec<ServiceDescription>> {
+        let Some(name) = &self.service else {
+            return serde_json::from_str(template!("travel/described.json")).context("cannot read the example");
+        };
+        let mut service = ServiceDescription::default();
+        (service.service, service.database) = (name.snake().to_owned(), !self.no_database);
+        if self.no_database {
+            service.buckets = ["inbox", "dead"].map(|bucket| format!("{bucket}_{}", name.snake())).into();
+        }
+        Ok(vec![service])
+    }
+
+    pub(super) fn changes(&self, folder: &Path) -> anyhow::Result<Changes> {
+        let root = folder.canonicalize().or_else(|_| std::path::absolute(folder))?;
+        let project = project_name(&root)?;
+        let origin = Origin::choose(self.mesh.as_deref())?;
+        refuse_existing(["contracts", "nats", "helm/values"].map(|generated| root.join(generated)))?;
+        let mut changes = Changes::new(&root);
+        let (about, services) = match &self.service {
+            None => example(&mut changes, &project),
+            Some(name) => {
+                service::create(&mut changes, &project, name, !self.no_database);
+                changes.create("events/src/lib.rs", template!("project/events.rs.in"));
+                changes.next = service::next(name);
+                ("", service::table(name, !self.no_database))
+            }
+        };
+        if folder != Path::new(".") {
+            changes.next = changes.next.replacen('\n', &format!("\n  cd {}\n", folder.display()), 1);
+        }
+        let first = self.service.as_ref().map_or("trips", Name::snake);
+        let values =
+            [("project", &*project), ("service", first), ("about", about), ("rust", env!("CARGO_PKG_RUST_VERSION"))];
+        changes.create(project::FILE, fill(template!("project/mesh.toml.in"), &values) + &services);
+        changes.create("README.md", fill(template!("project/README.md.in"), &values));
+        changes.create("Dockerfile", fill(template!("project/Dockerfile.in"), &values));
+        changes.create("events/Cargo.toml", fill(template!("project/events.Cargo.toml.in"), &values));
+        changes.create("Cargo.toml", manifest::of(&project, &origin));
+        changes.create("Cargo.lock", manifest::LOCK);
+        changes.create("rustfmt.toml", include_str!("../../../../../rustfmt.toml"));
+        changes.create(".cargo/config.toml", template!("project/config.toml.in"));
+        changes.create(".gitignore", "/target/\n/keys/\n");
+        changes.create(".dockerignore", ".git\nkeys\ntarget\n");
+        Ok(changes)
+    }
+}
+
+/// Adds the travel booking. Returns its parts of the README and of `mesh.toml`.
+fn example(changes: &mut Changes, project: &str) -> (&'static str, String) {
+    for (path, text) in travel![
+        "events/src/lib.rs",
+        "flows/sold_out.jsonl",
+        "services/flights/migrations/0001_flight.sql",
+        "services/flights/src/book_flight.rs",
+        "services/flights/src/main.rs",
+        "services/flights/src/tests.rs",
+        "services/trips/migrations/0001_trip.sql",
+        "services/trips/src/cancel_trip.rs",
+        "services/trips/src/main.rs",
+        "services/trips/src/request_trip.rs",
+        "services/trips/src/tests.rs",
+    ] {
+        changes.create(path, text);
+    }
+    for name in ["flights", "trips"] {
+        service::package(changes, project, name, true);
+    }
+    "Next:\n  meshctl demo\n  cargo test".clone_into(&mut changes.next);
+    (template!("travel/about.md.in"), template!("travel/mesh.toml.in").to_owned())
+}
+
+/// The folder's name, as far as Cargo takes it for a package and Docker for an image.
+fn project_name(root: &Path) -> anyhow::Result<String> {
+    let folder = root.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    let words = folder.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    let name = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-");
+    if name.starts_with(|first: char| first.is_ascii_lowercase()) {
+        return Ok(name);
+    }
+    Err(Failure::usage(format!("{} cannot name a project: choose a folder that begins with a letter", root.display())))
+}

@@ -1,0 +1,80 @@
+//! A new project's `Cargo.toml`. Versions, features and the dev profile are the mesh's own, so that a project is built from
+//! the dependencies that the mesh was tested with.
+
+use std::path::{Path, PathBuf};
+
+use super::{fill, template};
+use crate::base::outcome::Failure;
+use crate::project::source::{self, Source};
+
+const OURS: &str = include_str!("../../../../../Cargo.toml");
+/// Cargo keeps the versions in it, and drops the packages that the project does not use.
+pub(super) const LOCK: &str = include_str!("../../../../../Cargo.lock");
+
+const MESH_CRATES: [&str; 3] = ["contracts", "mesh", "testkit"];
+const THIRD_PARTY: [&str; 7] = ["schemars", "serde", "serde_json", "sqlx", "tokio", "tracing", "uuid"];
+
+/// Where a project gets the mesh's crates.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Folder(PathBuf),
+    Git { url: String, revision: Option<String> },
+}
+
+impl Origin {
+    /// What `--mesh` names, else what this program was installed from.
+    pub(super) fn choose(chosen: Option<&str>) -> anyhow::Result<Self> {
+        let Some(chosen) = chosen else {
+            return Ok(match source::installed()? {
+                Source::Git { url, revision } => Self::Git { url, revision: Some(revision) },
+                Source::Archive(folder) | Source::Checkout(folder) => Self::Folder(folder),
+            });
+        };
+        if chosen.contains("://") {
+            let (url, revision) =
+                chosen.rsplit_once('#').map_or((chosen, None), |(url, revision)| (url, Some(revision)));
+            return Ok(Self::Git { url: url.to_owned(), revision: revision.map(str::to_owned) });
+        }
+        let folder = Path::new(chosen).canonicalize().ok();
+        let folder = folder.filter(|folder| folder.join("crates/mesh/Cargo.toml").is_file());
+        folder.map(Self::Folder).ok_or_else(|| {
+            Failure::usage(format!(
+                "--mesh {chosen} has no crates/mesh: name a checkout of the mesh, or a git URL with its scheme, such as \
+                 ssh://git@example.org/mesh.git#REVISION"
+            ))
+        })
+    }
+
+    fn dependency(&self, name: &str) -> String {
+        let quoted = |text: &str| toml::Value::from(text).to_string();
+        let place = match self {
+            Self::Folder(folder) => format!("path = {}", quoted(&folder.join("crates").join(name).to_string_lossy())),
+            Self::Git { url, revision: None } => format!("git = {}", quoted(url)),
+            Self::Git { url, revision: Some(revision) } => format!("git = {}, rev = {}", quoted(url), quoted(revision)),
+        };
+        format!("{name} = {{ {place} }}")
+    }
+}
+
+pub(super) fn of(project: &str, origin: &Origin) -> String {
+    let ours = OURS.replace("\r\n", "\n");
+    let is_wanted = |line: &&str| line.split_once(" = ").is_some_and(|(name, _)| THIRD_PARTY.contains(&name));
+    let lines = table(&ours, "[workspace.dependencies]").filter(is_wanted);
+    let mut dependencies: Vec<&str> = lines.map(|line| line.split(" # ").next().unwrap_or(line).trim_end()).collect();
+    dependencies.sort_unstable();
+    let profile = ["[profile.dev]", "[profile.dev.package]"].map(|header| {
+        let settings = table(&ours, header).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        [header].into_iter().chain(settings).collect::<Vec<_>>().join("\n")
+    });
+    let profile = profile.join("\n\n# Debug builds optimise only the dependencies that an event passes through.\n");
+    let mesh = MESH_CRATES.map(|name| origin.dependency(name)).join("\n");
+    fill(
+        template!("project/Cargo.toml.in"),
+        &[("project", project), ("dependencies", &dependencies.join("\n")), ("profile", &profile), ("mesh", &mesh)],
+    )
+}
+
+/// The lines of one table. They are copied as text, since a TOML writer would reorder their keys.
+fn table<'a>(manifest: &'a str, header: &'a str) -> impl Iterator<Item = &'a str> {
+    manifest.lines().skip_while(move |line| *line != header).skip(1).take_while(|line| !line.starts_with('['))
+}

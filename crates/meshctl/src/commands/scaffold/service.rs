@@ -1,0 +1,112 @@
+//! `new service`.
+
+use clap::Args;
+
+use super::changes::{Changes, read, refuse_existing};
+use super::name::Name;
+use super::{fill, template};
+use crate::base::outcome::Failure;
+use crate::project::permissions::OPERATOR;
+use crate::project::{FILE, Project};
+
+/// Folders of Cargo's output, which no binary may be named after.
+const OF_CARGO: [&str; 4] = ["build", "deps", "examples", "incremental"];
+
+#[derive(Debug, Clone, Args)]
+pub(super) struct NewService {
+    /// Also the domain of its events, its NATS user and its durable consumer
+    #[arg(value_parser = parse_name)]
+    pub(super) name: Name,
+    /// It keeps its state in NATS buckets, and cannot publish
+    #[arg(long)]
+    pub(super) no_database: bool,
+    /// Outside a project: as for `init`
+    #[arg(long, value_name = "PATH_OR_GIT_URL")]
+    pub(super) mesh: Option<String>,
+}
+
+pub(super) fn parse_name(text: &str) -> Result<Name, String> {
+    let name = Name::parse(text)?;
+    if name.snake() == OPERATOR || OF_CARGO.contains(&name.snake()) {
+        return Err(format!("`{}` is reserved: choose another name", name.snake()));
+    }
+    Ok(name)
+}
+
+impl NewService {
+    pub(super) fn changes(&self, project: &Project) -> anyhow::Result<Changes> {
+        let name = self.name.snake();
+        if self.mesh.is_some() {
+            return Err(Failure::usage("this project's Cargo.toml names the mesh already: leave --mesh out"));
+        }
+        if project.service(name).is_ok() {
+            return Err(Failure::usage(format!("{FILE} has a service `{name}` already: choose another name")));
+        }
+        let catalogue = project.contracts.join("catalogue").join(format!("{name}.json"));
+        refuse_existing([project.root.join("services").join(name), catalogue])?;
+        check_workspace(project, name)?;
+        let mut changes = Changes::new(&project.root);
+        create(&mut changes, &project.name, &self.name, !self.no_database);
+        changes.edit(FILE, |text| Ok(format!("{}\n{}", text.trim_end(), table(&self.name, !self.no_database))))?;
+        changes.next = next(&self.name);
+        Ok(changes)
+    }
+}
+
+/// A workspace that `init` did not make may lack what the new package inherits.
+fn check_workspace(project: &Project, service: &str) -> anyhow::Result<()> {
+    let path = project.root.join("Cargo.toml");
+    let manifest: toml::Table = toml::from_str(read(&path)?.trim_start_matches('\u{feff}'))?;
+    let setting = |name: &str| manifest.get("workspace").and_then(|workspace| workspace.get(name));
+    let mut missing = Vec::new();
+    let members = setting("members").and_then(toml::Value::as_array).into_iter().flatten();
+    let member = format!("services/{service}");
+    if !members.filter_map(toml::Value::as_str).any(|listed| listed == "services/*" || listed == member) {
+        missing.push(format!("{member:?} in workspace.members"));
+    }
+    let inherited =
+        template!("service/Cargo.toml.in").lines().filter_map(|line| line.strip_suffix(".workspace = true"));
+    for name in inherited {
+        let table = if ["version", "edition", "publish"].contains(&name) { "package" } else { "dependencies" };
+        if setting(table).and_then(|table| table.get(name)).is_none() {
+            missing.push(format!("workspace.{table}.{name}"));
+        }
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::usage(format!("nothing was written: first add to {}: {}", path.display(), missing.join(", "))))
+}
+
+/// The files that every service has, whatever its code.
+pub(super) fn package(changes: &mut Changes, project: &str, service: &str, database: bool) {
+    let manifest = fill(template!("service/Cargo.toml.in"), &[("project", project), ("service", service)]);
+    changes.create(format!("services/{service}/Cargo.toml"), manifest);
+    if database {
+        changes.create(format!("services/{service}/build.rs"), template!("service/build.rs.in"));
+    }
+}
+
+pub(super) fn create(changes: &mut Changes, project: &str, name: &Name, database: bool) {
+    let service = name.snake();
+    package(changes, project, service, database);
+    let mut add = |path: &str, template: &str| {
+        changes.create(format!("services/{service}/{path}"), fill(template, &[("service", service)]));
+    };
+    if database {
+        add("src/main.rs", template!("service/main.rs.in"));
+        add("src/tests.rs", template!("service/tests.rs.in"));
+        add("migrations/.gitkeep", "");
+    } else {
+        add("src/main.rs", template!("service/main_without_database.rs.in"));
+    }
+}
+
+/// Its table in `mesh.toml`.
+pub(super) fn table(name: &Name, database: bool) -> String {
+    format!("\n[services.{}]\n{}", name.snake(), if database { "" } else { "database = false\n" })
+}
+
+pub(super) fn next(name: &Name) -> String {
+    format!("Next:\n  meshctl new subscriber NAME --service {} --on EVENT", name.snake())
+}

@@ -1,0 +1,94 @@
+//! Finds the Rust file in which a service is put together, and adds lines to Rust files.
+
+use std::fs;
+use std::io::{Seek, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::Context;
+
+use super::changes::read;
+use crate::base::outcome::Failure;
+use crate::project::{Program, Project};
+
+/// The `main.rs` or `lib.rs` that calls the service's constructor.
+pub(super) fn of_service(project: &Project, name: &str) -> anyhow::Result<PathBuf> {
+    if !matches!(project.service(name)?.program, Program::Cargo(_)) {
+        return Err(Failure::usage(format!("{name} is run by `command`: add to its code and its catalogue by hand")));
+    }
+    let mut roots = crate_roots(&project.root).into_iter();
+    roots.find(|path| read(path).is_ok_and(|text| constructor_end(&text, name).is_some())).ok_or_else(|| {
+        Failure::usage(format!("no main.rs or lib.rs of this project has `Service::new(\"{name}\", ...)` to add to"))
+    })
+}
+
+fn crate_roots(folder: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name == "main.rs" || name == "lib.rs" {
+            found.push(entry.path());
+        } else if entry.file_type().is_ok_and(|kind| kind.is_dir()) && name != "target" && !name.starts_with('.') {
+            found.extend(crate_roots(&entry.path()));
+        }
+    }
+    found.sort();
+    found
+}
+
+/// Where the call `Service::new("name", ...)` ends.
+fn constructor_end(text: &str, service: &str) -> Option<usize> {
+    let calls = ["Service::new(", "Service::without_database("];
+    let mut opened = calls.iter().flat_map(|call| text.match_indices(call)).map(|(at, call)| at + call.len());
+    let is_code = |at: usize| !text[..at].rsplit('\n').next().unwrap_or_default().contains("//");
+    let start = opened.find(|at| is_code(*at) && text[*at..].trim_start().starts_with(&format!("\"{service}\"")))?;
+    let mut depth = 1;
+    let closes = |letter: char| {
+        depth += i32::from(letter == '(') - i32::from(letter == ')');
+        depth == 0
+    };
+    text[start..].find(closes).map(|length| start + length + 1)
+}
+
+/// Adds a call of the builder, such as `.subscribe(A)`, behind the service's constructor.
+pub(super) fn add_call(text: &str, service: &str, call: &str) -> anyhow::Result<String> {
+    let (before, after) = text.split_at(constructor_end(text, service).context("the service's constructor is gone")?);
+    Ok(format!("{before}\n        {call}{after}"))
+}
+
+/// Adds `line` behind the last item that begins with `kind` and has no attribute, else as a paragraph at the top.
+pub(super) fn add_item(text: &str, kind: &str, line: &str) -> String {
+    let mut lines: Vec<&str> = text.lines().collect();
+    let is_like = |at: &usize| lines[*at].starts_with(kind) && lines[*at].ends_with(';');
+    let is_plain = |at: &usize| *at == 0 || !lines[*at - 1].starts_with("#[");
+    if let Some(last) = (0..lines.len()).rfind(|at| is_like(at) && is_plain(at)) {
+        lines.insert(last + 1, line);
+    } else {
+        let top = header_lines(&lines);
+        let gap_before = top > 0 && !lines[top - 1].is_empty();
+        let gap_after = top < lines.len();
+        lines.splice(top..top, gap_before.then_some("").into_iter().chain([line]).chain(gap_after.then_some("")));
+    }
+    lines.join("\n") + "\n"
+}
+
+/// How many lines the file's own comments and attributes take. No item may come before them.
+fn header_lines(lines: &[&str]) -> usize {
+    let mut in_attribute = false;
+    let is_header = |line: &&&str| {
+        let is_attribute = in_attribute || line.starts_with("#![");
+        in_attribute = is_attribute && !line.ends_with(']');
+        is_attribute || line.is_empty() || (line.starts_with("//") && !line.starts_with("///"))
+    };
+    lines.iter().take_while(is_header).count()
+}
+
+/// The text as the project's rustfmt lays it out; none where rustfmt is not installed.
+pub(super) fn formatted(root: &Path, text: &str) -> Option<String> {
+    let mut input = tempfile::tempfile().ok()?;
+    input.write_all(text.as_bytes()).and_then(|()| input.rewind()).ok()?;
+    let mut rustfmt = Command::new("rustfmt");
+    let output =
+        rustfmt.args(["--edition", "2024"]).current_dir(root).stdin(input).stderr(Stdio::null()).output().ok()?;
+    String::from_utf8(output.stdout).ok().filter(|_| output.status.success())
+}

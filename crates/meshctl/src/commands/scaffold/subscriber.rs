@@ -1,0 +1,205 @@
+//! `new subscriber`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use contracts::catalogue::FactEntry;
+use envelope::EventType;
+use heck::ToSnakeCase;
+use serde_json::{Value, json};
+
+use super::changes::{Changes, read};
+use super::name::Name;
+use super::{event, fill, foreign, source_file, template};
+use crate::base::json::json_files;
+use crate::base::outcome::Failure;
+use crate::commands::sync::sample;
+use crate::project::contracts::folder::ContractFolder;
+use crate::project::{FILE, Project};
+
+/// Types that a subscriber's file imports.
+const IMPORTED: [&str; 8] = ["Failure", "Handled", "Kv", "Publishes", "Received", "Result", "Subscriber", "Tx"];
+
+#[derive(Debug, Clone, Args)]
+pub(super) struct NewSubscriber {
+    /// What it does, such as send-confirmation. The inbox remembers events under this name, so it stays
+    #[arg(value_parser = Name::parse)]
+    name: Name,
+    /// The service that runs it
+    #[arg(long)]
+    service: String,
+    /// The event that it consumes: TripRequested, or trips.trip_requested
+    #[arg(long, value_name = "EVENT")]
+    on: String,
+    /// For another project's event: that project's folder, or its contracts
+    #[arg(long, value_name = "DIR")]
+    from: Option<PathBuf>,
+    /// For another project's event whose contracts are not at hand: the name of its key field
+    #[arg(long, value_name = "FIELD", conflicts_with = "from")]
+    key: Option<String>,
+}
+
+/// The event that is subscribed to.
+struct Consumed {
+    /// Its type in the crate of events.
+    camel: String,
+    sample: Sample,
+}
+
+enum Sample {
+    File(PathBuf),
+    Body(Value),
+}
+
+impl NewSubscriber {
+    pub(super) fn changes(&self, project: &Project) -> anyhow::Result<Changes> {
+        let Self { name, service, .. } = self;
+        let main = source_file::of_service(project, service)?;
+        let mut changes = Changes::new(&project.root);
+        let consumed = self.consumed(&mut changes, project)?;
+        let (module, camel, kebab) = (name.snake(), name.camel(), name.kebab());
+        let entries = project.catalogue()?.services.into_iter().filter(|entry| entry.service == *service);
+        if entries.flat_map(|entry| entry.reactions).any(|reaction| reaction.subscriber == kebab) {
+            return Err(Failure::usage(format!("{service} has a subscriber `{kebab}` already: choose another name")));
+        }
+        if camel == consumed.camel || IMPORTED.contains(&camel.as_str()) {
+            return Err(Failure::usage(format!("`{camel}` is taken: name the subscriber after what it does")));
+        }
+
+        let package = main.ancestors().find(|folder| folder.join("Cargo.toml").is_file()).unwrap_or(&project.root);
+        let (table, database) = (format!("{module}_log"), project.service(service)?.database);
+        let values = [
+            ("Event", &*consumed.camel),
+            ("Subscriber", &camel),
+            ("subscriber", &kebab),
+            ("table", &table),
+            ("Context", if database { "Tx" } else { "Kv" }),
+        ];
+        let migrations = package.join("migrations");
+        let code = if database && migrations.is_dir() {
+            let migration = migrations.join(format!("{:04}_{module}.sql", last_migration(&migrations) + 1));
+            changes.create(migration, fill(template!("service/subscriber.sql.in"), &values));
+            let has_bed = read(&main.with_file_name("tests.rs")).is_ok_and(|text| text.contains("pub async fn bed()"));
+            let test = if has_bed { self.test(project, package, &main, &consumed.sample) } else { String::new() };
+            template!("service/subscriber.rs.in").to_owned() + &test
+        } else {
+            template!("service/subscriber_without_table.rs.in").to_owned()
+        };
+        let path = main.with_file_name(format!("{module}.rs"));
+        changes.create(&path, fill(&code, &values));
+        changes.edit(&main, |text| {
+            let text = source_file::add_call(text, service, &format!(".subscribe({module}::{camel})"))?;
+            Ok(source_file::add_item(&text, "mod ", &format!("mod {module};")))
+        })?;
+        let path = path.strip_prefix(&project.root).unwrap_or(&path).display();
+        changes.next = format!("Next: write the handler in {path}, and run `meshctl dev`.");
+        Ok(changes)
+    }
+
+    fn test(&self, project: &Project, package: &Path, main: &Path, sample: &Sample) -> String {
+        // Tests run in the package's folder; `include_str!` starts from the file's.
+        let from = |folder: &Path, path: &Path| {
+            let up = folder.strip_prefix(&project.root).map_or(0, |inside| inside.components().count());
+            path.strip_prefix(&project.root).map_or(path.to_owned(), |down| Path::new(&"../".repeat(up)).join(down))
+        };
+        let declared = |folder: PathBuf| from(package, &folder.join(format!("{}.json", self.service)));
+        let sample = match sample {
+            Sample::File(path) => format!("include_str!({:?})", from(main.parent().unwrap_or(package), path)),
+            Sample::Body(body) if body.to_string().contains("\"#") => format!("{:?}", body.to_string()),
+            Sample::Body(body) => format!("r#\"{body}\"#"),
+        };
+        fill(
+            template!("service/subscriber_test.rs.in"),
+            &[
+                ("catalogue", &declared(project.contracts.join("catalogue")).to_string_lossy()),
+                ("consumer", &declared(project.nats.join("consumers")).to_string_lossy()),
+                ("sample", &sample),
+            ],
+        )
+    }
+
+    /// Finds the event, and adds a type for it when the project has none.
+    fn consumed(&self, changes: &mut Changes, project: &Project) -> anyhow::Result<Consumed> {
+        let own = event::published(project)?;
+        let (event_type, schema, file) = if let Some(folder) = &self.from {
+            let (event_type, schema) = self.in_folder(folder)?;
+            (event_type, schema, None)
+        } else if let Some(found) = self.choose(own.iter().map(|event| (&event.event_type, event)))? {
+            let samples = json_files(&event::folder(project, found).join("samples")).unwrap_or_default();
+            (found.event_type.clone(), event::schema(project, found)?, samples.into_iter().next())
+        } else {
+            let (event_type, schema) = self.by_key(&own)?;
+            (event_type, schema, None)
+        };
+        let name = Name::parse(&event_type.name).map_err(Failure::usage)?;
+        let is_own = own.iter().any(|event| event.event_type.same_fact(&event_type));
+        let title = schema["title"].as_str().filter(|title| is_own && event::exports(project, title).unwrap_or(false));
+        let camel = title.map_or_else(|| name.camel(), str::to_owned);
+        let module = project.root.join(event::EVENTS).with_file_name(format!("{}.rs", name.snake()));
+        let was_added = read(&module).is_ok_and(|text| text.contains(&format!("domain = \"{}\"", event_type.domain)));
+        if title.is_none() && !was_added {
+            event::add_module(changes, project, &name, foreign::module(&event_type, &camel, &schema))?;
+        }
+        Ok(Consumed { camel, sample: file.map_or_else(|| Sample::Body(sample::of(&schema)), Sample::File) })
+    }
+
+    /// The newest major of the event that `--on` names.
+    fn choose<'a, T>(&self, events: impl Iterator<Item = (&'a EventType, T)>) -> anyhow::Result<Option<T>> {
+        let is_named = |event: &EventType| match self.on.matches('.').count() {
+            0 => event.name == self.on.to_snake_case(),
+            1 => event.fact() == self.on,
+            _ => event.to_string() == self.on,
+        };
+        let mut named: Vec<_> = events.filter(|(event, _)| is_named(event)).collect();
+        named.sort_by_key(|(event, _)| *event);
+        if let [(one, _), .., (other, _)] = &named[..]
+            && !one.same_fact(other)
+        {
+            return Err(Failure::usage(format!("--on {} is {} or {}: name one", self.on, one.fact(), other.fact())));
+        }
+        Ok(named.pop().map(|(_, found)| found))
+    }
+
+    fn in_folder(&self, folder: &Path) -> anyhow::Result<(EventType, Value)> {
+        let contracts = if folder.join(FILE).is_file() { Project::load(folder)?.contracts } else { folder.to_owned() };
+        let mut events = Vec::new();
+        for file in ContractFolder::read(&contracts)?.schemas {
+            events.push((format!("{}.v{}", file.fact, file.major).parse::<EventType>()?, file.schema));
+        }
+        let found = self.choose(events.iter().map(|event| (&event.0, event)))?;
+        found.cloned().ok_or_else(|| {
+            let known = listed(events.iter().map(|(event_type, _)| event_type));
+            Failure::usage(format!("{} has no event `{}`; its events are {known}", contracts.display(), self.on))
+        })
+    }
+
+    /// An event of which only the key is known.
+    fn by_key(&self, own: &[FactEntry]) -> anyhow::Result<(EventType, Value)> {
+        let event_type = self.on.parse().or_else(|_| format!("{}.v1", self.on).parse::<EventType>());
+        let (Ok(event_type), Some(key)) = (event_type, &self.key) else {
+            return Err(Failure::usage(format!(
+                "this project has no event `{}`; its events are {}. For another project's event, add --from with that \
+                 project's folder, or write --on DOMAIN.EVENT --key FIELD",
+                self.on,
+                listed(own.iter().map(|event| &event.event_type))
+            )));
+        };
+        let field = json!({ "type": "string", "description": "The key." });
+        Ok((
+            event_type,
+            json!({ "properties": { key: field }, "required": [key], "type": "object", "x-event": { "key": key } }),
+        ))
+    }
+}
+
+fn listed<'a>(events: impl Iterator<Item = &'a EventType>) -> String {
+    let mut names: Vec<String> = events.map(EventType::fact).collect();
+    names.dedup();
+    if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+}
+
+fn last_migration(folder: &Path) -> u64 {
+    let names = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.file_name());
+    names.filter_map(|name| name.to_str()?.split('_').next()?.parse().ok()).max().unwrap_or(0)
+}

@@ -1,0 +1,133 @@
+//! What needs no compiler. `tests/scaffold.rs` builds and runs what is generated.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+
+use clap::Parser;
+
+use super::manifest::{self, Origin};
+use super::source_file::{add_call, add_item};
+use super::*;
+use crate::base::outcome::Failure;
+use crate::cli::Cli;
+
+async fn meshctl(line: &str, folder: &Path) -> anyhow::Result<Outcome> {
+    let checkout = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+    let folder = folder.to_str().unwrap();
+    let last = if line == "init" { [folder, "--mesh", checkout] } else { ["--project", folder, "--no-sync"] };
+    Cli::try_parse_from(["meshctl"].into_iter().chain(line.split(' ')).chain(last))?.run().await
+}
+
+fn files(folder: &Path) -> BTreeMap<PathBuf, String> {
+    let of = |path: PathBuf| {
+        if path.is_dir() { files(&path) } else { [(path.clone(), fs::read_to_string(path).unwrap())].into() }
+    };
+    fs::read_dir(folder).unwrap().flat_map(|entry| of(entry.unwrap().path())).collect()
+}
+
+async fn travel() -> (tempfile::TempDir, PathBuf) {
+    let parent = tempfile::tempdir().unwrap();
+    let folder = parent.path().join("My Travel");
+    meshctl("init", &folder).await.unwrap();
+    (parent, folder)
+}
+
+#[tokio::test]
+async fn the_example_is_short_and_named_after_its_folder() {
+    let (_parent, folder) = travel().await;
+    let is_code = |path: &Path| path.extension().is_some_and(|end| end == "rs") && !path.ends_with("tests.rs");
+    let lines: usize =
+        files(&folder).iter().filter(|(path, _)| is_code(path)).map(|(_, text)| text.lines().count()).sum();
+    assert!((100..=200).contains(&lines), "{lines}");
+    assert_eq!(Project::load(&folder).unwrap().name, "my-travel");
+}
+
+#[tokio::test]
+async fn init_writes_nothing_when_one_file_is_in_the_way() {
+    for existing in ["README.md", "services/trips/src/main.rs", "nats/users.json"] {
+        let parent = tempfile::tempdir().unwrap();
+        let folder = parent.path().join("travel");
+        fs::create_dir_all(folder.join(existing).parent().unwrap()).unwrap();
+        fs::write(folder.join(existing), "mine").unwrap();
+        let refused = meshctl("init", &folder).await.unwrap_err();
+        assert!(matches!(refused.downcast_ref(), Some(Failure::Usage(_))), "{refused}");
+        assert_eq!(files(&folder), [(folder.join(existing), "mine".to_owned())].into());
+    }
+}
+
+#[tokio::test]
+async fn new_changes_nothing_when_it_refuses() {
+    let (_parent, folder) = travel().await;
+    let before = files(&folder);
+    for (line, why) in [
+        ("new service trips", "has a service `trips` already"),
+        ("new service operator", "is reserved"),
+        ("new service ../up", "begin with a letter"),
+        ("new event trip-requested --service trips", "has a `TripRequested` already"),
+        ("new event Moved --service hotels", "its services are flights, trips"),
+        ("new subscriber cancel-trip --service trips --on FlightBooked", "has a subscriber `cancel-trip` already"),
+        ("new subscriber request-trip --service trips --on FlightBooked", "request_trip.rs"),
+        ("new subscriber match --service trips --on FlightBooked", "choose another name"),
+        ("new subscriber note --service trips --on FlightBoked", "its events are flights.flight_booked"),
+        ("new subscriber note --service trips --on hotels.room_booked", "add --from"),
+    ] {
+        let refused = meshctl(line, &folder).await.unwrap_err().to_string();
+        assert!(refused.contains(why), "{line}: {refused}");
+        assert_eq!(files(&folder), before, "{line}");
+    }
+}
+
+#[tokio::test]
+async fn an_edited_file_keeps_its_lines_and_how_it_was_saved() {
+    let (_parent, folder) = travel().await;
+    let main = folder.join("services/trips/src/main.rs");
+    let saved = format!("\u{feff}{}", fs::read_to_string(&main).unwrap().replace('\n', "\r\n"));
+    fs::write(&main, &saved).unwrap();
+    meshctl("new subscriber NoteRoom --service trips --on hotels.room_booked --key bookingCode", &folder)
+        .await
+        .unwrap();
+    let added = ["mod note_room;\r\n", "        .subscribe(note_room::NoteRoom)\r\n"];
+    let edited = fs::read_to_string(&main).unwrap();
+    assert!(added.iter().all(|line| edited.contains(line)), "{edited}");
+    assert_eq!(added.iter().fold(edited, |text, line| text.replace(line, "")), saved);
+    let event = fs::read_to_string(folder.join("events/src/room_booked.rs")).unwrap();
+    assert!(event.contains("key = booking_code") && event.contains(r#"rename = "bookingCode""#), "{event}");
+}
+
+#[test]
+fn an_item_goes_below_the_header_and_not_under_an_attribute() {
+    for (before, after) in [
+        ("//! A.\n", "//! A.\n\nmod b;\n"),
+        ("use a::A;\n", "mod b;\n\nuse a::A;\n"),
+        ("#![warn(\n    x\n)]\n/// F.\nfn f() {}\n", "#![warn(\n    x\n)]\n\nmod b;\n\n/// F.\nfn f() {}\n"),
+        ("mod a;\n#[cfg(test)]\nmod tests;\n", "mod a;\nmod b;\n#[cfg(test)]\nmod tests;\n"),
+    ] {
+        assert_eq!(add_item(before, "mod ", "mod b;"), after);
+    }
+}
+
+#[test]
+fn a_call_goes_behind_the_constructor_of_the_named_service() {
+    let code = "// Service::new(\"b\")\nService::new(\"a\", f()); Service::new(\n\"b\", env!(\"V\"), g(())).main()";
+    assert!(add_call(code, "b", ".x()").unwrap().ends_with("g(()))\n        .x().main()"));
+}
+
+#[test]
+fn a_project_names_the_mesh_by_git_and_has_our_features_and_profile() {
+    let origin = Origin::choose(Some("ssh://git@example.org/mesh.git#0a1b")).unwrap();
+    let theirs: toml::Table = manifest::of("travel", &origin).parse().unwrap();
+    let ours: toml::Table = include_str!("../../../../../Cargo.toml").parse().unwrap();
+    assert_eq!(theirs["profile"]["dev"], ours["profile"]["dev"]);
+    let dependencies = theirs["workspace"]["dependencies"].as_table().unwrap();
+    assert_eq!(dependencies.len(), 11);
+    for (name, dependency) in dependencies {
+        match name.as_str() {
+            "events" => assert_eq!(dependency["path"].as_str(), Some("events")),
+            "contracts" | "mesh" | "testkit" => {
+                assert_eq!(dependency.to_string(), r#"{ git = "ssh://git@example.org/mesh.git", rev = "0a1b" }"#);
+            }
+            _ => assert_eq!(*dependency, ours["workspace"]["dependencies"][name]),
+        }
+    }
+}

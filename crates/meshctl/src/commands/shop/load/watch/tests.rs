@@ -1,0 +1,71 @@
+use std::path::Path;
+use std::time::Duration;
+
+use async_nats::HeaderMap;
+use envelope::{EventType, Metadata, Subject, Timestamp};
+use serde_json::json;
+use testkit::{Nats, NatsOptions, wait};
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use super::Watched;
+use crate::client::broker::Broker;
+use crate::client::target::{NatsTls, Target};
+use crate::commands::flows::read::STREAM;
+use crate::commands::streams;
+use crate::project::permissions::OPERATOR;
+
+const WITHIN: Duration = Duration::from_secs(60);
+
+/// Stores the first fact of an order.
+async fn store(broker: &Broker, order_id: Uuid) {
+    let event_type: EventType = "orders.order_created.v1".parse().unwrap();
+    let metadata = Metadata {
+        id: order_id,
+        source: "urn:mesh:orders".to_owned(),
+        event_type: event_type.clone(),
+        time: Timestamp::from_offset(OffsetDateTime::UNIX_EPOCH),
+        key: order_id.to_string(),
+        revision: 1,
+        correlation_id: order_id,
+        causation_id: None,
+        sequence: 1,
+        emitter: "orders/place-order@1.0".to_owned(),
+        hops: 0,
+        trace: None,
+        occurrence_id: None,
+        extensions: Vec::new(),
+    };
+    let subject = Subject::new(&event_type, &metadata.key).unwrap().to_string();
+    let mut headers = HeaderMap::new();
+    metadata.to_headers().unwrap().into_iter().for_each(|(name, value)| headers.insert(name, value));
+    broker.jetstream.publish_with_headers(subject, headers, "{}".into()).await.unwrap().await.unwrap();
+}
+
+/// The client makes another consumer, which begins with everything that is stored when the lost one had delivered nothing.
+#[tokio::test]
+async fn a_reader_that_loses_its_consumer_is_told_nothing_older() {
+    let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    nats.apply(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../nats")).await.unwrap();
+    let (tls, origin) = (NatsTls::default(), "the test".to_owned());
+    let target = Target { nats_url: nats.url(), credentials: None, tls, dev: None, origin };
+    let broker = Broker::connect(&target, OPERATOR).await.unwrap();
+    let [before, after] = [1, 2].map(Uuid::from_u128);
+    store(&broker, before).await;
+
+    let watched = Watched::begin(&broker).await.unwrap();
+    let consumer = wait::until("a reader that waits", WITHIN, || async {
+        let consumers = streams::consumers(&broker, STREAM).await.map_err(|error| error.to_string())?;
+        let waiting = consumers.iter().find(|consumer| consumer["num_waiting"] != 0);
+        waiting.and_then(|consumer| consumer["name"].as_str()).map(str::to_owned).ok_or(format!("{consumers:?}"))
+    });
+    let consumer = consumer.await.unwrap();
+    broker.api(&format!("CONSUMER.DELETE.{STREAM}.{consumer}"), &json!({})).await.unwrap();
+    store(&broker, after).await;
+    let told = wait::until("what was stored since then", WITHIN, || async {
+        let facts = watched.facts();
+        if facts.contains_key(&after) { Ok(()) } else { Err(format!("{facts:?}")) }
+    });
+    told.await.unwrap();
+    assert_eq!(watched.facts().keys().collect::<Vec<_>>(), [&after]);
+}

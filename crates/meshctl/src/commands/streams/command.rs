@@ -1,0 +1,90 @@
+//! `streams` on the command line: the subcommand, and as whom it runs.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+
+use super::{Folders, Verb, install};
+use crate::base::outcome::{Failure, Outcome};
+use crate::base::output::Format;
+use crate::client::broker::Broker;
+use crate::client::target::Target;
+use crate::declarations::{Installed, Submission, store};
+use crate::project::Project;
+use crate::project::contracts::files::ContractFiles;
+use crate::project::permissions::OPERATOR;
+
+/// A subcommand with the flags that all of them share.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Streams {
+    #[command(subcommand)]
+    pub(super) verb: Verb,
+    #[command(flatten)]
+    pub(super) owner: Owner,
+}
+
+#[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = "Ownership")]
+pub(super) struct Owner {
+    /// Whose declarations these are, such as a Helm release [default: the name of the project]
+    #[arg(long, global = true, env = "MESH_OWNER", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    owner: Option<String>,
+    /// The folder with catalogue/, schemas/ and flows.json to install [default: the project's]
+    #[arg(long, global = true, value_name = "DIR")]
+    contracts: Option<PathBuf>,
+    /// Become the owner of the declared streams, buckets and consumers that belong to another
+    #[arg(long, global = true)]
+    take_over: bool,
+}
+
+impl Streams {
+    pub(crate) async fn run(
+        self,
+        target: &Target,
+        project: Option<&Project>,
+        format: Format,
+    ) -> anyhow::Result<Outcome> {
+        let folders = match &self.verb {
+            Verb::Plan(folders) | Verb::Diff(folders) | Verb::Apply(folders) => folders,
+            Verb::Rewind(rewind) => return rewind.clone().run(&Broker::connect(target, OPERATOR).await?, format).await,
+        };
+        let (broker, submission, installed) = self.owner.open(folders, target, project).await?;
+        let report = match self.verb {
+            Verb::Apply(_) => install::install(&broker, &submission, &installed, self.owner.take_over).await?,
+            _ => install::compare(&broker, &submission, &installed, self.owner.take_over).await?,
+        };
+        format.print(&report)?;
+        let is_diff = matches!(self.verb, Verb::Diff(_));
+        Ok(Outcome::from_answer(if is_diff { report.is_clean() } else { report.plan.refused().next().is_none() }))
+    }
+}
+
+impl Owner {
+    /// Files are read before the server is asked, so that a mistake in them is reported without one.
+    async fn open(
+        &self,
+        folders: &Folders,
+        target: &Target,
+        project: Option<&Project>,
+    ) -> anyhow::Result<(Broker, Submission, Installed)> {
+        let local = Submission::local(&folders.dir, project)?;
+        let contracts = self.contracts.as_deref().map(ContractFiles::named).transpose()?;
+        let broker = Broker::connect(target, OPERATOR).await?;
+        let installed = store::read(&broker).await?;
+        let mut submission = local.map_or_else(|| Submission::installed_or_shop(&installed), Ok)?;
+        match &mut submission.owner {
+            Some(owner) => {
+                self.owner.iter().for_each(|chosen| owner.clone_from(chosen));
+                if let Some(contracts) = contracts {
+                    submission.contracts = vec![ContractFiles { name: owner.clone(), ..contracts }];
+                }
+            }
+            None if self.owner.is_some() || contracts.is_some() || self.take_over => {
+                return Err(Failure::usage("there are no declarations here to own: name them with --project or --dir"));
+            }
+            None => {}
+        }
+        Ok((broker, submission, installed))
+    }
+}

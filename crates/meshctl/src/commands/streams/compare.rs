@@ -1,0 +1,118 @@
+//! Which fields of a declaration differ from the server's, apart from spelling and from what the server fills in. Pure.
+
+use envelope::Timestamp;
+use nats_rules::{limit, list};
+use serde_json::Value;
+
+use super::plan::AssetKind;
+use crate::project::nats::Config;
+
+const SECOND: u64 = 1_000_000_000;
+
+/// Each field that differs, with its value on the server and in the declaration; `null` is an absent one.
+pub(super) fn differences(kind: AssetKind, declared: &Config, live: &Config) -> Vec<(String, Value, Value)> {
+    let (declared, live) = (spelled_alike(declared), spelled_alike(live));
+    let mut fields: Vec<&String> = declared.keys().chain(live.keys()).collect();
+    fields.sort();
+    fields.dedup();
+    let difference = |field: &String| {
+        let of = |config: &Config| config.get(field).cloned().unwrap_or(Value::Null);
+        let (is, wanted) = (of(&live), of(&declared));
+        let differs = meaning(kind, field, &is) != meaning(kind, field, &wanted);
+        let is_the_servers = is_kept(field) || (is_unset(&wanted) && is_filled_in(field, &is, &declared));
+        (differs && !is_the_servers).then(|| (field.clone(), is, wanted))
+    };
+    fields.into_iter().filter_map(difference).collect()
+}
+
+/// The configuration without the server's own notes, and with one name and one order for the filters.
+fn spelled_alike(config: &Config) -> Config {
+    let alike = |(field, value): (&String, &Value)| match (field.as_str(), value) {
+        // One filter may be reported under another name than several.
+        ("filter_subject", one) => ("filter_subjects".to_owned(), Value::from(vec![one.clone()])),
+        ("filter_subjects", Value::Array(none)) if none.is_empty() => {
+            (field.clone(), config.get("filter_subject").into_iter().cloned().collect())
+        }
+        _ => (field.clone(), canonical(field, value)),
+    };
+    config.iter().map(alike).collect()
+}
+
+fn canonical(field: &str, value: &Value) -> Value {
+    match value {
+        // One instant has many spellings.
+        Value::String(text) if field == "opt_start_time" => {
+            Timestamp::from_rfc3339(text).map_or_else(|_| value.clone(), |instant| instant.to_string().into())
+        }
+        Value::Array(items) if field != "backoff" => {
+            let mut items: Vec<Value> = items.iter().map(|item| canonical(field, item)).collect();
+            items.sort_by_key(Value::to_string);
+            items.into()
+        }
+        Value::Object(members) => {
+            let is_default = |name: &str, value: &Value| match field {
+                "metadata" => name.starts_with("_nats."),
+                _ => is_unset(value) || (name == "src" && value == ">"),
+            };
+            let members = members.iter().map(|(name, value)| (name.clone(), canonical(name, value)));
+            Value::Object(members.filter(|(name, value)| !is_default(name, value)).collect())
+        }
+        _ => value.clone(),
+    }
+}
+
+/// The value, or nothing when it says no more than leaving the field out does.
+fn meaning<'a>(kind: AssetKind, field: &str, value: &'a Value) -> Option<&'a Value> {
+    // The one limit whose default is not "none".
+    let is_unlimited = field == "max_ack_pending" && *value == -1;
+    (is_unlimited || !(is_unset(value) || is_default(kind, field, value))).then_some(value)
+}
+
+pub(super) fn is_unset(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) => true,
+        Value::Number(number) => matches!(number.as_i64(), Some(0 | -1)),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(members) => members.is_empty(),
+        Value::Bool(true) => false,
+    }
+}
+
+/// Whether every server takes `value` when `field` is left out.
+fn is_default(kind: AssetKind, field: &str, value: &Value) -> bool {
+    match field {
+        "retention" => value == "limits",
+        "storage" => value == "file",
+        "discard" => value == "old",
+        "compression" | "priority_policy" | "ack_policy" => value == "none",
+        "persist_mode" => value == "default",
+        "num_replicas" => kind != AssetKind::Consumer && *value == 1,
+        "duplicate_window" => *value == 120 * SECOND,
+        "deliver_policy" => value == "all",
+        "replay_policy" => value == "instant",
+        "ack_wait" => *value == 30 * SECOND,
+        "max_ack_pending" => *value == 1_000,
+        "max_waiting" => *value == 512,
+        "priority_timeout" => *value == 120 * SECOND,
+        _ => false,
+    }
+}
+
+/// Whether the server derives `live` from other fields when `field` is left out.
+fn is_filled_in(field: &str, live: &Value, declared: &Config) -> bool {
+    match field {
+        "subjects" => live.as_array().is_some_and(|subjects| subjects.iter().eq(declared.get("name"))),
+        // Two minutes, or less where `max_age` or a limit of the server is.
+        "duplicate_window" => live.as_u64().is_some_and(|window| window <= 120 * SECOND),
+        "allow_msg_ttl" => limit(declared, "subject_delete_marker_ttl").is_some(),
+        "mirror_direct" => declared.contains_key("mirror"),
+        "ack_wait" => list(declared, "backoff").first() == Some(live),
+        _ => false,
+    }
+}
+
+/// Whether an update leaves the field as it is, whatever it says.
+fn is_kept(field: &str) -> bool {
+    field == "pause_until"
+}

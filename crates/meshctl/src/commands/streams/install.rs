@@ -1,0 +1,139 @@
+//! `plan`, `diff` and `apply` for one owner of a mesh: the server's assets, and the declarations that are stored beside them.
+
+use std::fmt;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::ownership::{Foreign, Ownership};
+use super::{Live, Plan};
+use crate::base::output::say;
+use crate::client::broker::{Broker, RequestError};
+use crate::declarations::store::{self, Packed};
+use crate::declarations::{Installed, Record, Submission};
+use crate::project::nats::Declaration;
+
+/// How a mesh differs from what one owner declares.
+#[derive(Debug, Serialize)]
+pub(crate) struct Report {
+    /// Of `apply`: whether everything was done. When anything is refused, nothing is done.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) applied: Option<bool>,
+    #[serde(flatten)]
+    pub(crate) plan: Plan,
+    owner: Option<String>,
+    /// What belongs to other owners, and is no drift.
+    of_others: Vec<Foreign>,
+    declarations: Stored,
+}
+
+/// How the owner's declarations are in the mesh.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Stored {
+    /// No drift: earlier releases installed none, and neither do other ways to provision.
+    NotInstalled,
+    /// Catalogue, flows or schemas have changed since they were installed.
+    Outdated,
+    Current,
+    /// By this `apply`.
+    Installed,
+}
+
+impl Stored {
+    pub(crate) fn of(submission: &Submission, installed: &Installed) -> anyhow::Result<Self> {
+        let Some(owner) = &submission.owner else { return Ok(Self::Current) };
+        let Some(record) = installed.record(owner) else { return Ok(Self::NotInstalled) };
+        let parts = Packed::new(&submission.contracts)?.map(|packed| packed.parts());
+        Ok(if submission.contracts.is_empty() || parts == record.contracts { Self::Current } else { Self::Outdated })
+    }
+}
+
+/// Compares a mesh with what an owner declares.
+pub(crate) async fn compare(
+    broker: &Broker,
+    submission: &Submission,
+    installed: &Installed,
+    take_over: bool,
+) -> anyhow::Result<Report> {
+    let (report, ..) = look(broker, &Ownership { submission, installed, take_over }).await?;
+    Ok(report)
+}
+
+async fn look(broker: &Broker, ownership: &Ownership<'_>) -> anyhow::Result<(Report, Declaration, Live)> {
+    let Ownership { submission, installed, .. } = ownership;
+    let live = super::live(broker, &submission.declaration).await?;
+    let declaration = ownership.declaration(&live);
+    let mut plan = super::plan(broker, &declaration).await?;
+    let of_others = ownership.review(&mut plan, &live);
+    let declarations = Stored::of(submission, installed)?;
+    Ok((Report { applied: None, plan, owner: submission.owner.clone(), of_others, declarations }, declaration, live))
+}
+
+/// Applies what an owner declares and stores it in the mesh, or does nothing when a part of it is refused.
+pub(crate) async fn install(
+    broker: &Broker,
+    submission: &Submission,
+    installed: &Installed,
+    take_over: bool,
+) -> anyhow::Result<Report> {
+    let ownership = Ownership { submission, installed, take_over };
+    let (mut report, declaration, live) = look(broker, &ownership).await?;
+    if report.plan.refused().next().is_some() {
+        return Ok(Report { applied: Some(false), ..report });
+    }
+    let applied = super::apply(broker, &declaration).await?;
+    if !applied.applied {
+        return Ok(Report { applied: Some(false), plan: applied.plan, ..report });
+    }
+    report.applied = Some(true);
+    let Some(owner) = submission.owner.clone() else { return Ok(report) };
+    let (before, packed) = (installed.record(&owner), Packed::new(&submission.contracts)?);
+    // Folders outside a project say nothing about contracts, so those that are installed stay.
+    let kept = before.filter(|_| submission.contracts.is_empty()).and_then(|before| before.contracts.clone());
+    let replicas = [live.stream.as_ref(), Some(&declaration.stream)].into_iter().flatten();
+    let replicas = replicas.filter_map(|config| config.get("num_replicas").and_then(Value::as_u64)).fold(1, u64::max);
+    let owns = ownership.claims(&report.plan, &live);
+    let record = Record { owner, nats: declaration, owns, contracts: packed.as_ref().map(Packed::parts).or(kept) };
+    match store::write(broker, (&record, before), packed.as_ref(), replicas).await {
+        Ok(()) if before == Some(&record) => {}
+        Ok(()) => report.declarations = Stored::Installed,
+        // The services run without them, so narrow permissions or limits do not hold up a deployment.
+        Err(error @ (RequestError::Refused(_) | RequestError::Api { .. })) => say(format_args!(
+            "warning: the declarations are not stored in the stream {}: {error}. Commands are right for this mesh only in \
+             the project's folder",
+            store::STREAM
+        )),
+        Err(error) => return Err(error.during("cannot store the declarations")),
+    }
+    Ok(report)
+}
+
+impl Report {
+    /// Whether nothing differs.
+    pub(super) fn is_clean(&self) -> bool {
+        self.plan.is_empty() && self.declarations != Stored::Outdated
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.plan)?;
+        for Foreign { kind, name, owner } in &self.of_others {
+            writeln!(f, "{kind} {name}: belongs to {owner}")?;
+        }
+        let state = match self.declarations {
+            Stored::NotInstalled => "not installed",
+            Stored::Outdated => "the installed contracts differ from the files",
+            Stored::Current => "as installed",
+            Stored::Installed => "installed",
+        };
+        self.owner.iter().try_for_each(|owner| writeln!(f, "declarations of {owner}: {state}"))?;
+        match (self.applied, self.plan.changes_anything() || self.declarations == Stored::Installed) {
+            (None, _) => Ok(()),
+            (Some(false), _) => writeln!(f, "nothing was changed, because a part of it is refused"),
+            (Some(true), false) => writeln!(f, "nothing to do"),
+            (Some(true), true) => writeln!(f, "done"),
+        }
+    }
+}

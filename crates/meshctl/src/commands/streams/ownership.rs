@@ -1,0 +1,117 @@
+//! Who may change what: an owner its own streams, buckets and consumers, and those that nobody owns. Pure.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use super::plan::FieldChange;
+use super::{Action, AssetKind, Live, Plan, Verdict};
+use crate::declarations::{Installed, Record, Submission, asset};
+use crate::project::nats::{Config, Declaration};
+
+/// One owner's declarations among those of the others.
+pub(super) struct Ownership<'a> {
+    pub(super) submission: &'a Submission,
+    pub(super) installed: &'a Installed,
+    /// Whether it claims what it declares even where that is another's.
+    pub(super) take_over: bool,
+}
+
+/// A stream, bucket or consumer of another owner.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct Foreign {
+    pub(super) kind: AssetKind,
+    pub(super) name: String,
+    pub(super) owner: String,
+}
+
+impl Ownership<'_> {
+    /// The other owner of an asset, if it has one.
+    fn other(&self, kind: AssetKind, name: &str) -> Option<&Record> {
+        let me = self.submission.owner.as_ref()?;
+        self.installed.owner_of(kind, name).filter(|record| record.owner != *me)
+    }
+
+    /// Whether a stream is in the declaration only as a default, and somebody else has made it.
+    fn is_borrowed(&self, name: &str, live: &Live) -> bool {
+        let is_main = name == self.submission.declaration.stream_name();
+        let is_there = if is_main { live.stream.is_some() } else { live.side_streams.contains_key(name) };
+        self.submission.defaults.contains(name)
+            && match self.installed.owner_of(AssetKind::Stream, name) {
+                Some(_) => self.other(AssetKind::Stream, name).is_some(),
+                None => is_there,
+            }
+    }
+
+    /// The declaration in which the stream of somebody else is as they made it, and its defaults do not count.
+    pub(super) fn declaration(&self, live: &Live) -> Declaration {
+        let mut declaration = self.submission.declaration.clone();
+        let stream = self.submission.declaration.stream_name();
+        let is_guest = self.is_borrowed(stream, live);
+        if is_guest {
+            let of_owner = self.other(AssetKind::Stream, stream).map(|record| record.nats.stream.clone());
+            declaration.stream =
+                live.stream.as_ref().map(without_server_notes).or(of_owner).unwrap_or(declaration.stream);
+        }
+        let is_default = |name: &String| self.submission.defaults.contains(name);
+        declaration.side_streams.retain(|name, _| !(is_guest && is_default(name) || self.is_borrowed(name, live)));
+        declaration
+    }
+
+    /// The assets of a plan that are the owner's once it is applied.
+    pub(super) fn claims(&self, plan: &Plan, live: &Live) -> BTreeSet<String> {
+        let claimed = plan.assets.iter().filter(|planned| self.claims_asset(planned.kind, &planned.name, live));
+        claimed.map(|planned| asset(planned.kind, &planned.name)).collect()
+    }
+
+    fn claims_asset(&self, kind: AssetKind, name: &str, live: &Live) -> bool {
+        let is_borrowed = kind == AssetKind::Stream && self.is_borrowed(name, live);
+        !is_borrowed && (self.take_over || self.other(kind, name).is_none())
+    }
+
+    /// Refuses the changes to what is another's, and takes the consumers of others out of the drift. Returns what is another's.
+    pub(super) fn review(&self, plan: &mut Plan, live: &Live) -> Vec<Foreign> {
+        let me = self.submission.owner.as_deref();
+        let mut foreign = Vec::new();
+        for planned in &mut plan.assets {
+            let (kind, name) = (planned.kind, planned.name.clone());
+            let Some(Record { owner, .. }) = self.other(kind, &name) else { continue };
+            let change = |verdict| FieldChange {
+                field: "owner".to_owned(),
+                live: owner.as_str().into(),
+                declared: me.into(),
+                verdict,
+            };
+            if self.claims_asset(kind, &name, live) {
+                let text = format!("from now on {owner} needs --take-over to change it");
+                planned.changes.push(change(Verdict::Note { text }));
+                continue;
+            }
+            if planned.action != Action::None && !(kind == AssetKind::Stream && self.is_borrowed(&name, live)) {
+                let why = format!("it belongs to {owner}: change it there, or make it yours with --take-over");
+                planned.changes.push(change(Verdict::Refused { why }));
+            }
+            foreign.push(Foreign { kind, name, owner: owner.clone() });
+        }
+        // A consumer that nobody owns is for the owner of the stream to explain.
+        let owns_stream = self.claims_asset(AssetKind::Stream, self.submission.declaration.stream_name(), live);
+        let kind = AssetKind::Consumer;
+        plan.unknown_consumers.retain(|name| match self.other(kind, name) {
+            Some(record) => {
+                foreign.push(Foreign { kind, name: name.clone(), owner: record.owner.clone() });
+                false
+            }
+            None => owns_stream || self.installed.owner_of(kind, name).is_some(),
+        });
+        foreign
+    }
+}
+
+/// The server notes its version in the metadata, which no declaration may repeat.
+fn without_server_notes(live: &Config) -> Config {
+    let mut config = live.clone();
+    if let Some(metadata) = config.get_mut("metadata").and_then(|metadata| metadata.as_object_mut()) {
+        metadata.retain(|name, _| !name.starts_with("_nats."));
+    }
+    config
+}

@@ -1,0 +1,243 @@
+//! What would change on the server to make it what `nats/` declares. Pure.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use nats_rules::Violation;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::rules::{self, Verdict};
+use super::{compare, fields, requirements};
+use crate::base::output::Escaped;
+use crate::project::nats::{Config, Declaration};
+
+/// What is on the server.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Live {
+    /// The configuration of the stream, if there is one.
+    pub stream: Option<Config>,
+    /// The configurations of the declared streams beside it, those that there are, by name.
+    pub side_streams: BTreeMap<String, Config>,
+    /// The configurations of its durable consumers by name.
+    pub consumers: BTreeMap<String, Config>,
+    /// The configurations of the declared buckets that are there, by name.
+    pub buckets: BTreeMap<String, Config>,
+}
+
+/// The difference between the declaration and the server.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Plan {
+    /// The stream first, then those beside it, then the declared buckets and consumers by name.
+    pub assets: Vec<AssetPlan>,
+    /// Durable consumers that nobody declared. They are reported and left alone.
+    pub unknown_consumers: Vec<String>,
+}
+
+/// What is to be done with one stream, bucket or consumer.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct AssetPlan {
+    /// Stream, bucket or consumer.
+    pub kind: AssetKind,
+    /// Its name.
+    pub name: String,
+    /// What is to be done.
+    pub action: Action,
+    /// Field by field: what an update changes, and what is refused or worth a note.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<FieldChange>,
+}
+
+/// What JetStream keeps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AssetKind {
+    /// A log of facts.
+    Stream,
+    /// Entries by key, the last of each.
+    Bucket,
+    /// A durable position in the log.
+    Consumer,
+}
+
+/// What is to be done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    /// It is as declared.
+    None,
+    /// It is missing.
+    Create,
+    /// It is there and differs.
+    Update,
+}
+
+/// One field that differs. `null` stands for an absent one.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct FieldChange {
+    /// Its name in the JetStream API.
+    pub field: String,
+    /// On the server.
+    pub live: Value,
+    /// In `nats/`.
+    pub declared: Value,
+    /// Whether it may be made.
+    pub verdict: Verdict,
+}
+
+impl Plan {
+    /// Compares the configurations. A tighter limit is refused: only [`super::plan`](fn@super::plan) knows what a stream holds.
+    pub fn new(declaration: &Declaration, live: &Live) -> Self {
+        let declaration = &fields::normalised(declaration);
+        let streams =
+            std::iter::once(declaration.stream_name()).chain(declaration.side_streams.keys().map(String::as_str));
+        let assets = streams
+            .map(|name| (AssetKind::Stream, name))
+            .chain(declaration.buckets.keys().map(|name| (AssetKind::Bucket, name.as_str())))
+            .chain(declaration.consumers.keys().map(|name| (AssetKind::Consumer, name.as_str())));
+        let undeclared = live.consumers.keys().filter(|name| !declaration.consumers.contains_key(*name));
+        Self {
+            assets: assets.map(|(kind, name)| AssetPlan::new(kind, name, declaration, live)).collect(),
+            unknown_consumers: undeclared.cloned().collect(),
+        }
+    }
+
+    /// Whether the server is exactly what is declared.
+    pub fn is_empty(&self) -> bool {
+        !self.changes_anything() && self.unknown_consumers.is_empty()
+    }
+
+    /// Whether applying it would do something.
+    pub fn changes_anything(&self) -> bool {
+        self.assets.iter().any(|asset| asset.action != Action::None)
+    }
+
+    /// The changes that will not be made, with their assets.
+    pub fn refused(&self) -> impl Iterator<Item = (&AssetPlan, &FieldChange)> {
+        let all = self.assets.iter().flat_map(|asset| asset.changes.iter().map(move |change| (asset, change)));
+        all.filter(|(_, change)| matches!(change.verdict, Verdict::Refused { .. }))
+    }
+}
+
+impl AssetPlan {
+    fn new(kind: AssetKind, name: &str, declaration: &Declaration, live: &Live) -> Self {
+        let mut asset = Self { kind, name: name.to_owned(), action: Action::Create, changes: Vec::new() };
+        let (declared, living) = (asset.config_in(declaration), asset.config_on(live));
+        let mut known = Vec::new();
+        if let Some(living) = living {
+            for (field, live, declared) in compare::differences(kind, declared, living) {
+                let verdict = rules::judge(kind, &field, &live, &declared);
+                asset.changes.push(FieldChange { field, live, declared, verdict });
+            }
+            asset.action = if asset.changes.is_empty() { Action::None } else { Action::Update };
+            known = requirements::violations(kind, name, living, live.stream.as_ref().unwrap_or(&declaration.stream));
+        }
+        // A rule would misread a value that cannot be read, and blame another field for it.
+        let mut violations = fields::unreadable(kind, declared);
+        if violations.is_empty() && fields::unreadable(AssetKind::Stream, &declaration.stream).is_empty() {
+            violations = requirements::violations(kind, name, declared, &declaration.stream);
+        }
+        for violation in violations {
+            // What is so on the server already holds up no other change.
+            let verdict = if known.contains(&violation) { rules::note } else { rules::refused };
+            let Violation { field, why } = violation;
+            asset.judge(&field, living, declared, verdict(why));
+        }
+        asset
+    }
+
+    /// Its configuration in the declaration that it was planned from.
+    pub(super) fn config_in<'a>(&self, declaration: &'a Declaration) -> &'a Config {
+        match self.kind {
+            AssetKind::Stream => declaration.side_streams.get(&self.name).unwrap_or(&declaration.stream),
+            AssetKind::Bucket => &declaration.buckets[&self.name],
+            AssetKind::Consumer => &declaration.consumers[&self.name],
+        }
+    }
+
+    /// Its configuration on the server, if it is there.
+    pub(super) fn config_on<'a>(&self, live: &'a Live) -> Option<&'a Config> {
+        let is_named = |config: &&Config| nats_rules::text(config, "name") == Some(&self.name);
+        match self.kind {
+            AssetKind::Stream => live.side_streams.get(&self.name).or(live.stream.as_ref().filter(is_named)),
+            AssetKind::Bucket => live.buckets.get(&self.name),
+            AssetKind::Consumer => live.consumers.get(&self.name),
+        }
+    }
+
+    /// Gives a field a verdict, whether it differs or not. A refusal is never replaced by a note.
+    pub(super) fn judge(&mut self, field: &str, live: Option<&Config>, declared: &Config, verdict: Verdict) {
+        let is_refusal = |verdict: &Verdict| matches!(verdict, Verdict::Refused { .. });
+        if is_refusal(&verdict) && self.action == Action::None {
+            self.action = Action::Update;
+        }
+        match self.changes.iter_mut().find(|change| change.field == field) {
+            Some(change) if is_refusal(&change.verdict) && !is_refusal(&verdict) => {}
+            Some(change) => change.verdict = verdict,
+            None => {
+                let of =
+                    |config: Option<&Config>| config.and_then(|config| config.get(field)).cloned().unwrap_or_default();
+                self.changes.push(FieldChange {
+                    field: field.to_owned(),
+                    live: of(live),
+                    declared: of(Some(declared)),
+                    verdict,
+                });
+            }
+        }
+    }
+
+    /// Takes back the difference in a field that the server has filled in.
+    pub(super) fn forget(&mut self, field: &str) {
+        self.changes.retain(|change| change.field != field);
+        let is_remark = |change: &FieldChange| {
+            matches!(change.verdict, Verdict::Note { .. })
+                && (change.live == change.declared || change.field == "pause_until")
+        };
+        if self.action == Action::Update && self.changes.iter().all(is_remark) {
+            self.action = Action::None;
+        }
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for asset in &self.assets {
+            writeln!(f, "{asset}")?;
+        }
+        for name in &self.unknown_consumers {
+            writeln!(f, "consumer {name}: not declared; left alone")?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for AssetKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Stream => "stream",
+            Self::Bucket => "bucket",
+            Self::Consumer => "consumer",
+        })
+    }
+}
+
+impl fmt::Display for AssetPlan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let action = match self.action {
+            Action::None => "as declared",
+            Action::Create => "create",
+            Action::Update => "update",
+        };
+        write!(f, "{} {}: {action}", self.kind, self.name)?;
+        for FieldChange { field, live, declared, verdict } in &self.changes {
+            write!(f, "\n  {}: {live} -> {declared}", Escaped(field))?;
+            match verdict {
+                Verdict::Safe => {}
+                Verdict::Note { text } => write!(f, "\n    note: {}", Escaped(text))?,
+                Verdict::Refused { why } => write!(f, "\n    refused: {}", Escaped(why))?,
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,194 @@
+//! `streams rewind`: has a service hear again what the stream holds, for a subscriber that was added to it.
+//!
+//! A durable remembers one place for all subscribers of its service, so that an added one begins where the service is. What
+//! comes again the others have settled, and the inbox says so.
+
+use std::fmt;
+use std::str::FromStr;
+
+use async_nats::jetstream::consumer::DeliverPolicy;
+use clap::Args;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::base::clock;
+use crate::base::confirm::confirm;
+use crate::base::outcome::{Failure, Outcome};
+use crate::base::output::{Format, say};
+use crate::client::broker::Broker;
+use crate::commands::flows::read::{self, STREAM};
+use crate::commands::flows::scan::Since;
+
+/// Which service, and how far back.
+#[derive(Debug, Clone, Args)]
+pub struct Rewind {
+    /// The service
+    pub service: String,
+    /// Where it goes on: `start` of the stream, or a time: 15m, 2h, 7d, an instant like 2026-01-31T09:30:00Z
+    #[arg(long, value_name = "TIME")]
+    pub to: Place,
+    /// Do not ask
+    #[arg(long)]
+    pub yes: bool,
+}
+
+/// A place in the stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Place {
+    /// The oldest fact that it still holds.
+    Start,
+    /// The first fact that was stored since then.
+    Since(Since),
+}
+
+impl FromStr for Place {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text == "start" { Ok(Self::Start) } else { text.parse().map(Self::Since) }
+    }
+}
+
+/// Where a service goes on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Rewound {
+    /// The service.
+    pub service: String,
+    /// The place of the first fact that it may hear again.
+    pub sequence: u64,
+    /// How many facts are before it now.
+    pub pending: u64,
+}
+
+impl Rewind {
+    pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
+        let Some((sequence, most)) = self.place(broker).await? else {
+            say(format!("{} has not come so far: it hears everything since then anyway", self.service));
+            return Ok(Outcome::Yes);
+        };
+        let what = format!("have {} hear up to {most} facts again", self.service);
+        if !confirm(&broker.mesh, &what, most, self.yes)? {
+            say("nothing was done");
+            return Ok(Outcome::No);
+        }
+        format.print(&rewind(broker, &self.service, sequence).await?)?;
+        Ok(Outcome::Yes)
+    }
+
+    /// The place, and how many facts the service is beyond it at most. Nothing when it is not: no fact is ever skipped.
+    async fn place(&self, broker: &Broker) -> anyhow::Result<Option<(u64, u64)>> {
+        let info = broker.api(&format!("CONSUMER.INFO.{STREAM}.{}", self.service), &json!({})).await;
+        let info = info.map_err(|error| match error.is_not_found() {
+            true => Failure::usage(format!("{} has no durable on {STREAM}", self.service)),
+            false => error.during(format!("cannot look at the durable of {}", self.service)),
+        })?;
+        let Some(beginning) = beginning(broker, &info["config"]).await? else { return Ok(None) };
+        let asked = match self.to {
+            Place::Start => Some(beginning),
+            Place::Since(since) => first_since(broker, since).await?,
+        };
+        Ok(asked.and_then(|asked| goes_on_at(asked, beginning, &info)))
+    }
+}
+
+/// Where a durable of this state goes on when it is to hear again what is stored from `asked` on, and how many places it takes
+/// back. Nothing when it has not come so far.
+///
+/// The server forgets what was delivered and is not acknowledged, what it would deliver again included. So the durable never
+/// goes on behind the first of these: other subscribers of the service have still to settle it.
+fn goes_on_at(asked: u64, beginning: u64, info: &Value) -> Option<(u64, u64)> {
+    let place = |of: &str| info[of]["stream_seq"].as_u64().unwrap_or_default();
+    let (reached, settled) = (place("delivered"), place("ack_floor"));
+    if asked.max(beginning) > reached {
+        return None;
+    }
+    // Without any, the floor may stand before places that were only passed over.
+    let is_open = info["num_ack_pending"].as_u64() != Some(0);
+    let sequence = if is_open { asked.min(settled + 1) } else { asked };
+    let sequence = sequence.max(beginning);
+    Some((sequence, reached - sequence + 1))
+}
+
+/// The first place to which a durable can be taken back: the server accepts none before that where its policy has it begin.
+/// Nothing when the stream has not come so far.
+///
+/// # Errors
+/// When it begins with what is new, and can be taken back nowhere.
+pub async fn beginning(broker: &Broker, config: &Value) -> anyhow::Result<Option<u64>> {
+    match config["deliver_policy"].as_str() {
+        Some("all") => Ok(Some(1)),
+        Some("by_start_sequence") => Ok(config["opt_start_seq"].as_u64()),
+        Some("by_start_time") => {
+            let start = config["opt_start_time"].as_str().unwrap_or_default();
+            first_since(broker, start.parse().map_err(Failure::usage)?).await
+        }
+        policy => {
+            let (name, policy) = (config["name"].as_str().unwrap_or("it"), policy.unwrap_or("none"));
+            Err(Failure::usage(format!(
+                "the server takes no durable back that begins with what is new (deliver_policy `{policy}`): remove it with `nats \
+                 consumer rm {STREAM} {name}`, declare `by_start_time` with an `opt_start_time`, and run `meshctl streams apply`"
+            )))
+        }
+    }
+}
+
+/// The first fact that was stored since then, of whatever type.
+async fn first_since(broker: &Broker, since: Since) -> anyhow::Result<Option<u64>> {
+    let start_time = since.before(clock::now()).as_offset();
+    let consumer = read::open(broker, "evt.>", DeliverPolicy::ByStartTime { start_time }).await?;
+    if consumer.cached_info().num_pending == 0 {
+        return Ok(None);
+    }
+    let first = read::next(&mut consumer.messages().await?).await?;
+    let place = first.info().map_err(|error| anyhow::anyhow!("a delivery without its place: {error}"))?;
+    Ok(Some(place.stream_sequence))
+}
+
+/// Has the durable of a service go on at `sequence`.
+///
+/// # Errors
+/// When the server refuses.
+pub async fn rewind(broker: &Broker, service: &str, sequence: u64) -> anyhow::Result<Rewound> {
+    let reset = broker.api(&format!("CONSUMER.RESET.{STREAM}.{service}"), &json!({ "seq": sequence })).await;
+    let info: Value = reset.map_err(|error| error.during(format!("the durable of {service} was not taken back")))?;
+    let pending = info["num_pending"].as_u64().unwrap_or_default();
+    Ok(Rewound { service: service.to_owned(), sequence, pending })
+}
+
+impl fmt::Display for Rewound {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { service, sequence, pending } = self;
+        write!(f, "{service} goes on at {sequence} of the stream, with {pending} facts before it")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn goes_on(asked: u64, beginning: u64, [reached, settled, open]: [u64; 3]) -> Option<(u64, u64)> {
+        let info = json!({
+            "delivered": { "consumer_seq": 70, "stream_seq": reached },
+            "ack_floor": { "consumer_seq": 40, "stream_seq": settled },
+            "num_ack_pending": open, "num_redelivered": open,
+        });
+        goes_on_at(asked, beginning, &info)
+    }
+
+    #[test]
+    fn a_durable_goes_on_where_it_is_asked_to_and_never_behind_what_is_not_acknowledged() {
+        assert_eq!(goes_on(80, 1, [100, 100, 0]), Some((80, 21)));
+        assert_eq!(goes_on(80, 1, [100, 90, 3]), Some((80, 21)), "all of them come again");
+        assert_eq!(goes_on(80, 1, [100, 59, 3]), Some((60, 41)), "60 is not acknowledged");
+        assert_eq!(goes_on(80, 1, [100, 0, 100]), Some((1, 100)), "nothing is acknowledged");
+        assert_eq!(goes_on(80, 1, [100, 59, 0]), Some((80, 21)), "what is behind the floor was for others");
+    }
+
+    #[test]
+    fn a_durable_is_taken_neither_forward_nor_before_its_beginning() {
+        assert_eq!(goes_on(101, 1, [100, 59, 3]), None);
+        assert_eq!(goes_on(5, 101, [100, 59, 3]), None);
+        assert_eq!(goes_on(5, 30, [100, 100, 0]), Some((30, 71)));
+        assert_eq!(goes_on(80, 30, [100, 10, 3]), Some((30, 71)), "what was before has expired");
+    }
+}

@@ -1,0 +1,125 @@
+//! `sync`: writes every file of a project that follows from its services' code.
+//!
+//! Each service describes itself, a [`Plan`] is computed from the descriptions and the files that are there, and only then is
+//! anything written: a refusal leaves the project as it was.
+
+mod catalogue;
+mod describe;
+mod helm;
+mod nats;
+mod needs;
+mod plan;
+pub(crate) mod sample;
+mod schemas;
+
+use std::fmt;
+
+use clap::Args;
+use contracts::description::ServiceDescription;
+use serde::Serialize;
+
+use crate::base::outcome::{Failure, Outcome};
+use crate::base::output::{Format, say};
+use crate::client::selection::Selection;
+use crate::commands::contracts::check;
+use crate::project::contracts::folder::ContractFolder;
+use crate::project::{self, Project, programs};
+use plan::{Change, Plan};
+
+/// What to do.
+#[derive(Debug, Clone, Default, Args)]
+pub struct SyncFiles {
+    /// Write nothing; end with 1 when a file differs from the code
+    #[arg(long)]
+    check: bool,
+    /// Ask the services' programs as they were last built
+    #[arg(long)]
+    no_build: bool,
+    /// Discard the schemas and samples of <domain>.<event> and start it anew; only for an event that was never deployed
+    #[arg(long, value_name = "EVENT", conflicts_with = "check")]
+    redraft: Vec<String>,
+}
+
+/// The files that differ from the code.
+#[derive(Debug, Serialize)]
+pub(crate) struct Report {
+    /// Whether the changes were made.
+    written: bool,
+    changes: Vec<Change>,
+}
+
+impl SyncFiles {
+    /// Compares, and writes unless asked to check.
+    ///
+    /// # Errors
+    /// When a service does not build, a file cannot be read, or the code contradicts a released schema.
+    pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+        let project = selection.project()?.ok_or_else(no_project)?;
+        let report = self.of(&project).await?;
+        format.print(&report)?;
+        Ok(Outcome::from_answer(report.written || report.changes.is_empty()))
+    }
+
+    pub(crate) async fn of(&self, project: &Project) -> anyhow::Result<Report> {
+        let launches = if self.no_build { programs::find(project).await? } else { programs::build(project).await? };
+        self.with(project, &describe::all(&launches).await?)
+    }
+
+    /// The same for services whose descriptions are known.
+    pub(crate) fn with(&self, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<Report> {
+        let mut plan = Plan::new(&project.root);
+        for event in &self.redraft {
+            schemas::discard(&mut plan, project, event)?;
+        }
+        let mut entries = catalogue::entries(&plan, project, services)?;
+        schemas::plan(&mut plan, project, services, &entries)?;
+        let schemas = schemas::published(&plan, project, &entries)?;
+        needs::plan(&mut plan, project, services, &schemas, &mut entries)?;
+        catalogue::plan(&mut plan, project, services, &entries, &schemas)?;
+        nats::plan(&mut plan, project, services, &entries)?;
+        helm::plan(&mut plan, project, services)?;
+        let report = Report { written: !self.check, changes: plan.changes() };
+        if report.written {
+            plan.write()?;
+            warn_of_broken_rules(project, &report);
+        }
+        Ok(report)
+    }
+}
+
+pub(crate) fn no_project() -> anyhow::Error {
+    let file = project::FILE;
+    Failure::usage(format!("there is no {file} here or above: name the project with --project, or run `meshctl init`"))
+}
+
+/// A schema is cheapest to correct before it is deployed, so the rules of `contracts check` are applied to new ones at once.
+fn warn_of_broken_rules(project: &Project, report: &Report) {
+    let Ok(folder) = ContractFolder::read(&project.contracts) else { return };
+    for finding in check::all(&[folder]) {
+        if finding.rule == "house-rule" && report.changes.iter().any(|change| change.path.ends_with(&finding.subject)) {
+            say(format_args!("warning: `meshctl contracts check` will refuse {}: {}", finding.subject, finding.detail));
+        }
+    }
+}
+
+impl Report {
+    pub(crate) fn changed(&self) -> usize {
+        self.changes.len()
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for change in &self.changes {
+            writeln!(f, "{:<7} {}", change.action.word(self.written), change.path.display())?;
+        }
+        match (self.changes.is_empty(), self.written) {
+            (true, _) => f.write_str("every file matches the code"),
+            (false, true) => Ok(()),
+            (false, false) => f.write_str("these files differ from the code: run `meshctl sync`"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

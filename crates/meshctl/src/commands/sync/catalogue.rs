@@ -1,0 +1,189 @@
+//! `catalogue/`, `flows.json`, `personal.json` and `asyncapi.json`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use contracts::Flow;
+use contracts::catalogue::{FactEntry, Reaction, ServiceEntry};
+use contracts::description::{ServiceDescription, SubscriberDescription};
+use envelope::EventType;
+use serde_json::{Map, Value, json};
+
+use super::plan::Plan;
+use super::schemas::Schemas;
+use crate::base::outcome::Failure;
+use crate::project::Project;
+
+/// The whole catalogue as it will be: the entries of the described services follow their code, the others stay.
+pub(super) fn entries(
+    plan: &Plan,
+    project: &Project,
+    services: &[ServiceDescription],
+) -> anyhow::Result<Vec<ServiceEntry>> {
+    let mut entries = BTreeMap::new();
+    for path in plan.files_below(&project.contracts.join("catalogue"))? {
+        if path.ends_with("flows.json") {
+            continue;
+        }
+        let Some(entry) = plan.json::<ServiceEntry>(&path)? else { continue };
+        let expected = entry_path(project, &entry.service);
+        if path != expected && services.iter().any(|service| service.service == entry.service) {
+            return Err(Failure::usage(format!("{}: rename it to {}", path.display(), expected.display())));
+        }
+        entries.insert(entry.service.clone(), entry);
+    }
+    for service in services {
+        let before = entries.remove(&service.service).unwrap_or_default();
+        entries.insert(service.service.clone(), entry(plan, project, service, before)?);
+    }
+    Ok(entries.into_values().collect())
+}
+
+fn entry_path(project: &Project, service: &str) -> PathBuf {
+    project.contracts.join("catalogue").join(format!("{service}.json"))
+}
+
+/// The code decides what it states. What it leaves unstated stays as a person wrote it.
+fn entry(
+    plan: &Plan,
+    project: &Project,
+    service: &ServiceDescription,
+    before: ServiceEntry,
+) -> anyhow::Result<ServiceEntry> {
+    let name = &service.service;
+    let reactions = service.subscribers.iter().map(|subscriber| reaction(subscriber, &before));
+    let mut reactions = reactions.collect::<anyhow::Result<Vec<_>>>()?;
+    keep_order(&mut reactions, &before.reactions, |reaction| reaction.subscriber.clone());
+    let mut actions = if service.actions.is_empty() { before.actions.clone() } else { service.actions.clone() };
+    keep_order(&mut actions, &before.actions, |action| action.name.clone());
+    let mut entry = ServiceEntry { service: name.clone(), facts: Vec::new(), actions, reactions, needs: before.needs };
+
+    for event in &service.events {
+        let event_type = &event.entry.event_type;
+        let owner = &event_type.domain;
+        anyhow::ensure!(
+            owner == name,
+            "{name} declares that it publishes {event_type}, which only {owner} may: set `domain = \"{name}\"` on the event, \
+             or remove it from `publishes![]`"
+        );
+        anyhow::ensure!(
+            entry.facts.iter().all(|other| other.event_type != *event_type),
+            "two Rust types of {name} are both {event_type}: give one another `name`"
+        );
+        entry.facts.push(event.entry.clone());
+    }
+    for written in &before.facts {
+        if is_hand_written(plan, project, service, &entry, written)? {
+            entry.facts.push(written.clone());
+        }
+    }
+    keep_order(&mut entry.facts, &before.facts, |event| event.event_type.clone());
+    Ok(entry)
+}
+
+/// Whether an event of the file stays although the code does not describe it.
+fn is_hand_written(
+    plan: &Plan,
+    project: &Project,
+    service: &ServiceDescription,
+    entry: &ServiceEntry,
+    event: &FactEntry,
+) -> anyhow::Result<bool> {
+    if service.events.iter().any(|described| described.entry.event_type.same_fact(&event.event_type)) {
+        return Ok(false);
+    }
+    let name = event.event_type.fact();
+    let folder = project.contracts.join("schemas").join(&name);
+    let has_schema = !plan.files_below(&folder)?.is_empty();
+    let was_discarded = folder.is_dir() && !has_schema;
+    Ok(has_schema || is_published(entry, &name) || (service.events.is_empty() && !was_discarded))
+}
+
+/// Whether a subscriber, an operation or a timer publishes `<domain>.<event>`.
+pub(super) fn is_published(entry: &ServiceEntry, event: &str) -> bool {
+    let of_actions = entry.actions.iter().flat_map(|action| &action.emits);
+    of_actions.chain(entry.reactions.iter().flat_map(|reaction| &reaction.emits)).any(|emitted| emitted == event)
+}
+
+fn reaction(subscriber: &SubscriberDescription, before: &ServiceEntry) -> anyhow::Result<Reaction> {
+    let event_type: EventType = subscriber.hears.parse()?;
+    let written = before.reactions.iter().find(|reaction| reaction.subscriber == subscriber.name);
+    let (emits, at_most_per_key) = match (&subscriber.publishes, written) {
+        (Some(emits), _) => (emits.clone(), subscriber.at_most_per_key),
+        (None, Some(written)) => (written.emits.clone(), written.at_most_per_key),
+        (None, None) => (Vec::new(), None),
+    };
+    Ok(Reaction {
+        subscriber: subscriber.name.clone(),
+        on: event_type.fact(),
+        majors: vec![event_type.major],
+        lifts: subscriber.lifts.clone(),
+        emits,
+        at_most_per_key,
+    })
+}
+
+/// Puts what the file already lists in the file's order, and the rest behind it: reordering code changes no file.
+pub(super) fn keep_order<T, K: PartialEq>(items: &mut [T], before: &[T], key: impl Fn(&T) -> K) {
+    items.sort_by_key(|item| before.iter().position(|known| key(known) == key(item)).unwrap_or(usize::MAX));
+}
+
+pub(super) fn plan(
+    plan: &mut Plan,
+    project: &Project,
+    services: &[ServiceDescription],
+    entries: &[ServiceEntry],
+    schemas: &Schemas,
+) -> anyhow::Result<()> {
+    for entry in entries.iter().filter(|entry| services.iter().any(|service| service.service == entry.service)) {
+        let path = entry_path(project, &entry.service);
+        if plan.json::<ServiceEntry>(&path)?.as_ref() != Some(entry) {
+            plan.set_json(path, entry)?;
+        }
+    }
+    flows(plan, project, services)?;
+    personal(plan, project, services)?;
+    if entries.is_empty() {
+        return Ok(());
+    }
+    let path = project.contracts.join("asyncapi.json");
+    let before: Value = plan.json(&path)?.unwrap_or_default();
+    let title = before["info"]["title"].as_str().unwrap_or(&project.name);
+    let schemas = schemas.iter().map(|(event_type, schema)| (event_type.clone(), schema));
+    plan.set_json(path, &contracts::asyncapi::document(title, schemas, entries))
+}
+
+fn flows(plan: &mut Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<()> {
+    let mut flows: Vec<Flow> = Vec::new();
+    for flow in services.iter().flat_map(|service| &service.flows) {
+        match flows.iter().find(|other| other.name == flow.name) {
+            Some(other) => anyhow::ensure!(other == flow, "two different flows are named `{}`: rename one", flow.name),
+            None => flows.push(flow.clone()),
+        }
+    }
+    let path = project.contracts.join("flows.json");
+    let before: Vec<Flow> = plan.json(&path)?.unwrap_or_default();
+    // A flow that was renamed in the code still has its entry event.
+    let is_replaced = |old: &&Flow| flows.iter().any(|new| new.name == old.name || new.entry == old.entry);
+    let hand_written: Vec<Flow> = before.iter().filter(|old| !is_replaced(old)).cloned().collect();
+    flows.extend(hand_written);
+    keep_order(&mut flows, &before, |flow| flow.name.clone());
+    // Compared as they are written: a step's time is in whole seconds there.
+    if json!(flows) == json!(before) { Ok(()) } else { plan.set_json(path, &flows) }
+}
+
+/// Names are only ever added: events that were published with a personal field stay in the stream after the code has changed.
+fn personal(plan: &mut Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<()> {
+    let path = project.contracts.join("personal.json");
+    let mut file: Map<String, Value> = plan.json(&path)?.unwrap_or_default();
+    let listed = file.get("fields").cloned().map(serde_json::from_value::<BTreeSet<String>>).transpose();
+    let listed = listed.map_err(|error| Failure::usage(format!("{}: fields: {error}", path.display())))?;
+    let listed = listed.unwrap_or_default();
+    let mut fields = listed.clone();
+    fields.extend(services.iter().flat_map(|service| &service.events).flat_map(|event| event.personal.clone()));
+    if fields == listed {
+        return Ok(());
+    }
+    file.insert("fields".to_owned(), json!(fields));
+    plan.set_json(path, &file)
+}

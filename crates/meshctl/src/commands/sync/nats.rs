@@ -1,0 +1,128 @@
+//! `consumers/`, `buckets/` and `users.json`.
+
+use contracts::catalogue::ServiceEntry;
+use contracts::description::ServiceDescription;
+use nats_rules::Api;
+use serde_json::{Value, json};
+
+use super::catalogue::keep_order;
+use super::plan::Plan;
+use crate::project::Project;
+use crate::project::nats::{Config, User, Users};
+use crate::project::permissions::{self, OPERATOR};
+
+const SECOND_NS: u64 = 1_000_000_000;
+/// Well above what the default stream retains, so that an inbox remembers every event that can be delivered again.
+const REMEMBERED_NS: u64 = 30 * 24 * 3600 * SECOND_NS;
+
+pub(super) fn plan(
+    plan: &mut Plan,
+    project: &Project,
+    services: &[ServiceDescription],
+    entries: &[ServiceEntry],
+) -> anyhow::Result<()> {
+    let is_described = |name: &str| services.iter().any(|service| service.service == name);
+    let is_listed = |name: &str| project.services.iter().any(|service| service.name == name);
+    for entry in entries.iter().filter(|entry| is_listed(&entry.service)) {
+        consumer(plan, project, entry, is_described(&entry.service))?;
+    }
+    let stream: Value = plan.json(&project.nats.join("stream.json"))?.unwrap_or_default();
+    for name in services.iter().flat_map(|service| &service.buckets) {
+        let path = project.nats.join("buckets").join(format!("{name}.json"));
+        // Nothing in an existing bucket follows from the code.
+        if plan.bytes(&path)?.is_none() {
+            plan.set_json(path, &bucket(name, &stream))?;
+        }
+    }
+
+    let buckets = plan.files_below(&project.nats.join("buckets"))?;
+    let buckets: Vec<String> = buckets.iter().filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned())).collect();
+    let path = project.nats.join("users.json");
+    let before = plan.json::<Users>(&path)?.map(|file| file.users).unwrap_or_default();
+    let mut users = before.clone();
+    users.retain(|user| !is_described(&user.name));
+    let mut derived = permissions::users(entries, stream["name"].as_str().unwrap_or("EVT"), &buckets);
+    permissions::extend_to_domain(&mut derived, &domain(&before).unwrap_or_default());
+    for user in derived.users {
+        // The operator comes with the stream, so a project that only adds to a mesh does not declare it again.
+        let is_ours = if user.name == OPERATOR { !stream.is_null() } else { is_listed(&user.name) };
+        if is_ours && users.iter().all(|kept| kept.name != user.name) {
+            users.push(user);
+        }
+    }
+    keep_order(&mut users, &before, |user| user.name.clone());
+    if users == before { Ok(()) } else { plan.set_json(path, &Users { users }) }
+}
+
+/// The JetStream domain that `nats permissions --domain` has written the users for.
+fn domain(users: &[User]) -> Option<Api> {
+    let mut subjects = users.iter().flat_map(|user| &user.permissions.publish.allow);
+    subjects.find_map(|subject| Api::of_domain(subject.strip_prefix("$JS.")?.split_once(".API.")?.0).ok())
+}
+
+/// The filters follow the catalogue; every other setting of an existing file stays.
+fn consumer(plan: &mut Plan, project: &Project, entry: &ServiceEntry, is_described: bool) -> anyhow::Result<()> {
+    let name = &entry.service;
+    let path = project.nats.join("consumers").join(format!("{name}.json"));
+    let filters = permissions::filters(entry);
+    match plan.json::<Config>(&path)? {
+        Some(_) if !is_described => Ok(()),
+        // A consumer without filters would receive every event.
+        _ if filters.is_empty() => {
+            plan.remove(path);
+            Ok(())
+        }
+        Some(mut config) => {
+            config.remove("filter_subject");
+            config.insert("filter_subjects".to_owned(), json!(filters));
+            plan.set_json(path, &config)
+        }
+        None => {
+            let config = json!({
+                "name": name,
+                "durable_name": name,
+                "description": format!("The subscribers of {name}"),
+                "deliver_policy": "all",
+                "replay_policy": "instant",
+                "ack_policy": "explicit",
+                "ack_wait": 30 * SECOND_NS,
+                "max_deliver": -1,
+                "max_ack_pending": 1000,
+                "max_waiting": 64,
+                "num_replicas": 0,
+                "filter_subjects": filters,
+            });
+            plan.set_json(path, &config)
+        }
+    }
+}
+
+fn bucket(name: &str, stream: &Value) -> Value {
+    let retained = stream["max_age"].as_u64();
+    // Dead letters stay until a person settles them, and a stream without an age limit can deliver any event again.
+    let for_ever = name.starts_with("dead_") || retained == Some(0);
+    let max_age = if for_ever { 0 } else { REMEMBERED_NS.max(retained.unwrap_or_default().saturating_mul(2)) };
+    json!({
+        "name": format!("KV_{name}"),
+        "description": format!("The bucket {name}"),
+        "subjects": [format!("$KV.{name}.>")],
+        "retention": "limits",
+        "storage": "file",
+        "discard": "new",
+        "num_replicas": stream["num_replicas"].as_u64().unwrap_or(1),
+        "max_consumers": -1,
+        "max_msgs": -1,
+        "max_msgs_per_subject": 1,
+        "max_bytes": -1,
+        "max_msg_size": -1,
+        "max_age": max_age,
+        "duplicate_window": 120 * SECOND_NS,
+        "compression": "none",
+        "allow_direct": false,
+        "allow_atomic": true,
+        "allow_rollup_hdrs": true,
+        "allow_msg_ttl": true,
+        "deny_delete": true,
+        "deny_purge": false,
+    })
+}

@@ -1,0 +1,136 @@
+//! The files that `sync` is going to change. Reading through the plan shows the project as it will be.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use anyhow::Context;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::base::json;
+use crate::base::outcome::Failure;
+
+/// New contents by absolute path; none for a file that goes.
+#[derive(Debug)]
+pub(super) struct Plan {
+    root: PathBuf,
+    files: BTreeMap<PathBuf, Option<Vec<u8>>>,
+}
+
+/// One file that differs.
+#[derive(Debug, Serialize)]
+pub(super) struct Change {
+    /// From the project's root.
+    pub(super) path: PathBuf,
+    pub(super) action: Action,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Action {
+    Create,
+    Update,
+    Remove,
+}
+
+impl Action {
+    pub(super) fn word(self, done: bool) -> &'static str {
+        match (self, done) {
+            (Self::Create, true) => "created",
+            (Self::Update, true) => "updated",
+            (Self::Remove, true) => "removed",
+            (Self::Create, false) => "missing",
+            (Self::Update, false) => "differs",
+            (Self::Remove, false) => "unused",
+        }
+    }
+}
+
+impl Plan {
+    pub(super) fn new(root: &Path) -> Self {
+        Self { root: root.to_owned(), files: BTreeMap::new() }
+    }
+
+    /// The bytes of a file; none when there is no such file.
+    pub(super) fn bytes(&self, path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
+        if let Some(planned) = self.files.get(path) {
+            return Ok(planned.clone());
+        }
+        match fs::read(path) {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(Failure::usage(format!("cannot read {}: {error}", path.display()))),
+        }
+    }
+
+    /// A JSON file. One that cannot be read is an error, never replaced: it may hold a person's settings.
+    pub(super) fn json<T: DeserializeOwned>(&self, path: &Path) -> anyhow::Result<Option<T>> {
+        let Some(bytes) = self.bytes(path)? else { return Ok(None) };
+        serde_json::from_slice(&json::plain(&bytes))
+            .map_err(|error| Failure::usage(format!("{}: {error}; correct the file, or delete it", path.display())))
+    }
+
+    /// Every file below a folder, sorted.
+    pub(super) fn files_below(&self, folder: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
+        let mut found: BTreeSet<PathBuf> = self.files.keys().filter(|path| path.starts_with(folder)).cloned().collect();
+        if folder.is_dir() {
+            for entry in fs::read_dir(folder).with_context(|| format!("cannot list {}", folder.display()))? {
+                let path = entry?.path();
+                found.extend(if path.is_dir() { self.files_below(&path)? } else { [path].into() });
+            }
+        }
+        let is_json = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "json");
+        found.retain(|path| is_json(path) && self.files.get(path).is_none_or(Option::is_some));
+        Ok(found)
+    }
+
+    /// Sets a JSON file. One that already has this value keeps its layout.
+    pub(super) fn set_json(&mut self, path: PathBuf, value: &impl Serialize) -> anyhow::Result<()> {
+        if self.json::<Value>(&path)? != Some(serde_json::to_value(value)?) {
+            self.set(path, pretty(value)?);
+        }
+        Ok(())
+    }
+
+    pub(super) fn set(&mut self, path: PathBuf, bytes: Vec<u8>) {
+        self.files.insert(path, Some(bytes));
+    }
+
+    pub(super) fn remove(&mut self, path: PathBuf) {
+        self.files.insert(path, None);
+    }
+
+    pub(super) fn changes(&self) -> Vec<Change> {
+        let change = |(path, planned): (&PathBuf, &Option<Vec<u8>>)| {
+            let action = match (fs::read(path).ok(), planned) {
+                (now, planned) if now == *planned => return None,
+                (None, _) => Action::Create,
+                (_, None) => Action::Remove,
+                _ => Action::Update,
+            };
+            Some(Change { path: path.strip_prefix(&self.root).unwrap_or(path).to_owned(), action })
+        };
+        self.files.iter().filter_map(change).collect()
+    }
+
+    pub(super) fn write(&self) -> anyhow::Result<()> {
+        for change in self.changes() {
+            let path = self.root.join(&change.path);
+            let written = match self.files.get(&path).and_then(Option::as_ref) {
+                Some(bytes) => path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, bytes)),
+                None => fs::remove_file(&path),
+            };
+            written.with_context(|| format!("cannot write {}", path.display()))?;
+        }
+        Ok(())
+    }
+}
+
+/// The form in which JSON files are written.
+pub(super) fn pretty(value: &impl Serialize) -> serde_json::Result<Vec<u8>> {
+    let mut bytes = serde_json::to_vec_pretty(value)?;
+    bytes.push(b'\n');
+    Ok(bytes)
+}

@@ -1,0 +1,176 @@
+//! `schemas/`: a schema for each revision, a first sample, and the lock.
+//!
+//! An event is a draft, whose files follow the code, until something declares that it publishes the event. From then on a
+//! stream may hold it, so its files are locked.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use contracts::catalogue::{FactEntry, ServiceEntry};
+use contracts::contract::never_null;
+use contracts::description::{EventDescription, ServiceDescription};
+use envelope::EventType;
+use serde_json::Value;
+
+use super::catalogue::is_published;
+use super::plan::{Plan, pretty};
+use super::sample;
+use crate::base::outcome::Failure;
+use crate::commands::contracts::compatible;
+use crate::project::Project;
+use crate::project::contracts::folder::hash;
+
+/// The newest schema of each published major.
+pub(super) type Schemas = BTreeMap<EventType, Value>;
+/// Hashes by path below `schemas/`.
+type Lock = BTreeMap<String, String>;
+
+const LOCK: &str = "lock.json";
+
+pub(super) fn plan(
+    plan: &mut Plan,
+    project: &Project,
+    services: &[ServiceDescription],
+    entries: &[ServiceEntry],
+) -> anyhow::Result<()> {
+    let root = project.contracts.join("schemas");
+    let before: Lock = plan.json(&root.join(LOCK))?.unwrap_or_default();
+    let mut lock = before.clone();
+    for event in services.iter().flat_map(|service| &service.events) {
+        let event_type = &event.entry.event_type;
+        check_revision(plan, &root, &before, event)?;
+        schema(plan, &root, &before, event)?;
+        first_sample(plan, &root, &before, event)?;
+        if entries.iter().any(|entry| is_published(entry, &event_type.fact())) {
+            for path in plan.files_below(&root.join(folder(event_type)))? {
+                let bytes = plan.bytes(&path)?.unwrap_or_default();
+                lock.entry(name_below(&root, &path)).or_insert_with(|| hash(&bytes));
+            }
+        }
+    }
+    if lock == before { Ok(()) } else { plan.set_json(root.join(LOCK), &lock) }
+}
+
+/// Removes the schemas and samples of `<domain>.<event>`, and their hashes.
+pub(super) fn discard(plan: &mut Plan, project: &Project, event: &str) -> anyhow::Result<()> {
+    let root = project.contracts.join("schemas");
+    let is_name = format!("{event}.v1").parse::<EventType>().is_ok();
+    if !is_name || !root.join(event).is_dir() {
+        let place = root.display();
+        return Err(Failure::usage(format!("--redraft takes <domain>.<event>, and {place} has no folder `{event}`")));
+    }
+    plan.files_below(&root.join(event))?.into_iter().for_each(|path| plan.remove(path));
+    let mut lock: Lock = plan.json(&root.join(LOCK))?.unwrap_or_default();
+    lock.retain(|name, _| !Path::new(name).starts_with(event));
+    plan.set_json(root.join(LOCK), &lock)
+}
+
+/// The schemas that the catalogue names, hand-written ones included.
+pub(super) fn published(plan: &Plan, project: &Project, entries: &[ServiceEntry]) -> anyhow::Result<Schemas> {
+    let mut schemas = Schemas::new();
+    for event in entries.iter().flat_map(|entry| &entry.facts) {
+        let path = project.contracts.join("schemas").join(file(&event.event_type, event.revision));
+        schemas.extend(read(plan, &path)?.map(|schema| (event.event_type.clone(), schema)));
+    }
+    Ok(schemas)
+}
+
+fn folder(event_type: &EventType) -> String {
+    format!("{}/v{}", event_type.fact(), event_type.major)
+}
+
+fn file(event_type: &EventType, revision: u16) -> String {
+    format!("{}/r{revision}.schema.json", folder(event_type))
+}
+
+fn name_below(root: &Path, path: &Path) -> String {
+    path.strip_prefix(root).unwrap_or(path).to_string_lossy().into_owned()
+}
+
+fn read(plan: &Plan, path: &Path) -> anyhow::Result<Option<Value>> {
+    let mut schema: Option<Value> = plan.json(path)?;
+    schema.iter_mut().for_each(never_null);
+    Ok(schema)
+}
+
+/// A revision follows the released ones without a gap and is compatible with them. Once locked, it could not be corrected.
+fn check_revision(plan: &Plan, root: &Path, lock: &Lock, event: &EventDescription) -> anyhow::Result<()> {
+    let FactEntry { event_type, revision, .. } = &event.entry;
+    let newest = (1..u16::MAX).take_while(|revision| root_has(plan, root, event_type, *revision)).last().unwrap_or(0);
+    anyhow::ensure!(
+        *revision <= newest + 1,
+        "{event_type} has no revision {} before revision {revision}: set `revision = {}`",
+        newest + 1,
+        newest + 1
+    );
+    anyhow::ensure!(
+        *revision >= newest || !lock.contains_key(&file(event_type, newest)),
+        "revision {newest} of {event_type} is released, and the code is at revision {revision}: set `revision = {newest}`"
+    );
+    let previous = file(event_type, revision.saturating_sub(1));
+    if let Some(previous) = read(plan, &root.join(&previous))?.filter(|_| lock.contains_key(&previous)) {
+        let problems = compatible::problems(&previous, &event.schema);
+        anyhow::ensure!(problems.is_empty(), "{}", incompatible(event_type, &problems));
+    }
+    Ok(())
+}
+
+fn root_has(plan: &Plan, root: &Path, event_type: &EventType, revision: u16) -> bool {
+    plan.bytes(&root.join(file(event_type, revision))).is_ok_and(|bytes| bytes.is_some())
+}
+
+fn schema(plan: &mut Plan, root: &Path, lock: &Lock, event: &EventDescription) -> anyhow::Result<()> {
+    let FactEntry { event_type, revision, .. } = &event.entry;
+    let name = file(event_type, *revision);
+    let written = read(plan, &root.join(&name))?;
+    if written.as_ref() == Some(&event.schema) {
+        return Ok(());
+    }
+    let bytes = pretty(&event.schema)?;
+    if lock.get(&name).is_some_and(|released| *released != hash(&bytes)) {
+        let problems = written.map(|written| compatible::problems(&written, &event.schema)).unwrap_or_default();
+        anyhow::ensure!(problems.is_empty(), "{}", incompatible(event_type, &problems));
+        anyhow::bail!(
+            "the code of {event_type} differs from its released schema {name}: set `revision = {}` in its `#[event(...)]`. {}",
+            revision.saturating_add(1),
+            redraft(event_type)
+        );
+    }
+    plan.set(root.join(name), bytes);
+    Ok(())
+}
+
+fn incompatible(event_type: &EventType, problems: &[String]) -> String {
+    format!(
+        "{event_type} is released, and this change would break its subscribers: {}. Undo it, or set `major = {}` with an \
+         `upcast(...)` in its `#[event(...)]`. {}",
+        problems.join("; "),
+        event_type.major + 1,
+        redraft(event_type)
+    )
+}
+
+fn redraft(event_type: &EventType) -> String {
+    format!("If the event was never deployed, `meshctl sync --redraft {}` starts it anew.", event_type.fact())
+}
+
+/// Writes `samples/first.json` for a major without samples, and again while it is a draft that its schema has outgrown.
+fn first_sample(plan: &mut Plan, root: &Path, lock: &Lock, event: &EventDescription) -> anyhow::Result<()> {
+    let samples: PathBuf = root.join(folder(&event.entry.event_type)).join("samples");
+    let first = samples.join(sample::FIRST);
+    let needed = match plan.json::<Value>(&first)? {
+        Some(body) => !lock.contains_key(&name_below(root, &first)) && !sample::fits(&event.schema, &body),
+        None => plan.files_below(&samples)?.is_empty(),
+    };
+    if !needed {
+        return Ok(());
+    }
+    let body = sample::of(&event.schema);
+    anyhow::ensure!(
+        sample::fits(&event.schema, &body),
+        "no sample of {} can be made from its schema: write a valid body into {}",
+        event.entry.event_type,
+        first.display()
+    );
+    plan.set_json(first, &body)
+}

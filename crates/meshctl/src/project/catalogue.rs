@@ -1,0 +1,78 @@
+//! The catalogue to work on: who says what, who reacts to what, and what is expected after what.
+//!
+//! The files are those of `events/README.md`, so that contracts which are kept in another repository, in whatever language,
+//! are read the same way as ours.
+
+use std::path::{Path, PathBuf};
+
+use contracts::catalogue::{FactEntry, ServiceEntry};
+use contracts::flow::Flow;
+
+use crate::base::json::{json_files, read_json};
+use crate::base::outcome::Failure;
+use crate::project::shop;
+
+/// The file with the flows, beside the folder `catalogue`.
+pub(crate) const FLOWS: &str = "flows.json";
+
+/// Services and flows.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Catalogue {
+    /// One entry for each service.
+    pub services: Vec<ServiceEntry>,
+    /// The kinds of flows.
+    pub flows: Vec<Flow>,
+}
+
+impl Catalogue {
+    /// The catalogue of the shop, which is built into this program.
+    ///
+    /// # Errors
+    /// When one of its files is no entry.
+    pub fn built_in() -> anyhow::Result<Self> {
+        shop::contracts()?.catalogue()
+    }
+
+    /// Reads these folders together; the built-in catalogue when there is none.
+    ///
+    /// # Errors
+    /// A usage error when a folder or a file in it cannot be used.
+    pub fn load(folders: &[PathBuf]) -> anyhow::Result<Self> {
+        if folders.is_empty() {
+            return Self::built_in();
+        }
+        let mut all = Self::default();
+        for folder in folders {
+            let one = Self::read(folder)?;
+            all.services.extend(one.services);
+            all.flows.extend(one.flows);
+        }
+        Ok(all)
+    }
+
+    /// Reads one folder: the one with the services' files, or the one that has it under the name `catalogue`.
+    ///
+    /// # Errors
+    /// As [`Catalogue::load`].
+    pub fn read(folder: &Path) -> anyhow::Result<Self> {
+        let inner = folder.join("catalogue");
+        let entries = if inner.is_dir() { inner } else { folder.to_owned() };
+        let mut services = Vec::new();
+        for path in json_files(&entries)? {
+            if path.file_name().is_some_and(|name| name != FLOWS) {
+                services.push(read_json(&path)?);
+            }
+        }
+        if services.is_empty() {
+            return Err(Failure::usage(format!("there is no <service>.json in {}", entries.display())));
+        }
+        let beside = [entries.join(FLOWS), entries.join("..").join(FLOWS)];
+        let flows = beside.iter().find(|path| path.is_file()).map(|path| read_json(path)).transpose()?;
+        Ok(Self { services, flows: flows.unwrap_or_default() })
+    }
+
+    /// The declaration of an event, `<domain>.<event>`, in any of its major versions.
+    pub(crate) fn event(&self, name: &str) -> Option<&FactEntry> {
+        self.services.iter().flat_map(|entry| &entry.facts).find(|event| event.event_type.fact() == name)
+    }
+}

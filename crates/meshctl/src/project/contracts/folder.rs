@@ -1,0 +1,195 @@
+//! A folder of contracts, as `events/README.md` lays it out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+use super::files::ContractFiles;
+use crate::base::json;
+use crate::base::outcome::Failure;
+use crate::project::catalogue::Catalogue;
+
+/// The file with the hashes of everything that was released.
+const LOCK: &str = "lock.json";
+
+/// What a folder holds.
+#[derive(Debug, Clone)]
+pub struct ContractFolder {
+    /// Where it is.
+    pub path: PathBuf,
+    /// Every revision of every schema.
+    pub schemas: Vec<SchemaFile>,
+    /// Every sample body.
+    pub samples: Vec<SampleFile>,
+    /// Who says what; empty when the folder has schemas only.
+    pub catalogue: Catalogue,
+    /// What each service reads of a fact: service, type, schema.
+    pub needs: Vec<(String, String, Value)>,
+    /// Files below `schemas` that are no part of the layout.
+    pub strays: Vec<String>,
+    /// By path below `schemas`, the hash of the file.
+    pub hashes: BTreeMap<String, String>,
+    /// The same as it was when the file was released.
+    pub locked: BTreeMap<String, String>,
+}
+
+/// One revision of a schema.
+#[derive(Debug, Clone)]
+pub struct SchemaFile {
+    /// `<domain>.<fact>`.
+    pub fact: String,
+    /// The version of its meaning.
+    pub major: u16,
+    /// Additive edits of it.
+    pub revision: u16,
+    /// Path below `schemas`.
+    pub name: String,
+    /// The schema, in which an optional member is of its type and not also null.
+    pub schema: Value,
+}
+
+/// One body as a publisher sends it.
+#[derive(Debug, Clone)]
+pub struct SampleFile {
+    /// `<domain>.<fact>`.
+    pub fact: String,
+    /// The version that it is of.
+    pub major: u16,
+    /// Path below `schemas`.
+    pub name: String,
+    /// The bytes.
+    pub body: Vec<u8>,
+}
+
+/// What a path below `schemas` stands for.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Place<'a> {
+    /// `<domain>.<fact>/v<major>/r<revision>.schema.json`
+    Schema(&'a str, u16, u16),
+    /// `<domain>.<fact>/v<major>/samples/<name>.json`
+    Sample(&'a str, u16),
+}
+
+impl ContractFolder {
+    /// Reads a folder.
+    ///
+    /// # Errors
+    /// A usage error when it is not there, or a file in it is not JSON.
+    pub fn read(path: &Path) -> anyhow::Result<Self> {
+        Self::of(&ContractFiles::named(path)?)
+    }
+
+    pub(crate) fn of(files: &ContractFiles) -> anyhow::Result<Self> {
+        let catalogue = files.catalogue()?;
+        let mut folder = Self {
+            path: files.path.clone(),
+            schemas: Vec::new(),
+            samples: Vec::new(),
+            needs: needs(files, &catalogue)?,
+            catalogue,
+            strays: Vec::new(),
+            hashes: BTreeMap::new(),
+            locked: files.json(&format!("schemas/{LOCK}"))?.unwrap_or_default(),
+        };
+        for (name, bytes) in files.below("schemas").filter(|(name, _)| *name != LOCK) {
+            folder.take(files, name, bytes)?;
+        }
+        folder.schemas.sort_by(|a, b| (&a.fact, a.major, a.revision).cmp(&(&b.fact, b.major, b.revision)));
+        Ok(folder)
+    }
+
+    fn take(&mut self, files: &ContractFiles, name: &str, bytes: &[u8]) -> anyhow::Result<()> {
+        let body = json::plain(bytes).into_owned();
+        // A released file is not edited by being saved with a byte order mark, or checked out with other line ends.
+        let clean = hash(String::from_utf8_lossy(&body).replace("\r\n", "\n").as_bytes());
+        let is_as_released = self.locked.get(name) == Some(&clean);
+        self.hashes.insert(name.to_owned(), if is_as_released { clean } else { hash(bytes) });
+        match place(name) {
+            Some(Place::Schema(fact, major, revision)) => {
+                let (fact, schema) = (fact.to_owned(), read_schema(files, &format!("schemas/{name}"))?);
+                self.schemas.push(SchemaFile { fact, major, revision, name: name.to_owned(), schema });
+            }
+            Some(Place::Sample(fact, major)) => {
+                self.samples.push(SampleFile { fact: fact.to_owned(), major, name: name.to_owned(), body });
+            }
+            None => self.strays.push(name.to_owned()),
+        }
+        Ok(())
+    }
+
+    /// The facts with their majors, each once.
+    pub fn facts(&self) -> BTreeSet<(&str, u16)> {
+        self.schemas.iter().map(|schema| (schema.fact.as_str(), schema.major)).collect()
+    }
+
+    /// All revisions of one major, oldest first.
+    pub fn revisions(&self, fact: &str, major: u16) -> Vec<&SchemaFile> {
+        self.schemas.iter().filter(|schema| schema.fact == fact && schema.major == major).collect()
+    }
+
+    /// The newest revision of one major.
+    pub fn newest(&self, fact: &str, major: u16) -> Option<&SchemaFile> {
+        self.revisions(fact, major).pop()
+    }
+
+    /// Enters files into the lock that are not in it; returns their names.
+    ///
+    /// # Errors
+    /// When the lock cannot be written.
+    pub fn enter_new_files(&self) -> anyhow::Result<Vec<String>> {
+        let mut locked = self.locked.clone();
+        let mut entered = Vec::new();
+        for (name, hash) in &self.hashes {
+            if !locked.contains_key(name) {
+                locked.insert(name.clone(), hash.clone());
+                entered.push(name.clone());
+            }
+        }
+        let text = format!("{}\n", serde_json::to_string_pretty(&locked)?);
+        fs::write(self.path.join("schemas").join(LOCK), text)?;
+        Ok(entered)
+    }
+}
+
+/// Reads a path below `schemas`.
+pub(crate) fn place(name: &str) -> Option<Place<'_>> {
+    let mut parts = name.split('/');
+    let (fact, major) = (parts.next()?, number(parts.next()?, "v", "")?);
+    fact.split_once('.').filter(|(domain, fact)| envelope::is_token(domain) && envelope::is_token(fact))?;
+    match (parts.next()?, parts.next(), parts.next()) {
+        ("samples", Some(sample), None) if sample.ends_with(".json") => Some(Place::Sample(fact, major)),
+        (schema, None, None) => Some(Place::Schema(fact, major, number(schema, "r", ".schema.json")?)),
+        _ => None,
+    }
+}
+
+fn number(text: &str, before: &str, after: &str) -> Option<u16> {
+    let digits = text.strip_prefix(before)?.strip_suffix(after)?;
+    digits.parse().ok().filter(|number: &u16| *number > 0 && *digits == number.to_string())
+}
+
+/// A file as the lock knows it.
+pub(crate) fn hash(bytes: &[u8]) -> String {
+    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn needs(files: &ContractFiles, catalogue: &Catalogue) -> anyhow::Result<Vec<(String, String, Value)>> {
+    let mut needs = Vec::new();
+    for entry in &catalogue.services {
+        for (event_type, file) in &entry.needs {
+            needs.push((entry.service.clone(), event_type.clone(), read_schema(files, file)?));
+        }
+    }
+    Ok(needs)
+}
+
+/// "Optional" is written in several ways, and is one thing to every rule.
+fn read_schema(files: &ContractFiles, name: &str) -> anyhow::Result<Value> {
+    let missing = || Failure::usage(format!("there is no file {}", files.path.join(name).display()));
+    let mut schema: Value = files.json(name)?.ok_or_else(missing)?;
+    contracts::contract::never_null(&mut schema);
+    Ok(schema)
+}

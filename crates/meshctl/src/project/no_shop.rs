@@ -1,0 +1,31 @@
+//! What stands in for the shop in a build without the feature `shop`: there is no last resort.
+
+use serde_json::Value;
+
+use crate::base::outcome::Failure;
+use crate::project::contracts::files::ContractFiles;
+use crate::project::nats::Declaration;
+use crate::project::{FILE, Project};
+
+pub(crate) fn project() -> anyhow::Result<Project> {
+    Err(no_project())
+}
+
+pub(crate) fn contracts() -> anyhow::Result<ContractFiles> {
+    Err(no_project())
+}
+
+pub(crate) fn declaration() -> anyhow::Result<Declaration> {
+    Err(no_project())
+}
+
+pub(crate) fn summary(_: &Value) -> Option<String> {
+    None
+}
+
+fn no_project() -> anyhow::Error {
+    Failure::usage(format!(
+        "there is no {FILE} here or above, and this meshctl was built without the shop: name a project with --project, or \
+         make one with `meshctl init`"
+    ))
+}

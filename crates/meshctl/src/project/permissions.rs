@@ -1,0 +1,122 @@
+//! The least that each user needs, derived from the catalogue.
+//!
+//! A service may publish its own facts, look whether the stream still holds them, pull from and acknowledge on its own
+//! durable, wake its own replicas, use its own buckets and answer requests. It may not create a consumer, read another's, or
+//! say another's fact. The operator reads everything and
+//! administers JetStream, and may not say a fact at all.
+//!
+//! NATS checks no reply subject, so the server itself can be made to publish where a user may not: `docs/security.md` says what
+//! follows from that.
+
+use contracts::catalogue::ServiceEntry;
+use nats_rules::Api;
+
+use crate::project::nats::{Permissions, Rule, User, Users};
+
+/// The user of the command line.
+pub const OPERATOR: &str = "operator";
+
+/// The users of a mesh of these services on the stream `stream`. A bucket belongs to the service that ends its name,
+/// `inbox_<service>` for instance.
+pub fn users(services: &[ServiceEntry], stream: &str, buckets: &[String]) -> Users {
+    let service = |entry: &ServiceEntry| {
+        let suffix = format!("_{}", entry.service);
+        service(entry, stream, buckets.iter().filter(|bucket| bucket.ends_with(&suffix)))
+    };
+    let mut users: Vec<User> = services.iter().map(service).collect();
+    users.sort_by(|a, b| a.name.cmp(&b.name));
+    users.push(operator());
+    Users { users }
+}
+
+/// Lets the users do the same in a JetStream domain, from a leaf node. A server of the domain itself checks the plain subjects.
+pub fn extend_to_domain(users: &mut Users, domain: &Api) {
+    for allow in users.users.iter_mut().map(|user| &mut user.permissions.publish.allow) {
+        let routed = allow.iter().map(|subject| domain.route(subject.clone()));
+        let routed: Vec<String> = routed.filter(|subject| !allow.contains(subject)).collect();
+        allow.extend(routed);
+    }
+}
+
+/// The subjects that a service hears, one for each fact and major that reaches it, sorted.
+pub fn filters(entry: &ServiceEntry) -> Vec<String> {
+    let mut subjects: Vec<String> =
+        entry.reactions.iter().flat_map(|reaction| reaction.types().map(|heard| format!("evt.{heard}.*"))).collect();
+    subjects.sort();
+    subjects.dedup();
+    subjects
+}
+
+/// The prefix of a user's replies. With the shared default anybody could read them, pulled facts included.
+pub fn inbox_prefix(user: &str) -> String {
+    format!("_INBOX_{user}")
+}
+
+fn service<'a>(entry: &ServiceEntry, stream: &str, buckets: impl Iterator<Item = &'a String>) -> User {
+    let name = &entry.service;
+    let buckets: Vec<String> = buckets.flat_map(|bucket| of_bucket(bucket)).collect();
+    let speaks = !entry.facts.is_empty();
+    // What hears and has no bucket remembers in a database, where its outbox is too: empty, and listened to all the same.
+    let has_outbox = speaks || (!entry.reactions.is_empty() && buckets.is_empty());
+    let mut publish = Vec::new();
+    if speaks {
+        publish.push(format!("evt.{name}.>"));
+    }
+    if !entry.facts.is_empty() || !entry.reactions.is_empty() {
+        // By its creation time the relay tells whether it still is the stream that it published to; by its age the janitor
+        // tells how long a settled fact may come again.
+        publish.push(format!("$JS.API.STREAM.INFO.{stream}"));
+    }
+    if !entry.facts.is_empty() {
+        // Whether a fact is still where the stream said it was. `nats/README.md` says why it is this and nothing less.
+        publish.push(format!("$JS.API.STREAM.MSG.GET.{stream}"));
+    }
+    publish.extend(buckets);
+    if !entry.reactions.is_empty() {
+        publish.push(format!("$JS.API.CONSUMER.INFO.{stream}.{name}"));
+        publish.push(format!("$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}"));
+        // For a replica that stops, so that the next one does not wait where the durable gives its messages to one at a time.
+        publish.push(format!("$JS.API.CONSUMER.UNPIN.{stream}.{name}"));
+        publish.push(format!("$JS.ACK.{stream}.{name}.>"));
+        // The longer form of the same, which a server may be told to use (`js_ack_fc_v2`).
+        publish.push(format!("$JS.ACK.*.*.{stream}.{name}.>"));
+    }
+    let mut subscribe = vec![format!("{}.>", inbox_prefix(name))];
+    if has_outbox {
+        publish.push(format!("mesh.wake.{name}"));
+        subscribe.push(format!("mesh.wake.{name}"));
+    }
+    publish.push(format!("mesh.ops.{name}"));
+    publish.push(format!("mesh.ops.{name}.events"));
+    // Control requests are answered to the operator's inboxes: its own, and the default of other tools.
+    publish.push(format!("{}.>", inbox_prefix(OPERATOR)));
+    publish.push("_INBOX.>".to_owned());
+    subscribe.push(format!("mesh.ctl.{name}.>"));
+    subscribe.push("$SRV.>".to_owned());
+    user(name, publish, subscribe)
+}
+
+/// To look at a bucket, read its entries from the leader, and write them. Neither to change nor to purge it.
+fn of_bucket(bucket: &str) -> [String; 3] {
+    let api = |verb| format!("$JS.API.STREAM.{verb}.KV_{bucket}");
+    [api("INFO"), api("MSG.GET"), format!("$KV.{bucket}.>")]
+}
+
+fn operator() -> User {
+    // To acknowledge what consumers of its own deliver, and to take the pieces of a backup or hand them back. Who administers
+    // consumers and streams could pass over facts, or replace them, without it, too.
+    let publish = ["$JS.API.>", "$JS.ACK.>", "$JS.FC.>", "$JS.SNAPSHOT.>", "$SRV.>", "mesh.ctl.>"];
+    // Everything, the client's usual inbox included, so that any tool works with these credentials as it comes.
+    user(OPERATOR, publish.map(str::to_owned).into(), vec![">".to_owned()])
+}
+
+fn user(name: &str, publish: Vec<String>, subscribe: Vec<String>) -> User {
+    // It would allow any subject that a received message names for its reply, and a service can send itself such a message.
+    let allow_responses = false;
+    let permissions =
+        Permissions { publish: Rule { allow: publish }, subscribe: Rule { allow: subscribe }, allow_responses };
+    User { name: name.to_owned(), inbox_prefix: inbox_prefix(name), permissions }
+}
+
+#[cfg(test)]
+mod tests;

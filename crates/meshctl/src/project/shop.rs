@@ -1,0 +1,97 @@
+//! All that the commands for any project know of the shop: its declarations, which are built into the program as the last
+//! resort, and how its events read best.
+
+mod load;
+pub mod services;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use include_dir::{Dir, File, include_dir};
+use serde_json::Value;
+
+use crate::base::json;
+use crate::project::contracts::files::ContractFiles;
+use crate::project::nats::{Config, Declaration, STREAM_FILE, Users};
+pub(crate) use load::load as project;
+
+static NATS: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../nats");
+static CONTRACTS: [(&str, Dir<'_>); 3] = [
+    ("catalogue", include_dir!("$CARGO_MANIFEST_DIR/../../events/catalogue")),
+    ("needs", include_dir!("$CARGO_MANIFEST_DIR/../../events/needs")),
+    ("schemas", include_dir!("$CARGO_MANIFEST_DIR/../../events/schemas")),
+];
+const FLOWS: &[u8] = include_bytes!("../../../../events/flows.json");
+const PERSONAL: &[u8] = include_bytes!("../../../../events/personal.json");
+
+/// `events/`.
+pub(crate) fn contracts() -> anyhow::Result<ContractFiles> {
+    let mut files =
+        BTreeMap::from([("flows.json".to_owned(), FLOWS.to_vec()), ("personal.json".to_owned(), PERSONAL.to_vec())]);
+    for (name, folder) in &CONTRACTS {
+        let below = files_below(folder).into_iter();
+        files.extend(below.map(|file| (format!("{name}/{}", file.path().display()), file.contents().to_vec())));
+    }
+    Ok(ContractFiles {
+        name: "shop".to_owned(),
+        title: "The shop's facts".to_owned(),
+        path: "(built in)".into(),
+        files,
+    })
+}
+
+/// `nats/`.
+pub(crate) fn declaration() -> anyhow::Result<Declaration> {
+    let file = |name: &str| NATS.get_file(name).map(File::contents).unwrap_or_default();
+    let by_name = |folder: &str| -> anyhow::Result<BTreeMap<String, Config>> {
+        let files = NATS.get_dir(folder).map(files_below).unwrap_or_default().into_iter();
+        let name = |file: &File<'_>| file.path().file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        files.map(|file| Ok((name(file), json::parse(file.contents(), file.path())?))).collect()
+    };
+    Ok(Declaration {
+        stream: json::parse(file(STREAM_FILE), STREAM_FILE.as_ref())?,
+        side_streams: by_name("streams")?,
+        consumers: by_name("consumers")?,
+        buckets: by_name("buckets")?,
+        users: json::parse::<Users>(file("users.json"), "users.json".as_ref())?.users,
+    })
+}
+
+/// `events/` and `nats/`, by their paths in a checkout.
+pub(crate) fn files() -> anyhow::Result<BTreeMap<PathBuf, Vec<u8>>> {
+    let events = contracts()?.files.into_iter().map(|(path, content)| (Path::new("events").join(path), content));
+    let nats =
+        files_below(&NATS).into_iter().map(|file| (Path::new("nats").join(file.path()), file.contents().to_vec()));
+    Ok(events.chain(nats).collect())
+}
+
+fn files_below<'a>(folder: &'a Dir<'a>) -> Vec<&'a File<'a>> {
+    let files = folder.files().filter(|file| file.path().extension().is_some_and(|extension| extension == "json"));
+    files.chain(folder.dirs().flat_map(files_below)).collect()
+}
+
+/// An order line or a shortage in a few words; nothing for any other value.
+pub(crate) fn summary(item: &Value) -> Option<String> {
+    let sku = item["sku"].as_str()?;
+    if let Some(quantity) = item["quantity"].as_i64() {
+        return Some(format!("{quantity} x {sku}"));
+    }
+    let requested = item["requested"].as_i64()?;
+    // The first major version has what was available, the second what was missing.
+    let available = item["available"].as_i64().or_else(|| requested.checked_sub(item["missing"].as_i64()?))?;
+    Some(format!("{available} of {requested} {sku}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_built_in_is_what_the_checkout_declares() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        assert_eq!(declaration().unwrap(), Declaration::load(&root.join("nats")).unwrap());
+        let (built_in, read) = (contracts().unwrap(), ContractFiles::read("shop", &root.join("events")).unwrap());
+        assert_eq!(built_in.files.keys().collect::<Vec<_>>(), read.files.keys().collect::<Vec<_>>());
+        assert!(built_in.files == read.files && built_in.title == read.title);
+    }
+}

@@ -1,0 +1,28 @@
+//! The shop as a project, for `dev` and `demo` in a folder that has none.
+
+use std::path::PathBuf;
+
+use super::services;
+use crate::project::shop;
+use crate::project::source::{self, Source};
+use crate::project::{FILE, Project};
+
+const MESH_TOML: &[u8] = include_bytes!("../../../../../mesh.toml");
+
+/// The checkout's shop for a program that was built there, so that changes to its code show; else the one that is built in.
+pub(crate) fn load() -> anyhow::Result<Project> {
+    if let Some(checkout) = checkout() {
+        return Project::load(&checkout);
+    }
+    let mut files = shop::files()?;
+    files.insert(PathBuf::from(FILE), MESH_TOML.to_vec());
+    let mut project = Project::load(&testkit::install::files("shop", &files)?)?;
+    services::without_cargo(&mut project.services)?;
+    Ok(project)
+}
+
+fn checkout() -> Option<PathBuf> {
+    let Ok(Source::Checkout(checkout)) = source::installed() else { return None };
+    let is_built_there = std::env::current_exe().is_ok_and(|own| own.starts_with(&checkout));
+    (is_built_there || !services::is_host()).then_some(checkout)
+}
