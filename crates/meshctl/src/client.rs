@@ -12,3 +12,6 @@ pub mod services;
 pub mod shop;
 pub mod state_dir;
 pub mod target;
+
+/// The stream that carries all events.
+pub(crate) const STREAM: &str = "EVT";

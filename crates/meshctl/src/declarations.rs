@@ -20,8 +20,8 @@ pub(crate) use sources::{Contracts, Sources};
 pub(crate) use submission::Submission;
 
 use crate::base::output::say;
+use crate::client::STREAM;
 use crate::client::broker::Broker;
-use crate::commands::flows::read::STREAM;
 use crate::project::catalogue::Catalogue;
 use crate::project::contracts::files::ContractFiles;
 use crate::project::permissions;

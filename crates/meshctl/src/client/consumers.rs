@@ -66,6 +66,15 @@ impl Listed {
     }
 }
 
+/// The server's information on each consumer of the stream, ephemeral ones included. Consumers whose server is unavailable
+/// are left out.
+///
+/// # Errors
+/// When the request fails.
+pub async fn list(broker: &Broker, stream: &str) -> anyhow::Result<Vec<Value>> {
+    Ok(Listed::read(broker, stream).await?.found)
+}
+
 #[cfg(test)]
 mod tests {
     use std::path::Path;

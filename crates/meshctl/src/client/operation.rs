@@ -1,6 +1,5 @@
 //! What a service does for an operator over a while: asked for once, followed until it ends.
 
-mod look;
 mod order;
 mod work;
 

@@ -17,12 +17,9 @@ use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::say;
 use crate::client::broker::{Broker, RequestError};
 use crate::client::control;
-use crate::commands::streams;
+use crate::client::{STREAM, consumers};
 use crate::project::nats::Declaration;
 pub use asked::{Asked, Missing};
-
-/// The stream of the facts.
-const STREAM: &str = "EVT";
 
 /// Where every service that is built with the services framework of NATS tells what it answers.
 const INFO: &str = "$SRV.INFO";
@@ -77,7 +74,7 @@ async fn by_name(broker: &Broker, services: &BTreeSet<String>) -> Vec<Info> {
 async fn consumers(broker: &Broker) -> anyhow::Result<Vec<Value>> {
     let stream = broker.api(&format!("STREAM.INFO.{STREAM}"), &json!({})).await;
     stream.map_err(|error| error.during(format!("cannot look at the stream {STREAM}")))?;
-    streams::consumers(broker, STREAM).await
+    consumers::list(broker, STREAM).await
 }
 
 /// The consumers that were listed, none when there is no stream; nothing when JetStream cannot say.

@@ -28,6 +28,7 @@ use uuid::Uuid;
 
 use crate::base::clock;
 use crate::base::outcome::Outcome;
+pub use crate::base::output::duration;
 use crate::base::output::{Format, say};
 use crate::client::broker::Broker;
 use crate::client::target::Target;
@@ -38,7 +39,6 @@ use crate::project::permissions::OPERATOR;
 use cause::Why;
 use kinds::Kinds;
 use name::FlowName;
-pub use text::duration;
 use timeline::Timeline;
 
 /// What to do with flows.

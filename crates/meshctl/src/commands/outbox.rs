@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::base::outcome::Outcome;
+use crate::base::output::seconds;
 use crate::base::output::{Escaped, Format};
 use crate::client::broker::Broker;
 use crate::client::services;
 use crate::client::target::Target;
-use crate::commands::flows::duration;
 use crate::project::permissions::OPERATOR;
 
 /// What to do with outboxes.
@@ -155,12 +155,6 @@ impl fmt::Display for Outbox {
         }
         Ok(())
     }
-}
-
-/// Seconds in the unit that a person would choose.
-pub(crate) fn seconds(seconds: f64) -> String {
-    // Ages are far below 2^53 milliseconds, where a float counts exactly.
-    duration((seconds * 1_000.0).round() as i64)
 }
 
 #[cfg(test)]

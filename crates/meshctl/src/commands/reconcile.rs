@@ -9,11 +9,11 @@ use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::base::outcome::{Failure, Outcome, first_of};
+use crate::base::output::seconds;
 use crate::base::output::{Escaped, Format, say};
 use crate::client::broker::Broker;
 use crate::client::target::Target;
 use crate::client::{control, services};
-use crate::commands::outbox::seconds;
 use crate::project::permissions::OPERATOR;
 
 /// The pause between two looks at a comparison that is under way.

@@ -31,6 +31,7 @@ use crate::base::outcome::Outcome;
 use crate::base::output::Format;
 use crate::client::broker::{Broker, RequestError};
 use crate::client::consumers::Listed;
+pub use crate::client::consumers::list as consumers;
 use crate::client::target::Target;
 use crate::declarations::Sources;
 use crate::project::Project;
@@ -204,14 +205,6 @@ async fn live_stream(broker: &Broker, name: &str) -> anyhow::Result<Option<Confi
         Err(error) if error.is_not_found() => Ok(None),
         Err(error) => Err(error.during(format!("cannot look at the stream {name}"))),
     }
-}
-
-/// What the server knows about each consumer of the stream, ephemeral ones included. Without those whose server is away.
-///
-/// # Errors
-/// When it cannot be asked.
-pub async fn consumers(broker: &Broker, stream: &str) -> anyhow::Result<Vec<Value>> {
-    Ok(Listed::read(broker, stream).await?.found)
 }
 
 impl fmt::Display for Applied {

@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::Submission;
-use crate::commands::streams::AssetKind;
-use crate::project::nats::{Config, Declaration};
+use crate::project::nats::{AssetKind, Config, Declaration};
 
 /// What one owner applied last.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -3,14 +3,13 @@
 //! The files are those of `events/README.md`, so that contracts which are kept in another repository, in whatever language,
 //! are read the same way as ours.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use contracts::catalogue::{FactEntry, ServiceEntry};
 use contracts::flow::Flow;
 
 use crate::base::json::{json_files, read_json};
 use crate::base::outcome::Failure;
-use crate::project::shop;
 
 /// The file with the flows, beside the folder `catalogue`.
 pub(crate) const FLOWS: &str = "flows.json";
@@ -25,31 +24,6 @@ pub struct Catalogue {
 }
 
 impl Catalogue {
-    /// The catalogue of the shop, which is built into this program.
-    ///
-    /// # Errors
-    /// When one of its files is no entry.
-    pub fn built_in() -> anyhow::Result<Self> {
-        shop::contracts()?.catalogue()
-    }
-
-    /// Reads these folders together; the built-in catalogue when there is none.
-    ///
-    /// # Errors
-    /// A usage error when a folder or a file in it cannot be used.
-    pub fn load(folders: &[PathBuf]) -> anyhow::Result<Self> {
-        if folders.is_empty() {
-            return Self::built_in();
-        }
-        let mut all = Self::default();
-        for folder in folders {
-            let one = Self::read(folder)?;
-            all.services.extend(one.services);
-            all.flows.extend(one.flows);
-        }
-        Ok(all)
-    }
-
     /// Reads one folder: the one with the services' files, or the one that has it under the name `catalogue`.
     ///
     /// # Errors

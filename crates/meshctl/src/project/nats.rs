@@ -3,6 +3,7 @@
 pub(crate) mod folder;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -151,6 +152,28 @@ fn join(all: &mut BTreeMap<String, Config>, more: BTreeMap<String, Config>, dire
     }
     all.extend(more);
     Ok(())
+}
+
+/// What JetStream keeps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AssetKind {
+    /// A log of facts.
+    Stream,
+    /// Entries by key, the last of each.
+    Bucket,
+    /// A durable position in the log.
+    Consumer,
+}
+
+impl fmt::Display for AssetKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Stream => "stream",
+            Self::Bucket => "bucket",
+            Self::Consumer => "consumer",
+        })
+    }
 }
 
 #[cfg(test)]

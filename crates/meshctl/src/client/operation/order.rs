@@ -1,14 +1,19 @@
-//! How an operation is asked for.
+//! Previews an operation and starts it. Every service is previewed before any starts, and one that fails holds up no other.
+
+use std::collections::BTreeMap;
 
 use clap::Args;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::Operation;
+use super::{Operation, Work};
 use crate::base::clock;
+use crate::base::outcome::Outcome;
 use crate::base::output::say;
 use crate::client::broker::{Broker, RequestError};
 use crate::client::control;
+use crate::client::services::{Asked, Missing};
 
 /// The code of what there is not.
 const NOT_FOUND: u64 = 404;
@@ -32,11 +37,48 @@ pub struct Order {
 }
 
 impl Order {
+    /// Asks each service what it would do; `missing` are those that are left out already. One that has begun this operation
+    /// before has its operation taken as it is. One that cannot say is left out as well. How those are asked again is said.
+    ///
+    /// # Errors
+    /// When nobody can say. Of one service that is asked alone, with what it refuses.
+    pub async fn look<P: DeserializeOwned>(
+        &self,
+        broker: &Broker,
+        verb: &str,
+        questions: BTreeMap<String, Value>,
+        missing: Missing,
+    ) -> anyhow::Result<(Asked<P>, Work)> {
+        let is_alone = questions.len() == 1 && missing.is_nothing();
+        let (mut asked, mut work) = (Asked::without(missing), Work::default());
+        for (service, question) in questions {
+            let told = match self.earlier(broker, &service).await {
+                Ok(Some(earlier)) => {
+                    work.add(Ok(earlier));
+                    continue;
+                }
+                Ok(None) => control::ask_for(broker, &service, verb, &question).await,
+                Err(error) => Err(error),
+            };
+            match told {
+                Err(error) if is_alone => return Err(error.during(format!("cannot ask {service} what it would do"))),
+                told => asked.take(service, told),
+            }
+        }
+        for (service, why) in asked.missing.by_name() {
+            say(format_args!("going on without {service}: {why}; ask it again alone, with `--service {service}`"));
+        }
+        if asked.answered.is_empty() && work.is_nothing() {
+            asked.missing.ended(Outcome::No)?;
+        }
+        Ok((asked, work))
+    }
+
     /// The operation of this id, when it was asked for before.
     ///
     /// # Errors
     /// When the service does not answer.
-    pub(super) async fn earlier(&self, broker: &Broker, service: &str) -> Result<Option<Operation>, RequestError> {
+    async fn earlier(&self, broker: &Broker, service: &str) -> Result<Option<Operation>, RequestError> {
         let Some(operation_id) = self.operation_id else { return Ok(None) };
         match control::ask_for(broker, service, "operation.show", &json!({ "operation_id": operation_id })).await {
             Ok(operation) => Ok(Some(operation)),

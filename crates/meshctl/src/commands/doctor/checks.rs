@@ -6,8 +6,9 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Check, Finding, State};
+use crate::base::output::seconds;
 use crate::client::broker::RequestError;
-use crate::commands::outbox::{Outbox, seconds};
+use crate::commands::outbox::Outbox;
 use crate::commands::streams::{Action, Plan, Verdict};
 
 /// The oldest server that has what the mesh uses: atomic batches with deduplication, consumer reset.

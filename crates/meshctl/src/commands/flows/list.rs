@@ -12,11 +12,11 @@ use super::kinds::Kinds;
 use super::progress::Expected;
 use super::scan::{self, Scanned, Since};
 use super::state::FlowState;
-use super::text::duration;
 use super::timeline::Timeline;
 use crate::base::clock;
 use crate::base::outcome::Outcome;
 use crate::base::output::Format;
+use crate::base::output::duration;
 use crate::client::broker::Broker;
 
 /// Flows on one page unless it is said otherwise.

@@ -19,7 +19,7 @@ use crate::base::output::Progress;
 use crate::client::broker::Broker;
 
 /// The one stream that carries all facts.
-pub const STREAM: &str = "EVT";
+pub const STREAM: &str = crate::client::STREAM;
 
 /// How far the clock that made an id may be ahead of the server's.
 const CLOCK_OFFSET: Duration = Duration::from_secs(3_600);

@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::read::STREAM;
 use crate::client::broker::Broker;
+use crate::client::consumers;
 use crate::client::services;
-use crate::commands::streams;
 
 /// How long a subscriber that answers no control requests has to show that it pulls.
 const PULLS_WITHIN: Duration = Duration::from_secs(1);
@@ -25,7 +25,7 @@ pub(super) struct Stopped {
 
 /// The services with a backlog that do not answer or, if they never do, do not pull.
 pub(super) async fn find(broker: &Broker) -> anyhow::Result<Vec<Stopped>> {
-    let mut behind = streams::consumers(broker, STREAM).await?;
+    let mut behind = consumers::list(broker, STREAM).await?;
     behind.retain(|info| info["config"]["durable_name"].is_string() && backlog(info) > 0);
     if behind.is_empty() {
         return Ok(Vec::new());
@@ -35,7 +35,7 @@ pub(super) async fn find(broker: &Broker) -> anyhow::Result<Vec<Stopped>> {
     let mut later = Vec::new();
     if behind.iter().any(is_idle) {
         tokio::time::sleep(PULLS_WITHIN).await;
-        later = streams::consumers(broker, STREAM).await?;
+        later = consumers::list(broker, STREAM).await?;
     }
     let stands_still = |info: &Value| {
         let same = |part: &str, again: &Value| again[part]["consumer_seq"] == info[part]["consumer_seq"];

@@ -16,12 +16,12 @@ use super::kinds::Kinds;
 use super::scan::{self, Scanned, Since};
 use super::state::FlowState;
 use super::stopped::{self, Stopped};
-use super::text::duration;
 use super::timeline::Timeline;
 use super::uncovered::{self, Uncovered, is_uncovered};
 use crate::base::clock;
 use crate::base::outcome::Outcome;
 use crate::base::output::Format;
+use crate::base::output::duration;
 use crate::client::broker::Broker;
 use crate::declarations::Declarations;
 

@@ -5,7 +5,7 @@ use std::fmt;
 use super::fact::spoken;
 use super::progress::Expected;
 use super::timeline::{Timeline, TimelineFact};
-use crate::base::output::Escaped;
+use crate::base::output::{Escaped, duration};
 
 /// A fact that was stored this much later than it happened is worth a remark: its outbox was held up.
 const HELD_UP_MS: i64 = 1_000;
@@ -104,16 +104,6 @@ fn owed(expected: &Expected) -> String {
     };
     let (owner, what) = (&expected.owner, join(&expected.expect, " or "));
     format!("{owner} owes {what}, because of {}; {due}", join(&expected.because_of, " and "))
-}
-
-/// Milliseconds in the unit that a person would choose.
-pub fn duration(millis: i64) -> String {
-    match millis.unsigned_abs() {
-        0..10_000 => format!("{millis} ms"),
-        10_000..120_000 => format!("{}.{} s", millis / 1_000, millis.unsigned_abs() % 1_000 / 100),
-        120_000..7_200_000 => format!("{} min {} s", millis / 60_000, millis.unsigned_abs() % 60_000 / 1_000),
-        _ => format!("{} h {} min", millis / 3_600_000, millis.unsigned_abs() % 3_600_000 / 60_000),
-    }
 }
 
 fn plural(count: usize, word: &str) -> String {

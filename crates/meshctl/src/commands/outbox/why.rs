@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
-use super::seconds;
 use crate::base::outcome::Outcome;
+use crate::base::output::seconds;
 use crate::base::output::{Escaped, Format};
 use crate::client::broker::Broker;
 use crate::client::services;

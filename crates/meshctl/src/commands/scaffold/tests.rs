@@ -10,13 +10,31 @@ use super::manifest::{self, Origin};
 use super::source_file::{add_call, add_item};
 use super::*;
 use crate::base::outcome::Failure;
-use crate::cli::Cli;
+
+/// The part of the command line that is tested here.
+#[derive(Parser)]
+struct Line {
+    #[command(flatten)]
+    selection: Selection,
+    #[command(subcommand)]
+    command: Scaffold,
+}
+
+#[derive(Subcommand)]
+enum Scaffold {
+    Init(Init),
+    New(New),
+}
 
 async fn meshctl(line: &str, folder: &Path) -> anyhow::Result<Outcome> {
     let checkout = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
     let folder = folder.to_str().unwrap();
     let last = if line == "init" { [folder, "--mesh", checkout] } else { ["--project", folder, "--no-sync"] };
-    Cli::try_parse_from(["meshctl"].into_iter().chain(line.split(' ')).chain(last))?.run().await
+    let Line { selection, command } = Line::try_parse_from(["meshctl"].into_iter().chain(line.split(' ')).chain(last))?;
+    match command {
+        Scaffold::Init(init) => init.run(Format::Text),
+        Scaffold::New(new) => new.run(&selection, Format::Text).await,
+    }
 }
 
 fn files(folder: &Path) -> BTreeMap<PathBuf, String> {

@@ -13,11 +13,11 @@ use clap::Args;
 use tokio::time::Instant;
 
 use crate::base::outcome::{Failure, Outcome};
+use crate::base::output::duration;
 use crate::base::output::{Format, Live, say};
 use crate::client::broker::Broker;
 use crate::client::selection::Selection;
 use crate::client::shop::Shop;
-use crate::commands::flows::duration;
 use crate::project::permissions::OPERATOR;
 use goods::Goods;
 use mix::Mix;

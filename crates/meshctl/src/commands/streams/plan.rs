@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::rules::{self, Verdict};
 use super::{compare, fields, requirements};
 use crate::base::output::Escaped;
+pub use crate::project::nats::AssetKind;
 use crate::project::nats::{Config, Declaration};
 
 /// What is on the server.
@@ -46,18 +47,6 @@ pub struct AssetPlan {
     /// Field by field: what an update changes, and what is refused or worth a note.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<FieldChange>,
-}
-
-/// What JetStream keeps.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum AssetKind {
-    /// A log of facts.
-    Stream,
-    /// Entries by key, the last of each.
-    Bucket,
-    /// A durable position in the log.
-    Consumer,
 }
 
 /// What is to be done.
@@ -209,16 +198,6 @@ impl fmt::Display for Plan {
             writeln!(f, "consumer {name}: not declared; left alone")?;
         }
         Ok(())
-    }
-}
-
-impl fmt::Display for AssetKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Stream => "stream",
-            Self::Bucket => "bucket",
-            Self::Consumer => "consumer",
-        })
     }
 }
 

@@ -18,7 +18,7 @@ impl fmt::Display for Cause {
         match self {
             Self::NotPublished { event_type, waiting_seconds, error, given_up } => {
                 let how = if *given_up { "given up by the relay" } else { "not published yet" };
-                write!(f, "{event_type} is {how}, for {}", crate::commands::outbox::seconds(*waiting_seconds))?;
+                write!(f, "{event_type} is {how}, for {}", crate::base::output::seconds(*waiting_seconds))?;
                 error.iter().try_for_each(|error| write!(f, ": {}", Escaped(error)))
             }
             Self::NotReached { subscriber, pending: Some(pending) } => {

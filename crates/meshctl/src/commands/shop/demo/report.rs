@@ -131,7 +131,6 @@ mod tests {
 
     use super::super::scenario::ALL;
     use super::*;
-    use crate::commands::demo::Played;
 
     fn order(status: &str, reason: Option<&str>) -> Order {
         let order = json!({ "order_id": Uuid::nil(), "status": status, "cancel_reason": reason });
@@ -167,7 +166,7 @@ mod tests {
         let [confirmed, ..] = ALL;
         let wrong = Ended::new(&confirmed, order("pending", None), None, Moved { charged: 0, reserved: 0, mails: 0 });
         let report = Report { orders: vec![wrong] };
-        assert!(!report.all_right());
+        assert!(!report.has_no_problems());
         let text = report.to_string();
         assert!(text.contains("WRONG: it is pending, not confirmed") && text.ends_with("0 of 1 orders ended right."));
     }

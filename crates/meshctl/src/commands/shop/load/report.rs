@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::mix::Kind;
 use super::send::Sent;
 use super::watch::{Facts, Seen};
-use crate::commands::flows::duration;
+use crate::base::output::duration;
 
 /// Orders that are named of those that ended wrong.
 const NAMED: usize = 20;

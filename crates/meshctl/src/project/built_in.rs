@@ -1,0 +1,33 @@
+//! The fallback to the shop's catalogue. It is here because the shop's files are themselves read with [`Catalogue`].
+
+use std::path::PathBuf;
+
+use super::catalogue::Catalogue;
+use super::shop;
+
+impl Catalogue {
+    /// The catalogue of the shop, which is built into this program.
+    ///
+    /// # Errors
+    /// When one of its files is no entry.
+    pub fn built_in() -> anyhow::Result<Self> {
+        shop::contracts()?.catalogue()
+    }
+
+    /// Reads these folders together; the built-in catalogue when there is none.
+    ///
+    /// # Errors
+    /// A usage error when a folder or a file in it cannot be used.
+    pub fn load(folders: &[PathBuf]) -> anyhow::Result<Self> {
+        if folders.is_empty() {
+            return Self::built_in();
+        }
+        let mut all = Self::default();
+        for folder in folders {
+            let one = Self::read(folder)?;
+            all.services.extend(one.services);
+            all.flows.extend(one.flows);
+        }
+        Ok(all)
+    }
+}
