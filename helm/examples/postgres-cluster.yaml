@@ -19,7 +19,7 @@ spec:
       # What values-service-production.yaml may open, a rollout included, and 20 for people: `docs/operate.md` has the sum.
       max_connections: "220"
       shared_buffers: 512MB
-    # A commit is on two servers before anybody is told of it.
+    # A commit is on two servers before it is acknowledged.
     synchronous:
       method: any
       number: 1

@@ -4,7 +4,7 @@ nats:
   existingSecret: operator-nats
 provisioning:
   streamReplicas: 3
-  # 16 of the 20 GiB that each server of values-nats-official.yaml has. Beyond them facts wait in their outboxes.
+  # 16 of each server's 20 GiB in values-nats-official.yaml. Beyond that, events wait in their outboxes.
   maxBytes: 17179869184
   consumers:
     loyalty:

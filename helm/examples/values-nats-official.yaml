@@ -1,24 +1,24 @@
-# For the official chart of NATS (https://nats-io.github.io/k8s/helm/charts, 2.x): a cluster of three that keeps what it
-# acknowledges and admits the users of the mesh alone, in a namespace that enforces the standard `restricted`.
+# For the official NATS chart (https://nats-io.github.io/k8s/helm/charts, 2.x): a cluster of three that syncs before it acknowledges, admits
+# only the mesh's users, and meets the `restricted` standard.
 #
-# They were read against version 2.14.2 of that chart. Our tests hold them to what the mesh needs and do not render the chart: look at
-# what `helm template` makes of them before you take another version.
+# Written against version 2.14.2 of that chart. Our tests check these values but do not render the chart, so review the output of `helm
+# template` before you use another version.
 config:
   cluster:
     enabled: true
     replicas: 3
-    # Who joins the cluster as a server reads and says everything, whatever the users are. So servers show each other a certificate.
+    # A server that joins the cluster can read and publish anything, so routes require a certificate.
     tls:
       enabled: true
       secretName: nats-routes
       dir: /etc/nats-certs/cluster
       merge:
-        # It is its own authority. Without this line those of the system would do.
+        # The certificate is its own CA. Without this line, the system's CAs would be trusted.
         ca_file: /etc/nats-certs/cluster/tls.crt
   jetstream:
     enabled: true
     merge:
-      # What is acknowledged is on the disk.
+      # Sync every write before acknowledging it.
       sync_interval: always
     fileStore:
       # The rest is for the file system and the logs of Raft: a server whose disk was full stores nothing until it is restarted.
@@ -32,7 +32,7 @@ config:
     $include: ../mesh-users/users.conf
 container:
   merge:
-    # The chart asks for nothing, and such pods are the first that a node evicts.
+    # The chart requests no resources, and such pods are evicted first.
     resources:
       requests:
         cpu: 500m
@@ -75,7 +75,7 @@ promExporter:
 statefulSet:
   merge:
     spec:
-      # The next server goes when this one has had time to catch up and to be found by clients.
+      # Give each server time to catch up and be found by clients before the next is replaced.
       minReadySeconds: 30
 podTemplate:
   merge:

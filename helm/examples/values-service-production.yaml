@@ -25,7 +25,7 @@ autoscaling:
     durable: orders
 networkPolicy:
   enabled: true
-  # Who may place orders: what authenticates your customers. Without it every pod of the namespace may.
+  # The gateway that authenticates your customers. Without this, every pod of the namespace may place orders.
   httpFrom:
     - namespaceSelector:
         matchLabels:

@@ -1,6 +1,6 @@
-# The shop on servers that are there: watched, and open to those alone who are named. Each service has a Secret with its credentials of
-# NATS, one with the address of its database, and one with that of the role that owns the tables. The databases are those of
-# postgres-cluster.yaml. It needs the Prometheus operator, and a network that enforces policies.
+# The shop on existing servers, with monitoring and network policies. Each service has three Secrets: its NATS credentials, its database
+# URL, and the URL of the tables' owner. The databases are those of postgres-cluster.yaml. It needs the Prometheus operator, and a network
+# that enforces policies.
 global:
   nats:
     url: nats://nats.nats.svc:4222
@@ -9,7 +9,7 @@ mesh:
     existingSecret: operator-nats
   provisioning:
     streamReplicas: 3
-    # 16 of the 20 GiB that each server of values-nats-official.yaml has. Beyond them facts wait in their outboxes.
+    # 16 of each server's 20 GiB in values-nats-official.yaml. Beyond that, events wait in their outboxes.
     maxBytes: 17179869184
     # Notifications is installed as well.
     without: []
@@ -18,7 +18,7 @@ mesh:
   dashboards:
     enabled: true
   metrics:
-    # Here for everything that is watched: whether it is, and the labels by which Prometheus finds what it reads.
+    # Shared by everything that is monitored: the switch, and the labels that Prometheus selects by.
     prometheusRule: &watched
       enabled: true
       labels:
@@ -35,7 +35,7 @@ orders:
       caSecret: orders-db-ca
   networkPolicy:
     enabled: true
-    # What authenticates your customers.
+    # The gateway that authenticates your customers.
     httpFrom:
       - namespaceSelector:
           matchLabels:
@@ -59,14 +59,14 @@ payments:
       caSecret: payments-db-ca
   networkPolicy:
     enabled: true
-    # Who has taken the money: a deposit is money.
+    # The back office only: a deposit creates money.
     httpFrom:
       - podSelector:
           matchLabels:
             app.kubernetes.io/name: back-office
     metricsFrom: *prometheus
   metrics: *metrics
-  # A policy knows no paths. This keeps everybody else who is let in, Prometheus too, from deposits.
+  # A policy opens the whole port. The token keeps other peers, such as Prometheus, from making deposits.
   extraEnv:
     - name: PAYMENTS_API_TOKEN
       valueFrom:
@@ -85,14 +85,14 @@ inventory:
       caSecret: inventory-db-ca
   networkPolicy:
     enabled: true
-    # Who has counted the goods.
+    # The warehouse.
     httpFrom:
       - podSelector:
           matchLabels:
             app.kubernetes.io/name: warehouse
     metricsFrom: *prometheus
   metrics: *metrics
-  # A policy knows no paths. This keeps everybody else who is let in, Prometheus too, from changing the stock.
+  # A policy opens the whole port. The token keeps other peers, such as Prometheus, from changing the stock.
   extraEnv:
     - name: INVENTORY_API_TOKEN
       valueFrom:
@@ -105,7 +105,7 @@ notifications:
     existingSecret: notifications-nats
   networkPolicy:
     enabled: true
-    # It answers with metrics alone.
+    # It serves only metrics.
     httpFrom: *prometheus
     # The port of the mail server: 465 for smtps://, 587 for smtp://, unless the address says another one.
     extraEgress:

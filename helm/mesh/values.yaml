@@ -1,22 +1,21 @@
-# -- Values of a chart that this one is a part of: `imageRegistry`, `imagePullSecrets`, `nats.url`, `devStack.enabled`.
-# `devStack.enabled: true` brings one NATS server and one PostgreSQL server for a trial; everything in them is lost with
-# their volumes, and nobody has to prove who he is.
+# -- Values shared with a parent chart: `imageRegistry`, `imagePullSecrets`, `nats.url`, `devStack.enabled`. The last adds one NATS and one
+# PostgreSQL server for a trial, without authentication or backups.
 global: {}
 # -- Name of the chart in labels and object names.
 nameOverride: ""
-# -- Full name of the objects, in place of one made of the release and the chart.
+# -- Full name of the objects. Defaults to one built from the release and the chart.
 fullnameOverride: ""
 
 image:
-  # -- Registry of the image. `global.imageRegistry` when it is empty.
+  # -- Image registry. Defaults to `global.imageRegistry`.
   registry: ""
-  # -- Name of the image of `meshctl`.
+  # -- Image name of `meshctl`.
   repository: event-mesh/meshctl
-  # -- Tag of the image. The chart's `appVersion` when it is empty.
+  # -- Image tag. Defaults to the chart's `appVersion`.
   tag: ""
-  # -- Digest of the image, `sha256:` and 64 digits. It wins over the tag.
+  # -- Image digest, `sha256:` and 64 hex digits. Overrides the tag.
   digest: ""
-  # -- When the image is pulled.
+  # -- Image pull policy.
   pullPolicy: IfNotPresent
 # -- Secrets for pulling the image, as `- name: NAME`.
 imagePullSecrets: []
@@ -29,7 +28,7 @@ nats:
   # -- Key of that Secret.
   credsKey: nats.creds
   tls:
-    # -- Secret with the certificate of the authority that signed the server's. Without it, those that the image brings are trusted.
+    # -- Secret with the CA certificate of the servers. Defaults to the image's public CAs.
     caSecret: ""
     # -- Key of that Secret.
     caKey: ca.crt
@@ -41,45 +40,42 @@ nats:
     keyKey: tls.key
 
 authorization:
-  # -- Public nkeys by user, `orders: [U..]` for instance, as `meshctl nats keys` prints them. With any, a ConfigMap whose name
-  # ends with `-users` holds `users.conf`: the part of the NATS server's configuration with the permissions of
-  # `nats/users.json`. A user has two keys while it goes from one to the other.
+  # -- Public nkeys by user, such as `orders: [U..]`, as `meshctl nats keys` prints them. If set, a ConfigMap named `…-users` holds
+  # `users.conf`, the NATS server's users with the permissions of `nats/users.json`. A user has two keys during a rotation.
   publicKeys: {}
-  # -- Users of teams beside those of the shop, as `meshctl nats permissions --catalogue` prints them.
+  # -- Teams' users in addition to the shop's, as `meshctl nats permissions --catalogue` prints them.
   users: []
-  # -- Namespace of that ConfigMap: that of the NATS server. That of the release when it is empty.
+  # -- Namespace of that ConfigMap, which must be the NATS server's. Defaults to the release's.
   namespace: ""
 
 provisioning:
-  # -- Who makes NATS what is declared: a `job` with every install and upgrade, the controller NACK by custom resources (`nack`),
-  # or nobody (`none`).
+  # -- How the declarations are applied: by a `job` on every install and upgrade, by NACK's custom resources (`nack`), or not at all
+  # (`none`).
   mode: job
-  # -- For `nack`: the resource `Account` by which the controller connects. As the controller itself does when it is empty.
+  # -- For `nack`: the `Account` resource to connect with. Defaults to the controller's own connection.
   nackAccount: ""
-  # -- Replicas of stream and buckets in a cluster: 1, 3 or 5. As declared in `nats/` when it is not set. A stream that has more keeps
-  # them.
+  # -- Replicas of the stream and buckets: 1, 3 or 5. Defaults to `nats/`. A stream that has more keeps them.
   streamReplicas: null
-  # -- Days that the stream keeps facts. As declared in `nats/` when it is not set. The inboxes in `nats/buckets/` remember for at least
-  # twice as long then; one in `buckets` has to say so itself, in `max_age`.
+  # -- Days that the stream keeps events. Defaults to `nats/`. The inboxes in `nats/buckets/` then keep entries at least twice as long; one
+  # in `buckets` must set its own `max_age`.
   maxAgeDays: null
-  # -- Bytes that the stream may hold; beyond them it refuses what is new. As declared in `nats/` when it is not set. The Job refuses a
-  # limit that the stream has nearly reached, and one that is taken away.
+  # -- Size limit of the stream in bytes, beyond which it refuses events. Defaults to `nats/`. The Job refuses to remove a limit, or to set
+  # one that is nearly reached.
   maxBytes: null
   # -- Bytes that each bucket without a `max_bytes` of its own may hold, for a NATS account that requires a limit of every stream.
   bucketMaxBytes: null
-  # -- Whether the consumers and buckets of the shop's services are wanted.
+  # -- Whether to create the consumers and buckets of the shop's services.
   shop: true
-  # -- Services of the shop that are not installed, `notifications` for instance: their consumers and buckets are not made. What is
-  # there already stays.
+  # -- Shop services that are not installed, such as `notifications`. Their consumers and buckets are not created; existing ones stay.
   without: []
-  # -- Durable consumers of teams by the name of the service, in the words of the JetStream API. What is left out is as in
-  # `nats/consumers/`; `filter_subjects` is required.
+  # -- Teams' durable consumers by service name, in the JetStream API's format. `filter_subjects` is required; other fields default to those
+  # in `nats/consumers/`.
   consumers: {}
-  # -- Buckets of services without a database by name, in the words of the JetStream API, as in `nats/buckets/`.
+  # -- Buckets of services without a database by name, in the format of `nats/buckets/`.
   buckets: {}
-  # -- Pods that the Job may make after the first, each later than the one before. Their logs stay.
+  # -- Retries of the Job, with backoff. The logs of failed pods are kept.
   backoffLimit: 8
-  # -- Seconds that the Job may take: NATS may come up long after it.
+  # -- Deadline of the Job in seconds. NATS may start long after it.
   deadlineSeconds: 3600
   # -- Annotations of the Job.
   annotations: {}
@@ -92,63 +88,63 @@ provisioning:
       memory: 128Mi
 
 dashboards:
-  # -- Whether a ConfigMap for each Grafana dashboard is made.
+  # -- Whether to create a ConfigMap for each Grafana dashboard.
   enabled: false
-  # -- Namespace of the ConfigMaps. That of the release when it is empty.
+  # -- Their namespace. Defaults to the release's.
   namespace: ""
   # -- Labels by which Grafana's sidecar finds them.
   labels:
     grafana_dashboard: "1"
-  # -- Annotations of them, the folder for instance.
+  # -- Their annotations, such as the folder.
   annotations: {}
 
 metrics:
   prometheusRule:
-    # -- Whether the Prometheus operator is given the alerts about the whole mesh.
+    # -- Whether to create a PrometheusRule with the mesh-wide alerts.
     enabled: false
-    # -- Namespace of the PrometheusRule. That of the release when it is empty.
+    # -- Its namespace. Defaults to the release's.
     namespace: ""
     # -- Labels by which Prometheus selects it.
     labels: {}
-    # -- Annotations of it.
+    # -- Its annotations.
     annotations: {}
-    # -- Alerts that are left out, by name.
+    # -- Names of alerts to omit.
     excludeRules: []
     # -- Labels of every alert.
     additionalLabels: {}
-    # -- Namespaces whose services are this mesh. That of the release when it is empty. Alerts carry the release's.
+    # -- Namespaces of this mesh's services. Defaults to the release's, which is also the one that alerts carry.
     servicesIn: []
-    # -- Folder of the runbooks, as an address that whoever is woken can open.
+    # -- Base URL of the runbooks, which the person on call can open.
     runbookUrl: docs/runbooks
 
 networkPolicy:
-  # -- Whether the pods that speak to NATS may reach it and nothing else. Where a namespace denies everything, they need this.
+  # -- Whether to limit the chart's NATS clients to NATS and DNS. A default-deny namespace needs this.
   enabled: false
   dns:
-    # -- Where names are resolved.
+    # -- DNS peers.
     to:
       - namespaceSelector:
           matchLabels:
             kubernetes.io/metadata.name: kube-system
-    # -- Ports on which the pods there answer. Policies are applied behind the Service, whose own port does not count: OpenShift has 5353.
+    # -- Ports of the DNS pods, not of their Service: OpenShift uses 5353.
     ports: [53]
   nats:
-    # -- Where NATS is. Anywhere when it is empty.
+    # -- NATS peers. If empty, any.
     to: []
     # -- Its port.
     port: 4222
 
 serviceAccount:
-  # -- Whether the pods get an account of their own.
+  # -- Whether to create a ServiceAccount.
   create: true
-  # -- Name of the account; that of an existing one when none is created.
+  # -- Name of the ServiceAccount, or of an existing one if none is created.
   name: ""
   # -- Annotations of the account.
   annotations: {}
   # -- Whether pods get a token for the Kubernetes API. No program of the mesh uses one.
   automount: false
 
-# -- Security of the pods. Set a key to null to leave it out, `runAsUser` on OpenShift for instance.
+# -- Pod security context. Set a key to null to omit it, such as `runAsUser` on OpenShift.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -157,7 +153,7 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
-# -- Security of the containers.
+# -- Container security context.
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -168,27 +164,27 @@ securityContext:
 podAnnotations: {}
 # -- Labels of all pods, that of `helm test` and those of `devStack` included.
 podLabels: {}
-# -- Labels of the nodes that pods may run on.
+# -- Node selector of the pods.
 nodeSelector: {}
-# -- Taints of nodes that pods put up with.
+# -- Tolerations of the pods.
 tolerations: []
 # -- Affinity of the pods.
 affinity: {}
 # -- Priority class of the pods.
 priorityClassName: ""
-# -- More objects of the release, as maps or as text that is rendered as a template.
+# -- Extra objects of the release, as maps or as template text.
 extraObjects: []
 
-# What `global.devStack.enabled` brings.
+# The servers of `global.devStack.enabled`.
 devStack:
-  # -- Databases, each with a Secret that the chart of the service finds. A service is one name.
+  # -- Services that get a database, and a Secret that their chart finds. Names added after the first install get no database.
   databases: [orders, payments, inventory]
   nats:
     # -- Image of the NATS server, 2.14 or newer.
     image: nats:2.15.1
     # -- Size of its volume. It cannot be changed later.
     storage: 2Gi
-    # -- Resources of it.
+    # -- Its resources.
     resources:
       requests:
         cpu: 100m
@@ -198,20 +194,20 @@ devStack:
   postgres:
     # -- Image of PostgreSQL, 15 or newer.
     image: postgres:18
-    # -- Number of the user that the image runs PostgreSQL as.
+    # -- User id that the image runs PostgreSQL as.
     user: 999
     # -- Size of its volume. It cannot be changed later.
     storage: 2Gi
-    # -- Resources of it.
+    # -- Its resources.
     resources:
       requests:
         cpu: 100m
         memory: 256Mi
       limits:
         memory: 1Gi
-  # -- Storage class of both volumes. The default of the cluster when it is empty.
+  # -- Storage class of both volumes. Defaults to the cluster's.
   storageClass: ""
 
 tests:
-  # -- Whether `helm test` has a pod: it compares NATS with what is declared.
+  # -- Whether `helm test` compares NATS with the declarations.
   enabled: true

@@ -1,25 +1,25 @@
-# -- Values of a chart that this one is a part of: `imageRegistry`, `imagePullSecrets`, `nats.url`, `devStack.enabled`.
+# -- Values shared with a parent chart: `imageRegistry`, `imagePullSecrets`, `nats.url`, `devStack.enabled`.
 global: {}
-# -- Name of the service in labels and object names. In a release of its own it is the release's name.
+# -- Name of the service in labels and object names. Defaults to the release's name when the chart is installed alone.
 nameOverride: ""
-# -- Full name of the objects, in place of one made of the release and the service.
+# -- Full name of the objects. Defaults to one built from the release and the service.
 fullnameOverride: ""
 
 image:
-  # -- Registry of the image. `global.imageRegistry` when it is empty.
+  # -- Image registry. Defaults to `global.imageRegistry`.
   registry: ""
-  # -- Name of the image, required. Its entry point is the program of the service.
+  # -- Image name, required. Its entry point must be the service's program.
   repository: ""
-  # -- Tag of the image. The chart's `appVersion` when it is empty.
+  # -- Image tag. Defaults to the chart's `appVersion`.
   tag: ""
-  # -- Digest of the image, `sha256:` and 64 digits. It wins over the tag.
+  # -- Image digest, `sha256:` and 64 hex digits. Overrides the tag.
   digest: ""
-  # -- When the image is pulled.
+  # -- Image pull policy.
   pullPolicy: IfNotPresent
 # -- Secrets for pulling the image, as `- name: NAME`.
 imagePullSecrets: []
 
-# -- Pods. Two when it is not set; not to be set together with autoscaling.
+# -- Number of pods, two by default. Do not set it together with autoscaling.
 replicaCount: null
 
 nats:
@@ -30,7 +30,7 @@ nats:
   # -- Key of that Secret.
   credsKey: nats.creds
   tls:
-    # -- Secret with the certificate of the authority that signed the server's. Without it, those that the image brings are trusted.
+    # -- Secret with the CA certificate of the servers. Defaults to the image's public CAs.
     caSecret: ""
     # -- Key of that Secret.
     caKey: ca.crt
@@ -44,29 +44,27 @@ nats:
 database:
   # -- Whether the service has a database. `notifications` has none.
   enabled: true
-  # -- Secret with the address of the database. That of CloudNativePG, `<cluster>-app`, fits as it is.
+  # -- Secret with the database URL. CloudNativePG's `<cluster>-app` works unchanged.
   existingSecret: ""
   # -- Key that holds postgres://user:password@host:port/name, user and password percent-encoded.
   urlKey: uri
   migration:
-    # -- Secret with the address of the role that owns the tables, or of the server behind a pooler. For `migrate` alone.
+    # -- Secret with the URL that only `migrate` uses: that of the tables' owner, or one that bypasses a pooler.
     existingSecret: ""
     # -- Key of that Secret.
     urlKey: uri
-    # -- Secret with the client certificate of that role, under the keys of `database.tls`. That of `database.tls.clientSecret` when it is
-    # empty.
+    # -- Secret with that role's client certificate, under the keys of `database.tls`. Defaults to `database.tls.clientSecret`.
     clientSecret: ""
   relay:
-    # -- Secret with the address of the server itself, when the other address is a pooler's. For the relay alone, which needs
-    # settings of its sessions.
+    # -- Secret with a URL that bypasses the pooler, for the relay, which needs session settings.
     existingSecret: ""
     # -- Key of that Secret.
     urlKey: uri
   tls:
-    # -- How much of TLS is asked for where the address does not say: `disable`, `prefer`, `require`, `verify-ca` or `verify-full`.
-    # With `caSecret`, `require` and no mode are `verify-ca`.
+    # -- `sslmode`, unless the URL sets it: `disable`, `prefer`, `require`, `verify-ca` or `verify-full`. With `caSecret`, `require` and an
+    # empty mode mean `verify-ca`.
     mode: ""
-    # -- Secret with the certificate of the authority that signed the server's. That of CloudNativePG is `<cluster>-ca`.
+    # -- Secret with the CA certificate of the server. CloudNativePG's is `<cluster>-ca`.
     caSecret: ""
     # -- Key of that Secret.
     caKey: ca.crt
@@ -78,12 +76,13 @@ database:
     keyKey: tls.key
 
 migrations:
-  # -- Who brings the tables up to date: `initContainer` of every pod, a `hook` before install and upgrade, or nobody (`disabled`).
+  # -- How migrations run: in an `initContainer` of every pod, in a `hook` before install and upgrade, or not at all (`disabled`). The hook
+  # can use only Secrets that already exist.
   mode: initContainer
-  # -- Seconds that the hook may take, a second attempt included. Helm waits for five minutes: the Job ends before, so that its log says
-  # why. Who gives it longer gives Helm a longer `--timeout` too.
+  # -- Deadline of the hook in seconds, one retry included. It is below Helm's five minutes, so that the Job fails first and its log says
+  # why. Raise Helm's `--timeout` with it.
   hookDeadlineSeconds: 240
-  # -- Annotations of the hook's Job, beside those of Helm.
+  # -- Extra annotations of the hook's Job.
   hookAnnotations: {}
   # -- Resources of the migration.
   resources:
@@ -94,7 +93,7 @@ migrations:
       memory: 256Mi
 
 relay:
-  # -- Who publishes committed facts: every pod of the service (`inside`) or a Deployment of its own (`deployment`).
+  # -- Where the relay runs: in every pod of the service (`inside`) or in its own Deployment (`deployment`).
   mode: inside
   # -- Pods of that Deployment.
   replicaCount: 2
@@ -107,52 +106,50 @@ relay:
       memory: 256Mi
 
 config:
-  # -- IP address that the HTTP interface listens on; probes and requests have to find the pod there. `"::"` on a cluster that has IPv6
-  # alone. -> MESH_LISTEN
+  # -- IP address to listen on, which probes and requests must reach. Use `"::"` on an IPv6-only cluster. -> MESH_LISTEN
   address: 0.0.0.0
   # -- Port of the HTTP interface. -> MESH_LISTEN
   port: 8080
   # -- Seconds that work in flight may take after SIGTERM. -> MESH_DRAIN_SECONDS
   drainSeconds: 20
-  # -- Form of the log, `json` or `text`. -> MESH_LOG_FORMAT
+  # -- Log format, `json` or `text`. -> MESH_LOG_FORMAT
   logFormat: json
-  # -- What is logged, as level or target=level, separated by commas. -> MESH_LOG
+  # -- Log filter, as level or target=level, separated by commas. -> MESH_LOG
   log: ""
-  # -- Collector of traces over OTLP/HTTP, as http://host:4318. -> MESH_OTLP_ENDPOINT
+  # -- OTLP/HTTP trace collector, as http://host:4318. -> MESH_OTLP_ENDPOINT
   otlpEndpoint: ""
-  # -- Most facts handled at once by a pod. -> MESH_CONCURRENCY
+  # -- Maximum events that a pod handles concurrently. -> MESH_CONCURRENCY
   concurrency: null
-  # -- Most connections of a pod to the database; the relay has four more. -> MESH_DATABASE_CONNECTIONS_MAX
+  # -- Maximum database connections per pod; the relay has four more. -> MESH_DATABASE_CONNECTIONS_MAX
   databaseConnectionsMax: null
-  # -- Seconds that a fact of a newer version is put off before it is parked. -> MESH_NEWER_VERSION_WAIT_SECONDS
+  # -- Seconds that an event of an unknown newer version is deferred before it is parked. -> MESH_NEWER_VERSION_WAIT_SECONDS
   newerVersionWaitSeconds: null
   # -- Seconds between comparisons of the outbox with the stream. -> MESH_RECONCILE_SECONDS
   reconcileSeconds: null
-  # -- Days that published facts are kept. -> MESH_OUTBOX_SENT_RETENTION_DAYS
+  # -- Days that published events are kept for republishing. -> MESH_OUTBOX_SENT_RETENTION_DAYS
   outboxSentRetentionDays: null
-  # -- Days that settled deliveries are remembered. -> MESH_INBOX_RETENTION_DAYS
+  # -- Days that the inbox remembers handled events. -> MESH_INBOX_RETENTION_DAYS
   inboxRetentionDays: null
-  # -- Days after it has left the stream that a fact may be brought back by hand. -> MESH_REDRIVE_HORIZON_DAYS
+  # -- Days that an event can still be redriven after it has left the stream. -> MESH_REDRIVE_HORIZON_DAYS
   redriveHorizonDays: null
   # -- Days that the reply to a request with an Idempotency-Key is kept. -> MESH_IDEMPOTENCY_RETENTION_DAYS
   idempotencyRetentionDays: null
   # -- Days that discarded dead letters are kept. -> MESH_DISCARDED_RETENTION_DAYS
   discardedRetentionDays: null
 
-# -- More variables of the service, as a list of Kubernetes' `EnvVar`. Those with the prefix MESH_ are set by `config`.
+# -- Extra environment variables, as a list of `EnvVar`. Set those with the prefix MESH_ through `config`.
 extraEnv: []
 # -- ConfigMaps and Secrets whose keys become variables, as a list of `EnvFromSource`.
 extraEnvFrom: []
-# -- More volumes of the pods, those of migrations and of `helm test` included. A `hook` mounts them before anything
-# of the release is there.
+# -- Extra volumes of all pods, including migrations and `helm test`. A `hook` mounts them before the release's objects exist.
 extraVolumes: []
-# -- More mounts of the containers, `migrate` included.
+# -- Extra mounts of all containers, including `migrate`.
 extraVolumeMounts: []
-# -- More objects of the release, as maps or as text that is rendered as a template.
+# -- Extra objects of the release, as maps or as template text.
 extraObjects: []
 
 service:
-  # -- Type of the Service before the HTTP interface.
+  # -- Type of the HTTP Service.
   type: ClusterIP
   # -- Port of the Service.
   port: 80
@@ -160,9 +157,9 @@ service:
   annotations: {}
 
 serviceAccount:
-  # -- Whether the pods get an account of their own.
+  # -- Whether to create a ServiceAccount.
   create: true
-  # -- Name of the account; that of an existing one when none is created.
+  # -- Name of the ServiceAccount, or of an existing one if none is created.
   name: ""
   # -- Annotations of the account.
   annotations: {}
@@ -173,7 +170,7 @@ serviceAccount:
 podAnnotations: {}
 # -- Labels of all pods, those of migrations and of `helm test` included.
 podLabels: {}
-# -- Security of the pods. Set a key to null to leave it out, `runAsUser` on OpenShift for instance.
+# -- Pod security context. Set a key to null to omit it, such as `runAsUser` on OpenShift.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -182,7 +179,7 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
-# -- Security of the containers.
+# -- Container security context.
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -198,20 +195,20 @@ resources:
   limits:
     memory: 512Mi
 
-# -- Labels of the nodes that pods may run on.
+# -- Node selector of the pods.
 nodeSelector: {}
-# -- Taints of nodes that pods put up with.
+# -- Tolerations of the pods.
 tolerations: []
 # -- Affinity of the pods.
 affinity: {}
-# -- Spread of the pods, in place of the default: over nodes and zones where that is possible.
+# -- Topology spread constraints. The default spreads pods over nodes and zones where possible.
 topologySpreadConstraints: []
 # -- Priority class of the pods.
 priorityClassName: ""
 
-# -- Seconds from SIGTERM to SIGKILL. The drain, the pause before it and ten seconds when it is not set.
+# -- Seconds from SIGTERM to SIGKILL. Defaults to the drain, the delay before it, and ten seconds.
 terminationGracePeriodSeconds: null
-# -- Seconds before SIGTERM in which requests still arrive while the pod is taken out of the Service. Kubernetes 1.30 or newer.
+# -- Seconds to keep serving before SIGTERM, while the pod is removed from the Service. Needs Kubernetes 1.30 or newer.
 preStopSleepSeconds: 5
 # -- Seconds that a new pod must be ready before the rollout goes on.
 minReadySeconds: 5
@@ -223,18 +220,18 @@ revisionHistoryLimit: 5
 startupSeconds: 120
 
 autoscaling:
-  # -- Who decides on the number of pods: `none`, `hpa` or `keda`.
+  # -- Autoscaler: `none`, `hpa` or `keda`. Read UPGRADING.md before you enable one in a running release.
   mode: none
-  # -- Fewest pods, at least 1: deadlines, kept retries and the outbox need one when no fact arrives.
+  # -- Minimum pods, at least 1: timers, parked retries and the outbox need a pod even when no event arrives.
   minReplicas: 2
-  # -- Most pods.
+  # -- Maximum pods.
   maxReplicas: 8
-  # -- How fast pods come and go, as the `behavior` of a HorizontalPodAutoscaler.
+  # -- `behavior` of the HorizontalPodAutoscaler.
   behavior:
     scaleDown:
       stabilizationWindowSeconds: 300
   hpa:
-    # -- What the HorizontalPodAutoscaler looks at.
+    # -- Metrics of the HorizontalPodAutoscaler.
     metrics:
       - type: Resource
         resource:
@@ -245,119 +242,117 @@ autoscaling:
   keda:
     # -- Monitoring endpoint of NATS as host:port: the headless Service of a cluster, port 8222.
     monitoringEndpoint: ""
-    # -- Whether that endpoint speaks TLS.
+    # -- Whether that endpoint uses TLS.
     useHttps: false
-    # -- Account of NATS.
+    # -- NATS account.
     account: $G
-    # -- Durable consumer, as `nats/consumers/` declares it. The name of the service when it is empty.
+    # -- Durable consumer, as declared in `nats/consumers/`. Defaults to the service's name.
     durable: ""
-    # -- Facts that wait for each pod.
+    # -- Target number of pending events per pod.
     lagThreshold: 100
-    # -- Seconds between looks.
+    # -- Polling interval in seconds.
     pollingInterval: 15
-    # -- Looks that may fail before `fallbackReplicas` are taken.
+    # -- Failed polls before `fallbackReplicas` applies.
     fallbackAfter: 4
-    # -- Pods while NATS does not tell.
+    # -- Number of pods while polling fails.
     fallbackReplicas: 3
 
 podDisruptionBudget:
-  # -- Whether nodes are drained one pod at a time. Only rendered where there is more than one.
+  # -- Whether to create a PodDisruptionBudget. It is rendered only with more than one pod.
   enabled: true
-  # -- Pods that may be away at once.
+  # -- Pods that may be unavailable at once.
   maxUnavailable: 1
 
 networkPolicy:
   # -- Whether traffic is limited to what the service needs.
   enabled: false
-  # -- Who may read metrics, as a list of `NetworkPolicyPeer`. This opens the whole HTTP port to them, the
-  # HTTP interface included.
+  # -- Peers that may scrape metrics, as a list of `NetworkPolicyPeer`. This opens the whole HTTP port to them, the API included.
   metricsFrom: []
-  # -- Who may use the HTTP interface, and read metrics on the same port. Every pod of the namespace when it is empty. A separate relay
-  # has no such interface and lets in `metricsFrom` alone.
+  # -- Peers that may use the HTTP port, metrics included. If empty, every pod of the namespace may. A separate relay admits only
+  # `metricsFrom`.
   httpFrom: []
   dns:
-    # -- Where names are resolved.
+    # -- DNS peers.
     to:
       - namespaceSelector:
           matchLabels:
             kubernetes.io/metadata.name: kube-system
-    # -- Ports on which the pods there answer. Policies are applied behind the Service, whose own port does not count: OpenShift has 5353.
+    # -- Ports of the DNS pods, not of their Service: OpenShift uses 5353.
     ports: [53]
   nats:
-    # -- Where NATS is. Anywhere when it is empty.
+    # -- NATS peers. If empty, any.
     to: []
     # -- Its port.
     port: 4222
   database:
-    # -- Where the database is. Anywhere when it is empty.
+    # -- Database peers. If empty, any.
     to: []
     # -- Its port.
     port: 5432
   directDatabase:
-    # -- Where the server itself is, for `database.migration` and `database.relay`. Anywhere when it is empty.
+    # -- Peers for `database.migration` and `database.relay`, which bypass a pooler. If empty, any.
     to: []
     # -- Its port.
     port: 5432
   otlp:
-    # -- Where the collector of traces is. Anywhere when it is empty.
+    # -- Trace collector peers. If empty, any.
     to: []
     # -- Its port.
     port: 4318
-  # -- More that pods may reach, as a list of `NetworkPolicyEgressRule`.
+  # -- Extra egress rules, as a list of `NetworkPolicyEgressRule`.
   extraEgress: []
-  # -- More that may reach pods, as a list of `NetworkPolicyIngressRule`.
+  # -- Extra ingress rules, as a list of `NetworkPolicyIngressRule`.
   extraIngress: []
 
 metrics:
   serviceMonitor:
-    # -- Whether the Prometheus operator is told to read the metrics.
+    # -- Whether to create a ServiceMonitor.
     enabled: false
-    # -- Namespace of the ServiceMonitor. That of the release when it is empty.
+    # -- Its namespace. Defaults to the release's.
     namespace: ""
     # -- Labels by which Prometheus selects it.
     labels: {}
-    # -- Annotations of it.
+    # -- Its annotations.
     annotations: {}
-    # -- Time between reads.
+    # -- Scrape interval.
     interval: 30s
-    # -- Time for a read.
+    # -- Scrape timeout.
     scrapeTimeout: 10s
-    # -- Whether labels of the metrics win over those of the target.
+    # -- Whether the metrics' labels override the target's.
     honorLabels: false
     # -- Relabelings of the target.
     relabelings: []
     # -- Relabelings of the metrics.
     metricRelabelings: []
   prometheusRule:
-    # -- Whether the Prometheus operator is given the alerts of the service.
+    # -- Whether to create a PrometheusRule with the service's alerts.
     enabled: false
-    # -- Namespace of the PrometheusRule. That of the release when it is empty.
+    # -- Its namespace. Defaults to the release's.
     namespace: ""
     # -- Labels by which Prometheus selects it.
     labels: {}
-    # -- Annotations of it.
+    # -- Its annotations.
     annotations: {}
-    # -- Alerts that are left out, by name.
+    # -- Names of alerts to omit.
     excludeRules: []
     # -- Labels of every alert.
     additionalLabels: {}
-    # -- Folder of the runbooks, as an address that whoever is woken can open.
+    # -- Base URL of the runbooks, which the person on call can open.
     runbookUrl: docs/runbooks
     thresholds:
-      # -- Age in seconds of a committed fact that is not published.
+      # -- Age in seconds of the oldest unpublished event.
       outboxOldestSeconds: 60
-      # -- Facts that are committed and not published.
+      # -- Number of unpublished events.
       outboxPending: 10000
-      # -- Facts that wait for the service.
+      # -- Number of events pending for the service.
       consumerPending: 5000
-      # -- Attempts that are put off, as a share of all deliveries.
+      # -- Retries as a share of all deliveries.
       retryRatio: 0.2
-      # -- Seconds since the stream was last known to hold everything.
+      # -- Seconds since the stream was last verified.
       verifiedAgeSeconds: 3600
       # -- Age in seconds of the oldest open transaction of the database.
       transactionOldestSeconds: 900
 
 tests:
-  # -- Whether `helm test` has a pod. It runs `check`: whether the service can reach the database and NATS as who it is there, and finds
-  # its tables and its consumer as it needs them. Nothing is changed.
+  # -- Whether `helm test` runs `check`, which verifies the service's credentials, tables and consumer, and changes nothing.
   enabled: true

@@ -15,7 +15,7 @@ mesh:
   # -- Whether stream, buckets and consumers are applied by this release.
   enabled: true
   provisioning:
-    # -- Services that are not installed, so that no consumer is made for them. One that is enabled has to go from the list.
+    # -- Services that are not installed and get no consumer. Remove a service from this list when you enable it.
     without: [notifications]
 
 # The values of the chart service, for each of them.
@@ -25,7 +25,7 @@ orders:
   image:
     # -- Name of its image.
     repository: event-mesh/orders
-  # -- Its variables beside those of the runtime.
+  # -- Its extra environment variables.
   extraEnv:
     - name: ORDERS_FLOW_DEADLINE_SECONDS
       value: "3600"
@@ -51,7 +51,7 @@ notifications:
     # -- Name of its image.
     repository: event-mesh/notifications
   database:
-    # -- It has none: it remembers in buckets of NATS.
+    # -- It has no database: its state is in NATS buckets.
     enabled: false
   # -- NOTIFICATIONS_SMTP_URL, NOTIFICATIONS_FROM and NOTIFICATIONS_CUSTOMER_DOMAIN are required.
   extraEnv: []

@@ -12,7 +12,7 @@
 {{- fail (printf "%s: autoscaling.mode=keda needs autoscaling.keda.monitoringEndpoint, for instance nats-headless.nats.svc:8222" $chart) }}
 {{- end }}
 {{- if lt (int $values.autoscaling.minReplicas) 1 }}
-{{- fail (printf "%s: autoscaling.minReplicas is below 1: deadlines, kept retries and the outbox need a pod when no fact arrives" $chart) }}
+{{- fail (printf "%s: autoscaling.minReplicas is below 1: timers, parked retries and the outbox need a pod even when no event arrives" $chart) }}
 {{- end }}
 {{- if and .Chart.IsRoot (include "mesh-common.devStack" .) }}
 {{- fail (printf "%s: global.devStack.enabled brings its servers with the chart mesh, and this release has none: install the chart shop for a trial, or set nats.url and database.existingSecret" $chart) }}

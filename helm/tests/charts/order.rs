@@ -24,7 +24,7 @@ fn whoever_installs_the_mesh_learns_what_services_wait_for() {
     assert!(notes("provisioning.mode=none").contains("Nothing was applied, and services wait until it is"));
     let shop = Values::new().file("helm/examples/values-shop-production.yaml").set("mesh.enabled=false");
     let shop = helm().notes("shop", &shop).unwrap();
-    assert!(shop.contains("until a release of the chart mesh has made stream and consumers"), "{shop}");
+    assert!(shop.contains("until a release of the chart mesh has created the stream and consumers"), "{shop}");
 }
 
 /// What a step uses was made by one before it.

@@ -2,5 +2,5 @@ alert: {{ .alert }}
 expr: max(broker_connected{ {{- .select -}} }) == 0
 for: 1m
 annotations:
-  summary: No service gets an answer from NATS; facts wait in their outboxes.
+  summary: No service gets an answer from NATS; events wait in their outboxes.
   runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md

@@ -2,5 +2,5 @@ alert: {{ .alert }}
 expr: max by (task) (background_task_failing{ {{- .select -}} }) == 1
 for: 10m
 annotations:
-  summary: "Background work of {{ .name }} has failed each time for ten minutes: {{ `{{ $labels.task }}` }}."
+  summary: "Background work of {{ .name }} has failed on every run for ten minutes: {{ `{{ $labels.task }}` }}."
   runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md

@@ -2,5 +2,5 @@ alert: {{ .alert }}
 expr: min by (check) (readiness_check{ {{- .select -}} ,check!="broker"}) == 0
 for: 5m
 annotations:
-  summary: "A pod of {{ .name }} has run for five minutes without what it needs: {{ `{{ $labels.check }}` }}."
+  summary: "A pod of {{ .name }} has failed a readiness check for five minutes: {{ `{{ $labels.check }}` }}."
   runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md

@@ -2,5 +2,5 @@ alert: {{ .alert }}
 expr: max(outbox_failed_count{ {{- .select -}} }) > 0
 for: 1m
 annotations:
-  summary: The relay of {{ .name }} gave up {{ `{{ $value }}` }} facts; what follows in their keys waits.
+  summary: The relay of {{ .name }} has exhausted its retries for {{ `{{ $value }}` }} events; their keys are blocked.
   runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md

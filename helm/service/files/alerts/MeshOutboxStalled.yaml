@@ -2,5 +2,5 @@ alert: {{ .alert }}
 expr: max(outbox_oldest_pending_seconds{ {{- .select -}} }) > {{ .Values.metrics.prometheusRule.thresholds.outboxOldestSeconds }}
 for: 2m
 annotations:
-  summary: A committed fact of {{ .name }} is not published since {{ `{{ $value | humanizeDuration }}` }}.
+  summary: A committed event of {{ .name }} has been unpublished for {{ `{{ $value | humanizeDuration }}` }}.
   runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md

@@ -43,7 +43,7 @@ tests:
               severity: critical
               namespace: default
             exp_annotations:
-              summary: "No service gets an answer from NATS; facts wait in their outboxes."
+              summary: "No service gets an answer from NATS; events wait in their outboxes."
               runbook_url: docs/runbooks/MeshBrokerAwayForAll.md
   # MeshPublishesNothing
   - interval: 1m
@@ -67,5 +67,5 @@ tests:
               severity: critical
               namespace: default
             exp_annotations:
-              summary: "Facts wait in outboxes and no relay of the mesh publishes one."
+              summary: "Events wait in outboxes and no relay is publishing."
               runbook_url: docs/runbooks/MeshPublishesNothing.md

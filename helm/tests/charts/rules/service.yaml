@@ -44,7 +44,7 @@ tests:
               service: orders
               namespace: default
             exp_annotations:
-              summary: "A committed fact of orders is not published since 4m 1s."
+              summary: "A committed event of orders has been unpublished for 4m 1s."
               runbook_url: docs/runbooks/MeshOutboxStalled.md
   # MeshOutboxBacklog
   - interval: 1m
@@ -63,7 +63,7 @@ tests:
               service: orders
               namespace: default
             exp_annotations:
-              summary: "The outbox of orders holds 12k facts and grows."
+              summary: "The outbox of orders holds 12k events and is growing."
               runbook_url: docs/runbooks/MeshOutboxBacklog.md
   # MeshOutboxGivenUp
   - interval: 1m
@@ -84,7 +84,7 @@ tests:
               service: orders
               namespace: default
             exp_annotations:
-              summary: "The relay of orders gave up 2 facts; what follows in their keys waits."
+              summary: "The relay of orders has exhausted its retries for 2 events; their keys are blocked."
               runbook_url: docs/runbooks/MeshOutboxGivenUp.md
   # MeshRelayFailing
   - interval: 1m
@@ -105,7 +105,7 @@ tests:
               service: orders
               namespace: default
             exp_annotations:
-              summary: "The relay of orders publishes nothing and its attempts fail."
+              summary: "The relay of orders fails on every publish."
               runbook_url: docs/runbooks/MeshRelayFailing.md
   # MeshConsumerLagHigh
   - interval: 1m
@@ -124,7 +124,7 @@ tests:
               service: orders
               namespace: default
             exp_annotations:
-              summary: "5.001k facts wait for orders."
+              summary: "5.001k events are pending for orders."
               runbook_url: docs/runbooks/MeshConsumerLagHigh.md
   # MeshConsumerStalled
   - interval: 1m
@@ -148,7 +148,7 @@ tests:
               service: orders
               namespace: default
             exp_annotations:
-              summary: "Facts wait for orders and none is settled."
+              summary: "Events are pending for orders and none is being completed."
               runbook_url: docs/runbooks/MeshConsumerStalled.md
   # MeshRetryRateHigh
   - interval: 1m
@@ -170,7 +170,7 @@ tests:
               subscriber: confirm-order
               namespace: default
             exp_annotations:
-              summary: "30% of the deliveries to confirm-order of orders are put off."
+              summary: "30% of the deliveries to confirm-order of orders are being retried."
               runbook_url: docs/runbooks/MeshRetryRateHigh.md
   # MeshDeadLetters
   - interval: 1m
@@ -197,7 +197,7 @@ tests:
               service: orders
               namespace: default
             exp_annotations:
-              summary: "orders keeps 3 dead letters that wait for a person."
+              summary: "orders has 3 dead letters that need a person."
               runbook_url: docs/runbooks/MeshDeadLetters.md
   # MeshFlowsStuck
   - interval: 1m
@@ -235,7 +235,7 @@ tests:
               service: orders
               namespace: default
             exp_annotations:
-              summary: "The stream had lost facts of orders; they were published again."
+              summary: "The stream lost events of orders; they were republished."
               runbook_url: docs/runbooks/MeshStreamLostFacts.md
   # MeshStreamLostFacts: found before Prometheus first looked
   - interval: 1m
@@ -256,7 +256,7 @@ tests:
               service: orders
               namespace: default
             exp_annotations:
-              summary: "The stream had lost facts of orders; they were published again."
+              summary: "The stream lost events of orders; they were republished."
               runbook_url: docs/runbooks/MeshStreamLostFacts.md
   # MeshCheckFails
   - interval: 1m
@@ -280,7 +280,7 @@ tests:
               check: consumer
               namespace: default
             exp_annotations:
-              summary: "A pod of orders has run for five minutes without what it needs: consumer."
+              summary: "A pod of orders has failed a readiness check for five minutes: consumer."
               runbook_url: docs/runbooks/MeshCheckFails.md
   # MeshStreamNotVerified
   - interval: 1m
@@ -301,7 +301,7 @@ tests:
               service: orders
               namespace: default
             exp_annotations:
-              summary: "Nobody has compared the outbox of orders with the stream since 1h 0m 1s."
+              summary: "The outbox of orders has not been reconciled with the stream for 1h 0m 1s."
               runbook_url: docs/runbooks/MeshStreamNotVerified.md
   # MeshBrokerAway
   - interval: 1m
@@ -345,7 +345,7 @@ tests:
               service: orders
               namespace: default
             exp_annotations:
-              summary: "One in a hundred transactions of orders waits longer than a second for a connection."
+              summary: "The p99 wait of orders for a database connection is over a second."
               runbook_url: docs/runbooks/MeshDatabaseBusy.md
   # MeshTransactionOld
   - interval: 1m
@@ -411,7 +411,7 @@ tests:
               namespace: default
               task: janitor
             exp_annotations:
-              summary: "Background work of orders has failed each time for ten minutes: janitor."
+              summary: "Background work of orders has failed on every run for ten minutes: janitor."
               runbook_url: docs/runbooks/MeshBackgroundWorkFailing.md
   # MeshRetentionUnknown
   - interval: 1m
@@ -432,5 +432,5 @@ tests:
               service: orders
               namespace: default
             exp_annotations:
-              summary: "The stream keeps facts longer than orders remembers deliveries by its configuration."
+              summary: "The stream's retention has outgrown the configured inbox retention of orders."
               runbook_url: docs/runbooks/MeshRetentionUnknown.md
