@@ -5,17 +5,20 @@
 //! of its own either.
 
 mod escape;
+mod table;
 
 use std::fmt::Display;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::time::Duration;
 
+use indicatif::{ProgressBar, ProgressStyle};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 
 pub use escape::Escaped;
 use escape::{harmless, harmless_json};
+pub(crate) use table::table;
 
 /// How often a verb that waits looks whether anybody still reads.
 const READER_SOUGHT_EVERY: Duration = Duration::from_millis(500);
@@ -92,70 +95,46 @@ pub fn say(text: impl Display) {
     let _ = writeln!(io::stderr().lock(), "{}", harmless(&text.to_string()));
 }
 
-/// A line on standard error that changes: in place on a terminal, else one line every few seconds.
+/// A status line on standard error: redrawn in place on a terminal, else printed every few seconds.
 #[derive(Debug, Default)]
 pub struct Live {
-    shown: bool,
-    told: Option<tokio::time::Instant>,
+    bar: Option<ProgressBar>,
+    printed: Option<tokio::time::Instant>,
 }
 
 impl Live {
-    /// How often a reader that is no terminal is told.
-    const TOLD_EVERY: Duration = Duration::from_secs(5);
+    const PRINT_EVERY: Duration = Duration::from_secs(5);
 
-    /// Shows the line.
+    /// Updates the line.
     pub fn show(&mut self, text: impl Display) {
-        if io::stderr().is_terminal() {
-            let _ = write!(io::stderr().lock(), "\r\x1b[K{}", Escaped(text));
-            self.shown = true;
-        } else if self.told.is_none_or(|told| told.elapsed() >= Self::TOLD_EVERY) {
-            self.told = Some(tokio::time::Instant::now());
+        let bar = self.bar.get_or_insert_with(|| ProgressBar::no_length().with_style(style("{wide_msg}")));
+        if !bar.is_hidden() {
+            bar.set_message(Escaped(text).to_string());
+        } else if self.printed.is_none_or(|printed| printed.elapsed() >= Self::PRINT_EVERY) {
+            self.printed = Some(tokio::time::Instant::now());
             say(text);
         }
     }
 }
 
-impl Drop for Live {
-    fn drop(&mut self) {
-        if self.shown {
-            // Back to the first column, the line erased.
-            let _ = write!(io::stderr().lock(), "\r\x1b[K");
-        }
-    }
-}
-
-/// A count on standard error that is overwritten in place; silent where standard error is no terminal.
+/// A progress bar on standard error, erased when it is dropped. It is hidden unless standard error is a terminal.
 #[derive(Debug)]
-pub struct Progress {
-    what: &'static str,
-    total: u64,
-    shown: Option<u64>,
-}
+pub struct Progress(ProgressBar);
 
 impl Progress {
-    /// Progress of `what` towards `total`.
+    /// A bar labelled `what` that is full at `total`.
     pub fn new(what: &'static str, total: u64) -> Self {
-        Self { what, total, shown: None }
+        Self(ProgressBar::new(total).with_style(style("{prefix} [{bar:25}] {percent:>3} %")).with_prefix(what))
     }
 
-    /// Shows `done` when it has moved by a percent.
+    /// Moves the bar to `done`.
     pub fn at(&mut self, done: u64) {
-        let percent = (done * 100).checked_div(self.total).unwrap_or(100).min(100);
-        if self.shown != Some(percent) && io::stderr().is_terminal() {
-            let filled = usize::try_from(percent / 4).unwrap_or_default();
-            let _ = write!(io::stderr().lock(), "\r{} [{:<25}] {percent:>3} %", self.what, "#".repeat(filled));
-            self.shown = Some(percent);
-        }
+        self.0.set_position(done);
     }
 }
 
-impl Drop for Progress {
-    fn drop(&mut self) {
-        if self.shown.is_some() {
-            // Back to the first column, the line erased.
-            let _ = write!(io::stderr().lock(), "\r\x1b[K");
-        }
-    }
+fn style(template: &str) -> ProgressStyle {
+    ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()).progress_chars("# ")
 }
 
 /// Milliseconds in the unit that a person would choose.

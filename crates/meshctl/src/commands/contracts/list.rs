@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::Schemas;
 use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::{Format, say};
+use crate::base::output::{Format, say, table};
 use crate::project::contracts::folder::ContractFolder;
 
 /// A JSON document that is printed as it is.
@@ -103,11 +103,8 @@ impl fmt::Display for Document {
 
 impl fmt::Display for Rows {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let width = self.0.iter().map(|row| row.event_type.len()).max().unwrap_or_default();
-        for row in &self.0 {
-            writeln!(f, "{:<width$}  revision {}  {}", row.event_type, row.revision, row.members.join(", "))?;
-        }
-        Ok(())
+        let cells = |row: &Row| [row.event_type.clone(), format!("revision {}", row.revision), row.members.join(", ")];
+        f.write_str(&table("", self.0.iter().map(cells)))
     }
 }
 

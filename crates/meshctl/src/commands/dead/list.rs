@@ -9,7 +9,7 @@ use serde_json::json;
 use super::letter::Letter;
 use super::select::Filter;
 use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::{Escaped, Format};
+use crate::base::output::{Format, table};
 use crate::client::broker::Broker;
 use crate::client::services::{self, Asked, Missing};
 
@@ -85,13 +85,7 @@ impl fmt::Display for Letters {
             return f.write_str("no delivery was given up");
         }
         let head = ["LETTER", "STATE", "REASON", "SUBSCRIBER", "FACT", "KEY", "TRIES", "KEPT AT"].map(str::to_owned);
-        let rows: Vec<[String; 8]> = std::iter::once(head).chain(self.letters.iter().map(row)).collect();
-        let widths: [usize; 8] =
-            std::array::from_fn(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default());
-        for row in &rows {
-            let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}"));
-            writeln!(f, "{}", cells.collect::<Vec<_>>().join("  ").trim_end())?;
-        }
+        f.write_str(&table("", std::iter::once(head).chain(self.letters.iter().map(row))))?;
         for More { service, cursor } in &self.more {
             writeln!(f, "there are more of {service}: repeat this with --service {service} --cursor {cursor}")?;
         }
@@ -100,17 +94,8 @@ impl fmt::Display for Letters {
 }
 
 fn row(letter: &Letter) -> [String; 8] {
-    let text = |text: &str| Escaped(text).to_string();
-    [
-        letter.name(),
-        text(&letter.state),
-        text(&letter.reason),
-        text(&letter.subscriber),
-        text(&letter.event_type),
-        text(&letter.key),
-        letter.attempts.to_string(),
-        text(&letter.kept_at),
-    ]
+    let Letter { state, reason, subscriber, event_type, key, attempts, kept_at, .. } = letter;
+    [&letter.name(), state, reason, subscriber, event_type, key, &attempts.to_string(), kept_at].map(String::clone)
 }
 
 /// Found here, so that a cursor without a service is refused before anything is asked.
