@@ -1,4 +1,4 @@
-//! The command line as `clap` reads it.
+//! The command line, and the dispatch to its subcommands.
 
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
@@ -21,7 +21,7 @@ use crate::commands::shop::order::PlaceOrder;
 use crate::commands::sync::SyncFiles;
 use crate::commands::{contracts, dead, flows, nats, outbox, streams};
 
-/// The command line of the mesh
+/// Create, run and operate event-driven services on PostgreSQL and NATS JetStream
 #[derive(Debug, Parser)]
 #[command(name = "meshctl", version, about, after_help = EXIT_CODES, max_term_width = 100)]
 pub struct Cli {
@@ -34,66 +34,66 @@ pub struct Cli {
     verb: Verb,
 }
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Create a project: example events and services, with tests
+    /// Create a project with example events, services and tests
     Init(Init),
     /// Add a service, an event or a subscriber to the project
     New(New),
-    /// Write the schemas, the catalogue, the NATS declarations and the Helm values that follow from the code
+    /// Generate the schemas, the catalogue, the NATS declarations and the Helm values from the code
     Sync(SyncFiles),
-    /// Run the project on this machine: servers, databases and the services of mesh.toml
+    /// Run the project on this machine: NATS, PostgreSQL and the services in mesh.toml
     Dev(Dev),
-    /// Start the project, send its demo requests and print each flow; ends with 1 unless all finish
+    /// Start the project, send its demo requests and print each flow; exits 1 unless all flows finish
     Demo(Demo),
-    /// Place an order
+    /// Place an order in the example shop
     #[cfg(feature = "shop")]
     Order(PlaceOrder),
-    /// Orders at a steady rate, and how they end; ends with 1 unless each ends as it was meant
+    /// Send orders to the example shop at a steady rate; exits 1 unless each ends as expected
     #[cfg(feature = "shop")]
     Load(Load),
-    /// What happened in flows, and why they do not go on
+    /// List flows, show their timelines, and explain why they are stuck
     #[command(subcommand)]
     Flows(flows::Verb),
     /// Save flows of a running mesh to a file
     Capture(Capture),
-    /// Run captured flows again in a private sandbox, and show where they first go another way
+    /// Replay captured flows in a private sandbox, and show the first difference
     #[command(after_help = crate::commands::replay::EXIT_CODES)]
     Replay(Replay),
-    /// Who says what because of what: drawn, or checked
+    /// Draw or check the graph of events, publishers and subscribers
     Graph(Draw),
-    /// The facts as files: checked, described, listed
+    /// Check, document and list event contracts
     #[command(subcommand)]
     Contracts(contracts::Verb),
-    /// Facts that are committed and not published yet
+    /// Inspect and retry events that are committed but not yet published
     #[command(subcommand)]
     Outbox(outbox::Verb),
-    /// Deliveries that were given up
+    /// Inspect, redrive and discard dead letters
     #[command(subcommand)]
     Dead(dead::Verb),
-    /// Compare what was published with what the stream holds, and publish again what it lost; ends with 1 when it had lost
-    /// facts, or when a comparison failed
+    /// Compare the published events with the stream, and republish those that it lost; exits 1 if any were lost or a
+    /// comparison failed
     Reconcile(Reconcile),
-    /// The stream and the consumers that nats/ declares
+    /// Plan, apply and diff the streams, buckets and consumers declared in nats/
     Streams(streams::Streams),
-    /// The users that nats/ declares
+    /// Generate the permissions and keys of the NATS users
     #[command(subcommand)]
     Nats(nats::Verb),
-    /// What is wrong, and what to do about it; ends with 1 when a check failed
+    /// Check a running mesh and suggest fixes; exits 1 if a check fails
     Doctor(Doctor),
-    /// Completions for a shell, on standard output
+    /// Print a shell completion script
     Completions {
-        /// Which shell
+        /// The shell
         shell: Shell,
     },
 }
 
 impl Cli {
-    /// Does what the command line says.
+    /// Runs the subcommand.
     ///
     /// # Errors
-    /// Whatever stops the verb; see [`crate::base::outcome::exit_code`].
+    /// Any error of the subcommand; see [`crate::base::outcome::exit_code`].
     pub async fn run(self) -> anyhow::Result<Outcome> {
         let format = if self.json { Format::Json } else { Format::Text };
         let selection = self.selection;

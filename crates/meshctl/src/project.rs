@@ -36,7 +36,7 @@ const DEFAULT_OPS_STREAM: &str = include_str!("../../../nats/streams/OPS.json");
 pub struct Project {
     /// The folder with `mesh.toml`.
     pub root: PathBuf,
-    /// What it is called.
+    /// Its name.
     pub name: String,
     /// The folder with `schemas/`, `catalogue/` and `flows.json`.
     pub contracts: PathBuf,
@@ -62,7 +62,7 @@ pub struct Service {
     pub database: bool,
     /// Variables of its own.
     pub env: BTreeMap<String, String>,
-    /// Variables that take the place of those in a replay.
+    /// Variables that override `env` in a replay.
     pub replay_env: BTreeMap<String, String>,
 }
 
@@ -76,7 +76,7 @@ pub enum Program {
     Command {
         /// The program and its arguments.
         serve: Vec<String>,
-        /// What brings its tables up to date, if anything has to.
+        /// The command that migrates its database, if any.
         migrate: Option<Vec<String>>,
     },
 }
@@ -94,7 +94,7 @@ impl Project {
         here.ancestors().find(|folder| folder.join(FILE).is_file()).map(Self::load).transpose()
     }
 
-    /// The same, and the shop when there is no project.
+    /// Like [`Project::find`], and falls back to the shop.
     ///
     /// # Errors
     /// As [`Project::find`].
@@ -105,7 +105,7 @@ impl Project {
         Self::shop().inspect(|_| say(format_args!("there is no {FILE} here or above: taking the shop")))
     }
 
-    /// The reference project.
+    /// The example shop.
     ///
     /// # Errors
     /// When its files cannot be read, or this program was built without the feature `shop`.
@@ -136,7 +136,7 @@ impl Project {
         })
     }
 
-    /// The project less these services.
+    /// The project without these services.
     ///
     /// # Errors
     /// As [`Project::service`].

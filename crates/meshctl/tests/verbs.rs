@@ -452,7 +452,7 @@ async fn services_are_asked_while_jetstream_is_away() {
     let (code, listed) = caller.run(&["dead", "list"]).await;
     assert_eq!((code, &listed["letters"], &listed["jetstream_away"]), (3, &json!([]), &json!(true)), "{listed}");
     let (_, said) = caller.says(&["dead", "list"]).await;
-    assert!(said.contains("JetStream is away"), "{said}");
+    assert!(said.contains("JetStream is unavailable"), "{said}");
 
     let (code, found) = caller.run(&["doctor"]).await;
     assert_eq!(code, 1);

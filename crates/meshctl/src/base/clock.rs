@@ -1,4 +1,4 @@
-//! Time and ids: the only module of the command line that may ask the machine for them.
+//! The only module of `meshctl` that reads the system clock or generates ids.
 
 use envelope::Timestamp;
 use uuid::Uuid;

@@ -1,4 +1,4 @@
-//! Asking before something is done to many things at once.
+//! Confirmation prompts for bulk operations.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
@@ -7,16 +7,16 @@ use crate::base::outcome::Failure;
 /// More than so many are confirmed by typing their number.
 const TYPED_ABOVE: u64 = 20;
 
-/// Asks whether `what` (`redrive 7 letters`) is to be done to `count` things of `mesh`; `yes` has answered already.
+/// Asks the user to confirm `what` (`redrive 7 dead letters`) on `mesh` by typing `count`. `yes` skips the prompt.
 ///
 /// # Errors
-/// A usage error when nobody can be asked; an error when the terminal cannot be read.
+/// A usage error when standard input is not a terminal; an error when it cannot be read.
 pub fn confirm(mesh: &str, what: &str, count: u64, yes: bool) -> anyhow::Result<bool> {
     if yes {
         return Ok(true);
     }
     if !io::stdin().is_terminal() {
-        return Err(Failure::usage(format!("nobody can be asked here whether to {what}: say --yes")));
+        return Err(Failure::usage(format!("cannot ask whether to {what} without a terminal: pass --yes")));
     }
     write!(io::stderr().lock(), "{} ", question(mesh, what, count))?;
     let mut answer = String::new();
@@ -44,8 +44,11 @@ mod tests {
 
     #[test]
     fn a_question_names_the_mesh_and_what_is_done_to_how_much() {
-        assert_eq!(question("nats://a:4222", "redrive 7 letters", 7), "nats://a:4222: redrive 7 letters? [y/N]");
-        assert_eq!(question("the dev run in x", "retry 21 facts", 21), "the dev run in x: type 21 to retry 21 facts");
+        assert_eq!(
+            question("nats://a:4222", "redrive 7 dead letters", 7),
+            "nats://a:4222: redrive 7 dead letters? [y/N]"
+        );
+        assert_eq!(question("the dev run in x", "retry 21 events", 21), "the dev run in x: type 21 to retry 21 events");
     }
 
     #[test]

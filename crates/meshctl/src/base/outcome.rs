@@ -1,17 +1,17 @@
-//! How a run ends, in the numbers that scripts rely on.
+//! Exit codes, which scripts rely on.
 
 use std::process::ExitCode;
 
 use crate::base::output::say;
 
-/// What `--help` says about exit codes.
+/// The exit codes section of `--help`.
 pub const EXIT_CODES: &str = "Exit codes:
   0  done, and the answer is yes
   1  done, and the answer is no: drift, a failed check, an order that did not end right; or the work failed
   2  the command line or the files that it names cannot be used
   3  the mesh cannot be reached, or a part of it did not answer: what is printed is without it";
 
-/// The answer of a verb that could do its work.
+/// The result of a command that ran to its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// Exit code 0.
@@ -30,7 +30,7 @@ impl Outcome {
 /// A failure with an exit code of its own; any other error ends with 1.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// Exit code 2: the caller has to change something.
+    /// Exit code 2: the command line, or a file that it names, is invalid.
     #[error("{0}")]
     Usage(String),
     /// Exit code 3: a server or a service did not answer.
@@ -39,12 +39,12 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// A usage error as `anyhow` carries it.
+    /// Wraps a usage error in an `anyhow::Error`.
     pub fn usage(text: impl Into<String>) -> anyhow::Error {
         Self::Usage(text.into()).into()
     }
 
-    /// An unreachable mesh as `anyhow` carries it.
+    /// Wraps a failure to reach the mesh in an `anyhow::Error`.
     pub fn unreachable(text: impl Into<String>) -> anyhow::Error {
         Self::Unreachable(text.into()).into()
     }
@@ -59,7 +59,7 @@ pub(crate) fn first_of(failures: Vec<anyhow::Error>) -> anyhow::Result<()> {
     failures.into_iter().next().map_or(Ok(()), Err)
 }
 
-/// The exit code of a run; an error is told on standard error, with its causes.
+/// Converts a command's result to an exit code, and prints an error with its causes on standard error.
 pub fn exit_code(result: anyhow::Result<Outcome>) -> ExitCode {
     match result {
         Ok(Outcome::Yes) => ExitCode::SUCCESS,

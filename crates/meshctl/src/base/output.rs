@@ -1,8 +1,7 @@
-//! What a verb prints: text for people or JSON for programs on standard output, progress on standard error.
+//! Terminal output: text or JSON on standard output, progress on standard error.
 //!
-//! Much of it is in the words of others: bodies and headers of facts, errors of services and servers. People's terminals get
-//! them without the characters that a terminal obeys. A report wraps such text in [`Escaped`], so that it cannot begin a line
-//! of its own either.
+//! Event bodies, headers and error messages are untrusted, so control characters are escaped in everything printed.
+//! Reports also wrap such text in [`Escaped`], so that it cannot start a new line.
 
 mod escape;
 mod table;
@@ -23,12 +22,12 @@ pub(crate) use table::table;
 /// How often a verb that waits looks whether anybody still reads.
 const READER_SOUGHT_EVERY: Duration = Duration::from_millis(500);
 
-/// The form of what goes to standard output.
+/// The format of standard output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON document, or one document a line where a verb prints as it goes.
+    /// One JSON document, or one per line for a command that streams its output.
     Json,
 }
 
@@ -36,7 +35,7 @@ impl Format {
     /// Prints a whole report.
     ///
     /// # Errors
-    /// When standard output cannot be written; a reader that went away ends the output quietly.
+    /// When standard output cannot be written. A closed pipe is not an error.
     pub fn print<R: Serialize + Display>(self, report: &R) -> io::Result<()> {
         line(&self.whole(report)?)
     }
@@ -74,7 +73,7 @@ fn line(text: &str) -> io::Result<()> {
     }
 }
 
-/// Ends when nobody reads standard output any more. Who has nothing to print for long would not notice.
+/// Returns once standard output is closed, which a command with nothing to print would otherwise not notice.
 pub async fn reader_gone() {
     while !is_deserted(&io::stdout()) {
         tokio::time::sleep(READER_SOUGHT_EVERY).await;
@@ -89,7 +88,7 @@ fn is_deserted(output: &impl AsFd) -> bool {
     looked.is_ok() && polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
 }
 
-/// Says on standard error what is being done.
+/// Prints a status message on standard error.
 pub fn say(text: impl Display) {
     // Nobody is left to be told that standard error is closed.
     let _ = writeln!(io::stderr().lock(), "{}", harmless(&text.to_string()));
@@ -137,7 +136,7 @@ fn style(template: &str) -> ProgressStyle {
     ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()).progress_chars("# ")
 }
 
-/// Milliseconds in the unit that a person would choose.
+/// Formats milliseconds in a readable unit.
 pub fn duration(millis: i64) -> String {
     match millis.unsigned_abs() {
         0..10_000 => format!("{millis} ms"),

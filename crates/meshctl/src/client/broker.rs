@@ -17,58 +17,57 @@ use crate::client::credentials::{self, Credentials, PemFiles};
 use crate::client::target::{NatsTls, Target, servers};
 use crate::project::permissions::inbox_prefix;
 
-/// How long a server or a service may take to answer. One under load, or whose database or stream is just getting another
-/// leader, takes seconds: it is slow, and not down.
+/// The timeout of a request. It is generous because a service under load, or during a leader election, takes seconds.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 
 /// How many refusals a slow request may fall behind.
 const REFUSALS_KEPT: usize = 64;
 
-/// A connection, and what the server refused on it.
+/// A NATS connection that tracks the server's permission violations.
 #[derive(Debug, Clone)]
 pub struct Broker {
-    /// For core NATS.
+    /// The core NATS client.
     pub client: Client,
-    /// For streams and consumers.
+    /// The JetStream context.
     pub jetstream: jetstream::Context,
-    /// How people call the mesh, for questions about what is to be done to it.
+    /// The mesh's name in confirmation prompts.
     pub mesh: String,
     /// What the server refuses is told here only: the reply to a refused request never comes.
     refusals: broadcast::Sender<String>,
     api: Api,
 }
 
-/// Why a request has no answer.
+/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
-    /// JetStream or a service answered with an error.
+    /// JetStream or a service replied with an error.
     #[error("{} ({code})", Escaped(description))]
     Api {
-        /// Of the answer; JetStream's `err_code`.
+        /// The service's error code, or JetStream's `err_code`.
         code: u64,
-        /// In the words of whoever answered.
+        /// The error message of the reply.
         description: String,
     },
     /// The server refused the publish or the subscription.
     #[error("the server refused it: {0}")]
     Refused(String),
-    /// Nobody listens.
+    /// The subject has no responders.
     #[error("nobody answers on {0}")]
     NobodyListens(String),
-    /// No answer in time, or the connection is gone.
+    /// The request timed out, or the connection was lost.
     #[error("no answer on {subject}: {why}")]
     NoAnswer {
-        /// Where it was asked.
+        /// The request's subject.
         subject: String,
-        /// In the client's words.
+        /// The NATS client's error.
         why: String,
     },
-    /// Somebody answered, and this build cannot read it.
+    /// This build cannot parse the reply.
     #[error("the form of the answer on {subject} is not known here: {why}")]
     Unreadable {
-        /// Where it was asked.
+        /// The request's subject.
         subject: String,
-        /// What does not fit.
+        /// The parse error.
         why: String,
     },
 }
@@ -82,26 +81,26 @@ impl RequestError {
         }
     }
 
-    /// No such stream or consumer.
+    /// Whether the stream or consumer does not exist.
     pub fn is_not_found(&self) -> bool {
         const STREAM_NOT_FOUND: u64 = 10_059;
         const CONSUMER_NOT_FOUND: u64 = 10_014;
         matches!(self, Self::Api { code: STREAM_NOT_FOUND | CONSUMER_NOT_FOUND, .. })
     }
 
-    /// The server did not let the question through, and will not later.
+    /// Whether the server denied permission, so that a retry cannot succeed.
     pub fn is_refused(&self) -> bool {
         matches!(self, Self::Refused(_))
     }
 
-    /// Of a question to JetStream: there is none for whoever asks.
+    /// Whether JetStream is not enabled for this account.
     pub fn is_not_enabled(&self) -> bool {
         const NOT_ENABLED: u64 = 10_076;
         const NOT_ENABLED_FOR_ACCOUNT: u64 = 10_039;
         matches!(self, Self::NobodyListens(_) | Self::Api { code: NOT_ENABLED | NOT_ENABLED_FOR_ACCOUNT, .. })
     }
 
-    /// The error of a verb that cannot go on without the answer.
+    /// Converts this to a command's error, with `what` as its context.
     pub fn during(self, doing: impl Display) -> anyhow::Error {
         match self {
             Self::Api { .. } | Self::Refused(_) | Self::Unreadable { .. } => {
@@ -113,10 +112,11 @@ impl RequestError {
 }
 
 impl Broker {
-    /// Connects as `user`, with the credentials of the target.
+    /// Connects as `user`, with the target's credentials.
     ///
     /// # Errors
-    /// A usage error for unreadable credentials and for an address that cannot be used; unreachable when no server lets us in.
+    /// A usage error for unreadable credentials or an invalid address; unreachable when no server accepts the
+    /// connection.
     pub async fn connect(target: &Target, user: &str) -> anyhow::Result<Self> {
         Self::connect_with(target, user, || say("the connection to NATS is lost, and is tried again")).await
     }
@@ -161,7 +161,7 @@ impl Broker {
         self.api.domain()
     }
 
-    /// Sends a request and waits for the answer, or for the refusal.
+    /// Sends a request and waits for the reply or a permission violation.
     ///
     /// # Errors
     /// See [`RequestError`].
@@ -169,7 +169,7 @@ impl Broker {
         self.request_with_headers(subject, HeaderMap::new(), body).await
     }
 
-    /// The same, with headers.
+    /// Like [`Broker::request`], with headers.
     ///
     /// # Errors
     /// See [`RequestError`].
@@ -200,7 +200,7 @@ impl Broker {
         }
     }
 
-    /// Asks the JetStream API; `subject` is without its prefix `$JS.API.`.
+    /// Calls the JetStream API. `subject` omits the prefix `$JS.API.`.
     ///
     /// # Errors
     /// See [`RequestError`].

@@ -1,4 +1,4 @@
-//! The consumers of a stream, as far as the servers that hold them answer.
+//! Lists a stream's consumers, including those whose server does not respond.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Questions to running services, `mesh.ctl.<service>.<verb>`.
+//! Calls the control endpoints of running services, `mesh.ctl.<service>.<endpoint>`.
 
 use std::time::Duration;
 
@@ -13,21 +13,21 @@ use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError, service_error};
 /// How long after an answer another replica may still answer.
 const STRAGGLERS_WITHIN: Duration = Duration::from_millis(300);
 
-/// Where a service is asked.
+/// The subject of a service's endpoint.
 pub fn subject(service: &str, verb: &str) -> String {
     format!("mesh.ctl.{service}.{verb}")
 }
 
-/// Asks any replica of a service.
+/// Calls an endpoint on any one replica, with an empty request.
 ///
 /// # Errors
-/// See [`RequestError`]; an answer in another form is one too.
+/// See [`RequestError`].
 pub async fn ask<A: DeserializeOwned>(broker: &Broker, service: &str, verb: &str) -> Result<A, RequestError> {
     let subject = subject(service, verb);
     read(&subject, &broker.request(&subject, Vec::new()).await?)
 }
 
-/// Asks any replica of a service something in particular.
+/// Calls an endpoint on any one replica, with a JSON request.
 ///
 /// # Errors
 /// As [`ask`].
@@ -41,15 +41,15 @@ pub async fn ask_for<A: DeserializeOwned>(
     read(&subject, &broker.request(&subject, question.to_string().into_bytes()).await?)
 }
 
-/// Asks every replica of a service; none may answer.
+/// Calls an endpoint on every replica. The result is empty when none replies.
 ///
 /// # Errors
-/// When the question cannot be asked, or an answer has another form.
+/// When the request cannot be sent, or a reply cannot be parsed.
 pub async fn ask_all<A: DeserializeOwned>(broker: &Broker, service: &str, verb: &str) -> Result<Vec<A>, RequestError> {
     ask_everybody(broker, &subject(service, verb)).await
 }
 
-/// Asks everybody who listens on a subject; none may answer.
+/// Collects the replies of every responder on a subject. The result is empty when none replies.
 ///
 /// # Errors
 /// As [`ask_all`].

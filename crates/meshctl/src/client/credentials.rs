@@ -1,4 +1,4 @@
-//! Who we are to NATS: a `.creds` document, or a file with a bare nkey seed, and the files of TLS.
+//! NATS credentials: a `.creds` file or a bare nkey seed, and the TLS files.
 
 use std::fs;
 use std::io::Write;

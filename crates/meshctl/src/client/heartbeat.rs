@@ -1,4 +1,4 @@
-//! What services tell of themselves on `mesh.ops.<service>`.
+//! The heartbeats that services publish on `mesh.ops.<service>`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use crate::client::broker::Broker;
 /// Heartbeats come each second: a process that is silent for so long is gone, or cut off.
 const LISTENED_FOR: Duration = Duration::from_millis(2_200);
 
-/// One heartbeat, as far as it is needed here; `docs/operations-events.md` describes it.
+/// The fields of a heartbeat that `meshctl` uses; `docs/operations-events.md` describes all of them.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Heartbeat {
-    /// Who.
+    /// The service.
     pub service: String,
-    /// Which process of it.
+    /// The process.
     pub instance: Uuid,
     /// Messages for the service that were not delivered yet.
     pub pending: Option<u64>,
@@ -38,37 +38,37 @@ enum Told {
     Other,
 }
 
-/// One subscriber of a heartbeat.
+/// One subscriber in a heartbeat.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Handler {
     /// Its name.
     pub subscriber: String,
-    /// Every message up to this stream sequence is settled or kept.
+    /// Every message up to this stream sequence is handled, dead-lettered or parked.
     pub watermark: Option<u64>,
-    /// What waits for another try.
+    /// Deliveries that wait for a retry.
     #[serde(default)]
     pub retrying: Vec<Trouble>,
 }
 
-/// A delivery that waits for another try.
+/// A delivery that waits for a retry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Trouble {
-    /// The fact.
+    /// The event.
     pub event_id: Uuid,
-    /// Executions that failed.
+    /// Failed attempts so far.
     pub attempt: u32,
-    /// After so many it is given up.
+    /// The attempt after which it is dead-lettered.
     pub attempts_max: u32,
-    /// When it is tried again.
+    /// The time of the next attempt.
     pub next_at: Timestamp,
-    /// The last failure.
+    /// The last error.
     pub error: String,
 }
 
-/// Listens for a little more than two heartbeats; the last one of each process, by service.
+/// Listens for just over two heartbeat intervals, and returns each process's last heartbeat, by service.
 ///
 /// # Errors
-/// Unreachable when the subscription cannot be made.
+/// Unreachable when subscribing fails.
 pub async fn heartbeats(broker: &Broker) -> anyhow::Result<BTreeMap<String, Vec<Heartbeat>>> {
     let lost = |error: String| Failure::unreachable(format!("cannot listen to heartbeats: {error}"));
     let mut heard = broker.client.subscribe("mesh.ops.*").await.map_err(|error| lost(error.to_string()))?;

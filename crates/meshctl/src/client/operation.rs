@@ -1,4 +1,4 @@
-//! What a service does for an operator over a while: asked for once, followed until it ends.
+//! Long-running operations in a service (redrive, discard, retry): started once, then polled until they end.
 
 mod order;
 mod work;
@@ -22,10 +22,10 @@ pub use work::Work;
 /// How often a running operation is asked about.
 const ASK_EVERY: Duration = Duration::from_millis(250);
 
-/// An operation and how far it is, as its service tells it.
+/// An operation and its progress, as its service reports it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Operation {
-    /// Whose.
+    /// The service that runs it.
     pub service: String,
     /// Its id.
     pub operation_id: Uuid,
@@ -33,45 +33,45 @@ pub struct Operation {
     pub action: String,
     /// `running`, `finished` or `stopped`.
     pub state: String,
-    /// Why it stopped before its end.
+    /// Why it stopped early.
     pub stop_reason: Option<String>,
-    /// Why it was asked for.
+    /// The reason that the operator gave.
     pub reason: String,
-    /// By whom.
+    /// Who requested it.
     pub requested_by: String,
-    /// When.
+    /// When it was requested.
     pub requested_at: String,
-    /// All members.
+    /// The number of items: dead letters or outbox rows.
     #[serde(default)]
     pub total: u64,
-    /// Members by outcome.
+    /// The number of items with each outcome.
     #[serde(default)]
     pub outcomes: BTreeMap<String, u64>,
-    /// The first members that did not go through.
+    /// The first items that did not succeed.
     #[serde(default)]
     pub troubles: Vec<Trouble>,
-    /// Everything else.
+    /// The reply's other fields.
     #[serde(flatten)]
     pub rest: Map<String, Value>,
 }
 
-/// A member that did not go through.
+/// An item of an operation that did not succeed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Trouble {
-    /// The letter's number.
+    /// The dead letter's id.
     pub member: i64,
-    /// Its fact.
+    /// Its event.
     pub event_id: Uuid,
     /// Its subscriber.
     pub subscriber: Option<String>,
     /// `failed`, `waits` or `refused`.
     pub outcome: String,
-    /// In the words of the service.
+    /// The service's error message.
     pub detail: Option<String>,
 }
 
 impl Operation {
-    /// Whether everything was done and nothing stayed behind.
+    /// Whether it finished and every item succeeded.
     pub fn is_right(&self) -> bool {
         let stayed = ["failed", "waits", "refused"].iter().any(|outcome| self.outcomes.contains_key(*outcome));
         self.state == "finished" && !stayed
@@ -81,14 +81,17 @@ impl Operation {
         self.outcomes.values().sum()
     }
 
-    /// Asks until it has ended, or has not got on for `patience`. It goes on when nobody asks.
+    /// Polls until the operation ends, or makes no progress for `patience`. It continues in the service either way.
     ///
     /// # Errors
-    /// When its service does not answer any more, or it does not get on; what it said last is kept.
+    /// When the service stops replying or makes no progress. `self` then holds the last state reported.
     pub async fn follow(&mut self, broker: &Broker, patience: Duration) -> anyhow::Result<()> {
         let mut bar = Progress::new("done", self.total);
         if self.state == "running" {
-            say(format_args!("{} works on operation {}, with or without you", self.service, self.operation_id));
+            say(format_args!(
+                "{} works on operation {}; it continues if you interrupt this command",
+                self.service, self.operation_id
+            ));
         }
         let question = json!({ "operation_id": self.operation_id });
         let mut moved = (self.done(), Instant::now());
@@ -145,13 +148,13 @@ fn spoken(outcome: &str) -> &str {
     }
 }
 
-/// Several of them.
+/// A list of operations.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub struct Operations(pub Vec<Operation>);
 
 impl Operations {
-    /// Whether all are [right](Operation::is_right).
+    /// Whether all [succeeded](Operation::is_right).
     pub fn are_right(&self) -> bool {
         self.0.iter().all(Operation::is_right)
     }

@@ -1,4 +1,4 @@
-//! How the command line names a mesh, and which of the names counts.
+//! Selects a mesh from flags and environment variables.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use crate::client::state_dir::StateDir;
 use crate::client::target::{NatsTls, Target, servers};
 use crate::project::Project;
 
-/// The mesh that the command line and its variables name.
+/// The mesh that the flags and environment variables select.
 #[derive(Debug, Clone, Default)]
 pub struct Selection {
     names: Names,
@@ -21,25 +21,25 @@ pub struct Selection {
     has_address_flag: bool,
 }
 
-/// The flags, each also a variable.
+/// The flags that select a mesh.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Which mesh")]
 struct Names {
-    /// The project whose mesh.toml is in this folder [default: the working directory or the nearest one above it]
+    /// The folder with the project's mesh.toml [default: the working directory or the nearest parent that has one]
     #[arg(long, global = true, value_name = "DIR")]
     project: Option<PathBuf>,
 
-    /// The `dev` run that keeps its state here
+    /// The state directory of a `dev` run
     #[arg(long, global = true, env = "MESH_STATE_DIR", value_name = "DIR")]
     state_dir: Option<PathBuf>,
-    /// NATS servers, separated by commas, as nats://host:port, without a user: that is what the credentials are for;
-    /// ?domain=NAME names a JetStream domain
+    /// NATS servers as nats://host:port, separated by commas, without user or password; ?domain=NAME selects a
+    /// JetStream domain
     #[arg(long, global = true, env = "MESH_NATS_URL", hide_env_values = true, value_name = "URLS")]
     nats_url: Option<String>,
-    /// File with the nkey seed, or .creds file, of the operator
+    /// The operator's .creds file or nkey seed file
     #[arg(long, global = true, env = "MESH_NATS_CREDS", value_name = "FILE")]
     nats_creds: Option<PathBuf>,
-    /// Files of TLS.
+    /// The TLS files.
     #[command(flatten)]
     nats_tls: NatsTls,
 }
@@ -71,12 +71,12 @@ impl Args for Selection {
 }
 
 impl Selection {
-    /// Finds the mesh: the run of `--state-dir`, else the server of `--nats-url`, else the `dev` run that has no state
-    /// directory of its own. What stands on the command line counts more than a variable.
+    /// Finds the mesh: the `dev` run in `--state-dir`, else the server at `--nats-url`, else the `dev` run in the
+    /// default state directory. Flags take precedence over environment variables.
     ///
     /// # Errors
-    /// A usage error when nothing is named and nothing runs, or the address cannot be used; unreachable when the named run
-    /// does not run.
+    /// A usage error when no mesh is selected or running, or the address is invalid; unreachable when the selected run
+    /// is not running.
     pub fn resolve(&self) -> anyhow::Result<Target> {
         let Names { state_dir, nats_url, nats_creds, nats_tls, .. } = &self.names;
         match (state_dir.as_ref().filter(|_| !self.server_counts), nats_url) {
@@ -132,7 +132,7 @@ impl Selection {
         self.names.project.as_deref()
     }
 
-    /// Where a `dev` run is to have its state, if that is said.
+    /// The value of `--state-dir`.
     pub fn into_state_dir(self) -> Option<PathBuf> {
         self.names.state_dir
     }

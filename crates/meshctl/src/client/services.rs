@@ -1,8 +1,8 @@
-//! Which services there are: those that answer as services of the runtime, and those whose durables are on the stream.
+//! Service discovery, from the services that reply on NATS and the durable consumers on the stream.
 //!
-//! No list of names is kept anywhere. A service that is down still has its durable, so it is missed and not forgotten; a
-//! subscriber of another make says in the metadata of its durable that it answers no questions. Services answer without
-//! JetStream. While that is away, those that answer are all that is known.
+//! A service that is down still has its durable consumer, so it is reported as missing. A subscriber that does not use
+//! this runtime opts out in its consumer's metadata. While JetStream is unavailable, only the services that reply are
+//! known.
 
 mod asked;
 
@@ -27,7 +27,7 @@ const INFO: &str = "$SRV.INFO";
 /// In the metadata of a durable: `none` says that its service answers no questions.
 const CONTROL: &str = "mesh.control";
 
-/// What a service can be asked.
+/// The names of a service's control endpoints.
 pub type Verbs = BTreeSet<String>;
 
 /// What one replica says of itself.
@@ -43,11 +43,11 @@ struct Endpoint {
     subject: String,
 }
 
-/// Asks who is there, and what each can be asked. Missing are those that have a durable or are `declared`, and answer neither
-/// when all are asked nor by name.
+/// Discovers the services and their endpoints. A service is missing if it has a durable consumer or is `declared`, and
+/// replies neither to the broadcast nor to a direct request.
 ///
 /// # Errors
-/// When the broker does not answer, or refuses to say which durables there are.
+/// When the broker does not reply, or refuses to list the consumers.
 pub async fn discover(broker: &Broker, declared: BTreeSet<String>) -> anyhow::Result<Asked<Verbs>> {
     let (infos, consumers) = tokio::join!(control::ask_everybody::<Info>(broker, INFO), consumers(broker));
     let mut infos = infos.map_err(|error| error.during("cannot ask which services there are"))?;
@@ -87,7 +87,7 @@ fn unless_away(listed: anyhow::Result<Vec<Value>>) -> anyhow::Result<Option<Vec<
     }
 }
 
-/// The services of a declaration that should answer.
+/// The declared services that should have control endpoints.
 pub fn declared(declaration: &Declaration) -> BTreeSet<String> {
     let consumers = declaration.consumers.iter();
     let answering = consumers.filter(|(_, config)| config.get("metadata").is_none_or(should_answer));
@@ -120,11 +120,11 @@ fn there(infos: &[Info], expected: BTreeSet<String>) -> Asked<Verbs> {
     Asked { answered, missing: Missing { silent, ..Missing::default() } }
 }
 
-/// Finds the services that a verb is for: the one that is named, whether it is there or not, or all that know the verb. Those
-/// that are missing are said at once.
+/// Returns the named service without checking it, or else all services that have the endpoint `verb`. Missing services
+/// are reported on standard error.
 ///
 /// # Errors
-/// When none is named and the broker does not answer, or nobody knows the verb.
+/// When no service is named, and the broker does not reply or no service has the endpoint.
 pub async fn find(broker: &Broker, named: Option<&str>, verb: &str) -> anyhow::Result<Asked<()>> {
     if let Some(service) = named {
         return Ok(Asked::alone(service, ()));
@@ -141,10 +141,10 @@ fn who_knows(verb: &str, there: Asked<Verbs>) -> Asked<()> {
     Asked { answered: knowing.map(|(name, _)| (name, ())).collect(), missing: there.missing }
 }
 
-/// Asks the services that a verb is for, all at once and all the same.
+/// Sends the same request, concurrently, to the services that [`find`] returns.
 ///
 /// # Errors
-/// When nobody answers; when one is named, also what it refuses with.
+/// When no service replies; for a named service, also its own error.
 pub async fn ask<A: DeserializeOwned>(
     broker: &Broker,
     named: Option<&str>,

@@ -1,4 +1,4 @@
-//! The shop over HTTP, as one of its clients.
+//! An HTTP client of the example shop.
 
 pub mod demo_data;
 mod token;
@@ -22,7 +22,7 @@ use crate::client::target::Target;
 /// How long an endpoint may take.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// A client of the three services.
+/// A client of orders, payments and inventory.
 #[derive(Debug, Clone)]
 pub struct Shop {
     http: Client,
@@ -37,29 +37,29 @@ enum Place {
     Urls(BTreeMap<String, String>),
 }
 
-/// What is ordered. Amounts are minor units.
+/// A request to place an order. Amounts are in minor units.
 #[derive(Debug, Clone, Serialize)]
 pub struct NewOrder {
-    /// Who pays.
+    /// The customer.
     pub customer_id: Uuid,
     /// ISO 4217.
     pub currency: String,
-    /// What, how many, for how much each.
+    /// The order lines.
     pub lines: Vec<NewLine>,
 }
 
-/// One position of an order.
+/// One line of an order.
 #[derive(Debug, Clone, Serialize)]
 pub struct NewLine {
-    /// What.
+    /// The product.
     pub sku: String,
-    /// How many.
+    /// The number of units.
     pub quantity: u32,
-    /// Minor units for one.
+    /// The price of one unit, in minor units.
     pub unit_price: i64,
 }
 
-/// An order as the service tells it. What this version does not know is kept for [`Display`](fmt::Display) in JSON.
+/// An order as the service returns it. Unknown fields are passed through to JSON output.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Order {
     /// The order, and the id of its flow.
@@ -68,7 +68,7 @@ pub struct Order {
     pub status: String,
     /// Why it was cancelled.
     pub cancel_reason: Option<String>,
-    /// Everything else.
+    /// The response's other fields.
     #[serde(flatten)]
     pub rest: serde_json::Map<String, Value>,
 }
@@ -78,40 +78,40 @@ pub struct Order {
 pub struct Account {
     /// ISO 4217.
     pub currency: String,
-    /// What is left.
+    /// The current balance.
     pub balance: i64,
 }
 
 /// The stock of one SKU.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Stock {
-    /// In the house.
+    /// Units in the warehouse.
     pub on_hand: i64,
-    /// Promised to orders.
+    /// Units reserved for orders.
     pub reserved: i64,
 }
 
 impl Shop {
-    /// A client of the shop of this mesh.
+    /// A client of the shop in this mesh.
     ///
     /// # Errors
-    /// When no HTTP client can be made.
+    /// When the HTTP client cannot be built.
     pub fn of(target: Target) -> anyhow::Result<Self> {
         Ok(Self { http: client()?, place: Place::Mesh(Box::new(target)) })
     }
 
-    /// A client that knows where orders is, and nothing else.
+    /// A client of the orders service only.
     ///
     /// # Errors
-    /// When no HTTP client can be made.
+    /// When the HTTP client cannot be built.
     pub fn at(orders_url: &str) -> anyhow::Result<Self> {
         Ok(Self { http: client()?, place: Place::Orders(orders_url.trim_end_matches('/').to_owned()) })
     }
 
-    /// A client that knows where these services are.
+    /// A client of the services at these addresses.
     ///
     /// # Errors
-    /// When no HTTP client can be made.
+    /// When the HTTP client cannot be built.
     pub fn among(urls: BTreeMap<String, String>) -> anyhow::Result<Self> {
         Ok(Self { http: client()?, place: Place::Urls(urls) })
     }
@@ -124,10 +124,10 @@ impl Shop {
         self.send(Method::POST, "orders", "/orders", &json!(order), idempotency_key).await
     }
 
-    /// Waits until an order is not pending any more.
+    /// Waits until an order is no longer pending.
     ///
     /// # Errors
-    /// The last thing that was seen, when it still is.
+    /// On a timeout, with the last state seen.
     pub async fn settled(&self, order_id: Uuid, within: Duration) -> anyhow::Result<Order> {
         let settled = wait::until("the end of the order", within, || async {
             match self.order(order_id).await {
@@ -139,7 +139,7 @@ impl Shop {
         Ok(settled.await?)
     }
 
-    /// Asks that an order be cancelled.
+    /// Requests the cancellation of an order.
     ///
     /// # Errors
     /// As [`Shop::place`].
@@ -157,7 +157,7 @@ impl Shop {
         self.find("orders", &path).await?.with_context(|| format!("there is no order {order_id}"))
     }
 
-    /// Reads an account; nothing when the customer has none.
+    /// Reads an account; `None` when the customer has none.
     ///
     /// # Errors
     /// When payments does not answer.
@@ -174,7 +174,7 @@ impl Shop {
         self.answer(Method::POST, "payments", "/accounts", Some(&body), idempotency_key).await.map(drop)
     }
 
-    /// Pays money in, in minor units.
+    /// Deposits an amount in minor units.
     ///
     /// # Errors
     /// As [`Shop::open_account`].
@@ -184,7 +184,7 @@ impl Shop {
         self.answer(Method::POST, "payments", &path, Some(&body), idempotency_key).await.map(drop)
     }
 
-    /// Reads the stock of a SKU; nothing when it is unknown.
+    /// Reads the stock of a SKU; `None` when it is unknown.
     ///
     /// # Errors
     /// When inventory does not answer.
@@ -192,7 +192,7 @@ impl Shop {
         self.find("inventory", &format!("/stock/{sku}")).await
     }
 
-    /// Sets how many pieces are in the house.
+    /// Sets the number of units on hand.
     ///
     /// # Errors
     /// When it is refused or inventory does not answer.

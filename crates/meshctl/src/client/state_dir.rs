@@ -1,4 +1,4 @@
-//! The directory of a `dev` run: one run at a time, and `dev.json` while it is ready.
+//! The state directory of a `dev` run: a lock for one run at a time, and `dev.json` while it is ready.
 
 use std::fs::{self, File, TryLockError};
 use std::io::Write;
@@ -17,13 +17,13 @@ const LOCK: &str = "dev.lock";
 const LOOKERS: u32 = 10;
 const LOOK: Duration = Duration::from_millis(20);
 
-/// A directory that a `dev` run may have its state in.
+/// The state directory of a `dev` run.
 #[derive(Debug, Clone)]
 pub struct StateDir {
     path: PathBuf,
 }
 
-/// The right to run there; it ends with the process, however that ends.
+/// The lock on a state directory. It is released when the process ends, even by a crash.
 #[derive(Debug)]
 pub struct RunLock {
     _file: File,
@@ -36,10 +36,10 @@ impl StateDir {
         Self { path: path.to_owned() }
     }
 
-    /// Where a run without `--state-dir` is found by other commands: in the user's cache.
+    /// The state directory of a run without `--state-dir`, in the user's cache.
     ///
     /// # Errors
-    /// A usage error when the user has no home.
+    /// A usage error when the user has no home directory.
     pub fn default_path() -> anyhow::Result<PathBuf> {
         let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
         let caches = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")));
@@ -53,15 +53,15 @@ impl StateDir {
         &self.path
     }
 
-    /// Where the logs of the services are.
+    /// The directory of the services' logs.
     pub fn logs(&self) -> PathBuf {
         self.path.join("logs")
     }
 
-    /// Takes the directory for a run, made if need be.
+    /// Locks the directory for a run, creating it if necessary.
     ///
     /// # Errors
-    /// A usage error when another run has it.
+    /// A usage error when another run holds it.
     pub async fn lock(&self) -> anyhow::Result<RunLock> {
         fs::create_dir_all(&self.path).with_context(|| format!("cannot make {}", self.path.display()))?;
         let file = self.lock_file(true)?;
@@ -82,10 +82,10 @@ impl StateDir {
         Ok(RunLock { _file: file, record })
     }
 
-    /// Whether a run holds the directory at this moment, ready or not.
+    /// Whether a run holds the lock, ready or not.
     ///
     /// # Errors
-    /// When the lock cannot be looked at.
+    /// When the lock file cannot be read.
     pub fn is_held(&self) -> anyhow::Result<bool> {
         if !self.path.join(LOCK).exists() {
             return Ok(false);
@@ -124,7 +124,7 @@ fn taken(path: &Path) -> anyhow::Error {
 }
 
 impl RunLock {
-    /// Says that the run is ready, or that something in it has changed. Readers see the old record or the new one.
+    /// Writes `dev.json` atomically, when the run becomes ready or changes.
     ///
     /// # Errors
     /// When the file cannot be written.

@@ -1,4 +1,4 @@
-//! Which mesh a verb talks to, and where its parts are.
+//! The addresses and credentials of the mesh that a command talks to.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,21 +8,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::outcome::Failure;
 
-/// The files of TLS with the NATS server.
+/// The TLS files for the NATS connection.
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args)]
 pub struct NatsTls {
-    /// Authorities by which the NATS server is trusted, as a PEM file [default: those of the system]
+    /// PEM file with the CA certificates that verify the NATS server [default: the system's]
     #[arg(long, global = true, env = "MESH_NATS_CA", value_name = "FILE")]
     pub nats_ca: Option<PathBuf>,
-    /// Certificate that the NATS server is shown, as a PEM file, when it asks for one
+    /// PEM file with the client certificate, for a NATS server that requires one
     #[arg(long, global = true, env = "MESH_NATS_CERT", value_name = "FILE")]
     pub nats_cert: Option<PathBuf>,
-    /// Key of that certificate, as a PEM file
+    /// PEM file with the client certificate's key
     #[arg(long, global = true, env = "MESH_NATS_KEY", value_name = "FILE")]
     pub nats_key: Option<PathBuf>,
 }
 
-/// The file `dev.json`: what is running, for whoever wants to talk to it.
+/// The file `dev.json`: the processes and addresses of a `dev` run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DevRecord {
     /// The supervisor.
@@ -33,21 +33,21 @@ pub struct DevRecord {
     pub services: BTreeMap<String, Vec<ServiceRecord>>,
 }
 
-/// Where the broker of a `dev` run is.
+/// The broker of a `dev` run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NatsRecord {
-    /// For clients.
+    /// The client URL.
     pub url: String,
-    /// HTTP endpoint of the server's own state.
+    /// The HTTP monitoring endpoint.
     pub monitor_url: String,
     /// File with the seed of a user that may read everything.
     pub operator_creds: PathBuf,
 }
 
-/// Where one replica of a service is.
+/// One replica of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceRecord {
-    /// Its HTTP surface.
+    /// Its HTTP address.
     pub http_url: String,
     /// Its database, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -63,11 +63,11 @@ pub struct Target {
     pub nats_url: String,
     /// The operator's credentials; none for an open server.
     pub credentials: Option<PathBuf>,
-    /// Files of TLS; none for a server without it.
+    /// The TLS files; none for a server without TLS.
     pub tls: NatsTls,
     /// The `dev` run, if it is one.
     pub dev: Option<DevRecord>,
-    /// Where this was learned from, for errors.
+    /// How it was selected, for error messages.
     pub origin: String,
 }
 
@@ -83,12 +83,12 @@ impl Target {
         }
     }
 
-    /// How people call it: a `dev` run by its place, another mesh by its servers.
+    /// Its name in prompts: the directory of a `dev` run, else the servers.
     pub fn name(&self) -> &str {
         if self.dev.is_some() { &self.origin } else { &self.nats_url }
     }
 
-    /// The first replica's HTTP address of a service, for verbs that speak to it as a client would.
+    /// The HTTP address of a service's first replica.
     ///
     /// # Errors
     /// A usage error when it is not known.

@@ -28,15 +28,15 @@ use output::Output;
 use parts::Services;
 pub(crate) use select::Wanted;
 
-/// Which flows, and where to.
+/// The arguments of `capture`.
 #[derive(Debug, Clone, Args)]
 #[command(group = clap::ArgGroup::new("which").required(true).multiple(true)
     .args(["flows", "dead", "since", "state", "anomalous", "fact", "service"]))]
 pub struct Capture {
-    /// Flows by id, or by the key that they start from
+    /// The flows, each by its id or by the key that started it
     #[arg(value_name = "FLOW", conflicts_with = "Selector")]
     flows: Vec<String>,
-    /// The flow of this dead letter, e.g. payments/17; may be repeated
+    /// Capture the flow of this dead letter, e.g. payments/17; may be repeated
     #[arg(long, value_name = "SERVICE/NUMBER", conflicts_with = "Selector")]
     dead: Vec<String>,
     #[command(flatten)]
@@ -44,10 +44,10 @@ pub struct Capture {
     /// The file to write
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
-    /// Keep personal fields as they are
+    /// Do not replace personal fields with pseudonyms
     #[arg(long)]
     raw: bool,
-    /// Read the whole stream for a named flow's events about other keys, however long that takes
+    /// Search the whole stream for a named flow's events on other keys, however long that takes
     #[arg(long)]
     all: bool,
 }
@@ -64,10 +64,11 @@ pub(crate) struct Captured {
 }
 
 impl Capture {
-    /// Writes the file whole, or not at all.
+    /// Writes the file atomically.
     ///
     /// # Errors
-    /// A usage error for an unknown flow and for a file that cannot be written; unreachable when the stream cannot be read.
+    /// A usage error for an unknown flow and for a file that cannot be written; unreachable when the stream cannot be
+    /// read.
     pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let broker = Broker::connect(&selection.resolve()?, OPERATOR).await?;
         let personal =

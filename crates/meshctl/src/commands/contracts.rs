@@ -1,7 +1,7 @@
-//! `contracts`: the facts as files, of this or of another repository.
+//! `contracts`: checks, documents and lists event contracts.
 //!
-//! Everything is decided from the files, in the layout of `events/README.md`, so that a team that keeps its contracts
-//! elsewhere, in whatever language, has the same gate.
+//! It works from the files alone, in the layout of `events/README.md`, so contracts in another repository or language
+//! get the same checks.
 
 pub mod check;
 pub mod compatible;
@@ -25,42 +25,42 @@ use crate::project::Project;
 use crate::project::contracts::files::ContractFiles;
 use crate::project::contracts::folder::ContractFolder;
 
-/// What to do with contracts.
+/// The subcommands of `contracts`.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
-    /// Whether they may be released: nothing edited, every change compatible, samples and needs hold; ends with 1 if not
+    /// Check that released files are unchanged, changes are compatible, and samples and needs hold; exits 1 if not
     Check(Folders),
-    /// A page about every fact: who says it, who hears it, its members
+    /// Print a Markdown reference of every event: its publishers, subscribers and fields
     Docs(Docs),
-    /// The schemas that there are, or one of them
+    /// List the schemas, or print one
     Schemas(Schemas),
 }
 
 /// Where the contracts are.
 #[derive(Debug, Clone, Args)]
 pub struct Folders {
-    /// A folder with schemas/, catalogue/ and needs/; several are looked at together, so that one may hear the facts of
-    /// another [default: the project's contracts, else those installed in the running mesh]
+    /// A folder with schemas/, catalogue/ and needs/; repeat it for projects that consume each other's events [default:
+    /// the project's contracts, else those installed in the running mesh]
     #[arg(long, value_name = "DIR")]
     dir: Vec<PathBuf>,
 }
 
-/// What to describe.
+/// The arguments of `contracts docs`.
 #[derive(Debug, Clone, Args)]
 pub struct Docs {
-    /// An AsyncAPI document instead of a page
+    /// Print an AsyncAPI document instead of Markdown
     #[arg(long)]
     asyncapi: bool,
     #[command(flatten)]
     folders: Folders,
 }
 
-/// What to show.
+/// The arguments of `contracts schemas`.
 #[derive(Debug, Clone, Args)]
 pub struct Schemas {
-    /// Print the newest schema of this fact, <domain>.<fact> or <domain>.<fact>.v<major>
+    /// Print the newest schema of this event, <domain>.<event> or <domain>.<event>.v<major>
     fact: Option<String>,
-    /// Enter new files into schemas/lock.json; what is in it stays as it is
+    /// Add new files to schemas/lock.json; existing entries do not change
     #[arg(long, conflicts_with = "fact")]
     lock: bool,
     #[command(flatten)]
@@ -154,7 +154,7 @@ impl fmt::Display for Report {
         self.findings.iter().try_for_each(|finding| writeln!(f, "{finding}"))?;
         let wrong = self.findings.iter().filter(|finding| finding.is_error()).count();
         let verdict = if self.ok { "may be released".to_owned() } else { format!("{wrong} wrong") };
-        write!(f, "{} facts of {} services: {verdict}", self.facts, self.services)
+        write!(f, "{} events of {} services: {verdict}", self.facts, self.services)
     }
 }
 

@@ -1,4 +1,4 @@
-//! `dead`: deliveries that were given up - look at them, run them again, give them up for good.
+//! `dead`: lists, shows, redrives and discards dead letters.
 
 mod act;
 mod letter;
@@ -16,24 +16,24 @@ use crate::client::broker::Broker;
 use crate::client::target::Target;
 use crate::project::permissions::OPERATOR;
 
-/// What to do with dead letters.
+/// The subcommands of `dead`.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
-    /// What was given up and waits; ends with 1 when there is any, or more than is shown
+    /// List dead letters; exits 1 if any is not discarded, or there are more pages
     List(list::List),
-    /// One letter with its bytes, its attempts, and what waits behind it
+    /// Show a dead letter: its payload, its attempts, and how many deliveries wait behind it
     Show(show::Show),
-    /// Run the handlers that failed again, with the original bytes; ends with 1 when a letter stays
+    /// Run the failed handlers again on the original messages; exits 1 if a dead letter remains
     Redrive(act::Redrive),
-    /// Give letters up for good: they stay in their table and block nobody
+    /// Discard dead letters: they stay in their table, and no longer block their keys
     Discard(act::Discard),
-    /// What was done to letters and outboxes, by whom and why
+    /// List past redrives, discards and outbox retries, with who requested them and why
     Operations(record::Operations),
-    /// How far one operation is
+    /// Show the progress of one operation, or stop it
     Operation(record::Operation),
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 ///
 /// # Errors
 /// When a service does not answer, or refuses.

@@ -25,10 +25,10 @@ use crate::project::permissions::OPERATOR;
 
 const CAPTURE_FILE: &str = "flow.jsonl";
 
-/// How to run it.
+/// The arguments of `demo`.
 #[derive(Debug, Clone, Args)]
 pub struct Demo {
-    /// Take the services' programs as they are
+    /// Use the services' existing binaries instead of building them
     #[arg(long)]
     no_build: bool,
     #[command(flatten)]
@@ -45,10 +45,10 @@ impl Demo {
         Self { project_dir: directory.map(Path::to_owned), ..self }
     }
 
-    /// Runs the demonstration and leaves nothing behind.
+    /// Runs the demo and cleans up after it.
     ///
     /// # Errors
-    /// When the mesh does not come up or cannot be talked to.
+    /// When the mesh does not start or cannot be reached.
     pub async fn run(self, format: Format) -> anyhow::Result<Outcome> {
         let project = Project::find_or_shop(self.project_dir.as_deref())?;
         requests::check(&project)?;

@@ -27,40 +27,40 @@ use table::Table;
 /// The services of the shop.
 pub const SERVICES: [&str; 4] = ["orders", "payments", "inventory", "notifications"];
 
-/// Those of them that have a database, and so an outbox.
+/// The shop's services that have a database, and so an outbox.
 pub const WITH_DATABASE: [&str; 3] = ["orders", "payments", "inventory"];
 
 /// A wait that ends when a process does.
 const FOR_EVER: Duration = Duration::from_secs(u32::MAX as u64);
 
-/// How to run.
+/// The arguments of `dev`.
 #[derive(Debug, Clone, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct Dev {
     #[command(subcommand)]
     verb: Option<Verb>,
-    /// Return when everything is ready, and leave it running; `dev stop` ends it
+    /// Run in the background, and return when everything is ready; `dev stop` stops it
     #[arg(long)]
     detach: bool,
-    /// Processes of each service
+    /// The number of processes of each service
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=16))]
     replicas: u16,
-    /// End by itself after so many seconds
+    /// Stop automatically after this many seconds
     #[arg(long, value_name = "N")]
     seconds: Option<u64>,
     /// Leave this service out; may be repeated
     #[arg(long, value_name = "NAME")]
     without: Vec<String>,
 
-    /// Without the shop's customers and goods
+    /// Do not create the shop's demo customers and products
     #[arg(long)]
     empty: bool,
-    /// Take the services' programs as they are
+    /// Use the services' existing binaries instead of building them
     #[arg(long)]
     no_build: bool,
     #[command(flatten)]
     folders: Folders,
-    /// Become independent of the terminal: what --detach starts
+    /// Detach from the terminal; used by --detach
     #[arg(long, hide = true)]
     daemon: bool,
 
@@ -68,10 +68,10 @@ pub struct Dev {
     project_dir: Option<PathBuf>,
 }
 
-/// What to do with a run that there is.
+/// The subcommands of `dev`.
 #[derive(Debug, Clone, Subcommand)]
 enum Verb {
-    /// End the run, and return when nothing of it is left
+    /// Stop the run, and wait until all its processes have exited
     Stop,
 }
 
@@ -86,10 +86,10 @@ impl Dev {
         Project::find_or_shop(self.project_dir.as_deref())?.without(&self.without)
     }
 
-    /// Runs a mesh until it is told to end.
+    /// Runs a mesh until it is signalled to stop.
     ///
     /// # Errors
-    /// When something does not come up, or cannot be started again.
+    /// When a process does not start or cannot be restarted.
     pub async fn run(self, state_dir: Option<PathBuf>, format: Format) -> anyhow::Result<Outcome> {
         let state = match &state_dir {
             Some(directory) => StateDir::new(directory),

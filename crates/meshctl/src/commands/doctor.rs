@@ -1,4 +1,4 @@
-//! `doctor`: what is wrong with a mesh, and what to do about it.
+//! `doctor`: checks a running mesh and suggests fixes.
 
 mod checks;
 mod examine;
@@ -20,15 +20,15 @@ use crate::declarations::Submission;
 
 pub use finding::Finding;
 
-/// What to compare with, and where else to look.
+/// The arguments of `doctor`.
 #[derive(Debug, Clone, Args)]
 pub struct Doctor {
     #[command(flatten)]
     folders: Folders,
-    /// The monitoring endpoint of the NATS server, e.g. http://nats:8222; a run of `dev` names its own
+    /// The NATS server's monitoring endpoint, e.g. http://nats:8222 [default: that of the `dev` run]
     #[arg(long, env = "MESH_NATS_MONITOR_URL", hide_env_values = true, value_name = "URL")]
     monitor_url: Option<String>,
-    /// Has each service commit a fact that nobody reacts to, and waits for it in the stream; without it, looking changes nothing
+    /// Have each service publish a probe event, and wait for it in the stream; without this, doctor changes nothing
     #[arg(long)]
     probe: bool,
 }
@@ -38,38 +38,38 @@ pub struct Doctor {
 pub struct Findings {
     /// Whether no check failed.
     pub healthy: bool,
-    /// One after the other.
+    /// The checks, in the order in which they ran.
     pub checks: Vec<Check>,
 }
 
 /// One check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Check {
-    /// What was looked at.
+    /// What was checked.
     pub name: String,
-    /// How it is.
+    /// The result.
     pub state: State,
-    /// What was seen.
+    /// What was observed.
     pub detail: String,
-    /// What is wrong, as `docs/errors.md` calls it.
+    /// The problem's name in `docs/errors.md`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finding: Option<Finding>,
-    /// What to do about it.
+    /// The suggested fix.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remedy: Option<String>,
 }
 
-/// How it is.
+/// The result of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum State {
-    /// As it should be.
+    /// Passed.
     Ok,
-    /// Works, and is worth a look.
+    /// Works, but needs attention.
     Warning,
-    /// Does not work, or will not when it matters.
+    /// Does not work, or will fail under a fault.
     Failed,
-    /// Could not be looked at.
+    /// Could not be checked.
     Skipped,
 }
 

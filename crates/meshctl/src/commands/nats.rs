@@ -1,4 +1,4 @@
-//! `nats permissions`: who may do what, derived from the catalogue; `nats keys`: who they are.
+//! `nats`: generates the NATS users' permissions and keys.
 
 mod keys;
 
@@ -20,26 +20,26 @@ use crate::project::catalogue::Catalogue;
 use crate::project::nats::{Declaration, User, Users};
 use crate::project::permissions;
 
-/// What to do with users.
+/// The subcommands of `nats`.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
-    /// Prints nats/users.json as the catalogue asks for it: the least that each service needs
+    /// Print nats/users.json with the least permissions that each service needs, derived from the catalogue
     Permissions(Permissions),
-    /// Makes a key for each user that has none in a folder; prints the public keys as values of the chart `mesh`
+    /// Generate a key for each user that has none, and print the public keys as values for the Helm chart `mesh`
     Keys(keys::Keys),
 }
 
-/// What to do with the result.
+/// The arguments of `nats permissions`.
 #[derive(Debug, Clone, Args)]
 pub struct Permissions {
-    /// Compare with this file instead, or with users.json of the folder; ends with 1 when it is different
+    /// Instead of printing, compare with this file, or with the folder's users.json; exits 1 if they differ
     #[arg(long, value_name = "FILE", num_args = 0..=1)]
     check: Option<Option<PathBuf>>,
-    /// A folder with the catalogue of services that are kept elsewhere: their users only, to be added to those of the mesh;
-    /// several are read together [default: the project's, else what is installed in the running mesh]
+    /// A folder with the catalogue of external services: print only their users, to add to the mesh's; may be repeated
+    /// [default: the project's, else what is installed in the running mesh]
     #[arg(long, value_name = "DIR")]
     catalogue: Vec<PathBuf>,
-    /// Also allow the same in this JetStream domain, for users of a leaf node
+    /// Grant the same permissions in this JetStream domain, for users of a leaf node
     #[arg(long, value_name = "NAME", value_parser = nats_rules::Api::of_domain)]
     domain: Option<nats_rules::Api>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `outbox`: what waits to be published, and why; what was given up, back on its way.
+//! `outbox`: shows unpublished events, explains what blocks them, and retries failed ones.
 
 mod retry;
 mod why;
@@ -17,73 +17,73 @@ use crate::client::services;
 use crate::client::target::Target;
 use crate::project::permissions::OPERATOR;
 
-/// What to do with outboxes.
+/// The subcommands of `outbox`.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
-    /// How much waits, for how long, and what holds it up; ends with 1 when a fact was given up
+    /// Show each outbox's backlog, its age and what blocks it; exits 1 if an event has exhausted its retries
     Status(Status),
-    /// Where a fact is, and what holds it up; ends with 1 when no such fact is known
+    /// Show where an event is and what blocks it; exits 1 if the event is unknown
     Why(why::Why),
-    /// Put facts that were given up back on their way, before the later facts of their keys; ends with 1 when one stays
+    /// Retry failed events, ahead of the later events of their keys; exits 1 if one remains
     Retry(retry::Retry),
 }
 
-/// Whose.
+/// The arguments of `outbox status`.
 #[derive(Debug, Clone, Args)]
 pub struct Status {
-    /// The service; all of them without it
+    /// The service [default: all]
     service: Option<String>,
 }
 
-/// The outbox of one service, as it tells it. What this version does not know is passed on in JSON.
+/// The outbox status that a service reports. Unknown fields are passed through to JSON output.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Outbox {
-    /// Whose.
+    /// The service.
     pub service: String,
-    /// Facts that wait.
+    /// The number of unpublished events.
     pub pending: u64,
     /// Age of the oldest of them.
     pub oldest_pending_seconds: f64,
-    /// Facts that were given up.
+    /// The number of events that exhausted their retries.
     pub failed: u64,
-    /// Who publishes which bucket groups.
+    /// The relay leases, by bucket group.
     #[serde(default)]
     pub groups: Vec<Group>,
-    /// Keys whose next fact failed and is tried again.
+    /// Keys whose next event failed and will be retried.
     #[serde(default)]
     pub backing_off: Vec<Held>,
-    /// Facts that were given up; later facts of their keys wait behind them.
+    /// Events that exhausted their retries; later events of their keys wait behind them.
     #[serde(default)]
     pub dead: Vec<Held>,
-    /// Everything else.
+    /// The reply's other fields.
     #[serde(flatten)]
     pub rest: Map<String, Value>,
 }
 
-/// One bucket group.
+/// The lease on one bucket group.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Group {
-    /// How the instance that publishes it calls itself; null when nobody does.
+    /// The label of the instance that holds it, if any.
     pub label: Option<String>,
-    /// Negative when the lease has run out.
+    /// Negative when the lease has expired.
     pub expires_in_seconds: Option<f64>,
-    /// Everything else.
+    /// The reply's other fields.
     #[serde(flatten)]
     pub rest: Map<String, Value>,
 }
 
-/// A fact that holds up its key.
+/// An event that blocks its key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Held {
     /// The key.
     pub key: String,
-    /// How often it was tried.
+    /// Publish attempts so far.
     pub attempts: i64,
-    /// The last failure, of a fact that is tried again.
+    /// The last error of an event that will be retried.
     pub last_error: Option<String>,
-    /// The last failure, of a fact that was given up.
+    /// The last error of an event that exhausted its retries.
     pub error: Option<String>,
-    /// Everything else.
+    /// The reply's other fields.
     #[serde(flatten)]
     pub rest: Map<String, Value>,
 }
@@ -93,7 +93,7 @@ pub struct Held {
 #[serde(transparent)]
 struct Outboxes(Vec<Outbox>);
 
-/// Runs the verb.
+/// Runs the subcommand.
 ///
 /// # Errors
 /// When a service does not answer.
@@ -116,7 +116,7 @@ impl Status {
 }
 
 impl Outbox {
-    /// Bucket groups that nobody publishes at the moment.
+    /// The number of bucket groups that no relay holds.
     pub fn abandoned_groups(&self) -> usize {
         let abandoned = |group: &&Group| group.expires_in_seconds.is_none_or(|seconds| seconds < 0.0);
         self.groups.iter().filter(abandoned).count()
@@ -135,7 +135,7 @@ impl fmt::Display for Outbox {
         if self.pending > 0 {
             write!(f, ", the oldest for {}", seconds(self.oldest_pending_seconds))?;
         }
-        write!(f, ", {} given up", self.failed)?;
+        write!(f, ", {} failed", self.failed)?;
         let abandoned = self.abandoned_groups();
         if abandoned > 0 {
             write!(f, "\n  {abandoned} of {} bucket groups are published by nobody", self.groups.len())?;
@@ -148,7 +148,7 @@ impl fmt::Display for Outbox {
             let error = Escaped(held.error.as_deref().unwrap_or("no error recorded"));
             write!(
                 f,
-                "\n  key {} waits behind a fact given up after {} attempts: {error}",
+                "\n  key {} waits behind an event that failed after {} attempts: {error}",
                 Escaped(&held.key),
                 held.attempts
             )?;
@@ -181,10 +181,10 @@ mod tests {
         }))
         .unwrap();
         let expected = "\
-payments: 3 pending, the oldest for 61.2 s, 1 given up
+payments: 3 pending, the oldest for 61.2 s, 1 failed
   2 of 3 bucket groups are published by nobody
   key k1 backs off after 4 attempts: no stream
-  key k2 waits behind a fact given up after 20 attempts: too large";
+  key k2 waits behind an event that failed after 20 attempts: too large";
         assert_eq!(outbox.to_string(), expected);
         // What is not known here is not lost in JSON.
         assert_eq!(serde_json::to_value(&outbox).unwrap()["sent_last_hour"], 7);

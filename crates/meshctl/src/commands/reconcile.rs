@@ -1,4 +1,4 @@
-//! `reconcile`: what was published against what the stream holds, on demand.
+//! `reconcile`: compares the published events with the stream, on demand.
 
 use std::fmt;
 use std::time::Duration;
@@ -22,37 +22,37 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// How long a comparison may stand still: the replica that does it may have died, and its lease has to run out.
 const STANDSTILL_MAX: Duration = Duration::from_secs(60);
 
-/// Whose.
+/// The arguments of `reconcile`.
 #[derive(Debug, Clone, Args)]
 pub struct Reconcile {
-    /// The service; all of them without it
+    /// The service [default: all]
     #[arg(long)]
     service: Option<String>,
-    /// Only tell of the last comparison
+    /// Report the last comparison instead of starting one
     #[arg(long)]
     last: bool,
 }
 
-/// How the last comparison of a service went, as it tells it. What this version does not know is passed on in JSON.
+/// The last reconciliation that a service reports. Unknown fields are passed through to JSON output.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Comparison {
-    /// Whose.
+    /// The service.
     pub service: String,
-    /// `never`, `waiting` for one that was asked for, `running` or `done`.
+    /// `never`, `waiting` (requested, not started), `running` or `done`.
     pub state: String,
-    /// Why it was made.
+    /// What triggered it.
     pub cause: Option<String>,
-    /// Facts that were looked at.
+    /// The number of events compared.
     pub checked: u64,
-    /// Of them, those that the stream did not hold any more.
+    /// How many of them were missing from the stream.
     pub lost: u64,
-    /// Of them, those that were published again.
+    /// How many of them were republished.
     pub republished: u64,
     /// Why it could not be finished.
     pub error: Option<String>,
-    /// How long ago everything that was acknowledged was accounted for.
+    /// Seconds since every acknowledged event was last accounted for.
     pub verified_seconds_ago: Option<f64>,
-    /// Everything else.
+    /// The reply's other fields.
     #[serde(flatten)]
     pub rest: Map<String, Value>,
 }
@@ -63,10 +63,10 @@ pub struct Comparison {
 struct Comparisons(Vec<Comparison>);
 
 impl Reconcile {
-    /// Runs the verb.
+    /// Runs the subcommand.
     ///
     /// # Errors
-    /// When a service does not answer, or its comparison stands still.
+    /// When a service does not answer, or its comparison stalls.
     pub async fn run(self, target: &Target, format: Format) -> anyhow::Result<Outcome> {
         let broker = Broker::connect(target, OPERATOR).await?;
         // All of them at work first, then one after another.
@@ -129,8 +129,8 @@ impl fmt::Display for Comparison {
         match self.state.as_str() {
             "never" => return write!(f, "{service}: never compared"),
             "waiting" => return write!(f, "{service}: waiting for a replica to compare"),
-            "running" => write!(f, "{service}: comparing, {checked} facts so far, {lost} lost")?,
-            _ => write!(f, "{service}: {checked} facts compared, {lost} lost, {republished} published again")?,
+            "running" => write!(f, "{service}: comparing, {checked} events so far, {lost} lost")?,
+            _ => write!(f, "{service}: {checked} events compared, {lost} lost, {republished} published again")?,
         }
         if let Some(error) = &self.error {
             write!(f, "\n  it could not be finished: {}", Escaped(error))?;
@@ -171,12 +171,12 @@ mod tests {
     fn a_loss_and_a_failure_are_told_apart() {
         let lost = comparison(&json!({ "lost": 100, "republished": 100 }));
         let expected = "\
-payments: 200 facts compared, 100 lost, 100 published again
+payments: 200 events compared, 100 lost, 100 published again
   everything that was acknowledged was accounted for 15.0 s ago";
         assert_eq!(lost.to_string(), expected);
         let failed = comparison(&json!({ "error": "no permission", "verified_seconds_ago": null }));
         let expected = "\
-payments: 200 facts compared, 0 lost, 0 published again
+payments: 200 events compared, 0 lost, 0 published again
   it could not be finished: no permission";
         assert_eq!(failed.to_string(), expected);
         // What is not known here is not lost in JSON.

@@ -24,14 +24,14 @@ use report::{FailedRun, FileReport};
 use sandbox::{Load, Servers};
 use stepped::SteppedMesh;
 
-/// What `--help` says about exit codes.
+/// The exit codes section of `replay --help`.
 pub const EXIT_CODES: &str = "Exit codes:
   0  the same
   1  it differs
   2  the file or the command line cannot be used
   3  the sandbox did not start, or did not come to rest";
 
-/// What to replay, and how.
+/// The arguments of `replay`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Replay {
     /// Captures, or plain event logs: the output of `flows tail --json`, or CloudEvents in JSON
@@ -43,25 +43,25 @@ pub struct Replay {
     /// Run this SQL in a service's database first, for one that does not export its state; may be repeated
     #[arg(long, value_name = "SERVICE=FILE.sql")]
     load: Vec<Load>,
-    /// Start nothing: check that the file is whole, and that today's contracts read it
+    /// Start nothing; only check that the file is complete and that the current contracts can read it
     #[arg(long, conflicts_with_all = ["mutate", "times", "keep", "update", "load"])]
     dry: bool,
-    /// Depart from the capture; each run must end in a terminal event, with nothing owed and no dead letter
+    /// Inject a fault; each run must still reach a terminal event, with no step outstanding and no dead letter
     #[arg(long, value_enum, value_delimiter = ',', value_name = "HOW")]
     mutate: Vec<Mutation>,
-    /// The seed of the first mutated run; each further run takes the next [default: drawn]
+    /// The seed of the first mutated run; each further run adds one [default: random]
     #[arg(long, value_name = "N", requires = "mutate")]
     seed: Option<u64>,
-    /// Runs of each file, each in a fresh sandbox [default: 1]
+    /// The number of runs of each file, each in a fresh sandbox [default: 1]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=10_000))]
     times: Option<u64>,
     /// Leave the sandbox up after the report, until Ctrl-C
     #[arg(long, conflicts_with = "times")]
     keep: bool,
-    /// Write what happens now into the file, as what is expected
+    /// Write the replay's results into the file, as the new expected results
     #[arg(long, conflicts_with_all = ["mutate", "times", "service"])]
     update: bool,
-    /// Take the services' programs as they are
+    /// Use the services' existing binaries instead of building them
     #[arg(long)]
     no_build: bool,
 }
@@ -70,7 +70,7 @@ pub struct Replay {
 enum Mutation {
     /// Deliver every event twice
     Duplicate,
-    /// Deliver in other orders
+    /// Deliver events in a different order
     Reorder,
     /// Kill a service in the middle of a step
     Crash,
@@ -80,7 +80,7 @@ impl Replay {
     /// Replays the files and prints the report.
     ///
     /// # Errors
-    /// A usage error for a file that cannot be used; unreachable for a sandbox that does not start or come to rest.
+    /// A usage error for an invalid file; unreachable for a sandbox that does not start or become idle.
     pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         if selection.has_address_flag() {
             return Err(Failure::usage("replay takes no address: it always starts a sandbox of its own"));

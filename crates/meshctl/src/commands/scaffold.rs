@@ -24,23 +24,23 @@ use crate::commands::sync::{self, SyncFiles};
 use crate::project::Project;
 pub use init::Init;
 
-/// What to add.
+/// The arguments of `new`.
 #[derive(Debug, Clone, Args)]
 pub struct New {
     #[command(subcommand)]
     part: Part,
-    /// Write the code only; `meshctl sync` declares it later
+    /// Only write the code; run `meshctl sync` later to declare it
     #[arg(long, global = true)]
     no_sync: bool,
 }
 
 #[derive(Debug, Clone, Subcommand)]
 enum Part {
-    /// A service without subscribers; outside a project, a project around it as well
+    /// Add a service without subscribers; outside a project, also create the project
     Service(service::NewService),
-    /// An event that a service may publish
+    /// Add an event that a service may publish
     Event(event::NewEvent),
-    /// A subscriber, with a table and a conformance test
+    /// Add a subscriber, with a table and a conformance test
     Subscriber(subscriber::NewSubscriber),
 }
 

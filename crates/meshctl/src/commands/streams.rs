@@ -1,4 +1,4 @@
-//! `streams`: makes the server what `nats/` declares, and tells where it is not.
+//! `streams`: compares the server with the declarations in `nats/`, and applies them.
 
 mod account;
 mod command;
@@ -37,20 +37,22 @@ use crate::declarations::Sources;
 use crate::project::Project;
 use crate::project::nats::{Config, Declaration};
 
-/// What to do with stream, buckets and consumers.
+/// The subcommands of `streams`.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
-    /// What `apply` would change, field by field; ends with 1 when it would refuse
+    /// Show what `apply` would change, field by field; exits 1 if it would refuse
     Plan(Folders),
-    /// Creates and updates, and stores the declarations in the mesh; never deletes, and refuses what would lose facts or positions
+    /// Create and update what is declared, and store the declarations in the mesh; never deletes, and refuses changes
+    /// that would lose events or consumer positions
     Apply(Folders),
-    /// What differs; ends with 1 when anything does
+    /// Show how the server differs from the declarations; exits 1 if it does
     Diff(Folders),
-    /// Has a service hear again what the stream holds: for a subscriber that was added to it, since the others have settled it
+    /// Redeliver stored events to a service, for a newly added subscriber; its other subscribers skip them as
+    /// duplicates
     Rewind(Rewind),
 }
 
-/// Where the declaration is.
+/// The folder with the NATS declarations.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Folder {
     /// The folder with stream.json, buckets/, consumers/ and users.json [default: the project's, else what is installed in the mesh]
@@ -58,11 +60,11 @@ pub struct Folder {
     pub dir: Option<PathBuf>,
 }
 
-/// Where the declaration is, that of a team beside the platform's.
+/// The folders with the NATS declarations of the platform and of other teams.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Folders {
-    /// The folder with stream.json, buckets/, consumers/ and users.json; repeated, also those of teams, which need only have
-    /// consumers/ or buckets/ [default: the project's, else what is installed in the mesh]
+    /// The folder with stream.json, buckets/, consumers/ and users.json; repeat it for other teams' folders, which need
+    /// only consumers/ or buckets/ [default: the project's, else what is installed in the mesh]
     #[arg(long, value_name = "DIR")]
     pub dir: Vec<PathBuf>,
 }
@@ -70,14 +72,14 @@ pub struct Folders {
 /// What `apply` did.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Applied {
-    /// Whether everything was done; when anything is refused, nothing is done.
+    /// Whether the plan was applied. If any change is refused, none is made.
     pub applied: bool,
-    /// What there was to do.
+    /// The plan.
     #[serde(flatten)]
     pub plan: Plan,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 ///
 /// # Errors
 /// When the declaration or the server cannot be read, or the server refuses.
@@ -86,10 +88,10 @@ pub async fn run(verb: Verb, target: &Target, format: Format) -> anyhow::Result<
 }
 
 impl Folders {
-    /// What they declare together.
+    /// Reads and merges the folders.
     ///
     /// # Errors
-    /// A usage error when they cannot be read or do not fit together.
+    /// A usage error when they cannot be read or conflict.
     pub fn load(&self) -> anyhow::Result<Declaration> {
         if self.dir.is_empty() { load(None) } else { Declaration::load_all(&self.dir) }
     }
@@ -112,10 +114,10 @@ pub async fn plan(broker: &Broker, declaration: &Declaration) -> anyhow::Result<
     review::plan(broker, &copies::kept(&fields::normalised(declaration), &live), &live).await
 }
 
-/// Makes the server what is declared, or does nothing when a part of it would lose something.
+/// Applies the declaration, or changes nothing if any change would lose data.
 ///
 /// # Errors
-/// When the server refuses, or is not as declared afterwards.
+/// When the server refuses, or still differs afterwards.
 pub async fn apply(broker: &Broker, declaration: &Declaration) -> anyhow::Result<Applied> {
     let live = live(broker, declaration).await?;
     let declaration = &copies::kept(&fields::normalised(declaration), &live);
@@ -167,10 +169,10 @@ async fn apply_consumer(
     broker.api(&format!("CONSUMER.CREATE.{stream}.{}", asset.name), &request).await
 }
 
-/// What is on the server.
+/// Reads the server's current configurations.
 ///
 /// # Errors
-/// When it cannot be asked, or does not know how a declared consumer is.
+/// When a request fails, or the server of a declared consumer does not respond.
 pub async fn live(broker: &Broker, declaration: &Declaration) -> anyhow::Result<Live> {
     let stream = declaration.stream_name();
     let mut live = Live { stream: live_stream(broker, stream).await?, ..Live::default() };

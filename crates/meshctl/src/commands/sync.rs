@@ -26,16 +26,17 @@ use crate::project::contracts::folder::ContractFolder;
 use crate::project::{self, Project, programs};
 use plan::{Change, Plan};
 
-/// What to do.
+/// The arguments of `sync`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct SyncFiles {
-    /// Write nothing; end with 1 when a file differs from the code
+    /// Write nothing; exit 1 if a file differs from the code
     #[arg(long)]
     check: bool,
-    /// Ask the services' programs as they were last built
+    /// Use the services' existing binaries instead of building them
     #[arg(long)]
     no_build: bool,
-    /// Discard the schemas and samples of <domain>.<event> and start it anew; only for an event that was never deployed
+    /// Discard the schemas and samples of <domain>.<event> and regenerate them; only for an event that was never
+    /// deployed
     #[arg(long, value_name = "EVENT", conflicts_with = "check")]
     redraft: Vec<String>,
 }

@@ -6,10 +6,10 @@ use super::catalogue::Catalogue;
 use super::shop;
 
 impl Catalogue {
-    /// The catalogue of the shop, which is built into this program.
+    /// The shop's catalogue, which is built into this program.
     ///
     /// # Errors
-    /// When one of its files is no entry.
+    /// When one of its files is invalid.
     pub fn built_in() -> anyhow::Result<Self> {
         shop::contracts()?.catalogue()
     }

@@ -1,7 +1,6 @@
-//! The catalogue to work on: who says what, who reacts to what, and what is expected after what.
+//! The event catalogue: what each service publishes and consumes, and which steps each flow expects.
 //!
-//! The files are those of `events/README.md`, so that contracts which are kept in another repository, in whatever language,
-//! are read the same way as ours.
+//! The files follow `events/README.md`, so contracts from another repository or language are read the same way.
 
 use std::path::Path;
 

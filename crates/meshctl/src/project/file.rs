@@ -1,4 +1,4 @@
-//! The text of `mesh.toml`, and the mistakes that it can have.
+//! Parses and validates `mesh.toml`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -81,7 +81,7 @@ pub struct DemoRequest {
 }
 
 impl Demo {
-    /// Whether it is the shop's: four orders, and customers and goods for `dev`.
+    /// Whether this is the shop's demo: four orders, and seed data for `dev`.
     pub fn is_shop(&self) -> bool {
         cfg!(feature = "shop") && self.built_in == Some(BuiltIn::Shop)
     }
@@ -165,7 +165,7 @@ fn service(name: Spanned<String>, table: ServiceTable) -> Result<Service, Locate
     let program = match (table.bin, table.command, table.migrate) {
         (Some(bin), Some(_), _) => Err((bin.span(), "a service has `bin` or `command`: remove one".to_owned()))?,
         (_, None, Some(migrate)) => {
-            Err((migrate.span(), "`migrate` goes with `command`; a Cargo binary migrates by itself".to_owned()))?
+            Err((migrate.span(), "`migrate` goes with `command`; a Cargo binary migrates automatically".to_owned()))?
         }
         (bin, None, None) => Program::Cargo(bin.map_or_else(|| name.clone(), Spanned::into_inner)),
         (None, Some(serve), migrate) => {

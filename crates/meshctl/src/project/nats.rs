@@ -1,4 +1,4 @@
-//! The folder `nats/`: stream, buckets, consumers and users as data, in the words of the JetStream API and of the server.
+//! The folder `nats/`: streams, buckets, consumers and users, in the formats of the JetStream API and the NATS server.
 
 pub(crate) mod folder;
 
@@ -17,15 +17,15 @@ use crate::project::Project;
 /// What makes a folder that of a platform.
 pub(crate) const STREAM_FILE: &str = "stream.json";
 
-/// The configuration of a stream or a consumer, member for member as the JetStream API takes it.
+/// The configuration of a stream or a consumer, as the JetStream API takes it.
 pub type Config = Map<String, Value>;
 
 /// What `nats/` declares.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Declaration {
-    /// The one stream of facts.
+    /// The event stream.
     pub stream: Config,
-    /// Streams beside it by name, which nobody's facts depend on.
+    /// Other streams by name, which event delivery does not depend on.
     pub side_streams: BTreeMap<String, Config>,
     /// Its durable consumers by name.
     pub consumers: BTreeMap<String, Config>,
@@ -35,15 +35,15 @@ pub struct Declaration {
     pub users: Vec<User>,
 }
 
-/// One NATS user. Keys are no part of it: they are made where the server is.
+/// One NATS user. Its keys are generated at deployment and are not declared.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct User {
     /// The service, or the role.
     pub name: String,
-    /// Where its replies go. Nobody else may listen there.
+    /// The prefix of its reply subjects, to which no other user may subscribe.
     pub inbox_prefix: String,
-    /// In the words of the server's configuration.
+    /// Its permissions, in the format of the server's configuration.
     pub permissions: Permissions,
 }
 
@@ -59,7 +59,7 @@ pub struct Permissions {
     pub allow_responses: bool,
 }
 
-/// What is not listed is refused.
+/// An allow list; everything else is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
@@ -93,10 +93,11 @@ impl Declaration {
         })
     }
 
-    /// Reads the folder of a platform, the first of these that has a stream, and what teams declare in the others.
+    /// Merges the platform's folder, the first that has a stream, with other teams' folders.
     ///
     /// # Errors
-    /// As [`Declaration::load`]; a usage error when none has a stream, another declares nothing, or two declare the same.
+    /// As [`Declaration::load`]; a usage error when none has a stream, another declares nothing, or two declare the
+    /// same.
     pub fn load_all(directories: &[PathBuf]) -> anyhow::Result<Self> {
         let Some(platform) = directories.iter().position(|directory| directory.join(STREAM_FILE).is_file()) else {
             return Err(Failure::usage("none of these folders has a stream.json: name that of the platform as well"));
@@ -154,15 +155,15 @@ fn join(all: &mut BTreeMap<String, Config>, more: BTreeMap<String, Config>, dire
     Ok(())
 }
 
-/// What JetStream keeps.
+/// A kind of JetStream asset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AssetKind {
-    /// A log of facts.
+    /// A stream.
     Stream,
-    /// Entries by key, the last of each.
+    /// A key-value bucket.
     Bucket,
-    /// A durable position in the log.
+    /// A durable consumer.
     Consumer,
 }
 

@@ -1,4 +1,4 @@
-//! What stands in for the shop in a build without the feature `shop`: there is no last resort.
+//! Replaces `shop` in a build without that feature: there is no fallback project.
 
 use serde_json::Value;
 

@@ -1,19 +1,19 @@
-//! The least that each user needs, derived from the catalogue.
+//! The least permissions that each NATS user needs, derived from the catalogue.
 //!
-//! A service may publish its own facts, look whether the stream still holds them, pull from and acknowledge on its own
-//! durable, wake its own replicas, use its own buckets and answer requests. It may not create a consumer, read another's, or
-//! say another's fact. The operator reads everything and
-//! administers JetStream, and may not say a fact at all.
+//! A service may publish its own events, check that the stream still holds them, pull from and acknowledge on its own
+//! durable consumer, wake its own replicas, use its own buckets and answer requests. It may not create a consumer, read
+//! another's, or publish another's events. The operator reads everything and administers JetStream, but may not publish
+//! events.
 //!
-//! NATS checks no reply subject, so the server itself can be made to publish where a user may not: `docs/security.md` says what
-//! follows from that.
+//! NATS does not check reply subjects, so the server itself can be made to publish where a user may not:
+//! `docs/security.md` describes the consequences.
 
 use contracts::catalogue::ServiceEntry;
 use nats_rules::Api;
 
 use crate::project::nats::{Permissions, Rule, User, Users};
 
-/// The user of the command line.
+/// The NATS user of `meshctl`.
 pub const OPERATOR: &str = "operator";
 
 /// The users of a mesh of these services on the stream `stream`. A bucket belongs to the service that ends its name,
@@ -38,7 +38,7 @@ pub fn extend_to_domain(users: &mut Users, domain: &Api) {
     }
 }
 
-/// The subjects that a service hears, one for each fact and major that reaches it, sorted.
+/// The sorted subject filters of a service's consumer, one for each event and major version that it consumes.
 pub fn filters(entry: &ServiceEntry) -> Vec<String> {
     let mut subjects: Vec<String> =
         entry.reactions.iter().flat_map(|reaction| reaction.types().map(|heard| format!("evt.{heard}.*"))).collect();
@@ -47,7 +47,7 @@ pub fn filters(entry: &ServiceEntry) -> Vec<String> {
     subjects
 }
 
-/// The prefix of a user's replies. With the shared default anybody could read them, pulled facts included.
+/// The prefix of a user's reply subjects. With the shared default, any user could read its replies and pulled events.
 pub fn inbox_prefix(user: &str) -> String {
     format!("_INBOX_{user}")
 }

@@ -18,9 +18,9 @@ use crate::base::output::say;
 pub struct Launch {
     /// The service.
     pub service: Service,
-    /// What runs it.
+    /// The command that runs it.
     pub serve: CommandLine,
-    /// What brings its tables up to date.
+    /// The command that migrates its database.
     pub migrate: Option<CommandLine>,
     /// The working directory of both.
     pub directory: PathBuf,
@@ -32,7 +32,7 @@ pub struct Launch {
 pub struct CommandLine {
     /// An absolute path, or a name to look for in the `PATH`.
     pub program: PathBuf,
-    /// What follows it.
+    /// Its arguments.
     pub arguments: Vec<String>,
 }
 
@@ -48,7 +48,7 @@ pub async fn build(project: &Project) -> anyhow::Result<Vec<Launch>> {
     launches(project, workspace.as_ref())
 }
 
-/// Takes the programs as they are.
+/// Finds the existing binaries without building.
 ///
 /// # Errors
 /// A usage error when one has not been built.

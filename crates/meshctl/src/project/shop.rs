@@ -1,5 +1,4 @@
-//! All that the commands for any project know of the shop: its declarations, which are built into the program as the last
-//! resort, and how its events read best.
+//! The built-in shop project, which commands fall back to when there is no other, and short summaries of its events.
 
 mod load;
 pub mod services;

@@ -1,9 +1,9 @@
-//! Keeps the text of others from being taken for layout, by a terminal or by its reader.
+//! Escapes untrusted text, so that neither a terminal nor a reader takes it for layout.
 
 use std::fmt::{self, Display, Write};
 
-/// Displays text from outside (an event, an error, a reason that somebody typed) within one line: line ends, tabs, control
-/// characters and changes of the writing direction are spelled out, as `\n` or `\u{202e}`. Width and alignment apply to the result.
+/// Displays untrusted text on one line. Line breaks, tabs, control characters and changes of writing direction are
+/// escaped, as `\n` or `\u{202e}`. Width and alignment apply to the escaped text.
 #[derive(Debug, Clone, Copy)]
 pub struct Escaped<T>(pub T);
 

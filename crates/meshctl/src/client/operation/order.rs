@@ -18,30 +18,31 @@ use crate::client::services::{Asked, Missing};
 /// The code of what there is not.
 const NOT_FOUND: u64 = 404;
 
-/// For whom, under which id, and whether somebody is asked before.
+/// The flags that all operations share.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "The operation")]
 pub struct Order {
-    /// Do it without asking
+    /// Skip the confirmation prompt
     #[arg(long, short)]
     pub yes: bool,
-    /// Show what would be done, and do nothing
+    /// Show what would be done, and change nothing
     #[arg(long, conflicts_with = "yes")]
     pub dry_run: bool,
-    /// For whom it is recorded
+    /// The name to record as the requester
     #[arg(long, value_name = "NAME", env = "USER", hide_env = true, default_value = "operator")]
     pub who: String,
-    /// Makes a repetition of the same command one operation [default: a new id]
+    /// Idempotency key: repeating a command with the same id starts no second operation [default: a new id]
     #[arg(long, value_name = "UUID")]
     pub operation_id: Option<Uuid>,
 }
 
 impl Order {
-    /// Asks each service what it would do; `missing` are those that are left out already. One that has begun this operation
-    /// before has its operation taken as it is. One that cannot say is left out as well. How those are asked again is said.
+    /// Requests a preview from each service. `missing` are the services that are already left out; one that fails joins
+    /// them, with a hint on standard error. A service that already has this operation id returns that operation
+    /// instead.
     ///
     /// # Errors
-    /// When nobody can say. Of one service that is asked alone, with what it refuses.
+    /// When no service returns a preview. With a single service, its own error.
     pub async fn look<P: DeserializeOwned>(
         &self,
         broker: &Broker,
@@ -87,12 +88,12 @@ impl Order {
         }
     }
 
-    /// Has a service do what `verb` says.
+    /// Starts the operation by calling the endpoint `verb`.
     ///
-    /// The id is told before: the operation may be at work although its answer is lost, and nothing else finds it.
+    /// The id is printed first, because the operation may be running even if the reply is lost.
     ///
     /// # Errors
-    /// When the service does not answer, or refuses.
+    /// When the service does not reply, or refuses.
     pub async fn begin(
         &self,
         broker: &Broker,
@@ -115,13 +116,13 @@ impl Order {
     }
 }
 
-/// What is to be done, why, and how fast.
+/// The parameters of an operation.
 #[derive(Debug, Clone, Copy)]
 pub struct Details<'a> {
-    /// Stands for the set that a preview showed.
+    /// Identifies the set that a preview selected.
     pub token: Uuid,
-    /// For the record.
+    /// The reason to record.
     pub reason: &'a str,
-    /// Members per second; as the service likes without it.
+    /// Items per second; `None` for the service's default.
     pub rate_per_second: Option<u16>,
 }

@@ -1,4 +1,4 @@
-//! Operations of several services, of which one may fail and hide nothing of the others.
+//! Operations in several services, where one failure does not hide the other results.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::client::broker::Broker;
 /// How long an operation is followed that does not get on. Its service finishes it without anybody who waits.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// What was begun, and what went wrong on the way.
+/// The operations that were started, and the errors so far.
 #[derive(Debug, Default)]
 pub struct Work {
     operations: Vec<Operation>,
@@ -18,7 +18,7 @@ pub struct Work {
 }
 
 impl Work {
-    /// Takes an operation that was begun, or why it was not.
+    /// Adds a started operation, or the error from starting it.
     pub fn add(&mut self, begun: anyhow::Result<Operation>) {
         match begun {
             Ok(operation) => self.operations.push(operation),
@@ -26,12 +26,12 @@ impl Work {
         }
     }
 
-    /// Whether nothing was begun, nor tried.
+    /// Whether no operation was attempted.
     pub fn is_nothing(&self) -> bool {
         self.operations.is_empty() && self.failures.is_empty()
     }
 
-    /// Follows each operation until it ends or its service falls silent or does not get on.
+    /// Polls each operation until it ends, stalls, or its service stops replying.
     pub async fn follow(&mut self, broker: &Broker) {
         for operation in &mut self.operations {
             if let Err(error) = operation.follow(broker, PATIENCE).await {
@@ -40,10 +40,10 @@ impl Work {
         }
     }
 
-    /// Prints how far each operation is; whether all of them are [right](Operation::is_right).
+    /// Prints each operation, and returns whether all [succeeded](Operation::is_right).
     ///
     /// # Errors
-    /// The first thing that went wrong. The others are said before.
+    /// The first error. The others are printed on standard error.
     pub fn tell(self, format: Format) -> anyhow::Result<bool> {
         let Self { operations, failures } = self;
         let operations = Operations(operations);

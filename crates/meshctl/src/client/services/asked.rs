@@ -1,4 +1,4 @@
-//! What asking a set of services gave.
+//! The results of a request to several services.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,38 +9,38 @@ use serde::Serialize;
 use crate::base::outcome::{Failure, Outcome};
 use crate::client::broker::RequestError;
 
-/// What asking a set of services gave. Each of them answered or is missing.
+/// The results of a request to several services. Each one either replied or is missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Asked<A> {
-    /// What each said that answered, by name.
+    /// The replies, by service.
     pub answered: BTreeMap<String, A>,
     /// The others.
     pub missing: Missing,
 }
 
-/// What the answer of several services is without.
+/// The services that are missing from a result.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Missing {
-    /// Who should answer and does not.
+    /// Services that should have replied and did not.
     pub silent: BTreeSet<String>,
-    /// Who answered with an error, and with which.
+    /// Services that replied with an error, and the error.
     pub refused: BTreeMap<String, String>,
-    /// Whether JetStream was away, which knows who else should answer.
+    /// Whether JetStream was unavailable, so that more services may be missing.
     pub jetstream_away: bool,
 }
 
 impl<A> Asked<A> {
-    /// One service that is asked alone, so that no other is missing.
+    /// The result of a request to a single service.
     pub fn alone(service: &str, answer: A) -> Self {
         Self { answered: BTreeMap::from([(service.to_owned(), answer)]), missing: Missing::default() }
     }
 
-    /// Nobody was asked yet; these are missing all the same.
+    /// An empty result, from which these services are already missing.
     pub fn without(missing: Missing) -> Self {
         Self { answered: BTreeMap::new(), missing }
     }
 
-    /// Takes what a service answered, or why it did not.
+    /// Records a service's reply or error.
     pub fn take(&mut self, service: String, answer: Result<A, RequestError>) {
         match answer {
             Ok(answer) => {
@@ -62,17 +62,17 @@ impl Missing {
         *self == Self::default()
     }
 
-    /// Who is missing, and why.
+    /// The missing services, each with the reason.
     pub fn by_name(&self) -> impl Iterator<Item = (&str, &str)> {
         let silent = self.silent.iter().map(|service| (service.as_str(), "no answer"));
         silent.chain(self.refused.iter().map(|(service, why)| (service.as_str(), why.as_str())))
     }
 
-    /// How a verb ends that did its work with those that answered.
+    /// The outcome of a command that worked with the services that replied.
     ///
     /// # Errors
-    /// When others are missing, so that a script knows that this is not the whole answer; unreachable when one is or may be
-    /// silent.
+    /// When services are missing, so that a script can tell that the output is incomplete: unreachable if one may be
+    /// down.
     pub fn ended(&self, outcome: Outcome) -> anyhow::Result<Outcome> {
         if self.is_nothing() {
             return Ok(outcome);
@@ -91,7 +91,7 @@ impl fmt::Display for Missing {
         let silent: Vec<&str> = self.silent.iter().map(String::as_str).collect();
         let silent = (!silent.is_empty()).then(|| format!("no answer from {}", silent.join(", ")));
         let refused = self.refused.iter().map(|(service, why)| format!("{service} cannot say: {why}"));
-        let away = self.jetstream_away.then(|| "JetStream is away, which knows who else there should be".to_owned());
+        let away = self.jetstream_away.then(|| "JetStream is unavailable, so more services may be missing".to_owned());
         let parts: Vec<String> = silent.into_iter().chain(refused).chain(away).collect();
         f.write_str(&parts.join("; "))
     }
@@ -139,6 +139,6 @@ mod tests {
         assert!(refused.downcast_ref::<Failure>().is_none(), "{refused}");
         let unknown = Missing { jetstream_away: true, ..Missing::default() }.ended(Outcome::Yes).unwrap_err();
         assert!(matches!(unknown.downcast_ref(), Some(Failure::Unreachable(_))), "{unknown}");
-        assert!(unknown.to_string().contains("JetStream is away"), "{unknown}");
+        assert!(unknown.to_string().contains("JetStream is unavailable"), "{unknown}");
     }
 }

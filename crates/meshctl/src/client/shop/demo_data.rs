@@ -1,4 +1,4 @@
-//! What a fresh mesh is filled with: two customers and two goods, enough for every way in which an order can end.
+//! Seed data for the shop: two customers and two products, enough for every way in which an order can end.
 
 use uuid::Uuid;
 
@@ -9,9 +9,9 @@ use crate::client::target::Target;
 pub const RICH: Uuid = Uuid::from_u128(0x1111_1111_1111_4111_8111_1111_1111_1111);
 /// A customer who cannot.
 pub const POOR: Uuid = Uuid::from_u128(0x2222_2222_2222_4222_8222_2222_2222_2222);
-/// Goods in stock.
+/// A product in stock.
 pub const PLENTY: &str = "mug";
-/// Goods out of stock.
+/// A product that is out of stock.
 pub const SOLD_OUT: &str = "poster";
 /// The currency of everything here.
 pub const CURRENCY: &str = "EUR";
@@ -24,10 +24,10 @@ const POOR_BALANCE: i64 = 500;
 /// Pieces in the house.
 const PLENTY_ON_HAND: i64 = 1_000_000;
 
-/// Fills in what is missing. What is there stays as it is, so that a kept mesh can be started again.
+/// Creates what is missing and leaves existing data alone, so that a persistent mesh can be restarted.
 ///
 /// # Errors
-/// When a service does not take it.
+/// When a service refuses a request.
 pub async fn fill(shop: &Shop) -> anyhow::Result<()> {
     fill_accounts(shop).await?;
     fill_stock(shop).await

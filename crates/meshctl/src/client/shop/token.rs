@@ -1,4 +1,4 @@
-//! The bearer token that a service may ask of those who change its money or its stock.
+//! The bearer token for requests that change balances or stock.
 
 use reqwest::RequestBuilder;
 

@@ -1,4 +1,4 @@
-//! The gate: whether the contracts of some folders may be released. Decides from what was read, and reads nothing more.
+//! Decides whether contracts may be released. Pure.
 
 mod house;
 mod samples;
@@ -18,7 +18,7 @@ use crate::project::contracts::folder::{ContractFolder, SchemaFile};
 /// Where a need names the headers that are read.
 const HEADERS: &str = "x-headers";
 
-/// Everything that is wrong with the folders, looked at together.
+/// Checks the folders together, and returns every finding.
 pub fn all(folders: &[ContractFolder]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for folder in folders {
@@ -68,7 +68,7 @@ fn released(folder: &ContractFolder) -> Vec<Finding> {
         findings.push(Finding::error("not-locked", name, detail));
     }
     for name in &folder.strays {
-        let detail = "it is neither v<major>/r<revision>.schema.json nor v<major>/samples/<name>.json of a fact";
+        let detail = "it is neither v<major>/r<revision>.schema.json nor v<major>/samples/<name>.json of an event";
         findings.push(Finding::error("misplaced", name, detail));
     }
     findings
@@ -90,7 +90,7 @@ fn versions(folder: &ContractFolder) -> Vec<Finding> {
         let Some((newest, earlier)) = revisions.split_last() else { continue };
         for file in earlier {
             for problem in problems(&file.schema, &newest.schema) {
-                let detail = format!("{problem} since revision {}; that is a new major", file.revision);
+                let detail = format!("{problem} since revision {}; that needs a new major version", file.revision);
                 findings.push(Finding::error("incompatible", &newest.name, detail));
             }
         }
@@ -107,8 +107,8 @@ fn keys(folder: &ContractFolder) -> Vec<Finding> {
         let (before, now) = (&older.schema["x-event"]["key"], &newer.schema["x-event"]["key"]);
         if before != now {
             let detail = format!(
-                "its key is {now}, that of v{} is {before}: who reads both sees two orders; keep the key, or make it \
-                 another fact",
+                "its key is {now}, that of v{} is {before}: a consumer of both sees two orders; keep the key, or make it \
+                 another event",
                 older.major
             );
             findings.push(Finding::error("key-moved", format!("{}.v{}", newer.fact, newer.major), detail));
@@ -136,7 +136,7 @@ fn identity(file: &SchemaFile) -> Vec<Finding> {
     let key = file.schema["x-event"]["key"].as_str().unwrap_or_default();
     let required = file.schema["required"].as_array().is_some_and(|names| names.iter().any(|name| name == key));
     if !required {
-        let detail = format!("the key {key:?} is no required member, so that order cannot be kept by it");
+        let detail = format!("the key {key:?} is not a required field, so that order cannot be kept by it");
         findings.push(Finding::error("identity", &file.name, detail));
     }
     findings
@@ -185,7 +185,7 @@ fn needed(folders: &[ContractFolder]) -> Vec<Finding> {
             let parsed =
                 event_type.rsplit_once(".v").and_then(|(fact, major)| Some((fact, major.parse::<u16>().ok()?)));
             let Some((fact, major)) = parsed else {
-                findings.push(Finding::error("need", &subject, "it is no <domain>.<fact>.v<major>"));
+                findings.push(Finding::error("need", &subject, "it is no <domain>.<event>.v<major>"));
                 continue;
             };
             let publisher = folders.iter().find_map(|other| other.newest(fact, major).map(|schema| (other, schema)));
@@ -211,7 +211,7 @@ fn headers(need: &Value, subject: &str) -> Vec<Finding> {
     let read = need[HEADERS].as_array().into_iter().flatten().filter_map(Value::as_str);
     read.filter(|header| !always.contains(header))
         .map(|header| {
-            Finding::error("need", subject, format!("it relies on the header {header}, which not every fact carries"))
+            Finding::error("need", subject, format!("it relies on the header {header}, which not every event carries"))
         })
         .collect()
 }

@@ -1,7 +1,7 @@
-//! Whether readers of one schema can read what is written by the other, both ways. Pure.
+//! Checks that two schemas are backward and forward compatible. Pure.
 //!
-//! Inside a major only two edits are allowed: an optional member, and a code of an open set. Everything else that says
-//! something about the bytes must stay as it is, whether a tool would call it tighter or looser.
+//! Within a major version only two changes are allowed: a new optional field, and a new code in an open set. Every
+//! other constraint must stay as it is, neither tighter nor looser.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ const APART: [&str; 10] =
 /// What of `x-event` is part of the contract.
 const EVENT: [&str; 3] = ["type", "publisher", "key"];
 
-/// What is not compatible between an earlier and a later revision, each with its path.
+/// The incompatible changes from an earlier to a later revision, each with its path.
 pub fn problems(earlier: &Value, later: &Value) -> Vec<String> {
     let mut found = Vec::new();
     for name in EVENT {
@@ -121,7 +121,7 @@ fn without_words(value: &Value) -> Value {
     }
 }
 
-/// What a reader relies on and the publisher does not promise, each with its path.
+/// What a consumer relies on and the publisher does not guarantee, each with its path.
 pub fn unmet(path: &str, need: &Value, promise: &Value) -> Vec<String> {
     let mut found = Vec::new();
     let any_code = need["type"] == "string" && promise["anyOf"].is_array();
@@ -131,7 +131,7 @@ pub fn unmet(path: &str, need: &Value, promise: &Value) -> Vec<String> {
     }
     for name in need["required"].as_array().into_iter().flatten().filter_map(Value::as_str) {
         if !promise["required"].as_array().is_some_and(|names| names.iter().any(|promised| promised == name)) {
-            found.push(format!("{path}.{name} is relied on and not promised"));
+            found.push(format!("{path}.{name} is relied on and not guaranteed"));
         }
     }
     for (name, member) in need["properties"].as_object().into_iter().flatten() {

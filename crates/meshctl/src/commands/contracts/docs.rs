@@ -1,4 +1,4 @@
-//! `contracts docs`: a page in Markdown about every fact.
+//! `contracts docs`: a Markdown reference of every event.
 
 use std::fmt::{self, Write};
 
@@ -138,7 +138,7 @@ fn text(value: &Value, name: &str) -> String {
 
 impl fmt::Display for Page {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "# Facts\n")?;
+        writeln!(f, "# Events\n")?;
         self.facts.iter().try_for_each(|fact| write!(f, "{fact}"))
     }
 }
@@ -152,9 +152,9 @@ impl fmt::Display for Fact {
             writeln!(f, "- Part: {}", parts.join(", "))?;
         }
         self.undone_by.iter().try_for_each(|undo| writeln!(f, "- Undone by: {}", spoken(undo)))?;
-        writeln!(f, "- Said by: {}", or_nobody(&self.said_by))?;
-        writeln!(f, "- Heard by: {}\n", or_nobody(&self.heard_by))?;
-        writeln!(f, "| member | form | | meaning | read by |\n|---|---|---|---|---|")?;
+        writeln!(f, "- Published by: {}", or_nobody(&self.said_by))?;
+        writeln!(f, "- Consumed by: {}\n", or_nobody(&self.heard_by))?;
+        writeln!(f, "| field | form | | meaning | read by |\n|---|---|---|---|---|")?;
         for member in &self.members {
             let optional = if member.required { "" } else { "optional" };
             // A bar would end the cell.

@@ -1,4 +1,4 @@
-//! `contracts schemas`: what there is.
+//! `contracts schemas`: lists, prints and locks schemas.
 
 use std::fmt;
 
@@ -62,7 +62,7 @@ pub(super) fn run(schemas: &Schemas, folders: &[ContractFolder], format: Format)
             Ok(Outcome::Yes)
         }
         None => {
-            say(format_args!("there is no fact {fact}"));
+            say(format_args!("there is no event {fact}"));
             Ok(Outcome::No)
         }
     }

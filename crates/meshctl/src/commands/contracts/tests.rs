@@ -373,7 +373,7 @@ fn the_rules_of_the_house_are_walked_over_every_level() {
 fn what_is_read_has_to_be_promised_at_every_level() {
     let need = json!({ "type": "object", "properties": { "parts": { "type": "array", "items": {
         "type": "object", "required": ["sku", "count"], "properties": { "sku": { "type": "string" } } } } } });
-    assert_eq!(unmet("body", &need, &schema(1)), ["body.parts[].count is relied on and not promised"]);
+    assert_eq!(unmet("body", &need, &schema(1)), ["body.parts[].count is relied on and not guaranteed"]);
 }
 
 #[test]
@@ -399,7 +399,7 @@ fn a_waiver_holds_until_its_day_and_is_told() {
 fn the_page_tells_each_member_and_who_reads_it() {
     let page = docs::page(&[Contracts::new().read()]).to_string();
     let expected = "\
-# Facts
+# Events
 
 ## Booked
 
@@ -407,10 +407,10 @@ A parcel was booked.
 
 - On the wire: `parcels.booked.v1`, revision 1, ordered by `parcel_id`
 - Part: entry
-- Said by: parcels/book
-- Heard by: scales/weigh
+- Published by: parcels/book
+- Consumed by: scales/weigh
 
-| member | form | | meaning | read by |
+| field | form | | meaning | read by |
 |---|---|---|---|---|
 | `class` | code: express, or another | optional | How fast. |  |
 | `parcel_id` | UUID |  | The parcel. |  |

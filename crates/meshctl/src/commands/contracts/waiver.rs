@@ -1,7 +1,7 @@
-//! Findings that a person has signed off for a while: `waivers/<name>.md` beside the schemas.
+//! Temporary exemptions from findings: `waivers/<name>.md` beside the schemas.
 //!
-//! The file says in lines of their own `rule: <rule>`, `subject: <subject>` and `expires: <yyyy-mm-dd>`; the rest is for
-//! people. A waiver is told on every run, and one that has expired is itself a finding.
+//! The file has the lines `rule: <rule>`, `subject: <subject>` and `expires: <yyyy-mm-dd>`; the rest is free text.
+//! Every run reports a waiver, and an expired one is itself a finding.
 
 use envelope::Timestamp;
 

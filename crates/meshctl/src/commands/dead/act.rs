@@ -1,4 +1,4 @@
-//! `dead redrive` and `dead discard`: shown, confirmed, done, followed.
+//! `dead redrive` and `dead discard`: preview, confirm, start and poll.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -14,41 +14,41 @@ use crate::client::operation::{Details, Order};
 /// What is recorded when no reason is given.
 const NO_REASON: &str = "none given";
 
-/// Which letters to run again, and how fast.
+/// The arguments of `dead redrive`.
 #[derive(Debug, Clone, Args)]
 pub struct Redrive {
     #[command(flatten)]
     selection: Selection,
-    /// Why, for the record
+    /// The reason to record
     #[arg(long, value_name = "TEXT", default_value = NO_REASON)]
     because: String,
-    /// Letters per second, of each service
+    /// Dead letters per second, for each service
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=1000))]
     rate: u16,
     #[command(flatten)]
     order: Order,
 }
 
-/// Which letters to give up for good.
+/// The arguments of `dead discard`.
 #[derive(Debug, Clone, Args)]
 pub struct Discard {
     #[command(flatten)]
     selection: Selection,
-    /// Why, for the record
+    /// The reason to record
     #[arg(long, value_name = "TEXT")]
     because: String,
     #[command(flatten)]
     order: Order,
 }
 
-/// Letters by number or by what they have in common.
+/// Selects dead letters by id or by filter.
 #[derive(Debug, Clone, Args)]
 struct Selection {
-    /// By service and number, e.g. payments/17
+    /// Dead letters by service and id, e.g. payments/17
     letters: Vec<LetterName>,
     #[command(flatten)]
     filter: Filter,
-    /// Every letter that waits
+    /// Select every dead or parked delivery
     #[arg(long, conflicts_with = "letters")]
     all: bool,
 }
@@ -92,7 +92,7 @@ impl Action<'_> {
         if count > 0 || previews.leave_something() {
             say(previews.to_string().trim_end());
         }
-        if count > 0 && !confirm(&broker.mesh, &format!("{} {count} letters", self.verb), count, self.order.yes)? {
+        if count > 0 && !confirm(&broker.mesh, &format!("{} {count} dead letters", self.verb), count, self.order.yes)? {
             say("nothing was done");
             return Ok(Outcome::No);
         }

@@ -13,15 +13,15 @@ use crate::base::output::{Format, table};
 use crate::client::broker::Broker;
 use crate::client::services::{self, Asked, Missing};
 
-/// Which page of which letters.
+/// The arguments of `dead list`.
 #[derive(Debug, Clone, Args)]
 pub struct List {
     #[command(flatten)]
     filter: Filter,
-    /// Letters of a page, of each service
+    /// Page size, for each service
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=200))]
     limit: u16,
-    /// Go on behind this letter; needs --service
+    /// Continue after the dead letter with this id; needs --service
     #[arg(long, value_name = "NUMBER", requires = "service")]
     cursor: Option<i64>,
 }
@@ -82,9 +82,9 @@ impl Letters {
 impl fmt::Display for Letters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.letters.is_empty() {
-            return f.write_str("no delivery was given up");
+            return f.write_str("no dead letters");
         }
-        let head = ["LETTER", "STATE", "REASON", "SUBSCRIBER", "FACT", "KEY", "TRIES", "KEPT AT"].map(str::to_owned);
+        let head = ["ID", "STATE", "REASON", "SUBSCRIBER", "EVENT", "KEY", "TRIES", "STORED AT"].map(str::to_owned);
         f.write_str(&table("", std::iter::once(head).chain(self.letters.iter().map(row))))?;
         for More { service, cursor } in &self.more {
             writeln!(f, "there are more of {service}: repeat this with --service {service} --cursor {cursor}")?;
@@ -128,7 +128,7 @@ mod tests {
         let mut letters = Letters::default();
         letters.take("payments", page(&json!(17)));
         let expected = "\
-LETTER       STATE  REASON    SUBSCRIBER       FACT                     KEY  TRIES  KEPT AT
+ID           STATE  REASON    SUBSCRIBER       EVENT                    KEY  TRIES  STORED AT
 payments/17  dead   rejected  charge-customer  orders.order_created.v1  k1   10     2026-01-31T09:30:00Z
 there are more of payments: repeat this with --service payments --cursor 17
 ";
@@ -138,7 +138,7 @@ there are more of payments: repeat this with --service payments --cursor 17
             (&json["letters"][0]["service"], &json["letters"][0]["stream_sequence"]),
             (&json!("payments"), &json!(3))
         );
-        assert_eq!(Letters::default().to_string(), "no delivery was given up");
+        assert_eq!(Letters::default().to_string(), "no dead letters");
     }
 
     #[test]

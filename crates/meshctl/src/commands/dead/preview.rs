@@ -1,4 +1,4 @@
-//! What an operation would do, as a service tells it.
+//! The preview of a redrive or a discard.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -53,7 +53,7 @@ impl fmt::Display for Preview {
             (self.included, "of them before or behind those in their keys"),
             (self.discarded, "of them discarded before"),
             (self.already_settled, settled),
-            (self.too_old, "too old: the inbox does not remember them"),
+            (self.too_old, "too old: the inbox no longer has their records"),
             (self.blocked, "behind one of their key that cannot be redriven"),
         ] {
             if count > 0 {
@@ -122,7 +122,7 @@ mod tests {
 payments: 9 to redrive
   2 of them before or behind those in their keys
   1 settled already
-  1 too old: the inbox does not remember them
+  1 too old: the inbox no longer has their records
   4 of `bill`, which no build that runs has";
         assert_eq!(preview.to_string(), expected);
         assert_eq!(preview.refused(), 5);

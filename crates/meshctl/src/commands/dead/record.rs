@@ -1,4 +1,4 @@
-//! `dead operations` and `dead operation`: what was done, by whom and why.
+//! `dead operations` and `dead operation`: the audit trail of operations.
 
 use clap::Args;
 use serde::Deserialize;
@@ -11,24 +11,24 @@ use crate::client::broker::Broker;
 use crate::client::operation::{Operation as Recorded, Work};
 use crate::client::{control, services};
 
-/// Whose.
+/// The arguments of `dead operations`.
 #[derive(Debug, Clone, Args)]
 pub struct Operations {
-    /// The service; all of them without it
+    /// The service [default: all]
     service: Option<String>,
 }
 
-/// Which.
+/// The arguments of `dead operation`.
 #[derive(Debug, Clone, Args)]
 pub struct Operation {
     /// The service
     service: String,
-    /// The operation
+    /// The operation's id
     operation_id: Uuid,
-    /// End it where it is: what is not done yet is not done any more
+    /// Stop the operation; its remaining items are not processed
     #[arg(long)]
     stop: bool,
-    /// For whom it is recorded
+    /// The name to record as the requester
     #[arg(long, value_name = "NAME", env = "USER", hide_env = true, default_value = "operator")]
     who: String,
 }

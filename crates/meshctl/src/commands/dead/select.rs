@@ -1,4 +1,4 @@
-//! Which letters are meant: by number, or by what they have in common.
+//! Selects dead letters by id or by filter.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -12,32 +12,32 @@ use crate::client::broker::Broker;
 use crate::client::services::{self, Missing};
 use crate::commands::flows::name::FlowName;
 
-/// What letters have in common. Everything that is given has to agree.
+/// Filters on dead letters. All that are given must match.
 #[derive(Debug, Clone, Default, Args)]
-#[command(next_help_heading = "Which letters")]
+#[command(next_help_heading = "Which dead letters")]
 pub(super) struct Filter {
-    /// Of this service; of all of them without it
+    /// Only this service [default: all]
     #[arg(long, value_name = "NAME")]
     pub(super) service: Option<String>,
-    /// Of this subscriber
+    /// Only this subscriber
     #[arg(long, value_name = "NAME")]
     subscriber: Option<String>,
-    /// Kept for this reason: rejected, attempts_exhausted, behind, newer_version, bad_body ...
+    /// Only this reason: rejected, attempts_exhausted, behind, newer_version, bad_body ...
     #[arg(long, value_name = "CODE")]
     reason: Option<String>,
-    /// In this state; parked and dead without it
+    /// Only this state [default: parked and dead]
     #[arg(long, value_parser = ["parked", "dead", "discarded", "all"])]
     state: Option<String>,
-    /// Of this type of fact, with its major
+    /// Only this event type, including its major version
     #[arg(long = "type", value_name = "TYPE")]
     event_type: Option<String>,
-    /// Of this key
+    /// Only this key
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// Of this flow: the key that it started from, or its id
+    /// Only this flow, by its id or by the key that started it
     #[arg(long, value_name = "KEY", value_parser = |name: &str| name.parse::<FlowName>().map(|name| name.id()))]
     flow: Option<Uuid>,
-    /// Of this fact
+    /// Only this event id
     #[arg(long, value_name = "UUID")]
     event: Option<Uuid>,
 }
@@ -71,7 +71,7 @@ impl LetterName {
     pub(super) fn resolve(&self, service: Option<&str>) -> anyhow::Result<(String, i64)> {
         match (self.service.as_deref(), service) {
             (Some(own), Some(other)) if own != other => {
-                Err(Failure::usage(format!("{own}/{} is no letter of {other}", self.id)))
+                Err(Failure::usage(format!("{own}/{} is not a dead letter of {other}", self.id)))
             }
             (Some(name), _) | (None, Some(name)) => Ok((name.to_owned(), self.id)),
             (None, None) => Err(Failure::usage(format!("of which service? Write SERVICE/{}", self.id))),
@@ -122,7 +122,7 @@ impl Filter {
     /// The letters that are named, for each service; none when everything that agrees is meant.
     fn by_number(&self, letters: &[LetterName], all: bool) -> anyhow::Result<BTreeMap<String, Value>> {
         if letters.is_empty() && self.is_empty() && !all {
-            return Err(Failure::usage("which letters? Name them, say what they have in common, or say --all"));
+            return Err(Failure::usage("which dead letters? Name them, give a filter, or pass --all"));
         }
         let mut ids: BTreeMap<String, Vec<i64>> = BTreeMap::new();
         for letter in letters {

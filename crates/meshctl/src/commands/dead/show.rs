@@ -18,12 +18,12 @@ use crate::client::control;
 /// The code of what there is not.
 const NOT_FOUND: u64 = 404;
 
-/// Which letter.
+/// The arguments of `dead show`.
 #[derive(Debug, Clone, Args)]
 pub struct Show {
-    /// Its service and number, e.g. payments/17
+    /// The dead letter's service and id, e.g. payments/17
     letter: LetterName,
-    /// Its service, for a number alone
+    /// The service, when only an id is given
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
 }
@@ -85,8 +85,8 @@ impl fmt::Display for Shown {
         let letter = &self.letter;
         writeln!(f, "{}: {}, {}", letter.name(), letter.state, letter.reason)?;
         writeln!(f, "  {}", Escaped(&letter.detail))?;
-        writeln!(f, "  fact {} ({}) for {}", letter.event_id, Escaped(&letter.event_type), letter.subscriber)?;
-        writeln!(f, "  key {}, kept at {} after {} attempts", Escaped(&letter.key), letter.kept_at, letter.attempts)?;
+        writeln!(f, "  event {} ({}) for {}", letter.event_id, Escaped(&letter.event_type), letter.subscriber)?;
+        writeln!(f, "  key {}, stored at {} after {} attempts", Escaped(&letter.key), letter.kept_at, letter.attempts)?;
         for (name, what) in [("discarded_by", "discarded by"), ("discard_reason", "because")] {
             if let Some(value) = letter.rest.get(name).and_then(Value::as_str) {
                 writeln!(f, "  {what} {}", Escaped(value))?;
@@ -99,7 +99,7 @@ impl fmt::Display for Shown {
             writeln!(f, "  {} of the same key wait behind it", self.behind_count)?;
         }
         if !self.can_be_redriven {
-            writeln!(f, "  too old to be redriven: the inbox does not remember it any more")?;
+            writeln!(f, "  too old to be redriven: the inbox no longer has its record")?;
         }
         writeln!(f, "\nattempts:")?;
         for Attempt { attempt, at, error, build, .. } in &self.history {
@@ -143,8 +143,8 @@ mod tests {
         let expected = "\
 payments/17: dead, rejected
   no such account
-  fact 00000000-0000-0000-0000-000000000001 (orders.order_created.v1) for charge-customer
-  key k1, kept at 2026-01-31T09:30:00Z after 2 attempts
+  event 00000000-0000-0000-0000-000000000001 (orders.order_created.v1) for charge-customer
+  key k1, stored at 2026-01-31T09:30:00Z after 2 attempts
   3 of the same key wait behind it
 
 attempts:

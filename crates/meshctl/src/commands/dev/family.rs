@@ -1,4 +1,4 @@
-//! The processes of a run, as the system tells them.
+//! Finds the processes of a run.
 
 use std::fs;
 

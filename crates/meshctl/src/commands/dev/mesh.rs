@@ -21,24 +21,24 @@ use crate::project::Project;
 use crate::project::permissions::OPERATOR;
 use crate::project::programs::{self, Launch};
 
-/// What to run.
+/// How to run a mesh.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Where the data is kept; without it, it goes with the run.
+    /// The data directory; `None` for temporary data.
     pub data: Option<PathBuf>,
-    /// Where the logs of the services are.
+    /// The directory of the services' logs.
     pub logs: PathBuf,
-    /// Processes of each service.
+    /// The number of processes of each service.
     pub replicas: usize,
-    /// The folder `nats/`, and those of teams.
+    /// The folder `nats/`, and those of other teams.
     pub declaration: Folders,
     /// Whether to build the services first, where that is possible.
     pub build: bool,
-    /// Whether to fill in customers and goods.
+    /// Whether to create the shop's demo customers and products.
     pub demo_data: bool,
 }
 
-/// A running mesh. Dropping it ends all of it; so does the end of this process, however it comes.
+/// A running mesh. Its processes end when it is dropped or this process ends, even by a crash.
 #[derive(Debug)]
 pub struct DevMesh {
     // The services are dropped before the servers that they talk to.
@@ -49,7 +49,7 @@ pub struct DevMesh {
     operator_creds: PathBuf,
 }
 
-/// Processes that stand still.
+/// Suspended processes, which resume when this is dropped.
 #[derive(Debug)]
 pub struct Held(Vec<Arc<ChildProcess>>);
 
@@ -71,7 +71,7 @@ impl DevMesh {
     /// Starts a project and returns when every service is ready.
     ///
     /// # Errors
-    /// When a build fails, or a server, a migration or a service does not come up; with the end of its log.
+    /// When a build, a server, a migration or a service fails; the error has the end of its log.
     pub async fn start_project(project: &Project, options: &Options) -> anyhow::Result<Self> {
         let submission = Submission::of_run(project, &options.declaration.dir)?;
         let launches = if options.build { programs::build(project).await? } else { programs::find(project).await? };
@@ -101,7 +101,10 @@ impl DevMesh {
         let (installed, take_over) = (store::read(&operator).await?, true);
         let report =
             streams::install(&operator, submission, &installed, take_over).await.context("cannot apply nats/")?;
-        anyhow::ensure!(report.applied == Some(true), "the kept streams cannot become what nats/ declares:\n{report}");
+        anyhow::ensure!(
+            report.applied == Some(true),
+            "the existing streams cannot become what nats/ declares:\n{report}"
+        );
         Ok(())
     }
 
@@ -141,7 +144,7 @@ impl DevMesh {
         Ok(plan)
     }
 
-    /// What `dev.json` says.
+    /// The contents of `dev.json`.
     pub fn record(&self) -> DevRecord {
         let mut services = BTreeMap::new();
         for replica in &self.replicas {
@@ -155,12 +158,12 @@ impl DevMesh {
         DevRecord { pid: std::process::id(), nats, services }
     }
 
-    /// How verbs reach it.
+    /// Its addresses and credentials.
     pub fn target(&self) -> Target {
         Target::of_run(self.record(), "the mesh of this run")
     }
 
-    /// Makes all processes of a service stand still until the value is dropped. They keep their connections.
+    /// Suspends all processes of a service until the value is dropped. They keep their connections.
     pub fn hold(&self, service: &str) -> Held {
         let replicas = self.replicas.iter().filter(|replica| replica.service() == service);
         let processes: Vec<_> = replicas.map(Replica::process).collect();
@@ -168,7 +171,7 @@ impl DevMesh {
         Held(processes)
     }
 
-    /// The mails that customers were sent: one file for each fact.
+    /// The mails that were sent to customers: one file for each event.
     ///
     /// # Errors
     /// When the directory cannot be read.
@@ -178,15 +181,15 @@ impl DevMesh {
         Ok(files.flatten().filter(is_mail).count())
     }
 
-    /// Where the logs are.
+    /// The directory of the logs.
     pub fn logs(&self) -> PathBuf {
         self.home.logs().to_owned()
     }
 
-    /// Starts again whatever ends, and tells `changed` about it. Never returns by itself.
+    /// Restarts every process that exits, and calls `changed`. Returns only on an error.
     ///
     /// # Errors
-    /// When something cannot be started again.
+    /// When a process cannot be restarted.
     pub async fn keep_alive(&self, changed: impl Fn() -> anyhow::Result<()> + Sync) -> anyhow::Result<()> {
         let services = try_join_all(self.replicas.iter().map(|replica| replica.keep_alive(&changed)));
         tokio::try_join!(services, self.keep_nats(), self.keep_postgres()).map(drop)
@@ -208,10 +211,10 @@ impl DevMesh {
         }
     }
 
-    /// Ends it in order: services finish what is in flight, then the servers stop.
+    /// Shuts down gracefully: the services finish what is in flight, then the servers stop.
     ///
     /// # Errors
-    /// When a server that keeps its data does not stop by itself; it is killed then.
+    /// When a server with persistent data does not stop and has to be killed.
     pub async fn stop(self) -> anyhow::Result<()> {
         join_all(self.replicas.iter().map(Replica::stop)).await;
         if self.home.keeps_data() {

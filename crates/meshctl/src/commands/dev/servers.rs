@@ -4,7 +4,7 @@ use testkit::NatsUser;
 
 use crate::project::nats::User;
 
-/// The declared users as the test bed takes them; it makes their keys.
+/// Converts the declared users for the test kit, which generates their keys.
 pub fn nats_users(users: &[User]) -> Vec<NatsUser> {
     users.iter().map(nats_user).collect()
 }

@@ -1,4 +1,4 @@
-//! What a ready run says about itself.
+//! The addresses that a run prints when it is ready.
 
 use std::fmt;
 use std::path::PathBuf;

@@ -19,7 +19,7 @@ const STALE_SECONDS: f64 = 30.0;
 /// A process that refuses to start says on standard error what it lacks, and is not there to be asked.
 const ENDED: &str = "when it ends at once, its standard error says why, and docs/errors.md what to do";
 /// What a replica tells of itself is the text of an error.
-const NAMED: &str = "put right what it names; docs/errors.md says how";
+const NAMED: &str = "fix what it names; docs/errors.md says how";
 
 /// The answer of `mesh.ctl.<service>.status`, as far as it is judged.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -78,13 +78,13 @@ pub(super) fn version(version: &str) -> Check {
 pub(super) fn sync(varz: &Value) -> Check {
     let always = varz["jetstream"]["config"]["sync_always"] == true;
     if always {
-        return Check::ok("disk sync", "every acknowledged fact is on disk");
+        return Check::ok("disk sync", "every acknowledged event is on disk");
     }
     Check::bad(
         Finding::SyncLazy,
         State::Warning,
         "disk sync",
-        "the server acknowledges facts before they are on disk",
+        "the server acknowledges events before they are on disk",
         "set `jetstream { sync_interval: always }`: a power failure may lose what was acknowledged since the last sync",
     )
 }
@@ -127,7 +127,7 @@ fn behind(copy: &Value) -> Option<String> {
         (true, _) => Some(format!("{server} is offline, {lag} operations behind")),
         (false, true) => None,
         // It has all that there was when it fell silent.
-        (false, false) if lag == 0 => Some(format!("{server} is not heard of")),
+        (false, false) if lag == 0 => Some(format!("{server} is not responding")),
         (false, false) => Some(format!("{server} is {lag} operations behind")),
     }
 }
@@ -183,17 +183,17 @@ pub(super) fn pulling(service: &str, seen: &[Load], max_ack_pending: Option<u64>
         return Check::bad(Finding::DeliveryUnseen, State::Skipped, name, detail, "run `meshctl streams apply`");
     };
     let Load { pending, ack_pending, redelivered, .. } = last;
-    let detail = format!("{pending} facts wait, {ack_pending} are in hand, {redelivered} were redelivered");
+    let detail = format!("{pending} events wait, {ack_pending} are in flight, {redelivered} were redelivered");
     // A pull request is used up by the facts that it brings, so that a busy service is seen without one at times.
     let asked = seen.iter().any(|load| load.waiting > 0);
     let moving = seen.iter().any(|load| load.pending != last.pending);
     if !asked && !moving {
         let remedy = format!("start {service}, or look in its log why it does not pull");
-        return Check::failed(Finding::NobodyPulls, name, format!("nobody asks for facts; {detail}"), remedy);
+        return Check::failed(Finding::NobodyPulls, name, format!("nobody pulls events; {detail}"), remedy);
     }
     if max_ack_pending.is_some_and(|max| seen.iter().all(|load| load.ack_pending >= max)) {
         let remedy = format!(
-            "{service} has all it may have in hand and does not settle it: look in its log, and at its database"
+            "{service} has its maximum of messages in flight and acknowledges none: look in its log, and at its database"
         );
         return Check::failed(Finding::NothingSettled, name, detail, remedy);
     }
@@ -227,7 +227,7 @@ pub(super) fn replicas(service: &str, answers: &[Status]) -> Check {
 
 pub(super) fn outbox(outbox: &Outbox) -> Check {
     let name = format!("outbox of {}", outbox.service);
-    let detail = format!("{} facts wait, {} were given up", outbox.pending, outbox.failed);
+    let detail = format!("{} events wait, {} failed", outbox.pending, outbox.failed);
     let look = format!("look with `meshctl outbox status {}`", outbox.service);
     if outbox.failed > 0 {
         return Check::failed(Finding::OutboxGaveUp, name, detail, look);
@@ -243,9 +243,9 @@ pub(super) fn outbox(outbox: &Outbox) -> Check {
 pub(super) fn route(service: &str, arrival: Result<Duration, String>) -> Check {
     let name = format!("route from {service}");
     match arrival {
-        Ok(took) => Check::ok(name, format!("a fact came from the table to a reader in {} ms", took.as_millis())),
+        Ok(took) => Check::ok(name, format!("an event went from the outbox to a reader in {} ms", took.as_millis())),
         Err(why) => {
-            let remedy = format!("ask with `meshctl outbox status {service}` what holds its facts up");
+            let remedy = format!("ask with `meshctl outbox status {service}` what holds its events up");
             Check::failed(Finding::RouteBroken, name, why, remedy)
         }
     }

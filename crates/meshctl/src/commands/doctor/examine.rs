@@ -124,7 +124,7 @@ async fn sync(monitor_url: Option<&str>) -> Check {
             Finding::SyncUnknown,
             State::Skipped,
             "disk sync",
-            "only the monitoring endpoint tells",
+            "only the monitoring endpoint reports it",
             remedy,
         );
     };
@@ -149,8 +149,8 @@ async fn permissions(broker: &Broker, declaration: &Declaration) -> Check {
     let mut headers = HeaderMap::new();
     headers.insert("Nats-Expected-Stream", format!("not-{}", declaration.stream_name()));
     match broker.request_with_headers(PROBE, headers, Vec::new()).await {
-        Err(RequestError::Refused(_)) => Check::ok(name, "the operator may not say a fact, as declared"),
-        Ok(_) => Check::failed(Finding::OperatorSpeaks, name, "the operator may say facts", remedy),
+        Err(RequestError::Refused(_)) => Check::ok(name, "the operator may not publish events, as declared"),
+        Ok(_) => Check::failed(Finding::OperatorSpeaks, name, "the operator may publish events", remedy),
         Err(error) => {
             let detail = format!("cannot be tried: {error}");
             Check::bad(Finding::PermissionsUntried, State::Skipped, name, detail, remedy)

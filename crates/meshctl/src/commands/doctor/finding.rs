@@ -1,28 +1,28 @@
-//! What `doctor` may find, by names that scripts and `docs/errors.md` share.
+//! The findings of `doctor`, named as in its JSON output and `docs/errors.md`.
 
 use serde::Serialize;
 
-/// What is wrong, or could not be looked at.
+/// A problem, or a check that could not run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Finding {
     /// No connection to NATS.
     BrokerUnreachable,
-    /// The server lacks what the mesh uses.
+    /// The server lacks features that the mesh uses.
     ServerTooOld,
-    /// Facts are acknowledged before they are on disk.
+    /// Events are acknowledged before they are on disk.
     SyncLazy,
-    /// The monitoring endpoint does not tell.
+    /// The monitoring endpoint does not report the sync interval.
     SyncUnknown,
     /// The server has no JetStream.
     JetstreamOff,
-    /// The server has JetStream, and it does not say how the stream is.
+    /// JetStream is enabled, but unavailable.
     JetstreamAway,
-    /// A server lacks a part of the stream that the others have.
+    /// A replica of the stream lags behind the others.
     CopyBehind,
-    /// Whoever may only look may say facts.
+    /// The operator is allowed to publish events.
     OperatorSpeaks,
-    /// Whether they may could not be tried.
+    /// The operator's permissions could not be tested.
     PermissionsUntried,
     /// What is on the server cannot be compared with `nats/`.
     StreamUnreadable,
@@ -32,28 +32,28 @@ pub enum Finding {
     AssetDrifted,
     /// On the server, and declared nowhere.
     ConsumerUndeclared,
-    /// The consumer cannot be looked at.
+    /// The consumer's state cannot be read.
     DeliveryUnseen,
-    /// Facts wait and nobody asks for them.
+    /// Events are pending and no replica pulls them.
     NobodyPulls,
-    /// A service has all it may have in hand and settles none of it.
+    /// A service has its maximum of messages in flight and acknowledges none.
     NothingSettled,
-    /// Which services there are cannot be asked.
+    /// Service discovery failed.
     ServicesUnknown,
     /// No replica answers.
     ServiceSilent,
-    /// Replicas answer in another form than this build reads.
+    /// This build cannot parse the replicas' replies.
     ServiceUnreadable,
-    /// Some replicas take no traffic.
+    /// Some replicas are not ready.
     ReplicasNotReady,
-    /// Every replica takes traffic, and something does not hold.
+    /// Every replica is ready, but a health check fails.
     ReplicasTroubled,
-    /// The outbox does not answer.
+    /// The outbox status request failed.
     OutboxUnknown,
-    /// The relay gave facts up.
+    /// Outbox events have exhausted their retries.
     OutboxGaveUp,
-    /// Committed facts are not published for longer than a passing backlog takes.
+    /// Committed events stay unpublished for longer than a normal backlog explains.
     OutboxStale,
-    /// A fact that was committed does not come to a reader.
+    /// A committed probe event did not reach the stream.
     RouteBroken,
 }

@@ -1,4 +1,4 @@
-//! Proves the way of a fact from the table to a reader, by one that nobody reacts to.
+//! Checks the path from the outbox to a reader of the stream, with a probe event that has no subscriber.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ async fn arrival(broker: &Broker, service: &str) -> anyhow::Result<Duration> {
     // Listens before it asks.
     let mut facts = Following::from_now_on(broker, &format!("evt.{service}.{ROUTE_PROBED}.v1.*")).await?;
     let asked = Instant::now();
-    let probed: Probed = control::ask(broker, service, "route.probe").await.context("it does not commit a fact")?;
+    let probed: Probed = control::ask(broker, service, "route.probe").await.context("it does not commit an event")?;
     let id = probed.event_id.to_string();
     let arrived = async {
         loop {

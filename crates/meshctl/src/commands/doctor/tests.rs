@@ -70,7 +70,7 @@ fn a_copy_of_the_stream_that_is_behind_is_named_with_its_lag() {
     assert_eq!(judge(&[well.clone(), well.clone()]), Some((State::Ok, "all 3 agree".to_owned())));
     for (bad, detail) in [
         (json!({ "name": "c", "current": false, "lag": 812 }), "c is 812 operations behind"),
-        (json!({ "name": "c", "current": false }), "c is not heard of"),
+        (json!({ "name": "c", "current": false }), "c is not responding"),
         (json!({ "name": "c", "current": false, "offline": true, "lag": 812 }), "c is offline, 812 operations behind"),
         (json!({ "name": "c", "current": true, "offline": true }), "c is offline, 0 operations behind"),
     ] {
@@ -142,7 +142,7 @@ fn an_outbox_fails_by_age_or_by_giving_up() {
 #[test]
 fn a_route_is_as_good_as_the_fact_that_came_by_it() {
     let came = checks::route("orders", Ok(std::time::Duration::from_millis(7)));
-    assert_eq!((came.state, came.detail.as_str()), (State::Ok, "a fact came from the table to a reader in 7 ms"));
+    assert_eq!((came.state, came.detail.as_str()), (State::Ok, "an event went from the outbox to a reader in 7 ms"));
     let lost = checks::route("orders", Err("not in the stream".to_owned()));
     assert_eq!((lost.state, lost.finding), (State::Failed, Some(Finding::RouteBroken)));
 }

@@ -1,4 +1,4 @@
-//! `nats keys`: who each user is. The seeds stay here, the public keys go to the server.
+//! `nats keys`: generates each user's nkey. The seeds stay local, and the public keys go to the server.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,13 +18,13 @@ use crate::client::credentials::Credentials;
 use crate::commands::streams::Folder;
 use crate::declarations::Sources;
 
-/// For whom, and where.
+/// The arguments of `nats keys`.
 #[derive(Debug, Clone, Args)]
 pub struct Keys {
-    /// The folder of the seeds: <USER>.nk, readable by you alone. A seed that is there is kept
+    /// The folder for the seeds, <USER>.nk, readable only by you; existing seeds are kept
     #[arg(value_name = "FOLDER")]
     seeds: PathBuf,
-    /// Only this user, several times for several; one that is kept elsewhere, too [default: all of users.json]
+    /// Only this user, who need not be in users.json; may be repeated [default: all in users.json]
     #[arg(long, value_name = "NAME")]
     user: Vec<String>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `outbox retry`: facts that were given up, back on their way.
+//! `outbox retry`: returns failed events to the outbox.
 
 use std::fmt;
 
@@ -14,24 +14,24 @@ use crate::client::broker::Broker;
 use crate::client::operation::{Details, Order};
 use crate::client::services::{self, Asked};
 
-/// Which facts.
+/// The arguments of `outbox retry`.
 #[derive(Debug, Clone, Args)]
 pub struct Retry {
-    /// The fact
+    /// The event's id
     event_id: Option<Uuid>,
-    /// Of this key
+    /// Only this key
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// Of this type, with its major
+    /// Only this event type, including its major version
     #[arg(long = "type", value_name = "TYPE")]
     event_type: Option<String>,
-    /// Of this service
+    /// Only this service
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
-    /// Everything that was given up
+    /// Select every failed event
     #[arg(long)]
     all: bool,
-    /// Why, for the record
+    /// The reason to record
     #[arg(long, value_name = "TEXT", default_value = "none given")]
     because: String,
     #[command(flatten)]
@@ -68,7 +68,7 @@ impl Retry {
         let count: u64 = previews.0.iter().map(|preview| preview.eligible).sum();
         if count > 0 {
             say(previews.to_string().trim_end());
-            if !confirm(&broker.mesh, &format!("retry {count} facts"), count, self.order.yes)? {
+            if !confirm(&broker.mesh, &format!("retry {count} events"), count, self.order.yes)? {
                 say("nothing was done");
                 return Ok(Outcome::No);
             }
@@ -85,7 +85,7 @@ impl Retry {
     async fn found(&self, broker: &Broker) -> anyhow::Result<Asked<()>> {
         let narrowed = self.event_id.is_some() || self.key.is_some() || self.event_type.is_some();
         if !narrowed && self.service.is_none() && !self.all {
-            return Err(Failure::usage("which facts? Name one, a key, a type or a service, or say --all"));
+            return Err(Failure::usage("which events? Name one, a key, a type or a service, or pass --all"));
         }
         services::find(broker, self.service.as_deref(), "outbox.preview").await
     }

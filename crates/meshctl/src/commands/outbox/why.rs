@@ -1,4 +1,4 @@
-//! `outbox why`: where a fact is, and what holds it up.
+//! `outbox why`: where an event is, and what blocks it.
 
 use std::fmt;
 
@@ -13,17 +13,17 @@ use crate::base::output::{Escaped, Format};
 use crate::client::broker::Broker;
 use crate::client::services;
 
-/// Which fact, or the facts of which key.
+/// The arguments of `outbox why`.
 #[derive(Debug, Clone, Args)]
 #[command(group = clap::ArgGroup::new("what").required(true))]
 pub struct Why {
-    /// The fact
+    /// The event's id
     #[arg(group = "what")]
     event_id: Option<Uuid>,
-    /// Everything that waits of this key
+    /// Explain every unpublished event of this key
     #[arg(long, value_name = "KEY", group = "what")]
     key: Option<String>,
-    /// The service that says it; all of them are asked without it
+    /// The service that publishes it [default: all]
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
 }
@@ -112,8 +112,10 @@ impl Fact {
             "sent" => {
                 format!("sent after {waiting}, number {} of the stream", self.stream_sequence.unwrap_or_default())
             }
-            "given_up" => format!("given up after {} attempts: {error}", self.attempts),
-            "behind_given_up" => format!("waits behind {held_by}, which was given up: `outbox retry` puts it back"),
+            "given_up" => format!("retries exhausted after {} attempts: {error}", self.attempts),
+            "behind_given_up" => {
+                format!("waits behind {held_by}, whose retries are exhausted: `outbox retry` puts it back")
+            }
             "behind" => format!("waits behind {held_by} for {waiting}"),
             "nobody_publishes" => format!("no relay holds the lease of its bucket group, for {waiting}"),
             "backing_off" => format!("tried again after {} attempts: {error}", self.attempts),
@@ -143,8 +145,8 @@ mod tests {
         .unwrap();
         let expected = "\
 orders: key k1, bucket group 3 published by nobody
-  00000000-0000-0000-0000-000000000001 t: given up after 10 attempts: too large
-  00000000-0000-0000-0000-000000000002 t: waits behind 00000000-0000-0000-0000-000000000001, which was given up: \
+  00000000-0000-0000-0000-000000000001 t: retries exhausted after 10 attempts: too large
+  00000000-0000-0000-0000-000000000002 t: waits behind 00000000-0000-0000-0000-000000000001, whose retries are exhausted: \
 `outbox retry` puts it back";
         assert_eq!(explanation.to_string(), expected);
         let explanations = Explanations { known: vec![explanation], about_key: true };

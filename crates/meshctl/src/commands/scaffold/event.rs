@@ -18,13 +18,13 @@ pub(super) const EVENTS: &str = "events/src/lib.rs";
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct NewEvent {
-    /// What happened, in the past tense, such as HotelBooked
+    /// The event's name, in the past tense, such as HotelBooked
     #[arg(value_parser = Name::parse)]
     name: Name,
     /// The service that publishes it
     #[arg(long)]
     service: String,
-    /// The field by which its order is kept [default: the key of the project's other events, else id]
+    /// The field that orders the events [default: the key of the project's other events, else id]
     #[arg(long, value_name = "FIELD")]
     key: Option<String>,
 }

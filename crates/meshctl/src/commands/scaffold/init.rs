@@ -21,7 +21,7 @@ macro_rules! travel {
     ($($path:literal),* $(,)?) => { [$(($path, template!(concat!("travel/", $path)))),*] };
 }
 
-/// What to create.
+/// The arguments of `init`.
 #[derive(Debug, Clone, Args)]
 pub struct Init {
     /// The folder, which also names the project
@@ -30,10 +30,10 @@ pub struct Init {
     /// The mesh's sources: a checkout, or a git URL with an optional #REVISION [default: what this program was installed from]
     #[arg(long, value_name = "PATH_OR_GIT_URL")]
     mesh: Option<String>,
-    /// Begin with one service of this name instead of the example
+    /// Start with one service of this name instead of the example
     #[arg(long, value_name = "NAME", value_parser = service::parse_name)]
     service: Option<Name>,
-    /// That service has no database
+    /// Create that service without a database
     #[arg(long, requires = "service")]
     no_database: bool,
 }

@@ -14,13 +14,13 @@ const OF_CARGO: [&str; 4] = ["build", "deps", "examples", "incremental"];
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct NewService {
-    /// Also the domain of its events, its NATS user and its durable consumer
+    /// The service's name; also the domain of its events, its NATS user and its durable consumer
     #[arg(value_parser = parse_name)]
     pub(super) name: Name,
-    /// It keeps its state in NATS buckets, and cannot publish
+    /// Store its state in NATS key-value buckets; such a service cannot publish
     #[arg(long)]
     pub(super) no_database: bool,
-    /// Outside a project: as for `init`
+    /// Outside a project: the mesh's sources, as for `init`
     #[arg(long, value_name = "PATH_OR_GIT_URL")]
     pub(super) mesh: Option<String>,
 }

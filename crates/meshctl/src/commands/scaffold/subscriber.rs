@@ -23,7 +23,7 @@ const IMPORTED: [&str; 8] = ["Failure", "Handled", "Kv", "Publishes", "Received"
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct NewSubscriber {
-    /// What it does, such as send-confirmation. The inbox remembers events under this name, so it stays
+    /// The subscriber's name, such as send-confirmation; the inbox deduplicates by it, so it must not change later
     #[arg(value_parser = Name::parse)]
     name: Name,
     /// The service that runs it
@@ -32,10 +32,10 @@ pub(super) struct NewSubscriber {
     /// The event that it consumes: TripRequested, or trips.trip_requested
     #[arg(long, value_name = "EVENT")]
     on: String,
-    /// For another project's event: that project's folder, or its contracts
+    /// For another project's event: that project's folder, or its contracts folder
     #[arg(long, value_name = "DIR")]
     from: Option<PathBuf>,
-    /// For another project's event whose contracts are not at hand: the name of its key field
+    /// For another project's event whose contracts are not available: the name of its key field
     #[arg(long, value_name = "FIELD", conflicts_with = "from")]
     key: Option<String>,
 }

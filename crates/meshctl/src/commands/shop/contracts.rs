@@ -1,4 +1,4 @@
-//! The files against the types that this program was built with. Only for the contracts of this repository.
+//! Compares the shop's contract files with the event types that are built into this program.
 
 use std::path::Path;
 
@@ -22,8 +22,8 @@ struct Hostile {
     verdict: String,
 }
 
-/// Schemas are those of the code, old samples are read by it, hostile messages meet their verdict, and what is generated is
-/// as generated.
+/// Checks that the schemas and generated files match the code, that the code reads old samples, and that each hostile
+/// message gets its expected verdict.
 ///
 /// # Errors
 /// When a file cannot be read.

@@ -97,7 +97,7 @@ impl Stage<'_> {
         let seen = wait::until(fact, STEP_WITHIN, || async {
             match flows::timeline(&self.broker, order_id).await {
                 Ok(Some(timeline)) if timeline.has(fact) => Ok(()),
-                Ok(timeline) => Err(timeline.map_or("no fact".to_owned(), |timeline| facts(&timeline).join(", "))),
+                Ok(timeline) => Err(timeline.map_or("no event".to_owned(), |timeline| facts(&timeline).join(", "))),
                 Err(error) => Err(format!("{error:#}")),
             }
         });
@@ -114,7 +114,7 @@ impl Stage<'_> {
 
     /// Waits until every service has handled everything, so that nothing comes after the comparison.
     async fn quiet(&self) -> anyhow::Result<()> {
-        let quiet = wait::until("all facts to be handled", STEP_WITHIN, || async {
+        let quiet = wait::until("all events to be handled", STEP_WITHIN, || async {
             let consumers = streams::consumers(&self.broker, STREAM).await.map_err(|error| format!("{error:#}"))?;
             let busy = consumers.iter().find(|consumer| {
                 consumer["config"]["durable_name"].is_string()

@@ -1,4 +1,4 @@
-//! `load`: orders of every kind at a steady rate, each with the end that it has to come to.
+//! `load`: sends a mix of orders at a steady rate, and checks how each one ends.
 
 mod goods;
 mod mix;
@@ -29,40 +29,40 @@ const ORDERS_MAX: u64 = 200_000;
 /// How often progress is told.
 const TOLD_EVERY: Duration = Duration::from_millis(500);
 
-/// What to send.
+/// The arguments of `load`.
 #[derive(Debug, Clone, Args)]
 pub struct Load {
-    /// Orders in a second
+    /// Orders per second
     #[arg(long, value_name = "N", default_value_t = 10.0)]
     rate: f64,
-    /// End after so many orders [default: 100]
+    /// Stop after this many orders [default: 100]
     #[arg(long, value_name = "N", conflicts_with = "duration")]
     count: Option<u64>,
-    /// End after so many seconds
+    /// Stop after this many seconds
     #[arg(long, value_name = "SECONDS")]
     duration: Option<u64>,
-    /// Parts of the kinds of orders: confirmed, declined, out_of_stock, cancelled
+    /// Relative weights of the kinds of orders: confirmed, declined, out_of_stock, cancelled
     #[arg(long, value_name = "KIND=PARTS,...", default_value = "confirmed=7,declined=1,out_of_stock=1,cancelled=1")]
     mix: Mix,
-    /// Customers and goods that share the load; fewer make more of them wait for each other
+    /// The number of customers and products that share the load; fewer cause more contention
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     customers: u32,
-    /// Requests that are under way at most; when so many are, the rate falls behind
+    /// The maximum of requests in flight; at the limit, the rate drops
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     at_once: u32,
-    /// How long to wait for the end of the last order, in seconds
+    /// Seconds to wait for the last order to end
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     timeout: u64,
-    /// Where a service serves HTTP, when it is not a run of `dev`: orders=URL, payments=URL and inventory=URL
+    /// The services' HTTP addresses outside a `dev` run: orders=URL, payments=URL and inventory=URL
     #[arg(long = "url", value_name = "SERVICE=URL", value_parser = service_url)]
     urls: Vec<(String, String)>,
 }
 
 impl Load {
-    /// Sends the orders and waits for their ends.
+    /// Sends the orders and waits for them to end.
     ///
     /// # Errors
-    /// When the mesh cannot be reached, or customers and goods cannot be made.
+    /// When the mesh cannot be reached, or customers and products cannot be created.
     pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let orders = self.orders()?;
         let target = selection.resolve()?;

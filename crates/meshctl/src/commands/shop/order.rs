@@ -12,34 +12,34 @@ use crate::client::selection::Selection;
 use crate::client::shop::demo_data;
 use crate::client::shop::{NewLine, NewOrder, Shop};
 
-/// What to order. The defaults are the customer and the goods of `dev`.
+/// The arguments of `order`. The defaults are the demo data of `dev`.
 #[derive(Debug, Clone, Args)]
 pub struct PlaceOrder {
-    /// Who pays
+    /// The customer's id
     #[arg(long, value_name = "UUID", default_value_t = demo_data::RICH)]
     customer: Uuid,
-    /// What
+    /// The product
     #[arg(long, default_value = demo_data::PLENTY)]
     sku: String,
-    /// How many
+    /// The number of units
     #[arg(long, value_name = "N", default_value_t = 1)]
     quantity: u32,
-    /// For how much each, in minor units
+    /// The price of one unit, in minor units
     #[arg(long, value_name = "MINOR", default_value_t = 1999)]
     price: i64,
-    /// ISO 4217
+    /// The currency, as an ISO 4217 code
     #[arg(long, value_name = "CODE", default_value = demo_data::CURRENCY)]
     currency: String,
-    /// Makes a repetition of the same command one order [default: a new key]
+    /// Repeating the command with the same key places no second order [default: a new key]
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
-    /// Wait until the order is confirmed or cancelled; ends with 1 when it is not confirmed
+    /// Wait until the order is confirmed or cancelled; exits 1 unless it is confirmed
     #[arg(long)]
     wait: bool,
     /// How long to wait, in seconds
     #[arg(long, value_name = "N", default_value_t = 60, requires = "wait")]
     timeout: u64,
-    /// Where orders serves HTTP, when it is not a run of `dev`
+    /// The HTTP address of the orders service, outside a `dev` run
     #[arg(long, env = "MESH_ORDERS_URL", hide_env_values = true, value_name = "URL")]
     orders_url: Option<String>,
 }

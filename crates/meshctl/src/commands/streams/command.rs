@@ -27,13 +27,13 @@ pub(crate) struct Streams {
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Ownership")]
 pub(super) struct Owner {
-    /// Whose declarations these are, such as a Helm release [default: the name of the project]
+    /// The owner of these declarations, such as a Helm release [default: the project's name]
     #[arg(long, global = true, env = "MESH_OWNER", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     owner: Option<String>,
     /// The folder with catalogue/, schemas/ and flows.json to install [default: the project's]
     #[arg(long, global = true, value_name = "DIR")]
     contracts: Option<PathBuf>,
-    /// Become the owner of the declared streams, buckets and consumers that belong to another
+    /// Take ownership of declared streams, buckets and consumers that belong to another owner
     #[arg(long, global = true)]
     take_over: bool,
 }

@@ -1,4 +1,4 @@
-//! How many copies a cluster keeps. What is declared is the least: a stream that was given more keeps them. Pure.
+//! Replica counts. The declared count is a minimum: a stream that was given more replicas keeps them. Pure.
 
 use serde_json::Value;
 

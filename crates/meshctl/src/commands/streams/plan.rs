@@ -1,4 +1,4 @@
-//! What would change on the server to make it what `nats/` declares. Pure.
+//! The changes that would make the server match `nats/`. Pure.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,43 +13,43 @@ use crate::base::output::Escaped;
 pub use crate::project::nats::AssetKind;
 use crate::project::nats::{Config, Declaration};
 
-/// What is on the server.
+/// The server's current configurations.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Live {
     /// The configuration of the stream, if there is one.
     pub stream: Option<Config>,
-    /// The configurations of the declared streams beside it, those that there are, by name.
+    /// The configurations of the declared side streams that exist, by name.
     pub side_streams: BTreeMap<String, Config>,
     /// The configurations of its durable consumers by name.
     pub consumers: BTreeMap<String, Config>,
-    /// The configurations of the declared buckets that are there, by name.
+    /// The configurations of the declared buckets that exist, by name.
     pub buckets: BTreeMap<String, Config>,
 }
 
 /// The difference between the declaration and the server.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Plan {
-    /// The stream first, then those beside it, then the declared buckets and consumers by name.
+    /// The event stream first, then the side streams, then the declared buckets and consumers by name.
     pub assets: Vec<AssetPlan>,
-    /// Durable consumers that nobody declared. They are reported and left alone.
+    /// Durable consumers that are not declared. They are reported and left alone.
     pub unknown_consumers: Vec<String>,
 }
 
-/// What is to be done with one stream, bucket or consumer.
+/// The plan for one stream, bucket or consumer.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct AssetPlan {
     /// Stream, bucket or consumer.
     pub kind: AssetKind,
     /// Its name.
     pub name: String,
-    /// What is to be done.
+    /// What `apply` does with it.
     pub action: Action,
     /// Field by field: what an update changes, and what is refused or worth a note.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<FieldChange>,
 }
 
-/// What is to be done.
+/// What `apply` does with an asset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
@@ -57,7 +57,7 @@ pub enum Action {
     None,
     /// It is missing.
     Create,
-    /// It is there and differs.
+    /// It exists and differs.
     Update,
 }
 
@@ -91,7 +91,7 @@ impl Plan {
         }
     }
 
-    /// Whether the server is exactly what is declared.
+    /// Whether the server matches the declaration exactly.
     pub fn is_empty(&self) -> bool {
         !self.changes_anything() && self.unknown_consumers.is_empty()
     }

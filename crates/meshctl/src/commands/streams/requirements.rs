@@ -123,7 +123,11 @@ fn log(config: &Config) -> Vec<Rule> {
         ),
         (flag(config, "allow_rollup_hdrs"), "allow_rollup_hdrs", "lets a publisher delete stored events"),
         (flag(config, "allow_msg_ttl"), "allow_msg_ttl", "lets a publisher have events expire early"),
-        (idle.is_some_and(|idle| idle > 0), "consumer_limits", "has inactive_threshold, which deletes an idle durable"),
+        (
+            idle.is_some_and(|idle| idle > 0),
+            "consumer_limits",
+            "has inactive_threshold, which deletes an idle durable consumer",
+        ),
     ]
 }
 

@@ -1,7 +1,7 @@
-//! `streams rewind`: has a service hear again what the stream holds, for a subscriber that was added to it.
+//! `streams rewind`: redelivers stored events to a service, for a newly added subscriber.
 //!
-//! A durable remembers one place for all subscribers of its service, so that an added one begins where the service is. What
-//! comes again the others have settled, and the inbox says so.
+//! All subscribers of a service share one durable consumer, so a new one starts at the service's current position.
+//! After a rewind, the inbox makes the other subscribers skip what they have already handled.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,25 +19,25 @@ use crate::client::broker::Broker;
 use crate::commands::flows::read::{self, STREAM};
 use crate::commands::flows::scan::Since;
 
-/// Which service, and how far back.
+/// The arguments of `streams rewind`.
 #[derive(Debug, Clone, Args)]
 pub struct Rewind {
     /// The service
     pub service: String,
-    /// Where it goes on: `start` of the stream, or a time: 15m, 2h, 7d, an instant like 2026-01-31T09:30:00Z
+    /// Where to resume: `start` of the stream, a time ago (15m, 2h, 7d), or an instant like 2026-01-31T09:30:00Z
     #[arg(long, value_name = "TIME")]
     pub to: Place,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long)]
     pub yes: bool,
 }
 
-/// A place in the stream.
+/// A position in the stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
-    /// The oldest fact that it still holds.
+    /// The oldest stored event.
     Start,
-    /// The first fact that was stored since then.
+    /// The first event stored since this time.
     Since(Since),
 }
 
@@ -49,24 +49,24 @@ impl FromStr for Place {
     }
 }
 
-/// Where a service goes on.
+/// The result of a rewind.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Rewound {
     /// The service.
     pub service: String,
-    /// The place of the first fact that it may hear again.
+    /// The stream sequence at which the service resumes.
     pub sequence: u64,
-    /// How many facts are before it now.
+    /// The number of events now pending for it.
     pub pending: u64,
 }
 
 impl Rewind {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let Some((sequence, most)) = self.place(broker).await? else {
-            say(format!("{} has not come so far: it hears everything since then anyway", self.service));
+            say(format!("{} has not come so far: it consumes everything since then anyway", self.service));
             return Ok(Outcome::Yes);
         };
-        let what = format!("have {} hear up to {most} facts again", self.service);
+        let what = format!("have {} consume up to {most} events again", self.service);
         if !confirm(&broker.mesh, &what, most, self.yes)? {
             say("nothing was done");
             return Ok(Outcome::No);
@@ -79,8 +79,8 @@ impl Rewind {
     async fn place(&self, broker: &Broker) -> anyhow::Result<Option<(u64, u64)>> {
         let info = broker.api(&format!("CONSUMER.INFO.{STREAM}.{}", self.service), &json!({})).await;
         let info = info.map_err(|error| match error.is_not_found() {
-            true => Failure::usage(format!("{} has no durable on {STREAM}", self.service)),
-            false => error.during(format!("cannot look at the durable of {}", self.service)),
+            true => Failure::usage(format!("{} has no durable consumer on {STREAM}", self.service)),
+            false => error.during(format!("cannot look at the durable consumer of {}", self.service)),
         })?;
         let Some(beginning) = beginning(broker, &info["config"]).await? else { return Ok(None) };
         let asked = match self.to {
@@ -109,11 +109,11 @@ fn goes_on_at(asked: u64, beginning: u64, info: &Value) -> Option<(u64, u64)> {
     Some((sequence, reached - sequence + 1))
 }
 
-/// The first place to which a durable can be taken back: the server accepts none before that where its policy has it begin.
-/// Nothing when the stream has not come so far.
+/// The earliest stream sequence to which a durable consumer can be rewound: the start that its deliver policy sets.
+/// `None` when the stream has not reached it.
 ///
 /// # Errors
-/// When it begins with what is new, and can be taken back nowhere.
+/// When the policy delivers only new events, which allows no rewind.
 pub async fn beginning(broker: &Broker, config: &Value) -> anyhow::Result<Option<u64>> {
     match config["deliver_policy"].as_str() {
         Some("all") => Ok(Some(1)),
@@ -125,7 +125,7 @@ pub async fn beginning(broker: &Broker, config: &Value) -> anyhow::Result<Option
         policy => {
             let (name, policy) = (config["name"].as_str().unwrap_or("it"), policy.unwrap_or("none"));
             Err(Failure::usage(format!(
-                "the server takes no durable back that begins with what is new (deliver_policy `{policy}`): remove it with `nats \
+                "the server cannot rewind a durable consumer that starts at new messages (deliver_policy `{policy}`): remove it with `nats \
                  consumer rm {STREAM} {name}`, declare `by_start_time` with an `opt_start_time`, and run `meshctl streams apply`"
             )))
         }
@@ -140,17 +140,18 @@ async fn first_since(broker: &Broker, since: Since) -> anyhow::Result<Option<u64
         return Ok(None);
     }
     let first = read::next(&mut consumer.messages().await?).await?;
-    let place = first.info().map_err(|error| anyhow::anyhow!("a delivery without its place: {error}"))?;
+    let place = first.info().map_err(|error| anyhow::anyhow!("a delivery without its stream sequence: {error}"))?;
     Ok(Some(place.stream_sequence))
 }
 
-/// Has the durable of a service go on at `sequence`.
+/// Makes a service's durable consumer resume at `sequence`.
 ///
 /// # Errors
 /// When the server refuses.
 pub async fn rewind(broker: &Broker, service: &str, sequence: u64) -> anyhow::Result<Rewound> {
     let reset = broker.api(&format!("CONSUMER.RESET.{STREAM}.{service}"), &json!({ "seq": sequence })).await;
-    let info: Value = reset.map_err(|error| error.during(format!("the durable of {service} was not taken back")))?;
+    let info: Value =
+        reset.map_err(|error| error.during(format!("the durable consumer of {service} was not rewound")))?;
     let pending = info["num_pending"].as_u64().unwrap_or_default();
     Ok(Rewound { service: service.to_owned(), sequence, pending })
 }
@@ -158,7 +159,7 @@ pub async fn rewind(broker: &Broker, service: &str, sequence: u64) -> anyhow::Re
 impl fmt::Display for Rewound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { service, sequence, pending } = self;
-        write!(f, "{service} goes on at {sequence} of the stream, with {pending} facts before it")
+        write!(f, "{service} goes on at {sequence} of the stream, with {pending} events before it")
     }
 }
 

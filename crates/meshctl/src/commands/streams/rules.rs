@@ -1,4 +1,4 @@
-//! Which changes of a living stream, bucket or consumer may be made. Pure.
+//! Which changes to an existing stream, bucket or consumer are allowed. Pure.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -10,14 +10,14 @@ use super::plan::{AssetKind, FieldChange};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "verdict", rename_all = "snake_case")]
 pub enum Verdict {
-    /// Nothing is lost by it.
+    /// It loses nothing.
     Safe,
     /// It is made, and has an effect that is easily overlooked.
     Note {
         /// The effect.
         text: String,
     },
-    /// It is not made: facts or positions would be lost, or the server cannot do it.
+    /// It is refused: events or consumer positions would be lost, or the server does not support it.
     Refused {
         /// What would be lost, and what to do instead.
         why: String,
@@ -46,19 +46,19 @@ pub(super) fn judge(kind: AssetKind, field: &str, live: &Value, declared: &Value
 fn judge_stream(field: &str, live: &Value, declared: &Value) -> Verdict {
     match field {
         "subjects" if !missing(live, declared).is_empty() => refused(format!(
-            "facts under {} would be refused at once; publishers have to stop first, then the stream is edited by hand",
+            "events under {} would be refused at once; publishers have to stop first, then the stream is edited by hand",
             missing(live, declared).join(", ")
         )),
-        "retention" => refused("facts would be deleted by other rules than those that their readers rely on"),
+        "retention" => refused("events would be deleted by other rules than those that their readers rely on"),
         // The server would do it, and there would be two streams that take facts.
         "mirror" if declared.is_null() => refused(
             "it is a copy of the stream at another site; when that is lost, an operator makes it the stream itself \
              (docs/operate.md, Another site)",
         ),
         "storage" | "mirror" | "sources" | "first_seq" | "sealed" | "persist_mode" | "allow_msg_counter" => {
-            refused("the server cannot change it on a living stream, and a new stream would begin empty")
+            refused("the server cannot change it on an existing stream, and a new stream would begin empty")
         }
-        "discard" => refused("a full stream would delete facts instead of refusing new ones, or the other way round"),
+        "discard" => refused("a full stream would delete events instead of refusing new ones, or the other way round"),
         _ if DELETING.contains(&field) && is_tighter(live, declared) => refused(TIGHTER),
         // Such a limit is often set by hand or by the chart, and missing from the folder that somebody applies later.
         "max_bytes" | "max_msgs" if is_unset(declared) => refused(
@@ -69,13 +69,13 @@ fn judge_stream(field: &str, live: &Value, declared: &Value) -> Verdict {
         }
         "max_msg_size" if is_tighter(live, declared) => note("larger messages are refused from now on"),
         "allow_msg_ttl" | "allow_msg_schedules" if is_unset(declared) => {
-            refused("the server cannot turn it off on a living stream")
+            refused("the server cannot turn it off on an existing stream")
         }
         "deny_purge" | "deny_delete" if *declared != Value::Bool(true) => {
-            refused("the server does not take back this protection")
+            refused("the server cannot remove this protection")
         }
         "allow_rollup_hdrs" | "allow_msg_ttl" if *declared == Value::Bool(true) => {
-            refused("a publisher could make stored facts disappear")
+            refused("a publisher could make stored events disappear")
         }
         _ => Verdict::Safe,
     }
@@ -95,7 +95,7 @@ fn judge_consumer(field: &str, live: &Value, declared: &Value) -> Verdict {
         "filter_subjects" => judge_filters(live, declared),
         "ack_policy" | "deliver_policy" | "opt_start_seq" | "opt_start_time" | "replay_policy" | "deliver_subject"
         | "flow_control" | "idle_heartbeat" | "max_waiting" | "mem_storage" => {
-            refused("the server cannot change it on a living consumer, and a new consumer would lose its position")
+            refused("the server cannot change it on an existing consumer, and a new consumer would lose its position")
         }
         _ => Verdict::Safe,
     }
@@ -105,11 +105,11 @@ fn judge_filters(live: &Value, declared: &Value) -> Verdict {
     let mut effects = Vec::new();
     let added = missing(declared, live);
     if !added.is_empty() {
-        effects.push(format!("facts under {} that were stored before the change are not delivered unless the service hears them again (`meshctl streams rewind`)", added.join(", ")));
+        effects.push(format!("events under {} that were stored before the change are not delivered unless the service consumes them again (`meshctl streams rewind`)", added.join(", ")));
     }
     let removed = missing(live, declared);
     if !removed.is_empty() {
-        effects.push(format!("pending facts under {} are not delivered any more", removed.join(", ")));
+        effects.push(format!("pending events under {} are not delivered any more", removed.join(", ")));
     }
     note(effects.join("; "))
 }

@@ -128,7 +128,7 @@ fn drift_is_told_field_by_field() {
     let expected = "\
 stream EVT: update
   discard: \"old\" -> \"new\"
-    refused: a full stream would delete facts instead of refusing new ones, or the other way round
+    refused: a full stream would delete events instead of refusing new ones, or the other way round
 stream OPS: as declared
 bucket dead_notifications: as declared
 bucket inbox_notifications: as declared

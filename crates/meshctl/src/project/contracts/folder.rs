@@ -15,48 +15,48 @@ use crate::project::catalogue::Catalogue;
 /// The file with the hashes of everything that was released.
 const LOCK: &str = "lock.json";
 
-/// What a folder holds.
+/// The contents of a contracts folder.
 #[derive(Debug, Clone)]
 pub struct ContractFolder {
-    /// Where it is.
+    /// Its path.
     pub path: PathBuf,
     /// Every revision of every schema.
     pub schemas: Vec<SchemaFile>,
     /// Every sample body.
     pub samples: Vec<SampleFile>,
-    /// Who says what; empty when the folder has schemas only.
+    /// Publishers and subscribers; empty when the folder has only schemas.
     pub catalogue: Catalogue,
-    /// What each service reads of a fact: service, type, schema.
+    /// The fields that each service reads of an event: service, event type, schema.
     pub needs: Vec<(String, String, Value)>,
-    /// Files below `schemas` that are no part of the layout.
+    /// Files below `schemas` that do not fit the layout.
     pub strays: Vec<String>,
-    /// By path below `schemas`, the hash of the file.
+    /// Each file's hash, by path below `schemas`.
     pub hashes: BTreeMap<String, String>,
-    /// The same as it was when the file was released.
+    /// Each file's hash when it was released.
     pub locked: BTreeMap<String, String>,
 }
 
 /// One revision of a schema.
 #[derive(Debug, Clone)]
 pub struct SchemaFile {
-    /// `<domain>.<fact>`.
+    /// `<domain>.<event>`.
     pub fact: String,
-    /// The version of its meaning.
+    /// The major version.
     pub major: u16,
-    /// Additive edits of it.
+    /// The revision, which counts additive changes.
     pub revision: u16,
     /// Path below `schemas`.
     pub name: String,
-    /// The schema, in which an optional member is of its type and not also null.
+    /// The schema, in which an optional field is not nullable.
     pub schema: Value,
 }
 
 /// One body as a publisher sends it.
 #[derive(Debug, Clone)]
 pub struct SampleFile {
-    /// `<domain>.<fact>`.
+    /// `<domain>.<event>`.
     pub fact: String,
-    /// The version that it is of.
+    /// The major version.
     pub major: u16,
     /// Path below `schemas`.
     pub name: String,
@@ -120,25 +120,25 @@ impl ContractFolder {
         Ok(())
     }
 
-    /// The facts with their majors, each once.
+    /// Each event and major version, once.
     pub fn facts(&self) -> BTreeSet<(&str, u16)> {
         self.schemas.iter().map(|schema| (schema.fact.as_str(), schema.major)).collect()
     }
 
-    /// All revisions of one major, oldest first.
+    /// All revisions of one major version, oldest first.
     pub fn revisions(&self, fact: &str, major: u16) -> Vec<&SchemaFile> {
         self.schemas.iter().filter(|schema| schema.fact == fact && schema.major == major).collect()
     }
 
-    /// The newest revision of one major.
+    /// The newest revision of one major version.
     pub fn newest(&self, fact: &str, major: u16) -> Option<&SchemaFile> {
         self.revisions(fact, major).pop()
     }
 
-    /// Enters files into the lock that are not in it; returns their names.
+    /// Adds new files to the lock file, and returns their names.
     ///
     /// # Errors
-    /// When the lock cannot be written.
+    /// When the lock file cannot be written.
     pub fn enter_new_files(&self) -> anyhow::Result<Vec<String>> {
         let mut locked = self.locked.clone();
         let mut entered = Vec::new();

@@ -1,4 +1,4 @@
-//! The rules of this mesh over the schema of one fact: exact numbers, open sets, words for readers without our code.
+//! The mesh's rules for an event's schema: exact numbers, open sets of codes, and a description of every field.
 
 use serde_json::Value;
 
@@ -41,7 +41,7 @@ fn walk(path: &str, schema: &Value, problems: &mut Vec<String>) {
         return problems.push(format!("{path} is no schema"));
     };
     for keyword in members.keys().filter(|keyword| !KEYWORDS.contains(&keyword.as_str())) {
-        problems.push(format!("{path}: `{keyword}` is no keyword that facts may use"));
+        problems.push(format!("{path}: `{keyword}` is no keyword that events may use"));
     }
     if schema["description"].as_str().is_none_or(|words| words.chars().count() < WORDS_MIN) {
         problems.push(format!("{path} is not described"));

@@ -1,4 +1,4 @@
-//! Samples: bodies as a publisher sends them, against every schema and reader that has to take them.
+//! Validates sample bodies against every schema and consumer that has to accept them.
 
 use serde_json::Value;
 
@@ -61,7 +61,7 @@ fn publishable(sample: &SampleFile) -> Option<Finding> {
         return Some(Finding::error("sample-unpublishable", &sample.name, error.to_string()));
     }
     let body: Value = serde_json::from_slice(&sample.body).ok()?;
-    has_null(&body).then(|| Finding::error("sample-unpublishable", &sample.name, "it has a null: leave the member out"))
+    has_null(&body).then(|| Finding::error("sample-unpublishable", &sample.name, "it has a null: leave the field out"))
 }
 
 fn has_null(value: &Value) -> bool {

@@ -76,11 +76,11 @@ impl Ended {
         expect(reserved == scenario.reserved, format!("it keeps {reserved} reserved, not {}", scenario.reserved));
         expect(mails == told, format!("its customer was sent {mails} mails, not {told}"));
         match &timeline {
-            None => expect(false, "the stream has no fact of it".to_owned()),
+            None => expect(false, "the stream has no event of it".to_owned()),
             Some(timeline) => {
                 let facts = facts(timeline);
                 let expected = sorted(scenario.facts.to_vec());
-                expect(facts == expected, format!("its facts are {}, not {}", facts.join(", "), expected.join(", ")));
+                expect(facts == expected, format!("its events are {}, not {}", facts.join(", "), expected.join(", ")));
                 expect(timeline.finished, "its flow is not finished".to_owned());
                 timeline.anomalies.iter().for_each(|anomaly| expect(false, anomaly.clone()));
             }
@@ -106,7 +106,7 @@ impl fmt::Display for Report {
         }
         let right = self.orders.iter().filter(|order| order.problems.is_empty()).count();
         match self.orders.len() {
-            all if all == right => write!(f, "All {all} orders ended right: facts, money and stock agree."),
+            all if all == right => write!(f, "All {all} orders ended right: events, money and stock agree."),
             all => write!(f, "{right} of {all} orders ended right."),
         }
     }
@@ -143,7 +143,7 @@ mod tests {
         let problems = |scenario: &Scenario, order: Order, (charged, reserved, mails): (i64, i64, usize)| {
             Ended::new(scenario, order, None, Moved { charged, reserved, mails }).problems
         };
-        let no_facts = "the stream has no fact of it";
+        let no_facts = "the stream has no event of it";
         assert_eq!(problems(&confirmed, order("confirmed", None), (1_999, 1, 1)), [no_facts]);
         assert_eq!(
             problems(&confirmed, order("pending", None), (0, 0, 0)),

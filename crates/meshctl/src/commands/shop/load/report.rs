@@ -128,7 +128,7 @@ impl Report {
         self.wrong_count += 1;
         if self.wrong.len() < NAMED {
             let found = match last {
-                None => "no fact".to_owned(),
+                None => "no event".to_owned(),
                 Some(Seen { fact, reason: None, .. }) => fact.clone(),
                 Some(Seen { fact, reason: Some(reason), .. }) => format!("{fact} ({reason})"),
             };

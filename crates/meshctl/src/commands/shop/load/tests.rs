@@ -83,7 +83,7 @@ fn an_order_that_ends_otherwise_or_not_at_all_is_wrong() {
     assert_eq!((&json["unfinished"], &json["latency"]), (&1.into(), &serde_json::Value::Null));
     let (lost, json) = of(Kind::Declined, Vec::new());
     assert!(!lost.all_right());
-    assert_eq!(json["wrong"][0]["found"], "no fact");
+    assert_eq!(json["wrong"][0]["found"], "no event");
 }
 
 /// An order is cancelled before its refund is issued; it has ended with the refund.
