@@ -1,4 +1,4 @@
-//! The shop as one AsyncAPI 3 document, for people and tools that do not read Rust.
+//! The shop's AsyncAPI 3 document.
 
 pub use contracts::asyncapi::required_headers;
 use serde_json::Value;

@@ -7,7 +7,7 @@ use crate::{
     PaymentDeclined, PaymentProcessed, RefundIssued,
 };
 
-/// Every fact of the shop, in its current major.
+/// Every event of the shop, in its current major version.
 pub fn all() -> Vec<FactDeclaration> {
     vec![
         declare::<OrderCreated>(),
@@ -22,7 +22,7 @@ pub fn all() -> Vec<FactDeclaration> {
     ]
 }
 
-/// Every major of every fact that is published, older ones before the one that replaces them. Each is read as the current one.
+/// Every published major version of every event, oldest first. Each decodes to the current one.
 pub fn published() -> Vec<FactDeclaration> {
     all().iter().flat_map(FactDeclaration::majors).collect()
 }

@@ -1,4 +1,4 @@
-//! What is expected after what in the shop.
+//! The shop's flow declarations.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What the inventory service says.
+//! The events that the inventory service publishes.
 
 pub mod v1;
 

@@ -1,8 +1,8 @@
-//! The contracts: every fact of the shop, versioned.
+//! The versioned events of the example shop.
 //!
-//! One module per owning service says what that service says. [`all`] lists the facts with their schemas, [`flow`] what is
-//! expected after what, [`catalogue`] who reacts to what. The committed forms, for readers in any language, are in
-//! `schemas/` and `catalogue/`; tests hold them equal to the code.
+//! Each service has a module with the events that it publishes. [`all`] lists the events with their schemas, [`flow`]
+//! declares the flows, and [`catalogue`] lists publishers and subscribers. The generated files for other languages are
+//! in `schemas/` and `catalogue/`; tests check that they match the code.
 
 pub mod asyncapi;
 pub mod catalogue;

@@ -1,4 +1,4 @@
-//! What the orders service says.
+//! The events that the orders service publishes.
 
 use contracts::{Event, open_enum};
 use schemars::JsonSchema;

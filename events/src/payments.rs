@@ -1,4 +1,4 @@
-//! What the payments service says.
+//! The events that the payments service publishes.
 
 use contracts::{Event, open_enum};
 use schemars::JsonSchema;

@@ -1,4 +1,4 @@
-//! The whole mesh as one AsyncAPI 3 document, for people and tools that do not read Rust.
+//! Generates an AsyncAPI 3 document of a whole mesh.
 
 mod headers;
 
@@ -38,10 +38,10 @@ of the causing event's id and whose rest is SHA-256 over four parts, each behind
 
 **Versions.** A fact that is published in several majors comes once in each, under ids of their own and one `ce-occurrenceid`, the oldest first. The occurrence is what happened; its id is that of the first major, and a message without `ce-occurrenceid` is an occurrence by itself. Read one major. If more than one may reach you, for instance while your filter moves from one to the next, remember the occurrence instead of `ce-id`, and derive ids from it. The id of major n, from 2 on, is derived from four parts again: `mesh.major.1`, the 16 bytes of the occurrence, nothing, and n as 2 bytes big-endian.";
 
-/// The document of these services.
+/// The AsyncAPI document of these services.
 ///
-/// `schemas` has the newest schema of each major that is published, as in `schemas/` of a contracts folder. An event that is
-/// subscribed to and has no schema among them, such as another project's, gets a channel and a message without a payload.
+/// `schemas` has the newest schema of each published major version, as in `schemas/` of a contracts folder. A consumed
+/// event without a schema there, such as another project's, gets a channel and a message without a payload.
 pub fn document<'a>(
     title: &str,
     schemas: impl IntoIterator<Item = (EventType, &'a Value)>,

@@ -1,4 +1,5 @@
-//! Who publishes what and who subscribes to what: the form of `catalogue/<service>.json`, which services in other languages use too.
+//! What each service publishes and consumes: the format of `catalogue/<service>.json`, which services in other
+//! languages use too.
 
 use std::collections::BTreeMap;
 
@@ -11,43 +12,43 @@ use crate::OutcomeKind;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ServiceEntry {
-    /// The service, which is also the domain of its facts and the name of its durable consumer.
+    /// The service, which is also the domain of its events and the name of its durable consumer.
     pub service: String,
-    /// What it may publish.
+    /// The events that it may publish.
     pub facts: Vec<FactEntry>,
-    /// What it publishes on its own account: requests, timers.
+    /// Its HTTP operations and timers that publish.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actions: Vec<Action>,
-    /// What it publishes because it heard something.
+    /// Its subscribers.
     pub reactions: Vec<Reaction>,
-    /// What it reads of the facts that it hears: type to the path of a schema with only those members.
+    /// For each consumed event type, the path of a schema with only the fields that the service reads.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub needs: BTreeMap<String, String>,
 }
 
-/// A fact that a service may publish.
+/// An event that a service may publish.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FactEntry {
-    /// Its name on the wire, with the major.
+    /// Its type, including the major version.
     #[serde(rename = "type", serialize_with = "event_type_out", deserialize_with = "event_type_in")]
     pub event_type: EventType,
     /// The newest revision.
     pub revision: u16,
-    /// The parts that it plays.
+    /// Its roles in its flow.
     pub outcome: Vec<OutcomeKind>,
-    /// For an effect: the fact that undoes it, `<domain>.<fact>`.
+    /// For an effect: the compensating event, `<domain>.<event>`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undone_by: Option<String>,
 }
 
-/// Something that makes a service publish without having heard a fact.
+/// An HTTP operation or a timer: it publishes without having consumed an event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Action {
     /// The endpoint or timer, as in `ce-emitter`.
     pub name: String,
-    /// What may be published, `<domain>.<fact>`.
+    /// The events that it may publish, `<domain>.<event>`.
     pub emits: Vec<String>,
 }
 
@@ -55,25 +56,25 @@ pub struct Action {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Reaction {
-    /// Its durable name.
+    /// Its name, by which the inbox deduplicates.
     pub subscriber: String,
-    /// The fact that it hears, `<domain>.<fact>`.
+    /// The event that it consumes, `<domain>.<event>`.
     pub on: String,
-    /// The major that it reads.
+    /// The major version that it reads.
     pub majors: Vec<u16>,
-    /// Older majors that it reads as that one when they come: its durable lets them through, so that what was stored before
-    /// there was a newer one is not passed over.
+    /// Older major versions that it upcasts. Its durable consumer receives them too, so that events stored before the
+    /// newer version existed are not skipped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lifts: Vec<u16>,
-    /// What it may publish, `<domain>.<fact>`.
+    /// The events that it may publish, `<domain>.<event>`.
     pub emits: Vec<String>,
-    /// How often it publishes for one key at most. Declared by a reaction that is part of a cycle: it is what ends it.
+    /// The most events that it publishes for one key. A subscriber in a cycle declares this to bound the cycle.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_most_per_key: Option<u32>,
 }
 
 impl Reaction {
-    /// Every type that reaches it, the oldest first.
+    /// Every event type that it consumes, the oldest version first.
     pub fn types(&self) -> impl Iterator<Item = String> {
         self.lifts.iter().chain(&self.majors).map(|major| format!("{}.v{major}", self.on))
     }

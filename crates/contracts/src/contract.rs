@@ -1,4 +1,4 @@
-//! What an event promises beyond its shape.
+//! An event's contract: its schema, its ordering key and its role in a flow.
 
 mod optional;
 
@@ -9,73 +9,93 @@ use serde_json::{Value, json};
 use crate::{Outcome, OutcomeKind};
 pub use optional::never_null;
 
-/// A fact with a schema and a part to play.
+/// An event with a JSON Schema and a role in its flow. [`#[derive(Event)]`](derive@crate::Event) implements it.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` has no contract",
     note = "add `#[derive(Serialize, Deserialize, JsonSchema, Event)]` and `#[event(domain = \"...\", key = ...)]`"
 )]
+///
+/// # Examples
+/// ```
+/// # use contracts::Event;
+/// # use schemars::JsonSchema;
+/// # use serde::{Deserialize, Serialize};
+/// #[derive(Serialize, Deserialize, JsonSchema, Event)]
+/// #[event(domain = "flights", key = trip, effect(undone_by = FlightReleased))]
+/// struct FlightBooked { trip: String }
+///
+/// #[derive(Serialize, Deserialize, JsonSchema, Event)]
+/// #[event(domain = "flights", key = trip, undo)]
+/// struct FlightReleased { trip: String }
+///
+/// let declared = contracts::declare::<FlightBooked>();
+/// assert_eq!((declared.publisher, declared.key), ("flights", "trip"));
+/// assert_eq!(declared.outcomes, [contracts::Outcome::Effect { undone_by: "flights.flight_released" }]);
+/// assert_eq!(declared.schema["properties"]["trip"]["type"], "string");
+/// ```
 pub trait Contract: Event + JsonSchema {
-    /// The member of the body that [`Event::key`] is taken from.
+    /// The field of the body that [`Event::key`] returns.
     const KEY: &'static str;
-    /// The parts that the fact plays.
+    /// The event's roles in its flow.
     const OUTCOMES: &'static [Outcome];
     /// The fields of the body that hold personal data.
     const PERSONAL: &'static [&'static str] = &[];
 
-    /// The older majors that are published beside it: what [`Event::TWINS`] says, with their schemas.
+    /// The dual-published older major versions of [`Event::TWINS`], with their schemas.
     fn twins() -> Vec<TwinDeclaration> {
         Vec::new()
     }
 }
 
-/// An older major of a fact that is published beside it.
+/// An older major version of an event that is dual-published with it.
 #[derive(Debug, Clone)]
 pub struct TwinDeclaration {
-    /// The major.
+    /// The major version.
     pub major: u16,
-    /// Additive edits of its schema.
+    /// Its schema's revision.
     pub revision: u16,
     /// JSON Schema of its body.
     pub schema: Value,
 }
 
-/// Declares an older major, for [`Contract::twins`].
+/// Declares a dual-published version, for [`Contract::twins`].
 pub fn twin<O: Older<Newer: Contract> + JsonSchema>() -> TwinDeclaration {
     let (major, revision) = (O::MAJOR, O::REVISION);
     TwinDeclaration { major, revision, schema: schema::<O::Newer, O>(major, revision) }
 }
 
-/// What there is to know about a fact without its Rust type.
+/// An event's contract as data, independent of its Rust type. [`declare`] builds it; [`Contract`] has an example.
+#[doc(alias = "EventDeclaration")]
 #[derive(Debug, Clone)]
 pub struct FactDeclaration {
-    /// Its name on the wire.
+    /// Its type.
     pub event_type: EventType,
-    /// Additive edits of the schema.
+    /// Its schema's revision, which counts additive changes.
     pub revision: u16,
-    /// The service that may say it.
+    /// The service that may publish it.
     pub publisher: &'static str,
-    /// The member of the body that is the ordering key.
+    /// The field of the body that is the ordering key.
     pub key: &'static str,
-    /// The parts that it plays in its flow.
+    /// Its roles in its flow.
     pub outcomes: &'static [Outcome],
-    /// Older majors that are still read.
+    /// Older major versions that are upcast.
     pub lifts_from: Vec<u16>,
-    /// Older majors that are still published, the oldest first.
+    /// Older major versions that are dual-published, the oldest first.
     pub twins: Vec<TwinDeclaration>,
-    /// JSON Schema of the body, as a reader sees it.
+    /// JSON Schema of the body, as a consumer sees it.
     pub schema: Value,
-    /// Reads a message as this fact and gives back what was understood, lifted to the current major: for tools that show
-    /// or check facts of any type.
+    /// Decodes a message as this event, upcasts it to the current major version, and returns the body as JSON. For
+    /// tools that show or check events of any type.
     pub read: fn(&RawMessage) -> Result<Value, DecodeError>,
 }
 
 impl FactDeclaration {
-    /// For an effect: the fact that undoes it, `<domain>.<fact>`.
+    /// For an effect: the compensating event, `<domain>.<event>`.
     pub fn undone_by(&self) -> Option<&'static str> {
         undone_by(self.outcomes)
     }
 
-    /// Every major in which the event is published, the oldest first. Each is read as the current one.
+    /// Every major version in which the event is published, the oldest first. Each decodes to the current one.
     pub fn majors(&self) -> Vec<Self> {
         let twin = |twin: &TwinDeclaration| Self {
             event_type: EventType { major: twin.major, ..self.event_type.clone() },
@@ -93,12 +113,12 @@ fn undone_by(outcomes: &[Outcome]) -> Option<&'static str> {
     outcomes.iter().find_map(|outcome| outcome.undone_by())
 }
 
-/// The name of a fact without its version, `<domain>.<fact>`.
+/// The name of an event without its version, `<domain>.<event>`.
 pub fn fact<E: Event>() -> String {
     EventType::of::<E>().fact()
 }
 
-/// Declares one fact.
+/// The contract of the event `C`, as data.
 pub fn declare<C: Contract>() -> FactDeclaration {
     FactDeclaration {
         event_type: EventType::of::<C>(),

@@ -1,4 +1,4 @@
-//! What the code of `#[derive(Event)]` refers to. No part of the interface.
+//! Support for the code that `#[derive(Event)]` generates. Not part of the API.
 
 use envelope::Event;
 pub use envelope::{Lift, Twin};
@@ -18,7 +18,7 @@ pub const fn name<E: Event, const LEN: usize>() -> [u8; LEN] {
     bytes
 }
 
-/// What [`name`] made, as text.
+/// The result of [`name`], as text.
 pub const fn text(bytes: &'static [u8]) -> &'static str {
     match std::str::from_utf8(bytes) {
         Ok(text) => text,

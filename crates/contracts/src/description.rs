@@ -22,7 +22,7 @@ pub struct ServiceDescription {
     pub subscribers: Vec<SubscriberDescription>,
     /// The operations and timers that publish.
     pub actions: Vec<Action>,
-    /// Every major of every event that it may publish.
+    /// Every major version of every event that it may publish.
     pub events: Vec<EventDescription>,
     /// The flows that it declares.
     pub flows: Vec<Flow>,
@@ -32,16 +32,16 @@ pub struct ServiceDescription {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SubscriberDescription {
-    /// Its durable name.
+    /// Its name, by which the inbox deduplicates.
     pub name: String,
     /// The type that it consumes, `<domain>.<event>.v<major>`.
     pub hears: String,
-    /// The older majors that it upcasts.
+    /// The older major versions that it upcasts.
     pub lifts: Vec<u16>,
-    /// The events that it may publish, `<domain>.<event>`; none when its code does not say.
+    /// The events that it may publish, `<domain>.<event>`; `None` when its code does not declare them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub publishes: Option<Vec<String>>,
-    /// How often it publishes for one key at most.
+    /// The most events that it publishes for one key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_most_per_key: Option<u32>,
     /// The schema of the Rust type that it reads the body into, when the type has one.
@@ -49,7 +49,7 @@ pub struct SubscriberDescription {
     pub reads: Option<Value>,
 }
 
-/// One major of one event.
+/// One major version of one event.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct EventDescription {
@@ -62,7 +62,7 @@ pub struct EventDescription {
 }
 
 impl EventDescription {
-    /// Every major in which `C` is published, the oldest first.
+    /// Every major version in which `C` is published, the oldest first.
     pub fn of<C: Contract>() -> Vec<Self> {
         let describe = |major: FactDeclaration| Self {
             entry: FactEntry {
@@ -82,6 +82,19 @@ impl EventDescription {
 type Describe = fn() -> Vec<EventDescription>;
 
 /// The events that a subscriber, an operation or a timer may publish. Made by [`publishes!`](crate::publishes).
+///
+/// # Examples
+/// ```
+/// # use contracts::Event;
+/// # use schemars::JsonSchema;
+/// # use serde::{Deserialize, Serialize};
+/// # #[derive(Serialize, Deserialize, JsonSchema, Event)]
+/// # #[event(domain = "flights", key = trip)]
+/// # struct FlightBooked { trip: String }
+/// const PUBLISHES: contracts::Publishes = contracts::publishes![FlightBooked].at_most_per_key(1);
+///
+/// assert_eq!(PUBLISHES.names().unwrap(), ["flights.flight_booked"]);
+/// ```
 #[derive(Debug, Clone, Copy)]
 pub struct Publishes {
     events: Option<&'static [Describe]>,
@@ -89,7 +102,7 @@ pub struct Publishes {
 }
 
 impl Publishes {
-    /// The code does not say: `meshctl sync` keeps what the catalogue has.
+    /// Not declared in code: `meshctl sync` keeps what the catalogue has.
     pub const UNSTATED: Self = Self { events: None, at_most_per_key: None };
 
     #[doc(hidden)]
@@ -97,8 +110,8 @@ impl Publishes {
         Self { events: Some(events), at_most_per_key: None }
     }
 
-    /// Declares that the subscriber publishes at most `times` for one key. One subscriber of every cycle has to: it is what
-    /// ends the cycle.
+    /// Declares that the subscriber publishes at most `times` for one key. One subscriber in every cycle must, to bound
+    /// the cycle.
     #[must_use]
     pub const fn at_most_per_key(self, times: u32) -> Self {
         Self { at_most_per_key: Some(times), ..self }
@@ -109,7 +122,7 @@ impl Publishes {
         self.at_most_per_key
     }
 
-    /// Every major of these events.
+    /// Every major version of these events.
     pub fn events(&self) -> Vec<EventDescription> {
         self.events.into_iter().flatten().flat_map(|describe| describe()).collect()
     }

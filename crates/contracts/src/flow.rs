@@ -1,7 +1,7 @@
-//! What is expected after what: a flow as data, for whoever watches it.
+//! Flow declarations: which events are expected after which.
 //!
-//! Nobody conducts a flow. Each service knows its own reactions; this declaration lets observers say which step is late and
-//! whose it is.
+//! No orchestrator runs a flow, and each service knows only its own subscribers. The declaration lets tools report
+//! which step is late and which service is responsible.
 
 use std::time::Duration;
 
@@ -13,40 +13,62 @@ use crate::fact;
 /// How long a service may take for one step, from the time of the fact that it reacts to.
 const STEP_WITHIN: Duration = Duration::from_secs(30);
 
-/// A kind of flow. Facts are named `<domain>.<fact>`, whatever their major.
+/// A kind of flow. Events are named `<domain>.<event>`, whatever their major version.
 ///
-/// A flow is finished when one of its `terminal` facts is there and no step is open.
+/// A flow is finished when it has one of its `terminal` events and no step is open.
+///
+/// # Examples
+/// ```
+/// # use contracts::Event;
+/// # use schemars::JsonSchema;
+/// # use serde::{Deserialize, Serialize};
+/// # #[derive(Serialize, Deserialize, JsonSchema, Event)]
+/// # #[event(domain = "trips", key = trip)]
+/// # struct TripRequested { trip: String }
+/// # #[derive(Serialize, Deserialize, JsonSchema, Event)]
+/// # #[event(domain = "flights", key = trip)]
+/// # struct FlightBooked { trip: String }
+/// use std::time::Duration;
+/// use contracts::{Flow, Step};
+///
+/// let flow = Flow::new::<TripRequested>("trip")
+///     .step(Step::after::<TripRequested>().expect::<FlightBooked>().within(Duration::from_secs(10)))
+///     .ends_with::<FlightBooked>();
+///
+/// assert_eq!(flow.steps[0].owner, "flights");
+/// assert_eq!(flow.deadline(), Some(Duration::from_secs(10)));
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Flow {
-    /// What it is called.
+    /// Its name.
     pub name: String,
-    /// The fact that begins it.
+    /// The event that starts it.
     pub entry: String,
-    /// The facts that end it.
+    /// The events that end it.
     pub terminal: Vec<String>,
-    /// What is expected on the way.
+    /// The expected steps.
     pub steps: Vec<Step>,
 }
 
 /// After `after`, one of `expect` within `within`.
 ///
 /// A step is open while the flow holds `after` (and `given`, if one is named) and none of `expect`, in whatever order they
-/// arrived. Its time runs from the later of `after` and `given`.
+/// arrived. Its time runs from the later of `after` and `given`. [`Flow`] has an example.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Step {
-    /// The fact that opens the step.
+    /// The event that opens the step.
     pub after: String,
-    /// A second fact without which nothing is owed.
+    /// A second event without which the step does not open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub given: Option<String>,
-    /// Any of these settles it.
+    /// Any one of these events completes it.
     pub expect: Vec<String>,
-    /// From then on it is late, in seconds.
+    /// The time after which it is late; in JSON, seconds.
     #[serde(rename = "within_seconds", serialize_with = "seconds_out", deserialize_with = "seconds_in")]
     pub within: Duration,
-    /// The service that owes it.
+    /// The service responsible for it.
     pub owner: String,
 }
 
@@ -59,17 +81,7 @@ fn seconds_in<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D:
 }
 
 impl Flow {
-    /// A flow that begins with `Entry`, and has no end and no step yet.
-    ///
-    /// ```
-    /// # use contracts::{Event, Flow, Step};
-    /// fn trip<Requested: Event, Booked: Event, Confirmed: Event>() -> Flow {
-    ///     Flow::new::<Requested>("trip")
-    ///         .step(Step::after::<Requested>().expect::<Booked>())
-    ///         .step(Step::after::<Booked>().expect::<Confirmed>())
-    ///         .ends_with::<Confirmed>()
-    /// }
-    /// ```
+    /// A flow that starts with `Entry`, and has no terminal event and no step yet.
     pub fn new<Entry: Event>(name: &str) -> Self {
         Self { name: name.to_owned(), entry: fact::<Entry>(), terminal: Vec::new(), steps: Vec::new() }
     }
@@ -81,14 +93,15 @@ impl Flow {
         self
     }
 
-    /// Adds what is expected on the way.
+    /// Adds an expected step.
     #[must_use]
     pub fn step(mut self, step: Step) -> Self {
         self.steps.push(step);
         self
     }
 
-    /// How long a flow may take: the longest step that only an end settles. Nothing when no step says so.
+    /// How long a flow may take: the longest step that only a terminal event completes. `None` when there is no such
+    /// step.
     pub fn deadline(&self) -> Option<Duration> {
         let whole = |step: &&Step| {
             step.after == self.entry
@@ -105,7 +118,7 @@ impl Step {
         After { after: fact::<E>(), given: None }
     }
 
-    /// Adds another event that settles the step.
+    /// Adds another event that completes the step.
     #[must_use]
     pub fn or<E: Event>(mut self) -> Self {
         self.expect.push(fact::<E>());
@@ -119,7 +132,7 @@ impl Step {
     }
 }
 
-/// A step that does not yet say what it expects.
+/// A [`Step`] under construction, which expects no event yet.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct After {
@@ -133,7 +146,7 @@ impl After {
         Self { given: Some(fact::<E>()), ..self }
     }
 
-    /// The step that `E` settles. The service that publishes `E` owes it.
+    /// Builds the step that `E` completes. The service that publishes `E` is responsible for it.
     pub fn expect<E: Event>(self) -> Step {
         let Self { after, given } = self;
         Step { after, given, expect: vec![fact::<E>()], within: STEP_WITHIN, owner: E::DOMAIN.to_owned() }

@@ -1,5 +1,7 @@
-//! What any project declares its events with: contracts, flows, money and open sets of codes, and the forms in which they are
-//! written down for tools and other languages. It knows no event of its own, and brings no runtime along.
+//! Declares a project's events: contracts, flows, money and open enums, and their file formats for tools and other
+//! languages. It defines no events itself and does not depend on the runtime.
+//!
+//! Start with [`#[derive(Event)]`](derive@Event).
 
 pub mod asyncapi;
 pub mod catalogue;

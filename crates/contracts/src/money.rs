@@ -28,7 +28,7 @@ pub struct Money {
 /// Largest scale that is read: what ISO 4217 uses, and room.
 const SCALE_MAX: u8 = 9;
 
-/// Why an amount cannot be made.
+/// Why an amount is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MoneyError {
     /// Not three capital letters.
@@ -62,6 +62,16 @@ impl Money {
     ///
     /// # Errors
     /// When the currency is not in the table or the amount is beyond ±(2^53 - 1).
+    ///
+    /// # Examples
+    /// ```
+    /// use contracts::{Currency, Money};
+    ///
+    /// let price = Money::new(1_999, Currency::parse("EUR")?)?;
+    /// assert_eq!((price.checked_mul(3)?.minor, price.scale), (5_997, 2));
+    /// assert!(price.checked_add(Money::new(500, Currency::parse("JPY")?)?).is_err());
+    /// # Ok::<(), contracts::MoneyError>(())
+    /// ```
     pub fn new(minor: i64, currency: Currency) -> Result<Self, MoneyError> {
         let scale = currency.exponent().ok_or(MoneyError::UnknownCurrency(currency))?;
         Self::checked(i128::from(minor), currency, scale)

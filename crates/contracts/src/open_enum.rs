@@ -1,8 +1,8 @@
-//! Reasons that keep values they have never heard of.
+//! Enums that preserve unknown values.
 
-/// Declares an open enum of wire codes: the named values, and `Other` with the text of any value from the future.
+/// Declares an open enum of wire codes: the named values, and `Other` with the text of any unknown value.
 ///
-/// `Other` keeps the text, so that a fact that is stored, forwarded or replayed by an older build is not changed by it.
+/// `Other` keeps the text, so that an event that is stored, forwarded or replayed by an older build is not changed by it.
 ///
 /// ```
 /// contracts::open_enum! {

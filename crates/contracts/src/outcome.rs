@@ -1,23 +1,25 @@
-//! The part that a fact plays in its flow.
+//! The role of an event in its flow.
 
 use serde::{Deserialize, Serialize};
 
-/// What a fact means for its flow. The undo is named by the effect, not by the failure: only so can a tool decide whether
-/// every failing path undoes what happened before on it.
+/// An event's role in its flow. An effect names its compensating event, so that `meshctl graph --check` can verify that
+/// every failing path compensates the effects before it.
+///
+/// [`Contract`](crate::Contract) has an example.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Outcome {
     /// Begins a flow.
     Entry,
-    /// A step that needs no undoing.
+    /// A step that needs no compensation.
     Note,
-    /// A business effect that must be undone when the flow fails later.
+    /// A business effect that must be compensated if the flow fails later.
     Effect {
-        /// The fact that undoes it, `<domain>.<fact>`.
+        /// The compensating event, `<domain>.<event>`.
         undone_by: &'static str,
     },
     /// The flow cannot succeed any more.
     Failure,
-    /// Undoes an effect.
+    /// Compensates an effect.
     Undo,
     /// Ends the flow.
     End,
@@ -54,7 +56,7 @@ impl Outcome {
         }
     }
 
-    /// The fact that undoes this effect.
+    /// The event that compensates this effect.
     pub fn undone_by(self) -> Option<&'static str> {
         match self {
             Self::Effect { undone_by } => Some(undone_by),

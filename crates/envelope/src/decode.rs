@@ -1,4 +1,4 @@
-//! The one way from a received message to a typed fact.
+//! Decodes a received message into a typed event.
 
 use serde_json::Value;
 
@@ -9,18 +9,20 @@ use crate::{
     profile::{self, ProfileError},
 };
 
-/// A message as it was received; the bytes that are parked, replayed and compared.
+/// A message as it was received. These bytes are what is dead-lettered, replayed and compared.
+///
+/// [`Metadata`] has an example.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RawMessage {
     /// The NATS subject.
     pub subject: String,
-    /// All headers, in order, names as they came.
+    /// All headers, in order, with their names as received.
     pub headers: Vec<(String, String)>,
     /// The payload.
     pub body: Vec<u8>,
 }
 
-/// Why a message cannot be handled; each is a reason to park it.
+/// Why a message cannot be decoded. The runtime parks such a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The headers are not an envelope.
@@ -29,51 +31,51 @@ pub enum DecodeError {
     /// The body is outside the JSON profile.
     #[error(transparent)]
     Profile(#[from] ProfileError),
-    /// The subject says something else than the headers.
+    /// The subject contradicts the headers.
     #[error("subject {subject:?} does not agree with {expected}")]
     SubjectMismatch {
         /// The subject of the message.
         subject: String,
-        /// What the headers ask for.
+        /// The subject that the headers imply.
         expected: String,
     },
-    /// Another fact than the one that was asked for.
+    /// The message has another event type than the one requested.
     #[error("expected {expected}, got {got}")]
     UnexpectedType {
         /// The type of the message.
         got: EventType,
-        /// The type of the reader.
+        /// The requested type.
         expected: EventType,
     },
-    /// A later major than this build knows.
+    /// The major version is newer than this build knows.
     #[error("major {got} is newer than {known}")]
     NewerMajor {
-        /// Of the message.
+        /// The message's major version.
         got: u16,
         /// The newest that can be read.
         known: u16,
     },
-    /// No lift begins at this major.
+    /// There is no upcast from this major version.
     #[error("no lift from major {from}")]
     NoLift {
-        /// The older major.
+        /// The older major version.
         from: u16,
     },
-    /// A lift refused the body.
+    /// An upcast rejected the body.
     #[error("lift from major {from} failed: {why}")]
     LiftFailed {
-        /// The older major.
+        /// The older major version.
         from: u16,
-        /// What the lift said.
+        /// The upcast's error.
         why: String,
     },
-    /// The JSON is not a body of this fact.
+    /// The JSON does not deserialise into this event.
     #[error("bad body: {0}")]
     BadBody(String),
 }
 
 impl DecodeError {
-    /// A stable code for tables, metrics and people.
+    /// A stable code for tables, metrics and logs.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Headers(_) => "malformed_headers",
@@ -87,7 +89,7 @@ impl DecodeError {
         }
     }
 
-    /// Whether a later build may well read the message: then it is delayed before it is parked.
+    /// Whether a newer build may be able to read the message. The runtime then delays it before parking it.
     pub fn is_newer(&self) -> bool {
         matches!(self, Self::NewerMajor { .. })
     }
@@ -110,19 +112,20 @@ pub fn peek(raw: &RawMessage) -> Result<Metadata, DecodeError> {
     }
 }
 
-/// Reads a message as a fact `E`: headers, profile, lifts from older majors, body.
+/// Decodes a message as the event `E`: checks the headers and the JSON profile, upcasts an older major version, and
+/// deserialises the body.
 ///
-/// Unknown members are ignored, a null member is an absent one, and an integer may be spelled `1.0` or `1e3`.
+/// Unknown fields are ignored, a null field counts as absent, and an integer may be written `1.0` or `1e3`.
 ///
 /// # Errors
-/// Whatever makes the message one to park; see [`DecodeError`].
+/// See [`DecodeError`].
 pub fn decode<E: Event>(raw: &RawMessage) -> Result<(Metadata, E), DecodeError> {
     let metadata = peek(raw)?;
     let event = decode_peeked(&metadata, raw)?;
     Ok((metadata, event))
 }
 
-/// The same for whoever has [`peek`]ed at the message: `metadata` is what that gave.
+/// Like [`decode`], with the `metadata` that [`peek`] returned for this message.
 ///
 /// # Errors
 /// As [`decode`].

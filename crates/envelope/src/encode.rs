@@ -1,4 +1,4 @@
-//! A fact to its wire bytes.
+//! Encodes an event's body for the wire.
 
 use serde::Serialize;
 
@@ -7,7 +7,7 @@ use crate::{
     profile::{self, ProfileError},
 };
 
-/// Why a fact may not be published.
+/// Why an event cannot be published.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
     /// The type cannot be written as JSON.
@@ -16,15 +16,15 @@ pub enum EncodeError {
     /// The JSON is outside the profile, or too large.
     #[error(transparent)]
     Profile(#[from] ProfileError),
-    /// A null: publishers leave out what they do not know.
+    /// The body contains a null. Publishers omit unknown values instead.
     #[error("null at byte {0}: leave the member out instead")]
     Null(usize),
 }
 
-/// The body of a fact: JSON inside the profile, without nulls.
+/// Serialises an event's body: JSON within the profile, without nulls.
 ///
 /// # Errors
-/// When the fact cannot be serialised or the result breaks the profile, e.g. text with NUL or more than
+/// When the event cannot be serialised or the result breaks the profile, e.g. text with NUL or more than
 /// [`BODY_BYTES_MAX`](crate::BODY_BYTES_MAX) bytes.
 pub fn encode<E: Event>(event: &E) -> Result<Vec<u8>, EncodeError> {
     encode_body(event)

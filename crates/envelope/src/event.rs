@@ -1,4 +1,4 @@
-//! What a fact says about itself, and the name under which it travels.
+//! The [`Event`] trait, and event type names.
 
 use std::{fmt, str::FromStr};
 
@@ -7,32 +7,59 @@ use serde_json::Value;
 
 use crate::twin::{self, Twin};
 
-/// Turns the body of major `n` into the body of major `n + 1`.
+/// An upcast: converts a body of major version `n` to major version `n + 1`.
 ///
-/// Pure: no clock, no randomness, no look-ups, so that a log read in ten years lifts to the same value. The error says
-/// what in the old body could not be carried over.
+/// It must be pure (no clock, randomness or look-ups), so that a stored event always upcasts to the same value. The
+/// error names what could not be converted.
+#[doc(alias = "upcast")]
 pub type Lift = fn(Value) -> Result<Value, String>;
 
-/// A fact: something that happened, owned by one service, immutable.
+/// An event: an immutable record of something that happened, owned by one service.
 ///
-/// `DOMAIN` and `NAME` are durable data: they are in every stored message, subject and permission. Renaming the Rust
-/// type changes nothing on the wire; changing one of these makes another fact.
+/// `DOMAIN` and `NAME` are persistent: they are in every stored message, subject and permission. Renaming the Rust type
+/// changes nothing on the wire; changing either of these defines a different event.
+///
+/// Most projects use `#[derive(Event)]` from the crate `contracts` instead of implementing this by hand.
+///
+/// # Examples
+/// ```
+/// use envelope::Event;
+///
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// struct TripRequested {
+///     trip: String,
+/// }
+///
+/// impl Event for TripRequested {
+///     const DOMAIN: &str = "trips";
+///     const NAME: &str = "trip_requested";
+///     const MAJOR: u16 = 1;
+///     const REVISION: u16 = 1;
+///
+///     fn key(&self) -> String {
+///         self.trip.clone()
+///     }
+/// }
+///
+/// assert_eq!(envelope::event_type::<TripRequested>(), "trips.trip_requested.v1");
+/// assert_eq!(envelope::encode(&TripRequested { trip: "T-1".into() }).unwrap(), br#"{"trip":"T-1"}"#);
+/// ```
 pub trait Event: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The owning service, e.g. `orders`. A [token](is_token).
     const DOMAIN: &'static str;
     /// What happened, past tense, e.g. `order_created`. A [token](is_token).
     const NAME: &'static str;
-    /// Version of the meaning and shape; a new one is a new subject. 1 to 999.
+    /// The major version, 1 to 999. A breaking change needs a new one, which gets its own subject.
     const MAJOR: u16;
-    /// Count of additive edits inside the major.
+    /// The revision, which counts additive changes within the major version.
     const REVISION: u16;
-    /// `(n, lift)` pairs from older majors, one for each step up to `MAJOR`.
+    /// The upcasts `(n, upcast)` from older major versions, one for each step up to `MAJOR`.
     const LIFTS: &'static [(u16, Lift)] = &[];
-    /// Older majors that are published beside this one while they have readers, the oldest first. Whoever publishes the fact
-    /// publishes them with it.
+    /// Older major versions that are dual-published while they still have consumers, the oldest first. Publishing the
+    /// event publishes these too.
     const TWINS: &'static [Twin<Self>] = &[];
 
-    /// What the fact is about. Order is promised between facts of one key.
+    /// The ordering key: the entity that the event is about. Order is guaranteed between events of one key.
     fn key(&self) -> String;
 
     /// The JSON Schema of this type, from which `meshctl sync` tells what a subscriber relies on. `#[derive(Event)]` provides it.
@@ -44,7 +71,7 @@ pub trait Event: Serialize + DeserializeOwned + Send + Sync + 'static {
 /// Largest major: the subject token is `v` and at most three digits.
 const MAJOR_MAX: u16 = 999;
 
-/// Whether `text` can name a domain or a fact: `^[a-z][a-z0-9_]{0,31}$`.
+/// Whether `text` is a valid domain or event name: `^[a-z][a-z0-9_]{0,31}$`.
 pub const fn is_token(text: &str) -> bool {
     let bytes = text.as_bytes();
     if bytes.is_empty() || bytes.len() > 32 || !bytes[0].is_ascii_lowercase() {
@@ -60,14 +87,20 @@ pub const fn is_token(text: &str) -> bool {
     true
 }
 
-/// The CloudEvents type of a fact, written `<domain>.<fact>.v<major>`.
+/// The CloudEvents type of an event, written `<domain>.<event>.v<major>`.
+///
+/// # Examples
+/// ```
+/// let event_type: envelope::EventType = "trips.trip_requested.v2".parse().unwrap();
+/// assert_eq!((event_type.fact().as_str(), event_type.major), ("trips.trip_requested", 2));
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct EventType {
     /// The owning service.
     pub domain: String,
     /// What happened.
     pub name: String,
-    /// The version of its meaning.
+    /// The major version.
     pub major: u16,
 }
 
@@ -77,7 +110,7 @@ pub enum EventTypeError {
     /// Not three parts divided by dots.
     #[error("{0:?} is not of the form <domain>.<fact>.v<major>")]
     Shape(String),
-    /// Domain or fact name outside `^[a-z][a-z0-9_]{{0,31}}$`.
+    /// Domain or event name outside `^[a-z][a-z0-9_]{{0,31}}$`.
     #[error("{0:?} is not a name: it must match ^[a-z][a-z0-9_]{{0,31}}$")]
     Token(String),
     /// Version token outside `^v[1-9][0-9]{{0,2}}$`.
@@ -115,12 +148,12 @@ impl EventType {
         Ok(())
     }
 
-    /// The name of the fact without its version, `<domain>.<fact>`.
+    /// The name of the event without its version, `<domain>.<event>`.
     pub fn fact(&self) -> String {
         format!("{}.{}", self.domain, self.name)
     }
 
-    /// Whether both name the same fact, in whatever major.
+    /// Whether both name the same event, whatever their major versions.
     pub fn same_fact(&self, other: &Self) -> bool {
         self.domain == other.domain && self.name == other.name
     }

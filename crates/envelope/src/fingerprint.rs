@@ -1,4 +1,4 @@
-//! What makes two messages under one id the same fact.
+//! Detects whether two messages with one id carry the same event.
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -7,9 +7,9 @@ use crate::{EventType, number, profile};
 
 /// SHA-256 over the canonical form of type, subject and data.
 ///
-/// Spelling does not count: order of members, white space, escapes, `1.0` for `1`, a null member for an absent one. Headers
-/// other than the type and the subject (`key`) do not count either. A body outside the JSON profile has no canonical form;
-/// its bytes stand for it.
+/// It ignores field order, white space, escapes, `1.0` for `1`, a null field for an absent one, and all headers other
+/// than the type and the subject (`key`). A body outside the JSON profile has no canonical form, so its bytes are
+/// hashed.
 pub fn fingerprint(event_type: &EventType, subject: &str, body: &[u8]) -> [u8; 32] {
     let canonical = canonical(body);
     let (kind, data): (&[u8], &[u8]) = match &canonical {

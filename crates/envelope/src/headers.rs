@@ -7,23 +7,23 @@
 pub const CE_SPECVERSION: &str = "ce-specversion";
 /// Id of the event, a lower-case hyphenated UUID.
 pub const CE_ID: &str = "ce-id";
-/// Who says it: `urn:mesh:<service>`.
+/// The publisher: `urn:mesh:<service>`.
 pub const CE_SOURCE: &str = "ce-source";
-/// `<domain>.<fact>.v<major>`.
+/// `<domain>.<event>.v<major>`.
 pub const CE_TYPE: &str = "ce-type";
 /// When it happened, `YYYY-MM-DDThh:mm:ss.SSSZ`.
 pub const CE_TIME: &str = "ce-time";
-/// What it is about: the key.
+/// The ordering key.
 pub const CE_SUBJECT: &str = "ce-subject";
 /// Media type of the body, `application/json`.
 pub const CE_DATACONTENTTYPE: &str = "ce-datacontenttype";
-/// The same again in the name that other CloudEvents libraries look for.
+/// The media type again, under the name that other CloudEvents libraries look for.
 pub const CONTENT_TYPE: &str = "content-type";
-/// `urn:mesh:schema:<domain>.<fact>:<major>:<revision>`; informational.
+/// `urn:mesh:schema:<domain>.<event>:<major>:<revision>`; informational.
 pub const CE_DATASCHEMA: &str = "ce-dataschema";
 /// Id of the flow.
 pub const CE_CORRELATIONID: &str = "ce-correlationid";
-/// Id of the event that was reacted to; absent on entry facts.
+/// Id of the event that caused this one; absent on entry events.
 pub const CE_CAUSATIONID: &str = "ce-causationid";
 /// The key whose bucket is in the subject.
 pub const CE_PARTITIONKEY: &str = "ce-partitionkey";
@@ -31,13 +31,13 @@ pub const CE_PARTITIONKEY: &str = "ce-partitionkey";
 pub const CE_SEQUENCE: &str = "ce-sequence";
 /// `<service>/<subscriber or endpoint>@<build>`.
 pub const CE_EMITTER: &str = "ce-emitter";
-/// W3C trace context of the transaction that wrote the fact.
+/// W3C trace context of the transaction that wrote the event.
 pub const CE_TRACEPARENT: &str = "ce-traceparent";
 /// Vendor part of [`CE_TRACEPARENT`].
 pub const CE_TRACESTATE: &str = "ce-tracestate";
-/// Shared by all majors in which one occurrence is told: the id that the first major has, or would have.
+/// Shared by all dual-published versions of one event: the id that major version 1 has, or would have.
 pub const CE_OCCURRENCEID: &str = "ce-occurrenceid";
-/// Depth of the causation chain, 0 on entry facts.
+/// Depth of the causation chain, 0 on entry events.
 pub const MESH_HOPS: &str = "mesh-hops";
 /// Run id of a replay; absent on live traffic.
 pub const MESH_REPLAY: &str = "mesh-replay";

@@ -1,8 +1,9 @@
-//! Ids that are derived, not drawn.
+//! Deterministic ids.
 //!
-//! Handling an event twice must say the same facts under the same ids: after a crash, after a broker lost its tail, in a
-//! replay. So an id is a function of what caused it, who speaks and how often it spoke before in this handling. The
-//! leading 48 bits are the millisecond of the flow's root, which keeps database indexes in time order.
+//! Handling an event twice must publish the same events with the same ids: after a crash, after the broker lost its
+//! newest messages, or in a replay. So an id is a function of the causing event, the publisher, and the event's
+//! position among those that the handler publishes. The leading 48 bits are the millisecond of the flow's root, which
+//! keeps database indexes in time order.
 
 use sha1_smol::Sha1;
 use sha2::{Digest, Sha256};
@@ -16,23 +17,23 @@ const MAJOR_FAMILY: &[u8] = b"mesh.major.1";
 /// Frozen: another prefix would split every stored flow in two.
 const FLOW_PREFIX: &[u8] = b"urn:mesh:flow:";
 
-/// The id of the fact number `ordinal` (from 0) that `emitter` says while it handles the event `cause`.
+/// The id of event number `ordinal` (from 0) that `emitter` publishes while it handles the event `cause`.
 ///
-/// `emitter` is `<service>/<subscriber or endpoint>`. A `@<build>` behind it is left out of the hash: a new build handles a
-/// redelivery under the same ids.
+/// `emitter` is `<service>/<subscriber or endpoint>`. A trailing `@<build>` is left out of the hash, so a new build
+/// handles a redelivery with the same ids.
 pub fn derive(cause: Uuid, emitter: &str, ordinal: u32) -> Uuid {
     assemble(cause, EVENT_FAMILY, emitter, &ordinal.to_be_bytes())
 }
 
-/// A business id (`payment_id`, `refund_id`) that `emitter` mints while it handles `cause`, told apart by `label`.
+/// A business id (`payment_id`, `refund_id`) that `emitter` creates while it handles `cause`, distinguished by `label`.
 pub fn derive_named(cause: Uuid, emitter: &str, label: &str) -> Uuid {
     assemble(cause, NAMED_FAMILY, emitter, label.as_bytes())
 }
 
-/// The id under which `occurrence` is told in this major.
+/// The id of `occurrence` when it is published in this major version.
 ///
-/// The first major has the id of the occurrence itself, as it had when there was no other. The ids of later ones follow from
-/// it alone, so that it makes no difference which majors a build publishes beside it.
+/// Version 1 has the occurrence's own id. Later versions derive theirs from it alone, so the ids do not depend on which
+/// versions a build dual-publishes.
 pub fn of_major(occurrence: Uuid, major: u16) -> Uuid {
     match major {
         0 | 1 => occurrence,

@@ -1,9 +1,8 @@
-//! What a fact looks like on the wire: metadata, headers, subjects, derived ids.
+//! The wire format of events: metadata, headers, subjects and deterministic ids.
 //!
-//! A fact is a bare JSON object; everything that a reader needs before it looks into that object travels as CloudEvents
-//! attributes in NATS headers ([`Metadata`]). The subject ([`Subject`]) repeats the type and the bucket of the key, so
-//! that routing and permissions never look into a message. There is one way to read ([`decode`]) and one way to write
-//! ([`encode`]): live delivery, redrive, replay and tools all go through them.
+//! An event's body is a plain JSON object. Its [`Metadata`] travels as CloudEvents attributes in NATS headers. The
+//! [`Subject`] repeats the type and the bucket of the key, so that routing and permissions never read a message. Live
+//! delivery, redrive, replay and tools all use the same [`decode`] and [`encode`].
 
 mod decode;
 mod encode;

@@ -1,6 +1,6 @@
-//! The bounds of every message, the same for publishers and readers.
+//! The size limits of a message, the same for publishers and consumers.
 
-/// Longest causation chain; a fact past it is dead-lettered as a loop.
+/// Longest causation chain; an event beyond it is dead-lettered as a loop.
 pub const HOPS_MAX: u16 = 32;
 /// Headers and body of one message together, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 65_536;

@@ -1,4 +1,4 @@
-//! Everything about a fact that is not its body.
+//! An event's metadata, and its encoding as headers.
 
 mod read;
 
@@ -16,37 +16,58 @@ const SCHEMA_ROOT: &str = "urn:mesh:schema:";
 /// What W3C Trace Context asks everyone to carry; more may be dropped.
 const TRACESTATE_BYTES_MAX: usize = 512;
 
-/// The attributes of one fact, as its headers carry them.
+/// The CloudEvents attributes of one event, as its headers carry them.
+///
+/// # Examples
+/// ```
+/// let headers = [
+///     ("ce-specversion", "1.0"),
+///     ("ce-id", "0198d2f0-1c2b-7000-8000-0000000000aa"),
+///     ("ce-source", "urn:mesh:trips"),
+///     ("ce-type", "trips.trip_requested.v1"),
+///     ("ce-time", "2026-01-31T09:30:00.123Z"),
+///     ("ce-subject", "T-1"),
+///     ("ce-correlationid", "0198d2f0-1c2b-7000-8000-0000000000aa"),
+/// ];
+/// let message = envelope::RawMessage {
+///     subject: format!("evt.trips.trip_requested.v1.{}", envelope::bucket("T-1")),
+///     headers: headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+///     body: br#"{"trip":"T-1"}"#.into(),
+/// };
+///
+/// let metadata = envelope::peek(&message).unwrap();
+/// assert_eq!((metadata.key.as_str(), metadata.causation_id), ("T-1", None));
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Metadata {
-    /// Identity of the fact, the same however often it is published.
+    /// The event's id, which stays the same when it is republished.
     pub id: Uuid,
-    /// Who says it: `urn:mesh:<service>`.
+    /// The publisher: `urn:mesh:<service>`.
     pub source: String,
-    /// What kind of fact it is.
+    /// The event's type.
     pub event_type: EventType,
     /// When it happened, by the transaction that wrote it.
     pub time: Timestamp,
-    /// What it is about; order holds within a key.
+    /// The ordering key; order is guaranteed within a key.
     pub key: String,
-    /// Additive edits of the schema that the publisher knew.
+    /// The schema revision that the publisher knew.
     pub revision: u16,
-    /// The flow: all facts that descend from one root.
+    /// The flow's id, shared by all events that descend from one root.
     pub correlation_id: Uuid,
-    /// The fact that was reacted to; none on an entry fact.
+    /// The event that caused this one; `None` on an entry event.
     pub causation_id: Option<Uuid>,
     /// Gapless version of the key in its source, from 1. 0 while it is not known; then no header is written.
     pub sequence: u64,
     /// `<service>/<subscriber or endpoint>@<build>`.
     pub emitter: String,
-    /// Facts between the flow's root and this one.
+    /// The length of the causation chain from the flow's root to this event.
     pub hops: u16,
-    /// Trace of the transaction that wrote the fact.
+    /// The trace context of the transaction that wrote the event.
     pub trace: Option<TraceContext>,
-    /// Shared by all majors in which the occurrence is told; absent when it is told in the first one only. See
+    /// Shared by all dual-published versions of the event; absent when only major version 1 is published. See
     /// [`Metadata::occurrence`].
     pub occurrence_id: Option<Uuid>,
-    /// `ce-*` headers that this version does not know: folded name with its prefix, decoded value.
+    /// Unknown `ce-*` headers: the lower-case name with its prefix, and the decoded value.
     pub extensions: Vec<(String, String)>,
 }
 
@@ -91,21 +112,21 @@ pub enum HeaderError {
     /// A required header is not there.
     #[error("header {0} is missing")]
     Missing(&'static str),
-    /// One name, whatever its case, came with two different values, or two headers that must agree do not.
+    /// One name, in any case, came with two different values, or two headers that must agree do not.
     #[error("header {0} contradicts another header")]
     Contradiction(String),
     /// The value cannot be decoded.
     #[error("header {name} has a value with {why}")]
     Encoding {
-        /// The folded name.
+        /// The header's name, in lower case.
         name: String,
-        /// What is in the value.
+        /// What is wrong with the value.
         why: percent::DecodeValueError,
     },
-    /// The value decodes to something that this header cannot say.
+    /// The decoded value is not valid for this header.
     #[error("header {name} is {value:?}, expected {expected}")]
     Invalid {
-        /// The folded name.
+        /// The header's name, in lower case.
         name: &'static str,
         /// The value as decoded, shortened.
         value: String,
@@ -115,11 +136,11 @@ pub enum HeaderError {
     /// `ce-type` is outside the grammar.
     #[error("header ce-type is no event type")]
     Type(#[from] EventTypeError),
-    /// The whole event is in the body (CloudEvents structured mode), which the mesh does not speak.
+    /// The whole event is in the body (CloudEvents structured mode), which is not supported.
     #[error("content-type {0:?}: the mesh speaks binary mode, attributes in headers and a bare JSON body")]
     StructuredMode(String),
-    /// A value of ours would need percent-encoding, which not every reader undoes; or a name or value of an extension
-    /// cannot be written at all.
+    /// A value would need percent-encoding, which not every CloudEvents library decodes; or an extension's name or
+    /// value cannot be written at all.
     #[error("header {0} cannot be published: it must be visible ASCII without % and \", and not empty")]
     NotPlain(String),
     /// The headers leave no room for what the relay adds.
@@ -128,22 +149,22 @@ pub enum HeaderError {
 }
 
 impl Metadata {
-    /// What happened, in whatever major it is told: readers that count or do something do it once for this id.
+    /// The id that all dual-published versions of this event share. Consumers deduplicate by it.
     ///
-    /// It is the id of the first major. So a reader that knows nothing of later majors has remembered the same id.
+    /// It is the id of major version 1, so a consumer that knows only that version has recorded the same id.
     pub fn occurrence(&self) -> Uuid {
         self.occurrence_id.unwrap_or(self.id)
     }
 
     /// All headers of the envelope, in a fixed order. The relay adds `Nats-*` and the trace context of its own hop.
     ///
-    /// Every value that the mesh mints is the same before and after percent-encoding. Foreign text that was received
-    /// (extensions, `tracestate`) is encoded where it needs it. A trace context that is not well-formed and a `tracestate`
-    /// of more than 512 bytes are left out: tracing never stops a fact.
+    /// The values that the mesh generates need no percent-encoding. Received text (extensions, `tracestate`) is encoded
+    /// where necessary. A malformed trace context and a `tracestate` of more than 512 bytes are left out, so that
+    /// tracing never blocks an event.
     ///
     /// # Errors
-    /// When a value of ours is empty or would need encoding, an extension's name is no header name, or all of it is too
-    /// large.
+    /// When a generated value is empty or would need encoding, an extension's name is not a header name, or the headers
+    /// are too large.
     pub fn to_headers(&self) -> Result<Vec<(String, String)>, HeaderError> {
         self.event_type.check()?;
         let mut lines = self.required_lines();

@@ -1,8 +1,8 @@
-//! The JSON profile: what a body may be, so that every reader in every language reads the same.
+//! The JSON profile: the subset of JSON that parsers in every language read the same way.
 //!
-//! Publishers check it before a fact is stored, readers before they decode. The whole body is looked at, also members
-//! that no type knows: typed parsers skip those, and what they skip (invalid UTF-8, lone surrogates, nesting a hundred
-//! thousand deep) kills the next reader or the database.
+//! Publishers check it before an event is stored, and consumers before they decode. The check covers the whole body,
+//! including unknown fields: typed parsers skip those, and what they skip (invalid UTF-8, lone surrogates, very deep
+//! nesting) can crash the next consumer or be refused by the database.
 
 mod scan;
 
@@ -25,7 +25,7 @@ pub enum Violation {
     NotAnObject,
     /// Nesting beyond [`DEPTH_MAX`].
     TooDeep,
-    /// The same member twice in one object; holds the member's name.
+    /// An object has the same field twice; holds the field's name.
     DuplicateKey(String),
     /// U+0000 in a string, raw or escaped.
     Nul,
@@ -46,7 +46,7 @@ pub struct ProfileError {
 }
 
 impl ProfileError {
-    /// A stable code for tables, metrics and people.
+    /// A stable code for tables, metrics and logs.
     pub fn reason(&self) -> &'static str {
         match self.violation {
             Violation::TooLarge(_) => "too_large",
@@ -95,7 +95,7 @@ pub fn check(body: &[u8]) -> Result<(), ProfileError> {
     scan(body, BODY_BYTES_MAX).map(|_| ())
 }
 
-/// Checks a document that is no fact, and may be larger than one, against the rest of the profile.
+/// Checks a document that is not an event, and may be larger than one, against the rest of the profile.
 ///
 /// # Errors
 /// As [`check`].

@@ -1,7 +1,7 @@
-//! The NATS subject of a fact: `evt.<domain>.<fact>.v<major>.<bucket>`.
+//! The NATS subject of an event: `evt.<domain>.<event>.v<major>.<bucket>`.
 //!
-//! The bucket, not the key, is in the subject: the number of subjects stays bounded however many orders there are, and no
-//! business id gets into server logs and permissions.
+//! The subject has the key's bucket and not the key, so that the number of subjects stays bounded and no business id
+//! reaches server logs or permissions.
 
 use std::fmt;
 
@@ -29,7 +29,16 @@ pub(crate) fn is_key(key: &str) -> bool {
     (1..=KEY_BYTES_MAX).contains(&key.len()) && percent::is_identity(key)
 }
 
-/// A subject that was built or parsed by the rules; nothing else formats subjects.
+/// A validated event subject, `evt.<domain>.<event>.v<major>.<bucket>`.
+///
+/// # Examples
+/// ```
+/// use envelope::{Subject, bucket};
+///
+/// let subject = Subject::new(&"trips.trip_requested.v1".parse().unwrap(), "T-1").unwrap();
+/// assert_eq!(subject.as_str(), format!("evt.trips.trip_requested.v1.{}", bucket("T-1")));
+/// assert!(Subject::parse("evt.trips.>").is_err());
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Subject {
     text: String,
@@ -37,7 +46,7 @@ pub struct Subject {
     bucket: u32,
 }
 
-/// Why there is no subject.
+/// Why a subject cannot be built or parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SubjectError {
     /// The type is outside its grammar.
@@ -54,13 +63,13 @@ pub enum SubjectError {
     Bucket(String),
 }
 
-/// The subject on which a fact `E` about `key` is published.
+/// The subject on which an event `E` with this key is published.
 pub fn subject<E: Event>(key: &str) -> Result<Subject, SubjectError> {
     Subject::new(&EventType::of::<E>(), key)
 }
 
 impl Subject {
-    /// The subject of a fact of this type about this key.
+    /// The subject of an event of this type with this key.
     ///
     /// # Errors
     /// When the type is outside its grammar or the key could not be written into a header as it is.

@@ -1,4 +1,4 @@
-//! Instants as facts write them: RFC 3339, UTC, exactly three digits of a second, `Z`.
+//! Timestamps in events: RFC 3339, UTC, exactly three fractional digits, `Z`.
 
 use std::{fmt, str::FromStr};
 
@@ -12,8 +12,14 @@ const NANOS_PER_MILLI: i128 = 1_000_000;
 
 /// An instant with millisecond precision.
 ///
-/// PostgreSQL keeps microseconds, JavaScript milliseconds, Rust nanoseconds: at the coarsest of them an instant stays
-/// equal to itself wherever it travels. Facts are never ordered by it; the stream sequence does that.
+/// PostgreSQL keeps microseconds, JavaScript milliseconds and Rust nanoseconds; the coarsest survives every round trip.
+/// Events are ordered by stream sequence, never by timestamp.
+///
+/// # Examples
+/// ```
+/// let time = envelope::Timestamp::from_rfc3339("2026-01-31T10:30:00.123456+01:00").unwrap();
+/// assert_eq!(time.to_string(), "2026-01-31T09:30:00.123Z");
+/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Timestamp(OffsetDateTime);
 

@@ -1,4 +1,4 @@
-//! Older majors of a fact that are published beside it while they have readers.
+//! Dual publishing: older major versions of an event that are published with it while they still have consumers.
 
 use std::fmt;
 
@@ -6,20 +6,68 @@ use serde::Serialize;
 
 use crate::{EncodeError, Event, encode::encode_body};
 
-/// The body of an older major of the fact [`Older::Newer`], for readers that have not moved yet.
+/// The body of an older major version of the event [`Older::Newer`], dual-published for consumers that have not
+/// upgraded.
 ///
-/// It is written and not read: what arrives in the older major is lifted, and decoded as `Newer`. It is no [`Event`] either,
-/// so that nobody can publish it alone and leave out the readers that have moved.
+/// It is only written: a received message of the older version is upcast and decoded as `Newer`. It is not an
+/// [`Event`], so that it cannot be published alone and bypass the consumers that have upgraded.
+///
+/// # Examples
+/// ```
+/// use envelope::{Event, Lift, Older, Twin};
+/// use serde::{Deserialize, Serialize};
+/// use serde_json::json;
+///
+/// /// Version 2 renamed `trip` to `code`.
+/// #[derive(Serialize, Deserialize)]
+/// struct Requested {
+///     code: String,
+/// }
+///
+/// impl Event for Requested {
+///     const DOMAIN: &str = "trips";
+///     const NAME: &str = "trip_requested";
+///     const MAJOR: u16 = 2;
+///     const REVISION: u16 = 1;
+///     const LIFTS: &[(u16, Lift)] = &[(1, |v1| Ok(json!({ "code": v1["trip"] })))];
+///     const TWINS: &[Twin<Self>] = &[Twin::of::<RequestedV1>()];
+///
+///     fn key(&self) -> String {
+///         self.code.clone()
+///     }
+/// }
+///
+/// #[derive(Serialize)]
+/// struct RequestedV1 {
+///     trip: String,
+/// }
+///
+/// impl From<&Requested> for RequestedV1 {
+///     fn from(event: &Requested) -> Self {
+///         Self { trip: event.code.clone() }
+///     }
+/// }
+///
+/// impl Older for RequestedV1 {
+///     type Newer = Requested;
+///     const MAJOR: u16 = 1;
+///     const REVISION: u16 = 1;
+/// }
+///
+/// let v1 = Requested::TWINS[0].encode(&Requested { code: "T-1".into() }).unwrap();
+/// assert_eq!(v1, br#"{"trip":"T-1"}"#);
+/// ```
 pub trait Older: Serialize + for<'a> From<&'a Self::Newer> {
-    /// The fact as the code knows it.
+    /// The current version of the event.
     type Newer: Event;
-    /// The major that this is the body of, below that of `Newer`.
+    /// This body's major version, below that of `Newer`.
     const MAJOR: u16;
     /// Its newest revision.
     const REVISION: u16;
 }
 
-/// An older major that is published together with `E`; an entry of [`Event::TWINS`].
+/// An older major version that is dual-published with `E`; an entry of [`Event::TWINS`]. [`Older`] has an example.
+#[doc(alias = "dual_publish")]
 pub struct Twin<E> {
     major: u16,
     revision: u16,
@@ -27,13 +75,13 @@ pub struct Twin<E> {
 }
 
 impl<E: Event> Twin<E> {
-    /// The twin whose body is an `O`.
+    /// The dual-published version whose body is an `O`.
     pub const fn of<O: Older<Newer = E>>() -> Self {
         const { assert!(O::MAJOR >= 1 && O::MAJOR < E::MAJOR, "a twin is of an older major") }
         Self { major: O::MAJOR, revision: O::REVISION, lower: lower::<O> }
     }
 
-    /// The older major.
+    /// The older major version.
     pub const fn major(&self) -> u16 {
         self.major
     }
@@ -43,7 +91,7 @@ impl<E: Event> Twin<E> {
         self.revision
     }
 
-    /// The body in which the older major says what `event` says.
+    /// Converts `event` to the older version and encodes it.
     ///
     /// # Errors
     /// As [`encode`](crate::encode).

@@ -29,7 +29,7 @@ pub struct Capture {
 pub struct Header {
     /// When it was taken.
     pub time: Timestamp,
-    /// How its flows were selected, for people.
+    /// How its flows were selected, as text.
     pub selection: String,
     /// The build of each service that reported its deliveries. Those of any other service are not known.
     pub builds: BTreeMap<String, String>,
@@ -48,7 +48,7 @@ pub struct Gap {
     /// Whose part it is, if it is one service's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<String>,
-    /// For people; of the first flow.
+    /// A description, from the first flow that has the gap.
     pub detail: String,
     /// How many flows have it.
     pub count: usize,
@@ -129,7 +129,7 @@ pub enum Ending {
     Pending,
     /// It failed, and has attempts left.
     Retrying,
-    /// It waits for a person, a deployment or an earlier event.
+    /// It is parked until an operator acts, a new build is deployed, or an earlier event is handled.
     Parked,
     /// It was rejected, or its retries are exhausted.
     Dead,

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use crate::{Delivery, Ending, Flow, Header, Replayed, Services, StoredEvent};
 
-/// One thing that went another way.
+/// One difference between a capture and its replay.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Difference {
@@ -32,7 +32,7 @@ pub struct Difference {
 /// Sorts differences: by the step of the replay, and within one a failure before what follows from it.
 type Rank = (usize, u8);
 
-/// All differences, in causal order. `header` says whose deliveries the capture knows.
+/// All differences, in causal order. `header` lists the services whose deliveries were captured.
 pub fn compare(captured: &Flow, header: Option<&Header>, replayed: &Replayed, services: &Services) -> Vec<Difference> {
     let mut found = events(captured, replayed);
     found.extend(deliveries(captured, header, replayed, services));

@@ -69,7 +69,7 @@ impl StoredEvent {
         self.metadata.id
     }
 
-    /// The id that all dual-published versions of it share, and that inboxes go by.
+    /// The id that all dual-published versions of it share, by which inboxes deduplicate.
     pub fn occurrence(&self) -> Uuid {
         self.metadata.occurrence()
     }

@@ -1,8 +1,9 @@
 //! Captured flows, and their replay.
 //!
-//! A [`Capture`] is read from a [`file`]. [`run`] takes each of its flows through a [`Sandbox`], one transaction at a time,
-//! and [`compare`] says where the result first differs. `meshctl replay` provides a sandbox of real processes;
-//! `mesh::testing` provides one of a single service without a broker. [`protocol`] is what both ask a service.
+//! A [`Capture`] is read from a [`file`]. [`run`] takes each of its flows through a [`Sandbox`], one transaction at a
+//! time, and [`compare`] reports where the result first differs. `meshctl replay` provides a sandbox of real processes;
+//! `mesh::testing` provides one of a single service without a broker. [`protocol`] has the requests that both send to a
+//! service.
 
 mod capture;
 mod compare;

@@ -1,4 +1,4 @@
-//! The order in which a service took its turns in a flow, from the times that it reports.
+//! The order of a service's transactions in a flow, from the times that it reports.
 
 use crate::protocol::Part;
 use crate::{Flow, StoredEvent, Turn};

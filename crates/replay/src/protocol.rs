@@ -1,4 +1,5 @@
-//! What `meshctl` asks a service over NATS, at `mesh.ctl.<service>.<endpoint>`, in JSON.
+//! The JSON requests that `meshctl` sends to a service over NATS, at `mesh.ctl.<service>.<endpoint>`, and their
+//! replies.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -54,11 +55,11 @@ pub struct Published {
     pub id: Uuid,
     /// Where the stream stored it.
     pub sequence: u64,
-    /// Just before its commit, while its transaction held its locks.
+    /// The time just before its commit, while its transaction held its locks.
     pub at: i64,
 }
 
-/// What a service in a sandbox is told to do. It replies when what it published is in the stream.
+/// A command to a service in a sandbox. The service replies once the events that it published are in the stream.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Request {
@@ -72,7 +73,7 @@ pub enum Request {
     Deliver {
         /// The event.
         event: Box<StoredEvent>,
-        /// Who gets it.
+        /// The subscriber that receives it.
         subscriber: String,
         /// Whether it may have been delivered before.
         again: bool,

@@ -27,7 +27,7 @@ pub struct FlowReport {
     pub captured: Vec<Row>,
     /// The replayed timeline.
     pub replayed: Vec<Row>,
-    /// How the captured flow stood, for whoever knows its declaration.
+    /// The state of the captured flow, if its declaration is known.
     pub captured_state: Option<String>,
     /// How the replayed flow ended.
     pub replayed_state: Option<String>,

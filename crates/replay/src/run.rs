@@ -24,16 +24,16 @@ pub type Services = BTreeMap<String, Option<Description>>;
 
 /// Where a flow is replayed.
 pub trait Sandbox {
-    /// Why it does not work.
+    /// An error of the sandbox itself.
     type Error;
 
     /// The services in it. The events of any other service come from the capture.
     fn services(&self) -> &Services;
 
-    /// Has a service do one thing.
+    /// Sends a request to a service.
     fn ask(&mut self, service: &str, request: Request) -> impl Future<Output = Result<Reply, Self::Error>>;
 
-    /// The same, but kills the service so long after asking, and starts it again.
+    /// Like [`Sandbox::ask`], but kills the service after a delay and restarts it.
     fn ask_and_kill(
         &mut self,
         service: &str,
@@ -57,7 +57,7 @@ pub struct Options {
     pub mutations: Option<Mutations>,
 }
 
-/// How to depart from the capture.
+/// The faults to inject into a replay.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Mutations {
     /// Deliver every event a second time, some time later.
@@ -66,7 +66,7 @@ pub struct Mutations {
     pub reorder: bool,
     /// Kill one service during one of its steps.
     pub crash: bool,
-    /// Decides all of it.
+    /// The seed of all random choices.
     pub seed: u64,
 }
 
@@ -83,7 +83,7 @@ pub enum RunError<E> {
     /// A service could not make a delivery at all.
     #[error("{0} cannot be stepped: {1}")]
     Step(String, String),
-    /// Events keep causing events.
+    /// The flow does not end: events keep causing events.
     #[error("the flow did not come to rest within {STEPS_MAX} steps")]
     Restless,
 }

@@ -1,4 +1,4 @@
-//! Bodies of first majors that are still published for readers that have not moved.
+//! The bodies of major version 1, which are dual-published for consumers that have not upgraded.
 
 use envelope::Older;
 use schemars::JsonSchema;

@@ -1,4 +1,4 @@
-//! The headers of a fact as a schema.
+//! The JSON Schema of an event's headers.
 
 use envelope::headers;
 use serde_json::{Map, Value, json};
@@ -85,7 +85,7 @@ pub(super) fn schema() -> Value {
     json!({ "type": "object", "properties": properties, "required": always() })
 }
 
-/// The headers that every fact carries.
+/// The headers that every event carries.
 pub fn always() -> Vec<&'static str> {
     ROWS.iter().filter(|row| row.1 == Always).map(|row| row.0).collect()
 }

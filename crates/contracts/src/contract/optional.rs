@@ -1,12 +1,12 @@
-//! Optional members in the form that they have in the schema of a fact: of their type or absent, never null.
+//! Optional fields in an event's schema: present with their type or absent, never null.
 
 use serde_json::Value;
 
-/// Takes null out of what optional members may be, at every level.
+/// Removes null from the types of optional fields, at every level.
 ///
-/// Generators write "optional" as "or null", that of Rust's `Option` among them. Publishers leave out what they do not know, and
-/// readers take a null for an absent member, so it says nothing about a fact. Left in, it would be a second type of the member,
-/// which no rule about its type expects.
+/// Schema generators write "optional" as "or null", as for Rust's `Option`. Publishers omit unknown values and
+/// consumers treat null as absent, so null carries no meaning. Left in, it would be a second type that the schema rules
+/// do not expect.
 pub fn never_null(schema: &mut Value) {
     let Some(keywords) = schema.as_object_mut() else { return };
     let required = keywords.get("required").and_then(Value::as_array).cloned().unwrap_or_default();

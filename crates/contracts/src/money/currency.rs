@@ -17,12 +17,20 @@ const EXPONENT_2: &str = "\
     TTD TWD TZS UAH USD UYU UZS VED VES WST XCD XCG YER ZAR ZMW ZWG";
 const EXPONENT_3: &str = "BHD IQD JOD KWD LYD OMR TND";
 
-/// A currency code: three capital letters.
+/// An ISO 4217 currency code: three capital letters.
+///
+/// # Examples
+/// ```
+/// use contracts::Currency;
+///
+/// assert_eq!(Currency::parse("JPY").unwrap().exponent(), Some(0));
+/// assert!(Currency::parse("QQQ").is_err() && Currency::well_formed("QQQ").is_ok());
+/// ```
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Currency([u8; 3]);
 
 impl Currency {
-    /// A code that the table knows, for whoever makes an amount.
+    /// Parses a known code, for creating amounts.
     ///
     /// # Errors
     /// When the text is not three capital letters or the code is not in the table.
@@ -34,7 +42,7 @@ impl Currency {
         }
     }
 
-    /// A code of the right form, known or not, for whoever reads what others wrote.
+    /// Parses any well-formed code, known or not, for reading amounts that others wrote.
     ///
     /// # Errors
     /// When the text is not three capital letters.

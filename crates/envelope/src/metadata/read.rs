@@ -1,4 +1,4 @@
-//! Headers back to metadata: names folded, values decoded once, contradictions refused.
+//! Parses headers into metadata: names are lower-cased, values decoded once, and contradictions refused.
 
 use std::{borrow::Cow, collections::BTreeMap, str::FromStr};
 
@@ -11,10 +11,11 @@ use crate::{EventType, Timestamp, headers, percent, subject::is_key};
 const SHOWN_CHARS_MAX: usize = 80;
 
 impl Metadata {
-    /// Reads the envelope out of headers in any order and case. Headers that are none of the envelope's are not looked at.
+    /// Parses the envelope from headers in any order and case. Other headers are ignored.
     ///
     /// Missing `ce-dataschema`, `ce-emitter`, `ce-sequence` and `mesh-hops` read as 0 or empty, so that a publisher in
-    /// another language needs only the CloudEvents attributes; `ce-partitionkey` and `ce-subject` stand in for each other.
+    /// another language needs only the CloudEvents attributes; `ce-partitionkey` and `ce-subject` default to each
+    /// other.
     ///
     /// # Errors
     /// When a required header is missing, a value is malformed, or two headers contradict each other.
