@@ -60,6 +60,11 @@ pub async fn of_mesh(broker: &Broker, project: Option<&Project>) -> anyhow::Resu
 }
 
 impl Declarations {
+    /// The kinds of flows, as timelines are derived with them.
+    pub fn kinds(&self) -> flows::Kinds {
+        flows::Kinds::new(&self.catalogue.services, &self.catalogue.flows, self.personal_fields.clone())
+    }
+
     /// Of two declarations of one service or flow, the earlier counts.
     pub(crate) fn of(all: &[ContractFiles]) -> anyhow::Result<Self> {
         let mut joined = Self::default();

@@ -5,7 +5,7 @@ use super::{Finding, metadata::Package};
 
 /// Which packages of ours a package may use, by its folder. What is not listed here is a finding, so that a new package
 /// gets its line.
-const MAY_USE: [(&str, &[&str]); 21] = [
+const MAY_USE: &[(&str, &[&str])] = &[
     ("crates/envelope", &[]),
     ("crates/nats-rules", &[]),
     ("crates/testkit", &[]),
@@ -14,6 +14,8 @@ const MAY_USE: [(&str, &[&str]); 21] = [
     ("crates/contracts", &["contracts-derive", "envelope"]),
     ("events", &["contracts", "envelope"]),
     ("crates/replay", &["envelope"]),
+    ("crates/terminal", &[]),
+    ("crates/flows", &["contracts", "envelope", "terminal"]),
     ("crates/mesh", &["contracts", "envelope", "nats-rules", "replay", "testkit"]),
     ("services/orders", &["envelope", "events", "mesh", "testkit"]),
     ("services/payments", &["envelope", "events", "mesh", "testkit"]),
@@ -30,9 +32,11 @@ const MAY_USE: [(&str, &[&str]); 21] = [
             "contracts",
             "envelope",
             "events",
+            "flows",
             "mesh",
             "nats-rules",
             "replay",
+            "terminal",
             "testkit",
             "orders",
             "payments",

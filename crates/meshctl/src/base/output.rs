@@ -3,9 +3,6 @@
 //! Event bodies, headers and error messages are untrusted, so control characters are escaped in everything printed.
 //! Reports also wrap such text in [`Escaped`], so that it cannot start a new line.
 
-mod escape;
-mod table;
-
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
@@ -14,10 +11,9 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
-
-pub use escape::Escaped;
-use escape::{harmless, harmless_json};
-pub(crate) use table::table;
+pub use terminal::Escaped;
+pub(crate) use terminal::{duration, seconds, table};
+use terminal::{harmless, harmless_json};
 
 /// How often a verb that waits looks whether anybody still reads.
 const READER_SOUGHT_EVERY: Duration = Duration::from_millis(500);
@@ -134,22 +130,6 @@ impl Progress {
 
 fn style(template: &str) -> ProgressStyle {
     ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()).progress_chars("# ")
-}
-
-/// Formats milliseconds in a readable unit.
-pub fn duration(millis: i64) -> String {
-    match millis.unsigned_abs() {
-        0..10_000 => format!("{millis} ms"),
-        10_000..120_000 => format!("{}.{} s", millis / 1_000, millis.unsigned_abs() % 1_000 / 100),
-        120_000..7_200_000 => format!("{} min {} s", millis / 60_000, millis.unsigned_abs() % 60_000 / 1_000),
-        _ => format!("{} h {} min", millis / 3_600_000, millis.unsigned_abs() % 3_600_000 / 60_000),
-    }
-}
-
-/// Seconds in the unit that a person would choose.
-pub(crate) fn seconds(seconds: f64) -> String {
-    // Ages are far below 2^53 milliseconds, where a float counts exactly.
-    duration((seconds * 1_000.0).round() as i64)
 }
 
 #[cfg(test)]

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use envelope::Timestamp;
+pub use flows::{Handler, Heartbeat, Retry as Trouble};
 use futures_util::StreamExt;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
@@ -15,20 +15,6 @@ use crate::client::broker::Broker;
 /// Heartbeats come each second: a process that is silent for so long is gone, or cut off.
 const LISTENED_FOR: Duration = Duration::from_millis(2_200);
 
-/// The fields of a heartbeat that `meshctl` uses; `docs/operations-events.md` describes all of them.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Heartbeat {
-    /// The service.
-    pub service: String,
-    /// The process.
-    pub instance: Uuid,
-    /// Messages for the service that were not delivered yet.
-    pub pending: Option<u64>,
-    /// Its subscribers.
-    #[serde(default)]
-    pub handlers: Vec<Handler>,
-}
-
 /// What comes on the subject: the stream of the events repeats them there.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
@@ -36,33 +22,6 @@ enum Told {
     Heartbeat(Heartbeat),
     #[serde(other)]
     Other,
-}
-
-/// One subscriber in a heartbeat.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Handler {
-    /// Its name.
-    pub subscriber: String,
-    /// Every message up to this stream sequence is handled, dead-lettered or parked.
-    pub watermark: Option<u64>,
-    /// Deliveries that wait for a retry.
-    #[serde(default)]
-    pub retrying: Vec<Trouble>,
-}
-
-/// A delivery that waits for a retry.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Trouble {
-    /// The event.
-    pub event_id: Uuid,
-    /// Failed attempts so far.
-    pub attempt: u32,
-    /// The attempt after which it is dead-lettered.
-    pub attempts_max: u32,
-    /// The time of the next attempt.
-    pub next_at: Timestamp,
-    /// The last error.
-    pub error: String,
 }
 
 /// Listens for just over two heartbeat intervals, and returns each process's last heartbeat, by service.

@@ -1,45 +1,36 @@
 //! `flows`: what happened in a flow, from the stream alone, and why it does not go on, from what services say.
 
-pub mod cause;
 pub mod evidence;
-pub mod fact;
-pub mod kinds;
 pub(crate) mod list;
+mod moved;
 pub mod name;
-pub mod occurrence;
-pub mod phrase;
-pub mod progress;
 pub mod read;
 pub mod scan;
-pub mod state;
 mod stopped;
 mod stuck;
 mod tail;
-mod text;
-pub mod timeline;
 mod uncovered;
 
 use std::fmt;
 
 use clap::{Args, Subcommand};
 use contracts::catalogue::ServiceEntry;
+use flows::{Timeline, Why};
 use serde::Serialize;
 use uuid::Uuid;
 
 use crate::base::clock;
 use crate::base::outcome::Outcome;
-pub use crate::base::output::duration;
 use crate::base::output::{Format, say};
 use crate::client::broker::Broker;
 use crate::client::target::Target;
 use crate::declarations::{self, Declarations};
 use crate::project::Project;
 use crate::project::permissions::OPERATOR;
+pub use terminal::duration;
 
-use cause::Why;
-use kinds::Kinds;
+pub use moved::*;
 use name::FlowName;
-use timeline::Timeline;
 
 /// What to do with flows.
 #[derive(Debug, Clone, Subcommand)]
@@ -86,7 +77,7 @@ impl Verb {
         let declarations = declarations::of_mesh(&broker, project).await?;
         match self {
             Self::Show(show) => show.run(&broker, &declarations, format).await,
-            Self::List(list) => list.run(&broker, &Kinds::new(&declarations), format).await,
+            Self::List(list) => list.run(&broker, &declarations.kinds(), format).await,
             Self::Stuck(stuck) => stuck.run(&broker, &declarations, format).await,
             Self::Tail(tail) => tail.run(&broker, &declarations.personal_fields, format).await,
         }
@@ -127,7 +118,7 @@ async fn explained(broker: &Broker, timeline: Timeline, services: &[ServiceEntry
 impl fmt::Display for Explained {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.timeline)?;
-        text::section(f, "why it does not go on", self.why.iter().map(Why::to_string))
+        timeline::section(f, "why it does not go on", self.why.iter().map(Why::to_string))
     }
 }
 
@@ -141,7 +132,7 @@ pub async fn timeline(broker: &Broker, flow_id: Uuid) -> anyhow::Result<Option<T
 }
 
 fn timeline_of(flow_id: Uuid, found: read::Found, declarations: &Declarations) -> Option<Timeline> {
-    let timeline = Timeline::of(flow_id, found.facts, &Kinds::new(declarations), clock::now())?;
+    let timeline = Timeline::of(flow_id, found.facts, &declarations.kinds(), clock::now())?;
     Some(match found.unread {
         Some(unread) => timeline.without_other_keys(unread),
         None => timeline,

@@ -1,7 +1,5 @@
 //! Replaces `shop` in a build without that feature: there is no fallback project.
 
-use serde_json::Value;
-
 use crate::base::outcome::Failure;
 use crate::project::contracts::files::ContractFiles;
 use crate::project::nats::Declaration;
@@ -17,10 +15,6 @@ pub(crate) fn contracts() -> anyhow::Result<ContractFiles> {
 
 pub(crate) fn declaration() -> anyhow::Result<Declaration> {
     Err(no_project())
-}
-
-pub(crate) fn summary(_: &Value) -> Option<String> {
-    None
 }
 
 fn no_project() -> anyhow::Error {

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use include_dir::{Dir, File, include_dir};
-use serde_json::Value;
 
 use crate::base::json;
 use crate::project::contracts::files::ContractFiles;
@@ -67,18 +66,6 @@ pub(crate) fn files() -> anyhow::Result<BTreeMap<PathBuf, Vec<u8>>> {
 fn files_below<'a>(folder: &'a Dir<'a>) -> Vec<&'a File<'a>> {
     let files = folder.files().filter(|file| file.path().extension().is_some_and(|extension| extension == "json"));
     files.chain(folder.dirs().flat_map(files_below)).collect()
-}
-
-/// An order line or a shortage in a few words; nothing for any other value.
-pub(crate) fn summary(item: &Value) -> Option<String> {
-    let sku = item["sku"].as_str()?;
-    if let Some(quantity) = item["quantity"].as_i64() {
-        return Some(format!("{quantity} x {sku}"));
-    }
-    let requested = item["requested"].as_i64()?;
-    // The first major version has what was available, the second what was missing.
-    let available = item["available"].as_i64().or_else(|| requested.checked_sub(item["missing"].as_i64()?))?;
-    Some(format!("{available} of {requested} {sku}"))
 }
 
 #[cfg(test)]

@@ -1,74 +1,21 @@
-//! What services say about the deliveries of some flows.
+//! Asks the services about the deliveries of some flows.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use contracts::catalogue::ServiceEntry;
+pub use flows::{Delivered, Evidence as Sight, Unpublished};
+use flows::{Evidence, Heartbeat, Timeline, questions};
+use futures_util::future::join_all;
 use serde::Deserialize;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::cause::candidates;
-use super::read::STREAM;
-use super::timeline::Timeline;
-use crate::client::broker::{Broker, RequestError};
-use crate::client::control;
-use crate::client::heartbeat::{self, Handler, Heartbeat};
+use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
+use crate::client::{STREAM, control, heartbeat};
 
-/// Facts, and keys, in one question: half of what a service takes.
+/// Events, and keys, in one request: half of what a service takes.
 const ASKED_AT_ONCE: usize = 200;
-
-/// What is seen of one service.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct Sight {
-    /// Whether any process of it told or answered something.
-    pub alive: bool,
-    /// Whether it said how all deliveries get on that it was to be asked about.
-    pub explained: bool,
-    /// Why it was not asked, or not about everything, though it may be there.
-    pub unasked: Option<String>,
-    /// Messages for it that were not delivered yet.
-    pub pending: Option<u64>,
-    /// Its subscribers, by the heartbeats of all its processes.
-    pub handlers: Vec<Handler>,
-    /// The deliveries that it knows something about.
-    pub deliveries: Vec<Delivered>,
-    /// What it has committed and the stream has not.
-    pub unpublished: Vec<Unpublished>,
-}
-
-/// How one fact got on with one subscriber, as the service tells it.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-pub struct Delivered {
-    /// The fact.
-    pub event_id: Uuid,
-    /// Who hears it.
-    pub subscriber: String,
-    /// `handled`, `no_effect`, `retrying`, `parked`, `dead`, `discarded`.
-    pub state: String,
-    /// Why, as a code.
-    pub reason: Option<String>,
-    /// The last failure.
-    pub error: Option<String>,
-    /// Executions that did not settle it.
-    pub attempts: Option<i32>,
-    /// The kept fact that it queues up behind.
-    pub behind: Option<Uuid>,
-}
-
-/// A fact in an outbox, as the service tells it.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-pub struct Unpublished {
-    /// `<domain>.<fact>.v<major>`.
-    pub event_type: String,
-    /// What it is about.
-    pub key: String,
-    /// Whether the relay gave it up.
-    pub dead: bool,
-    /// The last failure.
-    pub error: Option<String>,
-    /// Since it was committed.
-    pub waiting_seconds: f64,
-}
 
 #[derive(Debug, Deserialize)]
 struct Explained {
@@ -76,7 +23,7 @@ struct Explained {
     unpublished: Vec<Unpublished>,
 }
 
-/// Looks at the services that owe something to these flows.
+/// Listens for heartbeats, then asks the services that owe these flows a step.
 ///
 /// # Errors
 /// When the broker cannot be listened to; a service that does not answer is seen as such.
@@ -84,22 +31,32 @@ pub async fn gather(
     broker: &Broker,
     timelines: &[Timeline],
     services: &[ServiceEntry],
-) -> anyhow::Result<BTreeMap<String, Sight>> {
-    let questions = questions(timelines, services);
-    if questions.is_empty() {
+) -> anyhow::Result<BTreeMap<String, Evidence>> {
+    if timelines.iter().all(|timeline| timeline.expected.is_empty()) {
         return Ok(BTreeMap::new());
     }
-    let mut heartbeats = heartbeat::heartbeats(broker).await?;
-    let mut sights = BTreeMap::new();
-    for (service, (events, keys)) in questions {
-        let mut sight = seen(&heartbeats.remove(&service).unwrap_or_default());
-        ask(broker, &service, &events, &keys, &mut sight).await;
-        if !sight.alive && is_mute(broker, &service).await {
-            sight.unasked = Some("its consumer says that it answers no control requests".to_owned());
+    Ok(gather_with(broker, timelines, services, &heartbeat::heartbeats(broker).await?, ANSWER_WITHIN).await)
+}
+
+/// The same for a caller that has the heartbeats. `timeout` applies to each request.
+pub(crate) async fn gather_with(
+    broker: &Broker,
+    timelines: &[Timeline],
+    services: &[ServiceEntry],
+    heartbeats: &BTreeMap<String, Vec<Heartbeat>>,
+    timeout: Duration,
+) -> BTreeMap<String, Evidence> {
+    let answers = questions(timelines, services).into_iter().map(|(service, (events, keys))| async move {
+        let mut evidence = Evidence::of_heartbeats(heartbeats.get(&service).map_or(&[], Vec::as_slice));
+        if let Err(error) = ask(broker, &service, (&events, &keys), timeout, &mut evidence).await {
+            note_failure(&mut evidence, &error);
         }
-        sights.insert(service, sight);
-    }
-    Ok(sights)
+        if !evidence.alive && is_mute(broker, &service).await {
+            evidence.unasked = Some("its consumer says that it answers no control requests".to_owned());
+        }
+        (service, evidence)
+    });
+    join_all(answers).await.into_iter().collect()
 }
 
 /// Whether a service is silent by design, as one in another language may be.
@@ -108,105 +65,49 @@ async fn is_mute(broker: &Broker, service: &str) -> bool {
     info.is_ok_and(|info| !crate::client::services::should_answer(&info["config"]["metadata"]))
 }
 
-/// What to ask each service: the facts, by what they are remembered under, that its subscribers hear, and the keys about which it owes something.
-fn questions(timelines: &[Timeline], services: &[ServiceEntry]) -> BTreeMap<String, (Vec<Uuid>, Vec<String>)> {
-    let mut asked: BTreeMap<String, (BTreeSet<Uuid>, BTreeSet<String>)> = BTreeMap::new();
-    for timeline in timelines {
-        for step in &timeline.expected {
-            let entry = services.iter().find(|entry| entry.service == step.owner);
-            let (events, keys) = asked.entry(step.owner.clone()).or_default();
-            events.extend(candidates(step, timeline, entry).into_iter().map(|(_, fact)| fact.occurrence_id));
-            keys.extend(timeline.facts.iter().map(|fact| fact.key.clone()));
-        }
-    }
-    let listed = |(service, (events, keys)): (String, (BTreeSet<Uuid>, BTreeSet<String>))| {
-        (service, (events.into_iter().collect(), keys.into_iter().collect()))
-    };
-    asked.into_iter().map(listed).collect()
-}
-
-/// The heartbeats of all processes of a service as one: the server's watermark is the same for all, what waits is each one's.
-fn seen(heartbeats: &[Heartbeat]) -> Sight {
-    let mut handlers: Vec<Handler> = Vec::new();
-    for handler in heartbeats.iter().flat_map(|heartbeat| &heartbeat.handlers) {
-        match handlers.iter_mut().find(|known| known.subscriber == handler.subscriber) {
-            Some(known) => {
-                known.watermark = known.watermark.max(handler.watermark);
-                known.retrying.extend(handler.retrying.iter().cloned());
-            }
-            None => handlers.push(handler.clone()),
-        }
-    }
-    let pending = heartbeats.iter().filter_map(|heartbeat| heartbeat.pending).max();
-    Sight { alive: !heartbeats.is_empty(), pending, handlers, ..Sight::default() }
-}
-
-async fn ask(broker: &Broker, service: &str, events: &[Uuid], keys: &[String], sight: &mut Sight) {
+async fn ask(
+    broker: &Broker,
+    service: &str,
+    (events, keys): (&[Uuid], &[String]),
+    timeout: Duration,
+    evidence: &mut Evidence,
+) -> Result<(), RequestError> {
     let (mut events, mut keys) = (events.chunks(ASKED_AT_ONCE), keys.chunks(ASKED_AT_ONCE));
+    let late =
+        |_| RequestError::NoAnswer { subject: control::subject(service, "explain"), why: "timed out".to_owned() };
     loop {
         let (some_events, some_keys) = (events.next(), keys.next());
         if some_events.is_none() && some_keys.is_none() {
-            return;
+            return Ok(());
         }
         let question = json!({ "events": some_events.unwrap_or_default(), "keys": some_keys.unwrap_or_default() });
-        match control::ask_for::<Explained>(broker, service, "explain", &question).await {
-            Ok(Explained { deliveries, unpublished }) => {
-                sight.deliveries.extend(deliveries);
-                sight.unpublished.extend(unpublished);
-                (sight.alive, sight.explained) = (true, true);
-            }
-            Err(error) => return sight.miss(&error),
-        }
+        let answer = tokio::time::timeout(timeout, control::ask_for(broker, service, "explain", &question));
+        let Explained { deliveries, unpublished } = answer.await.map_err(late)??;
+        evidence.deliveries.extend(deliveries);
+        evidence.unpublished.extend(unpublished);
+        (evidence.alive, evidence.explained) = (true, true);
     }
 }
 
-impl Sight {
-    /// Takes the error of a question. What was said before it is true, and is not all.
-    fn miss(&mut self, error: &RequestError) {
-        // It is there and cannot say, since its database is away for one, or not so that this build understands it.
-        self.alive |= matches!(error, RequestError::Api { .. } | RequestError::Unreadable { .. });
-        self.explained = false;
-        // Whoever is not heard either is down, and nothing else is to be said of it.
-        let is_down = !self.alive && !matches!(error, RequestError::Refused(_));
-        self.unasked = (!is_down).then(|| error.to_string());
-    }
+/// Earlier answers stay true, but are no longer complete.
+fn note_failure(evidence: &mut Evidence, error: &RequestError) {
+    // It is running, but its database is unavailable or its reply is of another build.
+    evidence.alive |= matches!(error, RequestError::Api { .. } | RequestError::Unreadable { .. });
+    evidence.explained = false;
+    // A service that sends no heartbeat either is down, which is cause enough.
+    let is_down = !evidence.alive && !matches!(error, RequestError::Refused(_));
+    evidence.unasked = (!is_down).then(|| error.to_string());
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::heartbeat::Trouble;
-
-    #[test]
-    fn replicas_are_seen_as_one_service() {
-        let trouble = |id: u128| Trouble {
-            event_id: Uuid::from_u128(id),
-            attempt: 1,
-            attempts_max: 5,
-            next_at: "2026-01-31T09:30:00.000Z".parse().unwrap(),
-            error: "no".to_owned(),
-        };
-        let beat = |instance: u128, watermark, retrying| Heartbeat {
-            service: "orders".to_owned(),
-            instance: Uuid::from_u128(instance),
-            pending: watermark,
-            handlers: vec![Handler { subscriber: "confirm".to_owned(), watermark, retrying }],
-        };
-        // One of them could not ask the server just then.
-        let sight = seen(&[beat(1, None, vec![trouble(7)]), beat(2, Some(40), vec![trouble(8)])]);
-        assert!(sight.alive && !sight.explained);
-        assert_eq!(
-            (sight.pending, sight.handlers[0].watermark, sight.handlers[0].retrying.len()),
-            (Some(40), Some(40), 2)
-        );
-        assert!(!seen(&[]).alive);
-    }
 
     #[test]
     fn a_question_that_fails_takes_back_that_all_was_said() {
         let after = |alive: bool, error: RequestError| {
             let mut sight = Sight { alive, explained: alive, ..Sight::default() };
-            sight.miss(&error);
+            note_failure(&mut sight, &error);
             assert!(!sight.explained);
             (sight.alive, sight.unasked)
         };

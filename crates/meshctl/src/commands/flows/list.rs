@@ -8,7 +8,6 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::fact::spoken;
-use super::kinds::Kinds;
 use super::progress::Expected;
 use super::scan::{self, Scanned, Since};
 use super::state::FlowState;
@@ -18,6 +17,7 @@ use crate::base::outcome::Outcome;
 use crate::base::output::Format;
 use crate::base::output::duration;
 use crate::client::broker::Broker;
+use flows::Kinds;
 
 /// Flows on one page unless it is said otherwise.
 const PAGE: usize = 50;

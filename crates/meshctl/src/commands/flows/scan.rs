@@ -1,15 +1,13 @@
 //! All flows of a while, out of the stream.
 
 use std::collections::HashMap;
-use std::str::FromStr;
 
 use async_nats::jetstream::consumer::DeliverPolicy;
 use envelope::{Timestamp, ids};
-use time::Duration;
+pub use flows::Since;
 use uuid::Uuid;
 
 use super::fact::StoredFact;
-use super::kinds::Kinds;
 use super::read;
 use super::timeline::{Timeline, TimelineFact};
 use crate::base::outcome::Failure;
@@ -17,6 +15,7 @@ use crate::base::output::Progress;
 use crate::client::broker::Broker;
 use crate::declarations;
 use crate::project::Project;
+use flows::Kinds;
 
 /// Facts that are looked at together. All of them are in memory until their flows are told: half a gigabyte or so.
 const FACTS_MAX: u64 = 1_000_000;
@@ -32,58 +31,13 @@ pub struct Scanned {
     pub begun_earlier: usize,
 }
 
-/// A time to begin at: an instant, or so long ago.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Since {
-    /// So long before now.
-    Ago(Duration),
-    /// Then.
-    At(Timestamp),
-}
-
-impl Since {
-    /// The instant, seen from `now`.
-    pub fn before(self, now: Timestamp) -> Timestamp {
-        match self {
-            Self::Ago(ago) => Timestamp::from_offset(now.as_offset() - ago),
-            Self::At(at) => at,
-        }
-    }
-}
-
-impl FromStr for Since {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let unusable =
-            || format!("{text:?} is neither like 90s, 15m, 2h or 7d nor an instant like 2026-01-31T09:30:00Z");
-        if text.contains('T') {
-            let format = &time::format_description::well_known::Rfc3339;
-            return time::OffsetDateTime::parse(text, format)
-                .map(Timestamp::from_offset)
-                .map(Self::At)
-                .map_err(|_| unusable());
-        }
-        let unit = text.chars().last().ok_or_else(unusable)?;
-        let seconds = match unit {
-            's' => 1,
-            'm' => 60,
-            'h' => 3_600,
-            'd' => 86_400,
-            _ => return Err(unusable()),
-        };
-        let count: u32 = text[..text.len() - unit.len_utf8()].parse().map_err(|_| unusable())?;
-        Ok(Self::Ago(Duration::seconds(i64::from(count) * seconds)))
-    }
-}
-
 /// Reads everything that was stored since `start`, and tells the flows that began then or later as they stand at `now`.
 ///
 /// # Errors
 /// When the stream cannot be read; a usage error when it has more since then than can be looked at.
 pub async fn since(broker: &Broker, start: Timestamp, now: Timestamp) -> anyhow::Result<Scanned> {
     let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
-    of_kinds(broker, &Kinds::new(&declarations), start, now).await
+    of_kinds(broker, &declarations.kinds(), start, now).await
 }
 
 /// The same by declarations that are at hand.

@@ -12,7 +12,6 @@ use uuid::Uuid;
 use super::cause::{self, Cause, Why};
 use super::evidence::{self, Sight};
 use super::fact::spoken;
-use super::kinds::Kinds;
 use super::scan::{self, Scanned, Since};
 use super::state::FlowState;
 use super::stopped::{self, Stopped};
@@ -24,6 +23,7 @@ use crate::base::output::Format;
 use crate::base::output::duration;
 use crate::client::broker::Broker;
 use crate::declarations::Declarations;
+use flows::Kinds;
 
 /// Flows that are named of one group.
 pub(super) const NAMED: usize = 100;
@@ -87,7 +87,7 @@ impl Stuck {
         format: Format,
     ) -> anyhow::Result<Outcome> {
         let (now, services) = (clock::now(), &declarations.catalogue.services);
-        let mut scanned = scan::of_kinds(broker, &Kinds::new(declarations), self.since.before(now), now).await?;
+        let mut scanned = scan::of_kinds(broker, &declarations.kinds(), self.since.before(now), now).await?;
         scanned.flows.retain(|flow| flow.state.is_open() || is_uncovered(flow));
         let (sights, mut stopped) =
             tokio::try_join!(evidence::gather(broker, &scanned.flows, services), stopped::find(broker))?;
@@ -118,8 +118,9 @@ impl Stuck {
         let uncovered =
             uncovered::groups(flows.iter().filter(|flow| is_uncovered(flow) && self.concerns(flow, services)));
         let mut explained: Vec<(Timeline, Vec<Why>)> = Vec::new();
+        let no_evidence = Sight::default();
         for flow in flows {
-            let mut whys = cause::of(&flow, services, |service| sights.get(service).cloned().unwrap_or_default());
+            let mut whys = cause::explain(&flow, services, |service| sights.get(service).unwrap_or(&no_evidence));
             whys.retain(|why| self.service.as_ref().is_none_or(|service| why.service == *service));
             let overdue = matches!(flow.state, FlowState::Late | FlowState::Stuck);
             // The only way on may be behind a dead letter or a stopped service before anything is late.
@@ -172,28 +173,18 @@ fn groups(explained: Vec<(Timeline, Vec<Why>)>, now: Timestamp) -> Vec<Group> {
 
 /// What two flows have in common that are held up by the same: who, and the error without its numbers and ids.
 fn signature(why: &Why) -> String {
-    let (kind, who, what) = match &why.cause {
-        Cause::NotPublished { given_up, error, .. } => ("not_published", given_up.to_string(), error.clone()),
-        Cause::NotReached { subscriber, .. } => ("not_reached", subscriber.clone(), None),
-        Cause::SubscriberDown => ("subscriber_down", String::new(), None),
-        Cause::Retrying { subscriber, error, .. } => ("retrying", subscriber.clone(), Some(error.clone())),
-        Cause::ParkedBehind { subscriber, .. } => ("parked_behind", subscriber.clone(), None),
-        Cause::DeadLetter { subscriber, reason, error, .. } => {
-            ("dead_letter", subscriber.clone(), Some(format!("{reason} {error}")))
-        }
-        Cause::NothingEmitted { subscriber, reason } => ("nothing_emitted", subscriber.clone(), reason.clone()),
-        Cause::NoSubscriber { actions } => ("no_subscriber", actions.join(","), None),
-        Cause::Unknown { missing } => ("unknown", String::new(), Some(missing.clone())),
+    let (who, what) = match &why.cause {
+        Cause::NotPublished { given_up, error, .. } => (given_up.to_string(), error.clone()),
+        Cause::NotReached { subscriber, .. } => (subscriber.clone(), None),
+        Cause::SubscriberDown => (String::new(), None),
+        Cause::Retrying { subscriber, error, .. } => (subscriber.clone(), Some(error.clone())),
+        Cause::ParkedBehind { subscriber, .. } => (subscriber.clone(), None),
+        Cause::DeadLetter { subscriber, reason, error, .. } => (subscriber.clone(), Some(format!("{reason} {error}"))),
+        Cause::NothingEmitted { subscriber, reason } => (subscriber.clone(), reason.clone()),
+        Cause::NoSubscriber { actions } => (actions.join(","), None),
+        Cause::Unknown { missing } => (String::new(), Some(missing.clone())),
     };
-    format!("{kind} {who} {} {}", why.expect.join(","), normal(&what.unwrap_or_default()))
-}
-
-/// A text in which every word with a digit is alike: ids, counts, times.
-pub(super) fn normal(text: &str) -> String {
-    let word = |word: &str| {
-        if word.contains(|letter: char| letter.is_ascii_digit()) { "#".to_owned() } else { word.to_owned() }
-    };
-    text.split_whitespace().map(word).collect::<Vec<_>>().join(" ")
+    format!("{} {who} {} {}", why.cause.code(), why.expect.join(","), flows::signature(&what.unwrap_or_default()))
 }
 
 impl fmt::Display for Report {

@@ -11,11 +11,11 @@ use uuid::Uuid;
 
 use super::fact::{StoredFact, spoken};
 use super::name::FlowName;
-use super::phrase::summary;
 use super::read::Following;
 use crate::base::outcome::Outcome;
 use crate::base::output::{Escaped, Format, reader_gone, say};
 use crate::client::broker::Broker;
+use flows::summary;
 
 /// What to follow.
 #[derive(Debug, Clone, Args)]

@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 
 use super::*;
-use crate::commands::flows::kinds::Kinds;
 use crate::commands::flows::scan::{self, Since};
 use crate::commands::flows::state::FlowState;
 use crate::project::catalogue::Catalogue;
+use flows::Kinds;
 
 fn shop() -> Kinds {
-    Kinds::of(&Catalogue::built_in().unwrap())
+    let Catalogue { services, flows } = Catalogue::built_in().unwrap();
+    Kinds::new(&services, &flows, [].into())
 }
 
 fn declined() -> Said {

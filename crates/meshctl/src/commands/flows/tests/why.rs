@@ -254,7 +254,7 @@ fn flows_are_grouped_by_who_and_what_whatever_numbers_an_error_has() {
   00000000-0000-0000-0000-000000000067
 ";
     assert_eq!(report.to_string(), expected);
-    assert_eq!(stuck::normal("row 17 of 0198c2f0 is locked"), "row # of # is locked");
+    assert_eq!(flows::signature("row 17 of 0198c2f0 is locked"), "row # of # is locked");
 }
 
 #[test]

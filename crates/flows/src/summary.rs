@@ -5,8 +5,6 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-use crate::project::shop;
-
 /// Fields whose values speak for themselves.
 const UNNAMED: [&str; 3] = ["amount", "reason", "total"];
 /// Characters of one value, and of a whole summary.
@@ -19,7 +17,7 @@ pub fn phrase(data: &Value) -> String {
 }
 
 /// The same without the event's key, which stands beside it, and without personal fields.
-pub(super) fn summary(data: &Value, key: &str, personal_fields: &BTreeSet<String>) -> String {
+pub fn summary(data: &Value, key: &str, personal_fields: &BTreeSet<String>) -> String {
     let parts = data.as_object().map(|fields| Summary { key, personal_fields }.fields(fields)).unwrap_or_default();
     shortened(&parts.join(", "), SUMMARY_MAX)
 }
@@ -36,12 +34,27 @@ impl Summary<'_> {
     }
 
     fn field(&self, name: &str, value: &Value) -> Option<String> {
-        let known: Option<Vec<String>> = value.as_array().and_then(|items| items.iter().map(shop::summary).collect());
+        let known: Option<Vec<String>> =
+            value.as_array().and_then(|items| items.iter().map(|item| self.counted(item)).collect());
         if let Some(items) = known.filter(|items| !items.is_empty()) {
             return Some(items.join(", "));
         }
         let text = self.value(value)?;
         Some(if UNNAMED.contains(&name) && !value.is_number() { text } else { format!("{name} {text}") })
+    }
+
+    /// An item that names one thing and counts it: `2 x mug`, or `0 of 2 mug` when there are too few.
+    fn counted(&self, item: &Value) -> Option<String> {
+        let shown = || item.as_object().into_iter().flatten().filter(|(name, _)| !self.personal_fields.contains(*name));
+        let number = |wanted: &str| shown().find(|(name, _)| *name == wanted)?.1.as_i64();
+        let mut texts = shown().filter_map(|(_, value)| value.as_str());
+        let thing = texts.next().filter(|_| texts.next().is_none())?;
+        if let Some(quantity) = number("quantity") {
+            return Some(format!("{quantity} x {thing}"));
+        }
+        let requested = number("requested")?;
+        let available = number("available").or_else(|| requested.checked_sub(number("missing")?))?;
+        Some(format!("{available} of {requested} {thing}"))
     }
 
     fn value(&self, value: &Value) -> Option<String> {
@@ -56,6 +69,15 @@ impl Summary<'_> {
             Value::Object(fields) => money(value).or_else(|| listed(self.fields(fields), '(', ')')),
         }
     }
+}
+
+/// An error with `#` for each word that has a digit, so that errors which differ only in ids and numbers are equal.
+pub fn signature(error: &str) -> String {
+    let words = error.split_whitespace();
+    words
+        .map(|word| if word.contains(|letter: char| letter.is_ascii_digit()) { "#" } else { word })
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn shortened(text: &str, most: usize) -> String {

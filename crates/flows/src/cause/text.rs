@@ -2,13 +2,14 @@
 
 use std::fmt;
 
+use terminal::{Escaped, seconds};
+
 use super::{Cause, Why};
-use crate::base::output::Escaped;
-use crate::commands::flows::fact::spoken;
+use crate::event::display_name;
 
 impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let owed: Vec<String> = self.expect.iter().map(|fact| spoken(fact)).collect();
+        let owed: Vec<String> = self.expect.iter().map(|fact| display_name(fact)).collect();
         write!(f, "{} of {}: {}", owed.join(" or "), self.service, self.cause)
     }
 }
@@ -18,7 +19,7 @@ impl fmt::Display for Cause {
         match self {
             Self::NotPublished { event_type, waiting_seconds, error, given_up } => {
                 let how = if *given_up { "given up by the relay" } else { "not published yet" };
-                write!(f, "{event_type} is {how}, for {}", crate::base::output::seconds(*waiting_seconds))?;
+                write!(f, "{event_type} is {how}, for {}", seconds(*waiting_seconds))?;
                 error.iter().try_for_each(|error| write!(f, ": {}", Escaped(error)))
             }
             Self::NotReached { subscriber, pending: Some(pending) } => {

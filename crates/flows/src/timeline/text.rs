@@ -2,10 +2,11 @@
 
 use std::fmt;
 
-use super::fact::spoken;
-use super::progress::Expected;
-use super::timeline::{Timeline, TimelineFact};
-use crate::base::output::{Escaped, duration};
+use terminal::{Escaped, duration, table};
+
+use super::{Timeline, TimelineEvent};
+use crate::event::display_name;
+use crate::progress::Expected;
 
 /// A fact that was stored this much later than it happened is worth a remark: its outbox was held up.
 const HELD_UP_MS: i64 = 1_000;
@@ -14,13 +15,10 @@ impl fmt::Display for Timeline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{} {}: {}", self.kind.as_deref().unwrap_or("flow"), self.name(), state(self))?;
         writeln!(f)?;
-        let rows: Vec<[String; 5]> = self.facts.iter().map(row).collect();
-        let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default();
-        let (delays, services, facts, phrases) = (width(0), width(1), width(2), width(3));
-        for [delay, service, fact, phrase, why] in &rows {
-            let line = format!("  {delay:>delays$}  {service:<services$}  {fact:<facts$}  {phrase:<phrases$}  {why}");
-            writeln!(f, "{}", line.trim_end())?;
-        }
+        let mut rows: Vec<[String; 5]> = self.facts.iter().map(row).collect();
+        let width = rows.iter().map(|[delay, ..]| delay.len()).max().unwrap_or_default();
+        rows.iter_mut().for_each(|[delay, ..]| *delay = format!("{delay:>width$}"));
+        f.write_str(&table("  ", rows))?;
         section(f, "still expected", self.expected.iter().map(owed))?;
         section(f, "not as it should be", self.anomalies.iter().cloned())?;
         let unread = self.unread.map(|unread| {
@@ -30,11 +28,8 @@ impl fmt::Display for Timeline {
     }
 }
 
-pub(super) fn section(
-    f: &mut fmt::Formatter<'_>,
-    title: &str,
-    lines: impl ExactSizeIterator<Item = String>,
-) -> fmt::Result {
+/// Writes a title and its lines, or nothing when there are none.
+pub fn section(f: &mut fmt::Formatter<'_>, title: &str, lines: impl ExactSizeIterator<Item = String>) -> fmt::Result {
     if lines.len() == 0 {
         return Ok(());
     }
@@ -45,7 +40,7 @@ pub(super) fn section(
 fn state(timeline: &Timeline) -> String {
     let facts = timeline.facts.len();
     let copies: usize = timeline.facts.iter().map(|fact| fact.duplicates.len()).sum();
-    let ends: Vec<String> = timeline.ended_with.iter().map(|fact| spoken(fact)).collect();
+    let ends: Vec<String> = timeline.ended_with.iter().map(|fact| display_name(fact)).collect();
     let mut state = match (timeline.finished, ends.is_empty()) {
         (true, _) => format!("finished with {}", ends.join(" and ")),
         (false, false) => format!("{}, not finished", ends.join(" and ")),
@@ -59,23 +54,17 @@ fn state(timeline: &Timeline) -> String {
     state
 }
 
-fn row(fact: &TimelineFact) -> [String; 5] {
-    let name = format!("{}{}", "  ".repeat(fact.depth), spoken(fact.fact()));
+fn row(fact: &TimelineEvent) -> [String; 5] {
+    let name = format!("{}{}", "  ".repeat(fact.depth), display_name(fact.fact()));
     let sign = if fact.delay_ms < 0 { "" } else { "+" };
-    [
-        format!("{sign}{}", duration(fact.delay_ms)),
-        fact.service.clone(),
-        name,
-        Escaped(&fact.phrase).to_string(),
-        why(fact),
-    ]
+    [format!("{sign}{}", duration(fact.delay_ms)), fact.service.clone(), name, fact.phrase.clone(), why(fact)]
 }
 
 /// Who spoke, because of what, and what is odd about it.
-fn why(fact: &TimelineFact) -> String {
-    let mut parts = vec![Escaped(&fact.speaker).to_string()];
+fn why(fact: &TimelineEvent) -> String {
+    let mut parts = vec![fact.speaker.clone()];
     match (&fact.because_of, fact.caused_by) {
-        (Some(cause), _) => parts.push(format!("because of {}", spoken(cause))),
+        (Some(cause), _) => parts.push(format!("because of {}", display_name(cause))),
         (None, Some(_)) => parts.push("because of a fact that is not here".to_owned()),
         (None, None) => {}
     }
@@ -97,7 +86,8 @@ fn why(fact: &TimelineFact) -> String {
 }
 
 fn owed(expected: &Expected) -> String {
-    let join = |facts: &[String], word: &str| facts.iter().map(|fact| spoken(fact)).collect::<Vec<_>>().join(word);
+    let join =
+        |facts: &[String], word: &str| facts.iter().map(|fact| display_name(fact)).collect::<Vec<_>>().join(word);
     let due = match expected.due_in_ms {
         late if late < 0 => format!("late by {}", duration(-late)),
         due => format!("due in {}", duration(due)),

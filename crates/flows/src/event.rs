@@ -9,7 +9,7 @@ pub const ROUTE_PROBED: &str = "route_probed";
 
 /// A fact with its place in the stream.
 #[derive(Debug, Clone, PartialEq)]
-pub struct StoredFact {
+pub struct RecordedEvent {
     /// Its place in the stream; facts are ordered by it, never by time.
     pub stream_sequence: u64,
     /// When the server stored it.
@@ -22,7 +22,7 @@ pub struct StoredFact {
     pub fingerprint: [u8; 32],
 }
 
-impl StoredFact {
+impl RecordedEvent {
     /// Reads a message of the stream.
     ///
     /// # Errors
@@ -33,18 +33,22 @@ impl StoredFact {
             // Only a message that was not delivered by JetStream lacks it.
             Err(_) => (0, Timestamp::from_offset(time::OffsetDateTime::UNIX_EPOCH)),
         };
-        Self::new(stream_sequence, stored_at, &raw(message))
+        Self::new(stream_sequence, stored_at, &raw_message(message))
     }
 
     /// A fact from its parts.
     ///
     /// # Errors
-    /// As [`StoredFact::read`].
+    /// As [`RecordedEvent::read`].
     pub fn new(stream_sequence: u64, stored_at: Timestamp, raw: &RawMessage) -> Result<Self, DecodeError> {
-        let metadata = peek(raw)?;
-        let fingerprint = fingerprint(&metadata.event_type, &metadata.key, &raw.body);
-        let data = serde_json::from_slice(&raw.body).unwrap_or_default();
-        Ok(Self { stream_sequence, stored_at, metadata, data, fingerprint })
+        Ok(Self::from_parts(stream_sequence, stored_at, peek(raw)?, &raw.body))
+    }
+
+    /// An event whose headers have been read already.
+    pub fn from_parts(stream_sequence: u64, stored_at: Timestamp, metadata: Metadata, body: &[u8]) -> Self {
+        let fingerprint = fingerprint(&metadata.event_type, &metadata.key, body);
+        let data = serde_json::from_slice(body).unwrap_or_default();
+        Self { stream_sequence, stored_at, metadata, data, fingerprint }
     }
 
     /// The same without what only a story has use for: of all that was stored in a while, bodies are most of the memory.
@@ -78,7 +82,8 @@ impl StoredFact {
     }
 }
 
-fn raw(message: &Message) -> RawMessage {
+/// The subject, headers and body of a delivery.
+pub fn raw_message(message: &Message) -> RawMessage {
     let headers = message.headers.iter().flat_map(|headers| headers.iter());
     let lines =
         headers.flat_map(|(name, values)| values.iter().map(move |value| (name.to_string(), value.to_string())));
@@ -86,7 +91,7 @@ fn raw(message: &Message) -> RawMessage {
 }
 
 /// `orders.order_created` as people say it: `OrderCreated`. The domain is left out, since the service stands beside it.
-pub fn spoken(fact: &str) -> String {
+pub fn display_name(fact: &str) -> String {
     let name = fact.split('.').nth(1).unwrap_or(fact);
     name.split('_').map(capitalised).collect()
 }

@@ -8,7 +8,7 @@ use tabwriter::TabWriter;
 use super::Escaped;
 
 /// One line for each row, with `indent` before it and two spaces between columns. Cells are [`Escaped`].
-pub(crate) fn table(indent: &str, rows: impl IntoIterator<Item = impl IntoIterator<Item = impl Display>>) -> String {
+pub fn table(indent: &str, rows: impl IntoIterator<Item = impl IntoIterator<Item = impl Display>>) -> String {
     let mut writer = TabWriter::new(Vec::new()).minwidth(0).padding(2);
     for row in rows {
         let cells: Vec<String> = row.into_iter().map(|cell| Escaped(cell).to_string()).collect();

@@ -1,12 +1,10 @@
-//! The declared kinds of flows, each with the events that mean that it will not succeed. Pure.
+//! The declared kinds of flows, each with the events that mean that it will not succeed.
 
 use std::collections::BTreeSet;
 
 use contracts::OutcomeKind;
+use contracts::catalogue::ServiceEntry;
 use contracts::flow::{Flow, Step};
-
-use crate::declarations::Declarations;
-use crate::project::catalogue::Catalogue;
 
 /// What timelines are read by. It is worked out once, for any number of flows.
 #[derive(Debug, Clone, Default)]
@@ -25,14 +23,15 @@ pub(super) struct Kind {
 }
 
 impl Kinds {
-    /// The kinds of a mesh.
-    pub fn new(declarations: &Declarations) -> Self {
-        Self { personal_fields: declarations.personal_fields.clone(), ..Self::of(&declarations.catalogue) }
+    /// The kinds of a mesh with this catalogue.
+    pub fn new(services: &[ServiceEntry], flows: &[Flow], personal_fields: BTreeSet<String>) -> Self {
+        let kind = |flow: &Flow| Kind { flow: flow.clone(), setbacks: setbacks(flow, services) };
+        Self { kinds: flows.iter().map(kind).collect(), personal_fields }
     }
 
-    pub(super) fn of(catalogue: &Catalogue) -> Self {
-        let kind = |flow: &Flow| Kind { flow: flow.clone(), setbacks: setbacks(flow, catalogue) };
-        Self { kinds: catalogue.flows.iter().map(kind).collect(), personal_fields: BTreeSet::new() }
+    /// Whether this event is a failure or a compensation in the kind of this name.
+    pub fn is_setback(&self, kind: &str, event: &str) -> bool {
+        self.kinds.iter().any(|known| known.flow.name == kind && known.setbacks.contains(event))
     }
 
     /// The kind that this event begins.
@@ -41,7 +40,7 @@ impl Kinds {
     }
 
     /// Whether any kind of flow names this event.
-    pub(super) fn mentions(&self, event: &str) -> bool {
+    pub fn mentions(&self, event: &str) -> bool {
         self.kinds.iter().any(|kind| events_of(&kind.flow).any(|named| named == event))
     }
 }
@@ -55,15 +54,16 @@ fn openers(step: &Step) -> impl Iterator<Item = &String> {
 }
 
 /// The catalogue says which events are failures and compensations. The steps add what it marks as no more than an end.
-fn setbacks(flow: &Flow, catalogue: &Catalogue) -> BTreeSet<String> {
-    let declared = || catalogue.services.iter().flat_map(|entry| &entry.facts);
+fn setbacks(flow: &Flow, services: &[ServiceEntry]) -> BTreeSet<String> {
+    let declared = || services.iter().flat_map(|entry| &entry.facts);
     let marked =
         |part| declared().filter(move |event| event.outcome.contains(&part)).map(|event| event.event_type.fact());
     let undos: BTreeSet<String> =
         marked(OutcomeKind::Undo).chain(declared().filter_map(|event| event.undone_by.clone())).collect();
     let effects: BTreeSet<String> = marked(OutcomeKind::Effect).collect();
     let mut setbacks: BTreeSet<String> = marked(OutcomeKind::Failure).chain(undos.iter().cloned()).collect();
-    setbacks.extend(events_of(flow).filter(|event| catalogue.event(event).is_none() && guess(flow, event)).cloned());
+    let is_undeclared = |name: &str| declared().all(|event| event.event_type.fact() != name);
+    setbacks.extend(events_of(flow).filter(|event| is_undeclared(event) && guess(flow, event)).cloned());
     // What makes a compensation due, other than the effect that is to be undone.
     let compensations = flow.steps.iter().filter(|step| step.expect.iter().all(|event| undos.contains(event)));
     let unexplained = compensations.filter(|step| !openers(step).any(|event| setbacks.contains(event)));

@@ -1,6 +1,8 @@
-//! The story of one flow, told from its facts alone. Pure.
+//! The story of one flow, told from its facts alone.
 
-use std::collections::{BTreeMap, HashMap};
+mod text;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use contracts::flow::Flow;
 use envelope::{Timestamp, ids};
@@ -8,13 +10,14 @@ use serde::Serialize;
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::fact::{StoredFact, spoken};
+use super::event::{RecordedEvent, display_name};
 use super::kinds::Kinds;
-use super::occurrence::{Occurrence, Twin, fold};
-use super::phrase::summary;
+use super::occurrence::{NewerVersion, Occurrence, fold};
 use super::progress::{self, Expected};
 use super::state::{self, FlowState};
-use crate::project::catalogue::Catalogue;
+use super::summary::summary;
+
+pub use text::section;
 
 /// One flow.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -34,7 +37,7 @@ pub struct Timeline {
     /// From the first fact to the last, in milliseconds.
     pub duration_ms: i64,
     /// What happened, in the order of the stream: a fact that is told in several majors once.
-    pub facts: Vec<TimelineFact>,
+    pub facts: Vec<TimelineEvent>,
     /// What is still owed, by whom, and until when.
     pub expected: Vec<Expected>,
     /// What should not be.
@@ -46,7 +49,7 @@ pub struct Timeline {
 
 /// One fact of a flow, as its oldest major tells it.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct TimelineFact {
+pub struct TimelineEvent {
     /// Identity of the fact.
     pub id: Uuid,
     /// What services remember it under, in whatever major it came to them.
@@ -82,14 +85,14 @@ pub struct TimelineFact {
     pub data: Value,
     /// The newer majors in which it is told as well.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub twins: Vec<Twin>,
+    pub twins: Vec<NewerVersion>,
     /// Places of further copies that say the same.
     pub duplicates: Vec<u64>,
     /// Places of messages under the same id that say something else.
     pub conflicts: Vec<u64>,
 }
 
-impl TimelineFact {
+impl TimelineEvent {
     /// The name without its major, `<domain>.<fact>`.
     pub fn fact(&self) -> &str {
         self.event_type.rsplit_once(".v").map_or(self.event_type.as_str(), |(fact, _major)| fact)
@@ -109,13 +112,13 @@ impl TimelineFact {
 
 impl Timeline {
     /// As [`Timeline::of`] where only the flows are known, so that failures and compensations are inferred from their steps.
-    pub fn new(flow_id: Uuid, facts: Vec<StoredFact>, flows: &[Flow], now: Timestamp) -> Option<Self> {
-        Self::of(flow_id, facts, &Kinds::of(&Catalogue { services: Vec::new(), flows: flows.to_vec() }), now)
+    pub fn new(flow_id: Uuid, facts: Vec<RecordedEvent>, flows: &[Flow], now: Timestamp) -> Option<Self> {
+        Self::of(flow_id, facts, &Kinds::new(&[], flows, BTreeSet::new()), now)
     }
 
     /// The flow `flow_id` as it stands at `now`. Nothing when none of the events is of it.
-    pub fn of(flow_id: Uuid, facts: Vec<StoredFact>, kinds: &Kinds, now: Timestamp) -> Option<Self> {
-        let mut facts: Vec<StoredFact> =
+    pub fn of(flow_id: Uuid, facts: Vec<RecordedEvent>, kinds: &Kinds, now: Timestamp) -> Option<Self> {
+        let mut facts: Vec<RecordedEvent> =
             facts.into_iter().filter(|fact| fact.metadata.correlation_id == flow_id).collect();
         facts.sort_by_key(|fact| fact.stream_sequence);
         let occurrences = fold(facts);
@@ -145,6 +148,20 @@ impl Timeline {
         Self { anomalies, unread: Some(unread), ..self }
     }
 
+    /// How long after `now` its state changes if no further event comes. `now` is the time that it was derived for.
+    pub fn next_change_in_ms(&self, kinds: &Kinds, now: Timestamp) -> Option<i64> {
+        let kind = self.facts.iter().find_map(|event| kinds.begun_by(event.fact()))?;
+        let deadline = state::deadline_in_ms(&kind.flow, self.started_at, now);
+        let left = match self.state {
+            FlowState::Running | FlowState::Compensating => {
+                self.expected.iter().map(|step| step.due_in_ms).chain(deadline).min()
+            }
+            FlowState::Late => deadline,
+            _ => None,
+        };
+        left.map(|left| left.saturating_add(1))
+    }
+
     /// What people call it: the key that it started from, else its id.
     pub fn name(&self) -> String {
         let own = self.facts.iter().find(|fact| ids::flow(&fact.key) == self.flow_id);
@@ -157,13 +174,13 @@ impl Timeline {
     }
 }
 
-fn tell(occurrences: &[Occurrence], started_at: Timestamp, kinds: &Kinds) -> Vec<TimelineFact> {
+fn tell(occurrences: &[Occurrence], started_at: Timestamp, kinds: &Kinds) -> Vec<TimelineEvent> {
     let messages = occurrences.iter().flat_map(Occurrence::messages);
-    let by_id: HashMap<Uuid, &StoredFact> = messages.map(|fact| (fact.metadata.id, fact)).collect();
+    let by_id: HashMap<Uuid, &RecordedEvent> = messages.map(|fact| (fact.metadata.id, fact)).collect();
     let tell_one = |occurrence: &Occurrence| {
         let fact = &occurrence.fact;
         let metadata = &fact.metadata;
-        TimelineFact {
+        TimelineEvent {
             id: metadata.id,
             occurrence_id: metadata.occurrence(),
             event_type: metadata.event_type.to_string(),
@@ -189,7 +206,7 @@ fn tell(occurrences: &[Occurrence], started_at: Timestamp, kinds: &Kinds) -> Vec
 }
 
 /// Steps along the causes, as far as they are known. A ring of causes, which nobody of ours makes, ends the walk.
-fn depth(fact: &StoredFact, by_id: &HashMap<Uuid, &StoredFact>) -> usize {
+fn depth(fact: &RecordedEvent, by_id: &HashMap<Uuid, &RecordedEvent>) -> usize {
     let causes = std::iter::successors(Some(fact), |fact| by_id.get(&fact.metadata.causation_id?).copied());
     causes.skip(1).take(by_id.len()).count()
 }
@@ -201,14 +218,14 @@ enum Causes {
     SomeUnread,
 }
 
-fn anomalies(flow_id: Uuid, facts: &[TimelineFact], ended_with: &[String], causes: Causes) -> Vec<String> {
+fn anomalies(flow_id: Uuid, facts: &[TimelineEvent], ended_with: &[String], causes: Causes) -> Vec<String> {
     let mut found = Vec::new();
     if ended_with.len() > 1 {
-        let names: Vec<String> = ended_with.iter().map(|fact| spoken(fact)).collect();
+        let names: Vec<String> = ended_with.iter().map(|fact| display_name(fact)).collect();
         found.push(format!("it ended in more than one way: {}", names.join(", ")));
     }
     for fact in facts {
-        let name = spoken(fact.fact());
+        let name = display_name(fact.fact());
         for place in &fact.conflicts {
             found.push(format!("{name} says something else at {place} than at {}, under one id", fact.stream_sequence));
         }
@@ -224,7 +241,7 @@ fn anomalies(flow_id: Uuid, facts: &[TimelineFact], ended_with: &[String], cause
 ///
 /// A hole is between two numbers that were seen: what is before the first may have been said in an earlier flow, or have
 /// expired. Only the flow's own key is its own: between its facts about another one are those of other flows.
-fn misnumbered(flow_id: Uuid, facts: &[TimelineFact]) -> Vec<String> {
+fn misnumbered(flow_id: Uuid, facts: &[TimelineEvent]) -> Vec<String> {
     let mut numbers: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
     for fact in facts {
         numbers.entry((fact.service.as_str(), fact.key.as_str())).or_default().extend(fact.key_sequences());

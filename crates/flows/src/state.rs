@@ -1,14 +1,15 @@
-//! How a flow is, from its facts and its declaration alone. Pure.
+//! How a flow is, from its facts and its declaration alone.
 
 use std::fmt;
 
 use clap::ValueEnum;
+use contracts::flow::Flow;
 use envelope::Timestamp;
 use serde::Serialize;
 
 use super::kinds::Kind;
 use super::progress::Expected;
-use super::timeline::TimelineFact;
+use super::timeline::TimelineEvent;
 
 /// The state of a flow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, ValueEnum)]
@@ -31,6 +32,30 @@ pub enum FlowState {
 }
 
 impl FlowState {
+    /// Every state.
+    pub const ALL: [Self; 7] = [
+        Self::Running,
+        Self::Compensating,
+        Self::Late,
+        Self::Stuck,
+        Self::Completed,
+        Self::Cancelled,
+        Self::Undeclared,
+    ];
+
+    /// Its name in JSON, filters and metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Compensating => "compensating",
+            Self::Late => "late",
+            Self::Stuck => "stuck",
+            Self::Completed => "completed",
+            Self::Cancelled => "cancelled",
+            Self::Undeclared => "undeclared",
+        }
+    }
+
     /// Whether something is still owed.
     pub fn is_open(self) -> bool {
         matches!(self, Self::Running | Self::Compensating | Self::Late | Self::Stuck)
@@ -39,23 +64,14 @@ impl FlowState {
 
 impl fmt::Display for FlowState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let word = match self {
-            Self::Running => "running",
-            Self::Compensating => "compensating",
-            Self::Late => "late",
-            Self::Stuck => "stuck",
-            Self::Completed => "completed",
-            Self::Cancelled => "cancelled",
-            Self::Undeclared => "undeclared",
-        };
-        f.pad(word)
+        f.pad(self.as_str())
     }
 }
 
 /// The state at `now` of a flow with these facts, of which these steps are open and these ends have come.
 pub(super) fn of(
     kind: Option<&Kind>,
-    facts: &[TimelineFact],
+    facts: &[TimelineEvent],
     expected: &[Expected],
     ended_with: &[String],
     now: Timestamp,
@@ -65,9 +81,7 @@ pub(super) fn of(
     if expected.is_empty() && !ended_with.is_empty() {
         return if is_set_back { FlowState::Cancelled } else { FlowState::Completed };
     }
-    let age = now.unix_millis() - first.time.unix_millis();
-    let deadline = flow.deadline().and_then(|deadline| i64::try_from(deadline.as_millis()).ok());
-    if deadline.is_some_and(|deadline| age > deadline) {
+    if deadline_in_ms(flow, first.time, now).is_some_and(|left| left < 0) {
         FlowState::Stuck
     } else if expected.iter().any(|step| step.due_in_ms < 0) {
         FlowState::Late
@@ -76,4 +90,10 @@ pub(super) fn of(
     } else {
         FlowState::Running
     }
+}
+
+/// The time until the deadline of a flow that started then; negative when it has passed.
+pub(super) fn deadline_in_ms(flow: &Flow, started_at: Timestamp, now: Timestamp) -> Option<i64> {
+    let deadline = i64::try_from(flow.deadline()?.as_millis()).ok()?;
+    Some(deadline.saturating_sub(now.unix_millis() - started_at.unix_millis()))
 }

@@ -1,15 +1,18 @@
-//! Why a step of a flow is not taken. Pure.
+//! Why a step of a flow is not taken.
 
-mod words;
+mod text;
+
+use std::borrow::Borrow;
 
 use contracts::catalogue::{Reaction, ServiceEntry};
 use envelope::Timestamp;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::evidence::{Delivered, Sight};
+use super::evidence::{Delivered, Evidence};
+use super::heartbeat::Retry;
 use super::progress::Expected;
-use super::timeline::{Timeline, TimelineFact};
+use super::timeline::{Timeline, TimelineEvent};
 
 /// Why one step is open, and whose it is.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -100,12 +103,21 @@ pub enum Cause {
 }
 
 /// Why the open steps of a flow are open. A step that waits for another open step of the flow is left out.
-pub fn of(timeline: &Timeline, services: &[ServiceEntry], sight: impl Fn(&str) -> Sight) -> Vec<Why> {
+pub fn of(timeline: &Timeline, services: &[ServiceEntry], evidence: impl Fn(&str) -> Evidence) -> Vec<Why> {
+    explain(timeline, services, evidence)
+}
+
+/// The same as [`of`], and the evidence may be borrowed.
+pub fn explain<E: Borrow<Evidence>>(
+    timeline: &Timeline,
+    services: &[ServiceEntry],
+    evidence: impl Fn(&str) -> E,
+) -> Vec<Why> {
     let mut found: Vec<(bool, Why)> = Vec::new();
     for step in &timeline.expected {
         let entry = services.iter().find(|entry| entry.service == step.owner);
         let candidates = candidates(step, timeline, entry);
-        let cause = decide(step, timeline, entry, &candidates, &sight(&step.owner));
+        let cause = decide(step, timeline, entry, &candidates, evidence(&step.owner).borrow());
         let why = Why { service: step.owner.clone(), expect: step.expect.clone(), cause };
         if !found.iter().any(|(_, known)| known.service == why.service && known.cause == why.cause) {
             found.push((!candidates.is_empty(), why));
@@ -117,11 +129,11 @@ pub fn of(timeline: &Timeline, services: &[ServiceEntry], sight: impl Fn(&str) -
 }
 
 /// The subscribers that may take the step, each with a fact of the flow that it hears.
-pub(super) fn candidates<'a>(
+pub(crate) fn candidates<'a>(
     step: &Expected,
     timeline: &'a Timeline,
     entry: Option<&'a ServiceEntry>,
-) -> Vec<(&'a str, &'a TimelineFact)> {
+) -> Vec<(&'a str, &'a TimelineEvent)> {
     let reactions = || entry.into_iter().flat_map(|entry| &entry.reactions);
     let settles = |reaction: &Reaction| reaction.emits.iter().any(|said| step.expect.contains(said));
     // A subscriber need not declare what it publishes. Then it is known by the event that opens the step.
@@ -139,10 +151,10 @@ fn decide(
     step: &Expected,
     timeline: &Timeline,
     entry: Option<&ServiceEntry>,
-    candidates: &[(&str, &TimelineFact)],
-    sight: &Sight,
+    candidates: &[(&str, &TimelineEvent)],
+    evidence: &Evidence,
 ) -> Cause {
-    if !sight.alive && sight.unasked.is_none() {
+    if !evidence.alive && evidence.unasked.is_none() {
         return Cause::SubscriberDown;
     }
     if candidates.is_empty() {
@@ -150,34 +162,34 @@ fn decide(
         let able = actions.filter(|action| action.emits.iter().any(|said| step.expect.contains(said)));
         return Cause::NoSubscriber { actions: able.map(|action| action.name.clone()).collect() };
     }
-    if let Some(cause) = unpublished(step, timeline, sight) {
+    if let Some(cause) = unpublished(step, timeline, evidence) {
         return cause;
     }
     let mut causes: Vec<Cause> =
-        candidates.iter().map(|(subscriber, fact)| delivery(subscriber, fact, sight)).collect();
-    causes.sort_by_key(rank);
+        candidates.iter().map(|(subscriber, fact)| delivery(subscriber, fact, evidence)).collect();
+    causes.sort_by_key(Cause::rank);
     match causes.into_iter().next() {
-        Some(cause) if sight.explained || cause.is_certain() => cause,
-        _ => Cause::Unknown { missing: silence(sight) },
+        Some(cause) if evidence.explained || cause.is_certain() => cause,
+        _ => Cause::Unknown { missing: silence(evidence) },
     }
 }
 
 /// Why there is no evidence.
-fn silence(sight: &Sight) -> String {
-    match &sight.unasked {
+fn silence(evidence: &Evidence) -> String {
+    match &evidence.unasked {
         Some(why) => format!("the service could not be asked how its deliveries get on: {why}"),
         None => "the service does not say how its deliveries get on".to_owned(),
     }
 }
 
 /// A fact that settles the step and is not in the stream yet.
-fn unpublished(step: &Expected, timeline: &Timeline, sight: &Sight) -> Option<Cause> {
+fn unpublished(step: &Expected, timeline: &Timeline, evidence: &Evidence) -> Option<Cause> {
     let keys: Vec<&String> = timeline.facts.iter().map(|fact| &fact.key).collect();
     let settles = |event_type: &str| {
         let fact = event_type.rsplit_once(".v").map_or(event_type, |(fact, _major)| fact);
         step.expect.iter().any(|expected| expected == fact)
     };
-    let waiting = sight.unpublished.iter().find(|row| keys.contains(&&row.key) && settles(&row.event_type))?;
+    let waiting = evidence.unpublished.iter().find(|row| keys.contains(&&row.key) && settles(&row.event_type))?;
     Some(Cause::NotPublished {
         event_type: waiting.event_type.clone(),
         waiting_seconds: waiting.waiting_seconds,
@@ -187,13 +199,13 @@ fn unpublished(step: &Expected, timeline: &Timeline, sight: &Sight) -> Option<Ca
 }
 
 /// How one delivery stands. What the service says of it is exact; the heartbeat adds when and how often.
-fn delivery(subscriber: &str, fact: &TimelineFact, sight: &Sight) -> Cause {
+fn delivery(subscriber: &str, fact: &TimelineEvent, evidence: &Evidence) -> Cause {
     let subscriber_name = || subscriber.to_owned();
-    let handler = sight.handlers.iter().find(|handler| handler.subscriber == subscriber);
+    let handler = evidence.handlers.iter().find(|handler| handler.subscriber == subscriber);
     let waits =
         handler.and_then(|handler| handler.retrying.iter().find(|trouble| trouble.event_id == fact.occurrence_id));
     let known =
-        sight.deliveries.iter().find(|known| known.event_id == fact.occurrence_id && known.subscriber == subscriber);
+        evidence.deliveries.iter().find(|known| known.event_id == fact.occurrence_id && known.subscriber == subscriber);
     if let Some(known) = known {
         return from_service(known, waits);
     }
@@ -211,11 +223,11 @@ fn delivery(subscriber: &str, fact: &TimelineFact, sight: &Sight) -> Cause {
             Cause::Unknown { missing: format!("{subscriber} has settled it, and does not remember how") }
         }
         // Exact, too, of a service that was asked: a delivery that nothing is known about was not begun.
-        _ => Cause::NotReached { subscriber: subscriber_name(), pending: sight.pending },
+        _ => Cause::NotReached { subscriber: subscriber_name(), pending: evidence.pending },
     }
 }
 
-fn from_service(known: &Delivered, waits: Option<&crate::client::heartbeat::Trouble>) -> Cause {
+fn from_service(known: &Delivered, waits: Option<&Retry>) -> Cause {
     let subscriber = known.subscriber.clone();
     let attempt = known.attempts.unwrap_or_default().unsigned_abs();
     let error = known.error.clone().unwrap_or_default();
@@ -240,24 +252,73 @@ fn from_service(known: &Delivered, waits: Option<&crate::client::heartbeat::Trou
     }
 }
 
-/// What stands in the way most comes first.
-fn rank(cause: &Cause) -> u8 {
-    match cause {
-        Cause::DeadLetter { .. } => 0,
-        Cause::ParkedBehind { .. } => 1,
-        Cause::Retrying { .. } => 2,
-        Cause::NotPublished { .. } => 3,
-        Cause::SubscriberDown => 4,
-        Cause::NotReached { .. } => 5,
-        // A handler that was meant to be silent explains less than one that was not.
-        Cause::NothingEmitted { reason: None, .. } => 6,
-        Cause::NothingEmitted { reason: Some(_), .. } => 7,
-        Cause::NoSubscriber { .. } => 8,
-        Cause::Unknown { .. } => 9,
-    }
-}
-
 impl Cause {
+    /// Every value of [`Cause::code`].
+    pub const CODES: [&str; 9] = [
+        "not_published",
+        "not_reached",
+        "subscriber_down",
+        "retrying",
+        "parked_behind",
+        "dead_letter",
+        "nothing_emitted",
+        "no_subscriber",
+        "unknown",
+    ];
+
+    /// Its name in JSON, filters and metrics.
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::NotPublished { .. } => "not_published",
+            Self::NotReached { .. } => "not_reached",
+            Self::SubscriberDown => "subscriber_down",
+            Self::Retrying { .. } => "retrying",
+            Self::ParkedBehind { .. } => "parked_behind",
+            Self::DeadLetter { .. } => "dead_letter",
+            Self::NothingEmitted { .. } => "nothing_emitted",
+            Self::NoSubscriber { .. } => "no_subscriber",
+            Self::Unknown { .. } => "unknown",
+        }
+    }
+
+    /// The subscriber that it is about.
+    pub fn subscriber(&self) -> Option<&str> {
+        match self {
+            Self::NotReached { subscriber, .. }
+            | Self::Retrying { subscriber, .. }
+            | Self::ParkedBehind { subscriber, .. }
+            | Self::DeadLetter { subscriber, .. }
+            | Self::NothingEmitted { subscriber, .. } => Some(subscriber),
+            _ => None,
+        }
+    }
+
+    /// The last error of the handler or the relay.
+    pub fn error(&self) -> Option<&str> {
+        match self {
+            Self::Retrying { error, .. } | Self::DeadLetter { error, .. } => Some(error),
+            Self::NotPublished { error, .. } => error.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// Orders causes, with the greatest obstacle lowest.
+    pub fn rank(&self) -> u8 {
+        match self {
+            Self::DeadLetter { .. } => 0,
+            Self::ParkedBehind { .. } => 1,
+            Self::Retrying { .. } => 2,
+            Self::NotPublished { .. } => 3,
+            Self::SubscriberDown => 4,
+            Self::NotReached { .. } => 5,
+            // A handler that was meant to be silent explains less than one that was not.
+            Self::NothingEmitted { reason: None, .. } => 6,
+            Self::NothingEmitted { reason: Some(_), .. } => 7,
+            Self::NoSubscriber { .. } => 8,
+            Self::Unknown { .. } => 9,
+        }
+    }
+
     /// Whether it stands in the way whatever else its service would say. Any other cause rests on what it did not say.
     fn is_certain(&self) -> bool {
         matches!(self, Self::DeadLetter { .. } | Self::ParkedBehind { .. } | Self::Retrying { .. })

@@ -1,15 +1,15 @@
-//! What happened, out of what is stored: copies of a message and twins of a fact are one occurrence. Pure.
+//! What happened, out of what is stored: copies of a message and twins of a fact are one occurrence.
 
 use std::collections::HashMap;
 
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::fact::StoredFact;
+use super::event::RecordedEvent;
 
 /// A newer major in which an occurrence is told as well.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Twin {
+pub struct NewerVersion {
     /// Identity of the fact in this major.
     pub id: Uuid,
     /// `<domain>.<fact>.v<major>`.
@@ -24,9 +24,9 @@ pub struct Twin {
 /// One thing that happened, with every message that tells it.
 pub(super) struct Occurrence {
     /// In its oldest major, the first copy.
-    pub(super) fact: StoredFact,
+    pub(super) fact: RecordedEvent,
     /// Newer majors, each by its first copy.
-    twins: Vec<StoredFact>,
+    twins: Vec<RecordedEvent>,
     /// Places of further copies that say the same.
     pub(super) duplicates: Vec<u64>,
     /// Places of messages under the same id that say something else.
@@ -34,7 +34,7 @@ pub(super) struct Occurrence {
 }
 
 /// Folds messages, in the order of the stream, into what happened, in the order in which it was first told.
-pub(super) fn fold(messages: Vec<StoredFact>) -> Vec<Occurrence> {
+pub(super) fn fold(messages: Vec<RecordedEvent>) -> Vec<Occurrence> {
     let mut folded: Vec<Occurrence> = Vec::new();
     let mut by_id: HashMap<Uuid, usize> = HashMap::new();
     // A foreign publisher may give one occurrence to facts of different names, which are different things.
@@ -55,11 +55,11 @@ pub(super) fn fold(messages: Vec<StoredFact>) -> Vec<Occurrence> {
 }
 
 impl Occurrence {
-    fn of(fact: StoredFact) -> Self {
+    fn of(fact: RecordedEvent) -> Self {
         Self { fact, twins: Vec::new(), duplicates: Vec::new(), conflicts: Vec::new() }
     }
 
-    fn add(&mut self, message: StoredFact) {
+    fn add(&mut self, message: RecordedEvent) {
         let known = self.messages().find(|known| known.metadata.id == message.metadata.id);
         if let Some(known) = known {
             let is_copy = known.fingerprint == message.fingerprint;
@@ -77,13 +77,13 @@ impl Occurrence {
     }
 
     /// The first copy of each major, the oldest first.
-    pub(super) fn messages(&self) -> impl Iterator<Item = &StoredFact> {
+    pub(super) fn messages(&self) -> impl Iterator<Item = &RecordedEvent> {
         std::iter::once(&self.fact).chain(&self.twins)
     }
 
     /// The newer majors.
-    pub(super) fn twins(&self) -> Vec<Twin> {
-        let twin = |twin: &StoredFact| Twin {
+    pub(super) fn twins(&self) -> Vec<NewerVersion> {
+        let twin = |twin: &RecordedEvent| NewerVersion {
             id: twin.metadata.id,
             event_type: twin.metadata.event_type.to_string(),
             stream_sequence: twin.stream_sequence,

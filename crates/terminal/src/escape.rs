@@ -14,12 +14,12 @@ impl<T: Display> Display for Escaped<T> {
 }
 
 /// A whole report, which keeps the line ends and tabs that lay it out.
-pub(super) fn harmless(text: &str) -> String {
+pub fn harmless(text: &str) -> String {
     spelled(text, |letter| is_obeyed(letter) && !matches!(letter, '\n' | '\t'))
 }
 
 /// The same JSON value, with escapes for what JSON allows in a string and a terminal obeys.
-pub(super) fn harmless_json(json: &str) -> String {
+pub fn harmless_json(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
     for letter in json.chars() {
         if letter > '~' && is_obeyed(letter) {

@@ -1,0 +1,130 @@
+//! What the services report about the deliveries of some flows, and what they are asked for that.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use contracts::catalogue::ServiceEntry;
+use serde::Deserialize;
+use uuid::Uuid;
+
+use crate::cause::candidates;
+use crate::heartbeat::{Handler, Heartbeat};
+use crate::timeline::Timeline;
+
+/// What is seen of one service.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Evidence {
+    /// Whether any process of it told or answered something.
+    pub alive: bool,
+    /// Whether it said how all deliveries get on that it was to be asked about.
+    pub explained: bool,
+    /// Why it was not asked, or not about everything, though it may be there.
+    pub unasked: Option<String>,
+    /// Messages for it that were not delivered yet.
+    pub pending: Option<u64>,
+    /// Its subscribers, by the heartbeats of all its processes.
+    pub handlers: Vec<Handler>,
+    /// The deliveries that it knows something about.
+    pub deliveries: Vec<Delivered>,
+    /// What it has committed and the stream has not.
+    pub unpublished: Vec<Unpublished>,
+}
+
+/// How one fact got on with one subscriber, as the service tells it.
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+pub struct Delivered {
+    /// The fact.
+    pub event_id: Uuid,
+    /// Who hears it.
+    pub subscriber: String,
+    /// `handled`, `no_effect`, `retrying`, `parked`, `dead`, `discarded`.
+    pub state: String,
+    /// Why, as a code.
+    pub reason: Option<String>,
+    /// The last failure.
+    pub error: Option<String>,
+    /// Executions that did not settle it.
+    pub attempts: Option<i32>,
+    /// The kept fact that it queues up behind.
+    pub behind: Option<Uuid>,
+}
+
+/// A fact in an outbox, as the service tells it.
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+pub struct Unpublished {
+    /// `<domain>.<fact>.v<major>`.
+    pub event_type: String,
+    /// What it is about.
+    pub key: String,
+    /// Whether the relay gave it up.
+    pub dead: bool,
+    /// The last failure.
+    pub error: Option<String>,
+    /// Since it was committed.
+    pub waiting_seconds: f64,
+}
+
+/// For each service that owes these flows a step: the occurrence ids and the keys to ask it about.
+pub fn questions(timelines: &[Timeline], services: &[ServiceEntry]) -> BTreeMap<String, (Vec<Uuid>, Vec<String>)> {
+    let mut asked: BTreeMap<String, (BTreeSet<Uuid>, BTreeSet<String>)> = BTreeMap::new();
+    for timeline in timelines {
+        for step in &timeline.expected {
+            let entry = services.iter().find(|entry| entry.service == step.owner);
+            let (events, keys) = asked.entry(step.owner.clone()).or_default();
+            events.extend(candidates(step, timeline, entry).into_iter().map(|(_, fact)| fact.occurrence_id));
+            keys.extend(timeline.facts.iter().map(|fact| fact.key.clone()));
+        }
+    }
+    let listed = |(service, (events, keys)): (String, (BTreeSet<Uuid>, BTreeSet<String>))| {
+        (service, (events.into_iter().collect(), keys.into_iter().collect()))
+    };
+    asked.into_iter().map(listed).collect()
+}
+
+impl Evidence {
+    /// Merges the heartbeats of all processes of a service. They share the watermark, and each has its own retries.
+    pub fn of_heartbeats(heartbeats: &[Heartbeat]) -> Self {
+        let mut handlers: Vec<Handler> = Vec::new();
+        for handler in heartbeats.iter().flat_map(|heartbeat| &heartbeat.handlers) {
+            match handlers.iter_mut().find(|known| known.subscriber == handler.subscriber) {
+                Some(known) => {
+                    known.watermark = known.watermark.max(handler.watermark);
+                    known.retrying.extend(handler.retrying.iter().cloned());
+                }
+                None => handlers.push(handler.clone()),
+            }
+        }
+        let pending = heartbeats.iter().filter_map(|heartbeat| heartbeat.pending).max();
+        Self { alive: !heartbeats.is_empty(), pending, handlers, ..Self::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::heartbeat::Retry;
+
+    #[test]
+    fn replicas_are_seen_as_one_service() {
+        let trouble = |id: u128| Retry {
+            event_id: Uuid::from_u128(id),
+            attempt: 1,
+            attempts_max: 5,
+            next_at: "2026-01-31T09:30:00.000Z".parse().unwrap(),
+            error: "no".to_owned(),
+        };
+        let beat = |instance: u128, watermark, retrying| Heartbeat {
+            service: "orders".to_owned(),
+            instance: Uuid::from_u128(instance),
+            pending: watermark,
+            handlers: vec![Handler { subscriber: "confirm".to_owned(), watermark, retrying }],
+        };
+        // One of them could not ask the server just then.
+        let evidence = Evidence::of_heartbeats(&[beat(1, None, vec![trouble(7)]), beat(2, Some(40), vec![trouble(8)])]);
+        assert!(evidence.alive && !evidence.explained);
+        assert_eq!(
+            (evidence.pending, evidence.handlers[0].watermark, evidence.handlers[0].retrying.len()),
+            (Some(40), Some(40), 2)
+        );
+        assert!(!Evidence::of_heartbeats(&[]).alive);
+    }
+}

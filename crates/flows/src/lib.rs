@@ -1,0 +1,29 @@
+//! The state of a flow and why it has not finished, for `meshctl flows` and the observer.
+//!
+//! [`Timeline::of`] derives a flow from its events, the declared [`Kinds`] and the time. For an open flow, [`questions`]
+//! says what to ask the services, and [`cause::explain`] turns their [`Evidence`] into a [`Cause`] for each open step.
+//! Nothing here does I/O or reads a clock.
+
+pub mod cause;
+mod event;
+mod evidence;
+mod heartbeat;
+mod kinds;
+mod occurrence;
+pub mod progress;
+mod since;
+pub mod state;
+pub mod summary;
+pub mod timeline;
+
+pub use cause::{Cause, Why};
+pub use event::{ROUTE_PROBED, RecordedEvent, display_name, raw_message};
+pub use evidence::{Delivered, Evidence, Unpublished, questions};
+pub use heartbeat::{Handler, Heartbeat, Retry};
+pub use kinds::Kinds;
+pub use occurrence::NewerVersion;
+pub use progress::Expected;
+pub use since::Since;
+pub use state::FlowState;
+pub use summary::{signature, summary};
+pub use timeline::{Timeline, TimelineEvent};
