@@ -1,4 +1,4 @@
-//! Why a step of a flow is not taken.
+//! Why a step of a flow is open.
 
 mod text;
 
@@ -14,67 +14,67 @@ use super::heartbeat::Retry;
 use super::progress::Expected;
 use super::timeline::{Timeline, TimelineEvent};
 
-/// Why one step is open, and whose it is.
+/// Why one step is open, and which service owes it.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Why {
     /// The service that owes the step.
     pub service: String,
-    /// Any of these settles it, `<domain>.<fact>`.
+    /// Any of these settles it, `<domain>.<event>`.
     pub expect: Vec<String>,
     /// The cause.
     #[serde(flatten)]
     pub cause: Cause,
 }
 
-/// What holds up a step.
+/// The reason why a step is open.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(tag = "cause", rename_all = "snake_case")]
 pub enum Cause {
-    /// It was taken, and the fact waits in the outbox.
+    /// The handler ran, and its event waits in the outbox.
     NotPublished {
-        /// `<domain>.<fact>.v<major>`.
+        /// `<domain>.<event>.v<major>`.
         event_type: String,
         /// For how long.
         waiting_seconds: f64,
         /// The last failure of the relay.
         error: Option<String>,
-        /// Whether the relay gave it up.
+        /// Whether the relay has exhausted its retries.
         given_up: bool,
     },
-    /// The subscriber has not come to the fact yet.
+    /// The event has not been delivered to the subscriber yet.
     NotReached {
-        /// Which.
+        /// The subscriber.
         subscriber: String,
-        /// Facts for the service that were not delivered yet, if it says so.
+        /// The service's backlog, if it reports one.
         pending: Option<u64>,
     },
     /// No process of the service answers.
     SubscriberDown,
     /// The subscriber failed and tries again.
     Retrying {
-        /// Which.
+        /// The subscriber.
         subscriber: String,
         /// Executions that failed.
         attempt: u32,
-        /// After so many it is given up, if it says so.
+        /// The most attempts that it makes, if it reports that.
         attempts_max: Option<u32>,
-        /// When it is tried again, if it says so.
+        /// The time of the next attempt, if it reports that.
         next_at: Option<Timestamp>,
         /// The last failure.
         error: String,
     },
-    /// The delivery queues up behind an earlier one of its key that is kept.
+    /// The delivery is parked behind a dead letter of the same key.
     ParkedBehind {
-        /// Which subscriber.
+        /// The subscriber.
         subscriber: String,
-        /// The earlier fact.
+        /// The earlier event.
         behind: Uuid,
     },
-    /// The delivery is kept as a dead letter.
+    /// The delivery was dead-lettered.
     DeadLetter {
-        /// Which subscriber.
+        /// The subscriber.
         subscriber: String,
-        /// The fact that it did not handle.
+        /// The event that it did not handle.
         event_id: Uuid,
         /// `parked`, `dead` or `discarded`.
         state: String,
@@ -83,19 +83,19 @@ pub enum Cause {
         /// Why, in words.
         error: String,
     },
-    /// The subscriber handled it and said nothing: by a rule that names a reason, or by mistake.
+    /// The subscriber handled it and published nothing: by a rule that names a reason, or by mistake.
     NothingEmitted {
-        /// Which.
+        /// The subscriber.
         subscriber: String,
         /// The rule, if there was one.
         reason: Option<String>,
     },
-    /// Nothing in the service reacts to what has happened by saying what is owed.
+    /// No subscriber of the service publishes the expected event in reaction to the events so far.
     NoSubscriber {
-        /// Requests and timers of the service that may say it.
+        /// Requests and timers of the service that may publish it.
         actions: Vec<String>,
     },
-    /// What is known does not tell.
+    /// The evidence does not decide it.
     Unknown {
         /// What is missing.
         missing: String,
@@ -128,7 +128,7 @@ pub fn explain<E: Borrow<Evidence>>(
     found.into_iter().filter(|(has_candidates, _)| *has_candidates || !told).map(|(_, why)| why).collect()
 }
 
-/// The subscribers that may take the step, each with a fact of the flow that it hears.
+/// The subscribers that may take the step, each with an event of the flow that it consumes.
 pub(crate) fn candidates<'a>(
     step: &Expected,
     timeline: &'a Timeline,
@@ -141,8 +141,8 @@ pub(crate) fn candidates<'a>(
     let is_likely = |reaction: &Reaction| reaction.emits.is_empty() && step.because_of.contains(&reaction.on);
     let able = reactions().filter(|reaction| if is_declared { settles(reaction) } else { is_likely(reaction) });
     able.flat_map(|reaction| {
-        let heard = timeline.facts.iter().filter(|fact| fact.fact() == reaction.on);
-        heard.map(|fact| (reaction.subscriber.as_str(), fact))
+        let heard = timeline.facts.iter().filter(|event| event.fact() == reaction.on);
+        heard.map(|event| (reaction.subscriber.as_str(), event))
     })
     .collect()
 }
@@ -166,7 +166,7 @@ fn decide(
         return cause;
     }
     let mut causes: Vec<Cause> =
-        candidates.iter().map(|(subscriber, fact)| delivery(subscriber, fact, evidence)).collect();
+        candidates.iter().map(|(subscriber, event)| delivery(subscriber, event, evidence)).collect();
     causes.sort_by_key(Cause::rank);
     match causes.into_iter().next() {
         Some(cause) if evidence.explained || cause.is_certain() => cause,
@@ -177,17 +177,17 @@ fn decide(
 /// Why there is no evidence.
 fn silence(evidence: &Evidence) -> String {
     match &evidence.unasked {
-        Some(why) => format!("the service could not be asked how its deliveries get on: {why}"),
-        None => "the service does not say how its deliveries get on".to_owned(),
+        Some(why) => format!("the service could not be asked about its deliveries: {why}"),
+        None => "the service does not report on its deliveries".to_owned(),
     }
 }
 
-/// A fact that settles the step and is not in the stream yet.
+/// An event that settles the step and is not in the stream yet.
 fn unpublished(step: &Expected, timeline: &Timeline, evidence: &Evidence) -> Option<Cause> {
-    let keys: Vec<&String> = timeline.facts.iter().map(|fact| &fact.key).collect();
+    let keys: Vec<&String> = timeline.facts.iter().map(|event| &event.key).collect();
     let settles = |event_type: &str| {
-        let fact = event_type.rsplit_once(".v").map_or(event_type, |(fact, _major)| fact);
-        step.expect.iter().any(|expected| expected == fact)
+        let event = event_type.rsplit_once(".v").map_or(event_type, |(event, _major)| event);
+        step.expect.iter().any(|expected| expected == event)
     };
     let waiting = evidence.unpublished.iter().find(|row| keys.contains(&&row.key) && settles(&row.event_type))?;
     Some(Cause::NotPublished {
@@ -198,14 +198,16 @@ fn unpublished(step: &Expected, timeline: &Timeline, evidence: &Evidence) -> Opt
     })
 }
 
-/// How one delivery stands. What the service says of it is exact; the heartbeat adds when and how often.
-fn delivery(subscriber: &str, fact: &TimelineEvent, evidence: &Evidence) -> Cause {
+/// The state of one delivery. The service's reply is exact; the heartbeat adds when and how often.
+fn delivery(subscriber: &str, event: &TimelineEvent, evidence: &Evidence) -> Cause {
     let subscriber_name = || subscriber.to_owned();
     let handler = evidence.handlers.iter().find(|handler| handler.subscriber == subscriber);
     let waits =
-        handler.and_then(|handler| handler.retrying.iter().find(|trouble| trouble.event_id == fact.occurrence_id));
-    let known =
-        evidence.deliveries.iter().find(|known| known.event_id == fact.occurrence_id && known.subscriber == subscriber);
+        handler.and_then(|handler| handler.retrying.iter().find(|trouble| trouble.event_id == event.occurrence_id));
+    let known = evidence
+        .deliveries
+        .iter()
+        .find(|known| known.event_id == event.occurrence_id && known.subscriber == subscriber);
     if let Some(known) = known {
         return from_service(known, waits);
     }
@@ -219,7 +221,7 @@ fn delivery(subscriber: &str, fact: &TimelineEvent, evidence: &Evidence) -> Caus
         };
     }
     match handler.and_then(|handler| handler.watermark) {
-        Some(watermark) if watermark >= fact.last_place() => {
+        Some(watermark) if watermark >= event.last_place() => {
             Cause::Unknown { missing: format!("{subscriber} has settled it, and does not remember how") }
         }
         // Exact, too, of a service that was asked: a delivery that nothing is known about was not begun.
@@ -319,7 +321,7 @@ impl Cause {
         }
     }
 
-    /// Whether it stands in the way whatever else its service would say. Any other cause rests on what it did not say.
+    /// Whether it holds even when the evidence is incomplete. The other causes are inferred from what is absent.
     fn is_certain(&self) -> bool {
         matches!(self, Self::DeadLetter { .. } | Self::ParkedBehind { .. } | Self::Retrying { .. })
     }

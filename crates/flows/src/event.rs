@@ -1,16 +1,16 @@
-//! One stored fact, as it was read from the stream.
+//! An event as the stream recorded it.
 
 use async_nats::jetstream::Message;
 use envelope::{DecodeError, Metadata, RawMessage, Timestamp, fingerprint, peek};
 use serde_json::Value;
 
-/// What each service says to show that its facts get through.
+/// The event that a service publishes for `meshctl doctor`, to show that its events arrive.
 pub const ROUTE_PROBED: &str = "route_probed";
 
-/// A fact with its place in the stream.
+/// An event with its stream sequence.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RecordedEvent {
-    /// Its place in the stream; facts are ordered by it, never by time.
+    /// Its stream sequence. Events are ordered by it, never by time.
     pub stream_sequence: u64,
     /// When the server stored it.
     pub stored_at: Timestamp,
@@ -18,7 +18,7 @@ pub struct RecordedEvent {
     pub metadata: Metadata,
     /// The body; null when it is not JSON.
     pub data: Value,
-    /// Tells whether two messages under one id say the same.
+    /// Shows whether two messages with one id have the same content.
     pub fingerprint: [u8; 32],
 }
 
@@ -26,7 +26,7 @@ impl RecordedEvent {
     /// Reads a message of the stream.
     ///
     /// # Errors
-    /// When its headers are no envelope, or its subject says something else.
+    /// When its headers are no envelope, or its subject contradicts them.
     pub fn read(message: &Message) -> Result<Self, DecodeError> {
         let (stream_sequence, stored_at) = match message.info() {
             Ok(info) => (info.stream_sequence, Timestamp::from_offset(info.published)),
@@ -36,7 +36,7 @@ impl RecordedEvent {
         Self::new(stream_sequence, stored_at, &raw_message(message))
     }
 
-    /// A fact from its parts.
+    /// An event from its parts.
     ///
     /// # Errors
     /// As [`RecordedEvent::read`].
@@ -51,7 +51,7 @@ impl RecordedEvent {
         Self { stream_sequence, stored_at, metadata, data, fingerprint }
     }
 
-    /// The same without what only a story has use for: of all that was stored in a while, bodies are most of the memory.
+    /// Drops what only a displayed timeline needs. Bodies take most of the memory of a scan.
     pub fn without_body(mut self) -> Self {
         self.data = Value::Null;
         self.metadata.trace = None;
@@ -59,23 +59,23 @@ impl RecordedEvent {
         self
     }
 
-    /// Whether `meshctl doctor` had it said: it is no part of any story.
+    /// Whether it is a probe of `meshctl doctor`, which belongs to no flow.
     pub fn is_probe(&self) -> bool {
         self.metadata.event_type.name == ROUTE_PROBED
     }
 
-    /// The name of the fact without its major, `<domain>.<fact>`.
+    /// The name of the event without its major, `<domain>.<event>`.
     pub fn fact(&self) -> String {
         format!("{}.{}", self.metadata.event_type.domain, self.metadata.event_type.name)
     }
 
-    /// The service that said it.
+    /// The service that published it.
     pub fn service(&self) -> &str {
         let source = &self.metadata.source;
         source.strip_prefix("urn:mesh:").unwrap_or(source)
     }
 
-    /// The subscriber, endpoint or timer that said it, without service and build.
+    /// The subscriber, endpoint or timer that published it, without service and build.
     pub fn speaker(&self) -> &str {
         let name = self.metadata.emitter.split('@').next().unwrap_or_default();
         name.split_once('/').map_or(name, |(_service, speaker)| speaker)
@@ -90,9 +90,9 @@ pub fn raw_message(message: &Message) -> RawMessage {
     RawMessage { subject: message.subject.to_string(), headers: lines.collect(), body: message.payload.to_vec() }
 }
 
-/// `orders.order_created` as people say it: `OrderCreated`. The domain is left out, since the service stands beside it.
-pub fn display_name(fact: &str) -> String {
-    let name = fact.split('.').nth(1).unwrap_or(fact);
+/// `orders.order_created` for display: `OrderCreated`. The domain is left out, since the service stands beside it.
+pub fn display_name(event: &str) -> String {
+    let name = event.split('.').nth(1).unwrap_or(event);
     name.split('_').map(capitalised).collect()
 }
 

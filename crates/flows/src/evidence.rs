@@ -10,12 +10,12 @@ use crate::cause::candidates;
 use crate::heartbeat::{Handler, Heartbeat};
 use crate::timeline::Timeline;
 
-/// What is seen of one service.
+/// The evidence about one service.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Evidence {
-    /// Whether any process of it told or answered something.
+    /// Whether any of its processes sent a heartbeat or a reply.
     pub alive: bool,
-    /// Whether it said how all deliveries get on that it was to be asked about.
+    /// Whether it reported on every delivery in question.
     pub explained: bool,
     /// Why it was not asked, or not about everything, though it may be there.
     pub unasked: Option<String>,
@@ -25,16 +25,16 @@ pub struct Evidence {
     pub handlers: Vec<Handler>,
     /// The deliveries that it knows something about.
     pub deliveries: Vec<Delivered>,
-    /// What it has committed and the stream has not.
+    /// The events in its outbox.
     pub unpublished: Vec<Unpublished>,
 }
 
-/// How one fact got on with one subscriber, as the service tells it.
+/// The outcome of one event at one subscriber, as the service reports it.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Delivered {
-    /// The fact.
+    /// The event.
     pub event_id: Uuid,
-    /// Who hears it.
+    /// The subscriber.
     pub subscriber: String,
     /// `handled`, `no_effect`, `retrying`, `parked`, `dead`, `discarded`.
     pub state: String,
@@ -44,18 +44,18 @@ pub struct Delivered {
     pub error: Option<String>,
     /// Executions that did not settle it.
     pub attempts: Option<i32>,
-    /// The kept fact that it queues up behind.
+    /// The event of the dead letter that it is parked behind.
     pub behind: Option<Uuid>,
 }
 
-/// A fact in an outbox, as the service tells it.
+/// An event in an outbox, as the service reports it.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Unpublished {
-    /// `<domain>.<fact>.v<major>`.
+    /// `<domain>.<event>.v<major>`.
     pub event_type: String,
-    /// What it is about.
+    /// Its key.
     pub key: String,
-    /// Whether the relay gave it up.
+    /// Whether the relay has exhausted its retries.
     pub dead: bool,
     /// The last failure.
     pub error: Option<String>,
@@ -70,8 +70,8 @@ pub fn questions(timelines: &[Timeline], services: &[ServiceEntry]) -> BTreeMap<
         for step in &timeline.expected {
             let entry = services.iter().find(|entry| entry.service == step.owner);
             let (events, keys) = asked.entry(step.owner.clone()).or_default();
-            events.extend(candidates(step, timeline, entry).into_iter().map(|(_, fact)| fact.occurrence_id));
-            keys.extend(timeline.facts.iter().map(|fact| fact.key.clone()));
+            events.extend(candidates(step, timeline, entry).into_iter().map(|(_, event)| event.occurrence_id));
+            keys.extend(timeline.facts.iter().map(|event| event.key.clone()));
         }
     }
     let listed = |(service, (events, keys)): (String, (BTreeSet<Uuid>, BTreeSet<String>))| {

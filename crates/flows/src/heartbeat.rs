@@ -7,7 +7,7 @@ use uuid::Uuid;
 /// One heartbeat, as far as it is needed here; `docs/operations-events.md` describes it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Heartbeat {
-    /// Who.
+    /// The service.
     pub service: String,
     /// Which process of it.
     pub instance: Uuid,
@@ -23,9 +23,9 @@ pub struct Heartbeat {
 pub struct Handler {
     /// Its name.
     pub subscriber: String,
-    /// Every message up to this stream sequence is settled or kept.
+    /// Every message up to this stream sequence is settled or dead-lettered.
     pub watermark: Option<u64>,
-    /// What waits for another try.
+    /// The deliveries that wait for a retry.
     #[serde(default)]
     pub retrying: Vec<Retry>,
 }
@@ -33,11 +33,11 @@ pub struct Handler {
 /// A delivery that waits for another try.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Retry {
-    /// The fact.
+    /// The event.
     pub event_id: Uuid,
     /// Executions that failed.
     pub attempt: u32,
-    /// After so many it is given up.
+    /// The most attempts that are made.
     pub attempts_max: u32,
     /// When it is tried again.
     pub next_at: Timestamp,

@@ -6,7 +6,7 @@ use contracts::OutcomeKind;
 use contracts::catalogue::ServiceEntry;
 use contracts::flow::{Flow, Step};
 
-/// What timelines are read by. It is worked out once, for any number of flows.
+/// The declared kinds of flows, prepared once for any number of timelines.
 #[derive(Debug, Clone, Default)]
 pub struct Kinds {
     kinds: Vec<Kind>,

@@ -1,4 +1,4 @@
-//! What happened, out of what is stored: copies of a message and twins of a fact are one occurrence.
+//! Folds the duplicates and the dual-published versions of an event into one occurrence.
 
 use std::collections::HashMap;
 
@@ -7,37 +7,37 @@ use uuid::Uuid;
 
 use super::event::RecordedEvent;
 
-/// A newer major in which an occurrence is told as well.
+/// A newer major version in which an event was published as well.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NewerVersion {
-    /// Identity of the fact in this major.
+    /// Identity of the event in this major.
     pub id: Uuid,
-    /// `<domain>.<fact>.v<major>`.
+    /// `<domain>.<event>.v<major>`.
     #[serde(rename = "type")]
     pub event_type: String,
-    /// Place of its first copy in the stream.
+    /// The stream sequence of its first copy.
     pub stream_sequence: u64,
-    /// Its number among the facts of its service about the key; 0 when it is not known.
+    /// Its number among the events of its service about the key; 0 when it is not known.
     pub key_sequence: u64,
 }
 
-/// One thing that happened, with every message that tells it.
+/// One thing that happened, with every message that reports it.
 pub(super) struct Occurrence {
     /// In its oldest major, the first copy.
-    pub(super) fact: RecordedEvent,
+    pub(super) event: RecordedEvent,
     /// Newer majors, each by its first copy.
     twins: Vec<RecordedEvent>,
-    /// Places of further copies that say the same.
+    /// The stream sequences of further copies.
     pub(super) duplicates: Vec<u64>,
-    /// Places of messages under the same id that say something else.
+    /// The stream sequences of messages with the same id and other content.
     pub(super) conflicts: Vec<u64>,
 }
 
-/// Folds messages, in the order of the stream, into what happened, in the order in which it was first told.
+/// Folds messages, in the order of the stream, into occurrences, in the order of their first messages.
 pub(super) fn fold(messages: Vec<RecordedEvent>) -> Vec<Occurrence> {
     let mut folded: Vec<Occurrence> = Vec::new();
     let mut by_id: HashMap<Uuid, usize> = HashMap::new();
-    // A foreign publisher may give one occurrence to facts of different names, which are different things.
+    // A foreign publisher may give one occurrence to events of different names, which are different things.
     let mut by_occurrence: HashMap<(Uuid, String), usize> = HashMap::new();
     for message in messages {
         let id = message.metadata.id;
@@ -55,8 +55,8 @@ pub(super) fn fold(messages: Vec<RecordedEvent>) -> Vec<Occurrence> {
 }
 
 impl Occurrence {
-    fn of(fact: RecordedEvent) -> Self {
-        Self { fact, twins: Vec::new(), duplicates: Vec::new(), conflicts: Vec::new() }
+    fn of(event: RecordedEvent) -> Self {
+        Self { event, twins: Vec::new(), duplicates: Vec::new(), conflicts: Vec::new() }
     }
 
     fn add(&mut self, message: RecordedEvent) {
@@ -67,8 +67,8 @@ impl Occurrence {
             places.push(message.stream_sequence);
             return;
         }
-        let newer = if message.metadata.event_type.major < self.fact.metadata.event_type.major {
-            std::mem::replace(&mut self.fact, message)
+        let newer = if message.metadata.event_type.major < self.event.metadata.event_type.major {
+            std::mem::replace(&mut self.event, message)
         } else {
             message
         };
@@ -78,7 +78,7 @@ impl Occurrence {
 
     /// The first copy of each major, the oldest first.
     pub(super) fn messages(&self) -> impl Iterator<Item = &RecordedEvent> {
-        std::iter::once(&self.fact).chain(&self.twins)
+        std::iter::once(&self.event).chain(&self.twins)
     }
 
     /// The newer majors.

@@ -1,4 +1,4 @@
-//! How a flow is, from its facts and its declaration alone.
+//! The state of a flow, from its events and its declaration alone.
 
 use std::fmt;
 
@@ -15,19 +15,19 @@ use super::timeline::TimelineEvent;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub enum FlowState {
-    /// Something is owed, and nothing is late
+    /// A step is open, and none is late
     Running,
-    /// The same, on the way back: a failure or a cancellation happened
+    /// The same, after a failure or a cancellation
     Compensating,
     /// A step is overdue
     Late,
     /// Its deadline has passed
     Stuck,
-    /// It ended as it was meant
+    /// It ended successfully
     Completed,
-    /// It ended otherwise, and everything is undone
+    /// It ended after a failure, and everything is compensated
     Cancelled,
-    /// Its first fact is not in the stream any more, or begins no declared flow
+    /// Its first event is not in the stream any more, or begins no declared flow
     Undeclared,
 }
 
@@ -68,7 +68,7 @@ impl fmt::Display for FlowState {
     }
 }
 
-/// The state at `now` of a flow with these facts, of which these steps are open and these ends have come.
+/// The state at `now` of a flow with these events, of which these steps are open and these ends have come.
 pub(super) fn of(
     kind: Option<&Kind>,
     facts: &[TimelineEvent],
@@ -77,7 +77,7 @@ pub(super) fn of(
     now: Timestamp,
 ) -> FlowState {
     let (Some(Kind { flow, setbacks }), Some(first)) = (kind, facts.first()) else { return FlowState::Undeclared };
-    let is_set_back = facts.iter().any(|fact| setbacks.contains(fact.fact()));
+    let is_set_back = facts.iter().any(|event| setbacks.contains(event.fact()));
     if expected.is_empty() && !ended_with.is_empty() {
         return if is_set_back { FlowState::Cancelled } else { FlowState::Completed };
     }

@@ -1,4 +1,4 @@
-//! The story of one flow, told from its facts alone.
+//! The timeline of one flow, derived from its events alone.
 
 mod text;
 
@@ -22,83 +22,83 @@ pub use text::section;
 /// One flow.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Timeline {
-    /// The correlation id of all its facts; of an order flow, the order.
+    /// The correlation id of all its events; of an order flow, the order.
     pub flow_id: Uuid,
-    /// Which declared kind of flow it is, by the fact that it begins with.
+    /// Which declared kind of flow it is, by the event that it begins with.
     pub kind: Option<String>,
-    /// How it is.
+    /// Its state.
     pub state: FlowState,
     /// Whether it has ended and nothing is owed any more.
     pub finished: bool,
-    /// The facts that end it, `<domain>.<fact>`, first one first.
+    /// The events that end it, `<domain>.<event>`, first one first.
     pub ended_with: Vec<String>,
-    /// When its first fact happened.
+    /// When its first event happened.
     pub started_at: Timestamp,
-    /// From the first fact to the last, in milliseconds.
+    /// From the first event to the last, in milliseconds.
     pub duration_ms: i64,
-    /// What happened, in the order of the stream: a fact that is told in several majors once.
+    /// Its events, in the order of the stream. One that was published in several major versions appears once.
     pub facts: Vec<TimelineEvent>,
-    /// What is still owed, by whom, and until when.
+    /// The open steps, most urgent first.
     pub expected: Vec<Expected>,
-    /// What should not be.
+    /// Anomalies, as sentences.
     pub anomalies: Vec<String>,
-    /// Facts that were stored since it began and not looked at: any about other keys than its own may be among them.
+    /// Events that were stored since it began and not looked at: any about other keys than its own may be among them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unread: Option<u64>,
 }
 
-/// One fact of a flow, as its oldest major tells it.
+/// One event of a flow, in its oldest major version.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct TimelineEvent {
-    /// Identity of the fact.
+    /// Identity of the event.
     pub id: Uuid,
-    /// What services remember it under, in whatever major it came to them.
+    /// The id under which inboxes record it, whatever its major version.
     pub occurrence_id: Uuid,
-    /// `<domain>.<fact>.v<major>`.
+    /// `<domain>.<event>.v<major>`.
     #[serde(rename = "type")]
     pub event_type: String,
-    /// The service that said it.
+    /// The service that published it.
     pub service: String,
     /// The subscriber, endpoint or timer in it.
     pub speaker: String,
-    /// What it is about: order is kept by it.
+    /// Its key, within which order is kept.
     pub key: String,
     /// When it happened.
     pub time: Timestamp,
     /// Since the flow began, in milliseconds. Clocks of different services may make it negative.
     pub delay_ms: i64,
-    /// Place of the first occurrence in the stream.
+    /// The stream sequence of its first copy.
     pub stream_sequence: u64,
     /// When that was stored.
     pub stored_at: Timestamp,
     /// The key's gapless version in its source; 0 when it is not known.
     pub key_sequence: u64,
-    /// The fact that was reacted to.
+    /// The event that was reacted to.
     pub caused_by: Option<Uuid>,
-    /// Its name, `<domain>.<fact>`, when it is in the stream.
+    /// Its name, `<domain>.<event>`, when it is in the stream.
     pub because_of: Option<String>,
-    /// How many facts lead to this one.
+    /// How many events lead to this one.
     pub depth: usize,
     /// The body in a few words.
     pub phrase: String,
     /// The body.
     pub data: Value,
-    /// The newer majors in which it is told as well.
+    /// The newer major versions in which it was published as well.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub twins: Vec<NewerVersion>,
-    /// Places of further copies that say the same.
+    /// The stream sequences of further copies.
     pub duplicates: Vec<u64>,
-    /// Places of messages under the same id that say something else.
+    /// The stream sequences of messages with the same id and other content.
     pub conflicts: Vec<u64>,
 }
 
 impl TimelineEvent {
-    /// The name without its major, `<domain>.<fact>`.
+    /// The name without its major, `<domain>.<event>`.
     pub fn fact(&self) -> &str {
-        self.event_type.rsplit_once(".v").map_or(self.event_type.as_str(), |(fact, _major)| fact)
+        self.event_type.rsplit_once(".v").map_or(self.event_type.as_str(), |(event, _major)| event)
     }
 
-    /// Place of the last major that tells it: who hears that one has come to it.
+    /// The stream sequence of its last version. A subscriber that has passed it has had the event.
     pub fn last_place(&self) -> u64 {
         self.twins.iter().map(|twin| twin.stream_sequence).fold(self.stream_sequence, u64::max)
     }
@@ -119,30 +119,30 @@ impl Timeline {
     /// The flow `flow_id` as it stands at `now`. Nothing when none of the events is of it.
     pub fn of(flow_id: Uuid, facts: Vec<RecordedEvent>, kinds: &Kinds, now: Timestamp) -> Option<Self> {
         let mut facts: Vec<RecordedEvent> =
-            facts.into_iter().filter(|fact| fact.metadata.correlation_id == flow_id).collect();
-        facts.sort_by_key(|fact| fact.stream_sequence);
+            facts.into_iter().filter(|event| event.metadata.correlation_id == flow_id).collect();
+        facts.sort_by_key(|event| event.stream_sequence);
         let occurrences = fold(facts);
-        let started_at = occurrences.first()?.fact.metadata.time;
-        let told = tell(&occurrences, started_at, kinds);
-        let kind = told.iter().find_map(|fact| kinds.begun_by(fact.fact()));
+        let started_at = occurrences.first()?.event.metadata.time;
+        let events = entries(&occurrences, started_at, kinds);
+        let kind = events.iter().find_map(|event| kinds.begun_by(event.fact()));
         let flow = kind.map(|kind| &kind.flow);
-        let (expected, ended_with) = flow.map(|flow| progress::of(flow, &told, now)).unwrap_or_default();
+        let (expected, ended_with) = flow.map(|flow| progress::of(flow, &events, now)).unwrap_or_default();
         Some(Self {
             flow_id,
             kind: flow.map(|flow| flow.name.clone()),
-            state: state::of(kind, &told, &expected, &ended_with, now),
+            state: state::of(kind, &events, &expected, &ended_with, now),
             finished: !ended_with.is_empty() && expected.is_empty(),
-            duration_ms: told.iter().map(|fact| fact.delay_ms).max().unwrap_or_default(),
-            anomalies: anomalies(flow_id, &told, &ended_with, Causes::AllRead),
+            duration_ms: events.iter().map(|event| event.delay_ms).max().unwrap_or_default(),
+            anomalies: anomalies(flow_id, &events, &ended_with, Causes::AllRead),
             started_at,
             ended_with,
             expected,
-            facts: told,
+            facts: events,
             unread: None,
         })
     }
 
-    /// The same when its facts about its own key were read and no others.
+    /// The same when its events about its own key were read and no others.
     pub fn without_other_keys(self, unread: u64) -> Self {
         let anomalies = anomalies(self.flow_id, &self.facts, &self.ended_with, Causes::SomeUnread);
         Self { anomalies, unread: Some(unread), ..self }
@@ -162,52 +162,52 @@ impl Timeline {
         left.map(|left| left.saturating_add(1))
     }
 
-    /// What people call it: the key that it started from, else its id.
+    /// Its name for people: the key that it started from, else its id.
     pub fn name(&self) -> String {
-        let own = self.facts.iter().find(|fact| ids::flow(&fact.key) == self.flow_id);
-        own.map_or_else(|| self.flow_id.to_string(), |fact| fact.key.clone())
+        let own = self.facts.iter().find(|event| ids::flow(&event.key) == self.flow_id);
+        own.map_or_else(|| self.flow_id.to_string(), |event| event.key.clone())
     }
 
-    /// Whether a fact of this name, `<domain>.<fact>`, is in it.
-    pub fn has(&self, fact: &str) -> bool {
-        self.facts.iter().any(|told| told.fact() == fact)
+    /// Whether an event of this name, `<domain>.<event>`, is in it.
+    pub fn has(&self, event: &str) -> bool {
+        self.facts.iter().any(|known| known.fact() == event)
     }
 }
 
-fn tell(occurrences: &[Occurrence], started_at: Timestamp, kinds: &Kinds) -> Vec<TimelineEvent> {
+fn entries(occurrences: &[Occurrence], started_at: Timestamp, kinds: &Kinds) -> Vec<TimelineEvent> {
     let messages = occurrences.iter().flat_map(Occurrence::messages);
-    let by_id: HashMap<Uuid, &RecordedEvent> = messages.map(|fact| (fact.metadata.id, fact)).collect();
-    let tell_one = |occurrence: &Occurrence| {
-        let fact = &occurrence.fact;
-        let metadata = &fact.metadata;
+    let by_id: HashMap<Uuid, &RecordedEvent> = messages.map(|event| (event.metadata.id, event)).collect();
+    let entry = |occurrence: &Occurrence| {
+        let event = &occurrence.event;
+        let metadata = &event.metadata;
         TimelineEvent {
             id: metadata.id,
             occurrence_id: metadata.occurrence(),
             event_type: metadata.event_type.to_string(),
-            service: fact.service().to_owned(),
-            speaker: fact.speaker().to_owned(),
+            service: event.service().to_owned(),
+            speaker: event.speaker().to_owned(),
             key: metadata.key.clone(),
             time: metadata.time,
             delay_ms: metadata.time.unix_millis() - started_at.unix_millis(),
-            stream_sequence: fact.stream_sequence,
-            stored_at: fact.stored_at,
+            stream_sequence: event.stream_sequence,
+            stored_at: event.stored_at,
             key_sequence: metadata.sequence,
             caused_by: metadata.causation_id,
             because_of: metadata.causation_id.and_then(|cause| by_id.get(&cause)).map(|cause| cause.fact()),
-            depth: depth(fact, &by_id),
-            phrase: summary(&fact.data, &metadata.key, &kinds.personal_fields),
-            data: fact.data.clone(),
+            depth: depth(event, &by_id),
+            phrase: summary(&event.data, &metadata.key, &kinds.personal_fields),
+            data: event.data.clone(),
             twins: occurrence.twins(),
             duplicates: occurrence.duplicates.clone(),
             conflicts: occurrence.conflicts.clone(),
         }
     };
-    occurrences.iter().map(tell_one).collect()
+    occurrences.iter().map(entry).collect()
 }
 
 /// Steps along the causes, as far as they are known. A ring of causes, which nobody of ours makes, ends the walk.
-fn depth(fact: &RecordedEvent, by_id: &HashMap<Uuid, &RecordedEvent>) -> usize {
-    let causes = std::iter::successors(Some(fact), |fact| by_id.get(&fact.metadata.causation_id?).copied());
+fn depth(event: &RecordedEvent, by_id: &HashMap<Uuid, &RecordedEvent>) -> usize {
+    let causes = std::iter::successors(Some(event), |event| by_id.get(&event.metadata.causation_id?).copied());
     causes.skip(1).take(by_id.len()).count()
 }
 
@@ -221,15 +221,15 @@ enum Causes {
 fn anomalies(flow_id: Uuid, facts: &[TimelineEvent], ended_with: &[String], causes: Causes) -> Vec<String> {
     let mut found = Vec::new();
     if ended_with.len() > 1 {
-        let names: Vec<String> = ended_with.iter().map(|fact| display_name(fact)).collect();
+        let names: Vec<String> = ended_with.iter().map(|event| display_name(event)).collect();
         found.push(format!("it ended in more than one way: {}", names.join(", ")));
     }
-    for fact in facts {
-        let name = display_name(fact.fact());
-        for place in &fact.conflicts {
-            found.push(format!("{name} says something else at {place} than at {}, under one id", fact.stream_sequence));
+    for event in facts {
+        let name = display_name(event.fact());
+        for place in &event.conflicts {
+            found.push(format!("{name} has other content at {place} than at {}, under one id", event.stream_sequence));
         }
-        if let (Some(cause), None, Causes::AllRead) = (fact.caused_by, &fact.because_of, causes) {
+        if let (Some(cause), None, Causes::AllRead) = (event.caused_by, &event.because_of, causes) {
             found.push(format!("the cause of {name}, {cause}, is not in the stream"));
         }
     }
@@ -237,26 +237,26 @@ fn anomalies(flow_id: Uuid, facts: &[TimelineEvent], ended_with: &[String], caus
     found
 }
 
-/// Repeats and holes in the numbers that a service gives to its facts about one key.
+/// Repeats and holes in the numbers that a service gives to its events about one key.
 ///
-/// A hole is between two numbers that were seen: what is before the first may have been said in an earlier flow, or have
-/// expired. Only the flow's own key is its own: between its facts about another one are those of other flows.
+/// A hole is between two numbers that were seen: what is before the first may have been published in an earlier flow, or have
+/// expired. Only the flow's own key is its own: between its events about another one are those of other flows.
 fn misnumbered(flow_id: Uuid, facts: &[TimelineEvent]) -> Vec<String> {
     let mut numbers: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
-    for fact in facts {
-        numbers.entry((fact.service.as_str(), fact.key.as_str())).or_default().extend(fact.key_sequences());
+    for event in facts {
+        numbers.entry((event.service.as_str(), event.key.as_str())).or_default().extend(event.key_sequences());
     }
     let mut found = Vec::new();
     for ((service, key), mut seen) in numbers {
         seen.sort_unstable();
         for pair in seen.windows(2) {
             match pair[1] - pair[0] {
-                0 => found.push(format!("{service} gave the number {} to two facts", pair[0])),
+                0 => found.push(format!("{service} gave the number {} to two events", pair[0])),
                 1 => {}
                 _ if ids::flow(key) != flow_id => {}
-                2 => found.push(format!("fact number {} of {service} is not in the stream", pair[0] + 1)),
+                2 => found.push(format!("event number {} of {service} is not in the stream", pair[0] + 1)),
                 _ => found.push(format!(
-                    "facts number {} to {} of {service} are not in the stream",
+                    "events number {} to {} of {service} are not in the stream",
                     pair[0] + 1,
                     pair[1] - 1
                 )),

@@ -9,7 +9,7 @@ use crate::event::display_name;
 
 impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let owed: Vec<String> = self.expect.iter().map(|fact| display_name(fact)).collect();
+        let owed: Vec<String> = self.expect.iter().map(|event| display_name(event)).collect();
         write!(f, "{} of {}: {}", owed.join(" or "), self.service, self.cause)
     }
 }
@@ -18,14 +18,16 @@ impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotPublished { event_type, waiting_seconds, error, given_up } => {
-                let how = if *given_up { "given up by the relay" } else { "not published yet" };
+                let how = if *given_up { "out of retries in the outbox" } else { "not published yet" };
                 write!(f, "{event_type} is {how}, for {}", seconds(*waiting_seconds))?;
                 error.iter().try_for_each(|error| write!(f, ": {}", Escaped(error)))
             }
             Self::NotReached { subscriber, pending: Some(pending) } => {
-                write!(f, "not reached: {subscriber} has not come to it, {pending} facts are before the service")
+                write!(f, "not reached: {subscriber} has not received it; the service's backlog is {pending} events")
             }
-            Self::NotReached { subscriber, pending: None } => write!(f, "not reached: {subscriber} has not come to it"),
+            Self::NotReached { subscriber, pending: None } => {
+                write!(f, "not reached: {subscriber} has not received it")
+            }
             Self::SubscriberDown => f.write_str("subscriber down: no process of the service answers"),
             Self::Retrying { subscriber, attempt, attempts_max, next_at, error } => {
                 write!(f, "retrying: {subscriber} failed {attempt} times")?;
@@ -34,19 +36,19 @@ impl fmt::Display for Cause {
                 write!(f, ": {}", Escaped(error))
             }
             Self::ParkedBehind { subscriber, behind } => {
-                write!(f, "parked: {subscriber} keeps it behind the earlier fact {behind}")
+                write!(f, "parked: {subscriber} holds it behind the earlier event {behind}")
             }
             Self::DeadLetter { subscriber, event_id, reason, error, .. } => {
-                write!(f, "dead letter: {subscriber} keeps {event_id} ({reason}): {}", Escaped(error))
+                write!(f, "dead letter: {subscriber} failed on {event_id} ({reason}): {}", Escaped(error))
             }
             Self::NothingEmitted { subscriber, reason: Some(reason) } => {
-                write!(f, "handled, nothing said: {subscriber} decided so ({})", Escaped(reason))
+                write!(f, "handled, nothing published: {subscriber} decided so ({})", Escaped(reason))
             }
             Self::NothingEmitted { subscriber, reason: None } => {
-                write!(f, "handled, nothing said: {subscriber} has a bug, or a rule is missing")
+                write!(f, "handled, nothing published: {subscriber} has a bug, or a rule is missing")
             }
-            Self::NoSubscriber { actions } if actions.is_empty() => f.write_str("no subscriber says it"),
-            Self::NoSubscriber { actions } => write!(f, "no subscriber says it, only {}", actions.join(", ")),
+            Self::NoSubscriber { actions } if actions.is_empty() => f.write_str("no subscriber publishes it"),
+            Self::NoSubscriber { actions } => write!(f, "no subscriber publishes it, only {}", actions.join(", ")),
             Self::Unknown { missing } => write!(f, "unknown: {}", Escaped(missing)),
         }
     }

@@ -8,7 +8,7 @@ use super::{Timeline, TimelineEvent};
 use crate::event::display_name;
 use crate::progress::Expected;
 
-/// A fact that was stored this much later than it happened is worth a remark: its outbox was held up.
+/// An event that was stored this much later than it happened is worth a remark: its outbox was held up.
 const HELD_UP_MS: i64 = 1_000;
 
 impl fmt::Display for Timeline {
@@ -20,9 +20,11 @@ impl fmt::Display for Timeline {
         rows.iter_mut().for_each(|[delay, ..]| *delay = format!("{delay:>width$}"));
         f.write_str(&table("  ", rows))?;
         section(f, "still expected", self.expected.iter().map(owed))?;
-        section(f, "not as it should be", self.anomalies.iter().cloned())?;
+        section(f, "anomalies", self.anomalies.iter().cloned())?;
         let unread = self.unread.map(|unread| {
-            format!("about other keys than its own: {unread} facts were stored since it began, and --all looks at them")
+            format!(
+                "about other keys than its own: {unread} events were stored since it began, and --all looks at them"
+            )
         });
         section(f, "not looked for", unread.into_iter())
     }
@@ -39,46 +41,46 @@ pub fn section(f: &mut fmt::Formatter<'_>, title: &str, lines: impl ExactSizeIte
 
 fn state(timeline: &Timeline) -> String {
     let facts = timeline.facts.len();
-    let copies: usize = timeline.facts.iter().map(|fact| fact.duplicates.len()).sum();
-    let ends: Vec<String> = timeline.ended_with.iter().map(|fact| display_name(fact)).collect();
+    let copies: usize = timeline.facts.iter().map(|event| event.duplicates.len()).sum();
+    let ends: Vec<String> = timeline.ended_with.iter().map(|event| display_name(event)).collect();
     let mut state = match (timeline.finished, ends.is_empty()) {
         (true, _) => format!("finished with {}", ends.join(" and ")),
         (false, false) => format!("{}, not finished", ends.join(" and ")),
         (false, true) if timeline.kind.is_none() => "not covered by any declared flow,".to_owned(),
         (false, true) => "not finished".to_owned(),
     };
-    state += &format!(" after {}, {facts} {}", duration(timeline.duration_ms), plural(facts, "fact"));
+    state += &format!(" after {}, {facts} {}", duration(timeline.duration_ms), plural(facts, "event"));
     if copies > 0 {
         state += &format!(", {copies} {}", plural(copies, "duplicate"));
     }
     state
 }
 
-fn row(fact: &TimelineEvent) -> [String; 5] {
-    let name = format!("{}{}", "  ".repeat(fact.depth), display_name(fact.fact()));
-    let sign = if fact.delay_ms < 0 { "" } else { "+" };
-    [format!("{sign}{}", duration(fact.delay_ms)), fact.service.clone(), name, fact.phrase.clone(), why(fact)]
+fn row(event: &TimelineEvent) -> [String; 5] {
+    let name = format!("{}{}", "  ".repeat(event.depth), display_name(event.fact()));
+    let sign = if event.delay_ms < 0 { "" } else { "+" };
+    [format!("{sign}{}", duration(event.delay_ms)), event.service.clone(), name, event.phrase.clone(), why(event)]
 }
 
-/// Who spoke, because of what, and what is odd about it.
-fn why(fact: &TimelineEvent) -> String {
-    let mut parts = vec![fact.speaker.clone()];
-    match (&fact.because_of, fact.caused_by) {
+/// The handler, the cause, and anything unusual.
+fn why(event: &TimelineEvent) -> String {
+    let mut parts = vec![event.speaker.clone()];
+    match (&event.because_of, event.caused_by) {
         (Some(cause), _) => parts.push(format!("because of {}", display_name(cause))),
-        (None, Some(_)) => parts.push("because of a fact that is not here".to_owned()),
+        (None, Some(_)) => parts.push("because of an event that is not here".to_owned()),
         (None, None) => {}
     }
-    let held_up = fact.stored_at.unix_millis() - fact.time.unix_millis();
+    let held_up = event.stored_at.unix_millis() - event.time.unix_millis();
     if held_up >= HELD_UP_MS {
         parts.push(format!("published {} later", duration(held_up)));
     }
-    if !fact.twins.is_empty() {
-        let majors = std::iter::once(&fact.event_type).chain(fact.twins.iter().map(|twin| &twin.event_type));
+    if !event.twins.is_empty() {
+        let majors = std::iter::once(&event.event_type).chain(event.twins.iter().map(|twin| &twin.event_type));
         let majors: Vec<&str> = majors.map(|major| major.rsplit('.').next().unwrap_or_default()).collect();
-        parts.push(format!("told as {}", majors.join("+")));
+        parts.push(format!("published as {}", majors.join("+")));
     }
-    if !fact.duplicates.is_empty() {
-        let places: Vec<String> = fact.duplicates.iter().map(u64::to_string).collect();
+    if !event.duplicates.is_empty() {
+        let places: Vec<String> = event.duplicates.iter().map(u64::to_string).collect();
         parts.push(format!("stored again at {}", places.join(", ")));
     }
     parts.retain(|part| !part.is_empty());
@@ -87,7 +89,7 @@ fn why(fact: &TimelineEvent) -> String {
 
 fn owed(expected: &Expected) -> String {
     let join =
-        |facts: &[String], word: &str| facts.iter().map(|fact| display_name(fact)).collect::<Vec<_>>().join(word);
+        |facts: &[String], word: &str| facts.iter().map(|event| display_name(event)).collect::<Vec<_>>().join(word);
     let due = match expected.due_in_ms {
         late if late < 0 => format!("late by {}", duration(-late)),
         due => format!("due in {}", duration(due)),

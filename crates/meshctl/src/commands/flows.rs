@@ -1,4 +1,4 @@
-//! `flows`: what happened in a flow, from the stream alone, and why it does not go on, from what services say.
+//! `flows`: timelines from the stream alone, and causes from what the services report.
 
 pub mod evidence;
 pub(crate) mod list;
@@ -35,13 +35,13 @@ use name::FlowName;
 /// What to do with flows.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
-    /// The flows of a while, newest first, and how they are
+    /// List recent flows and their states, newest first
     List(list::List),
-    /// What does not go on, by cause; ends with 1 when there is any, a service is stopped, or a flow is not declared
+    /// Group the flows that are held up by cause; exits 1 if there is any, a service is stopped, or a flow is not declared
     Stuck(stuck::Stuck),
-    /// The story of one flow, what is still expected and why it does not come; ends with 1 when there is no such flow
+    /// Show a flow's timeline, its open steps and their causes; exits 1 if there is no such flow
     Show(Show),
-    /// Facts as they are stored
+    /// Print events as they are stored
     Tail(tail::Tail),
 }
 
@@ -53,7 +53,7 @@ const LOOKED_THROUGH: u64 = 100_000;
 pub struct Show {
     /// The key that the flow started from, such as an order id or a booking code, or the id of the flow
     key: FlowName,
-    /// Look for facts about other keys than its own, too, however much was stored since it began
+    /// Read the whole stream for the flow's events about other keys, however long that takes
     #[arg(long)]
     all: bool,
 }
@@ -89,7 +89,7 @@ impl Show {
         let found = read::named(broker, &self.key, if self.all { u64::MAX } else { LOOKED_THROUGH }).await?;
         let hint = if found.unread.is_some() { " under its own key; --all looks at the other keys too" } else { "" };
         let Some(timeline) = timeline_of(self.key.id(), found, declarations) else {
-            say(format_args!("there is no fact of flow {} in the stream{hint}", self.key));
+            say(format_args!("there is no event of flow {} in the stream{hint}", self.key));
             return Ok(Outcome::No);
         };
         format.print(&explained(broker, timeline, &declarations.catalogue.services).await?)?;
@@ -97,7 +97,7 @@ impl Show {
     }
 }
 
-/// A flow, and why it does not go on.
+/// A flow, and why it has not finished.
 #[derive(Debug, Serialize)]
 struct Explained {
     #[serde(flatten)]
@@ -118,7 +118,7 @@ async fn explained(broker: &Broker, timeline: Timeline, services: &[ServiceEntry
 impl fmt::Display for Explained {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.timeline)?;
-        timeline::section(f, "why it does not go on", self.why.iter().map(Why::to_string))
+        timeline::section(f, "why it has not finished", self.why.iter().map(Why::to_string))
     }
 }
 

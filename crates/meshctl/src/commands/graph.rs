@@ -1,4 +1,4 @@
-//! `graph`: who says what because of what, drawn from the catalogue, and what is wrong with it.
+//! `graph`: who publishes and who subscribes, drawn from the catalogue, and its defects.
 
 pub mod check;
 mod draw;
@@ -33,7 +33,7 @@ pub struct Draw {
     /// How to draw it; --json is the same as json
     #[arg(long, value_enum, default_value_t = Shape::Text)]
     format: Shape,
-    /// Draw nothing and say what is wrong; ends with 1 when something is
+    /// Print the findings instead of a drawing; exits 1 if there is an error
     #[arg(long)]
     check: bool,
 }
@@ -132,8 +132,8 @@ impl fmt::Display for Report<'_> {
         text::findings(f, self.findings)?;
         let errors = self.findings.iter().filter(|finding| finding.is_error()).count();
         match errors {
-            0 => write!(f, "{} services, {} facts: sound", self.services, self.facts),
-            errors => write!(f, "{} services, {} facts: {errors} wrong", self.services, self.facts),
+            0 => write!(f, "{} services, {} events: sound", self.services, self.facts),
+            errors => write!(f, "{} services, {} events: {errors} wrong", self.services, self.facts),
         }
     }
 }

@@ -84,5 +84,5 @@ async fn a_flow_that_no_declaration_covers_is_counted_and_named() {
         stuck.contains("1 x not covered: the flow visa has no step and no end after visas.visa_requested"),
         "{stuck}"
     );
-    assert!(stuck.contains("\n  V-1\n") && !stuck.contains("V-2") && !stuck.contains("goes on"), "{stuck}");
+    assert!(stuck.contains("\n  V-1\n") && !stuck.contains("V-2") && !stuck.contains("is on time"), "{stuck}");
 }

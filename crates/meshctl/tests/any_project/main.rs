@@ -36,7 +36,7 @@ async fn commands_answer_from_any_folder_as_they_do_in_the_project() {
         assert_eq!((&ran.out, ran.err.as_str(), expected.err.as_str()), (&expected.out, "", ""), "{line}");
         assert!(!ran.out.contains("payments"), "{line}: {}", ran.out);
     }
-    assert!(in_project[0].out.ends_with("3 services, 7 facts: sound\n"), "{:?}", in_project[0]);
+    assert!(in_project[0].out.ends_with("3 services, 7 events: sound\n"), "{:?}", in_project[0]);
     let asyncapi: Value = serde_json::from_str(&in_project[5].out).unwrap();
     assert_eq!((&asyncapi["info"]["title"], asyncapi["channels"].as_object().unwrap().len()), (&json!("travel"), 7));
     let users: Value = serde_json::from_str(&in_project[6].out).unwrap();

@@ -34,7 +34,7 @@ async fn a_second_project_subscribes_and_neither_sees_drift() {
     world.expect(0, "mailer", "streams apply").await;
     for folder in ["travel", "mailer", "elsewhere"] {
         world.expect(0, folder, "streams diff").await;
-        assert!(world.expect(0, folder, "graph --check").await.out.ends_with("4 services, 7 facts: sound\n"));
+        assert!(world.expect(0, folder, "graph --check").await.out.ends_with("4 services, 7 events: sound\n"));
     }
     assert_eq!(max_bytes(&world).await, 1 << 20, "the default of the second project is not applied");
     let diff = world.json(0, "travel", "streams diff").await;

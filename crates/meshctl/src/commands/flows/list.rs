@@ -1,4 +1,4 @@
-//! `flows list`: how all flows of a while are.
+//! `flows list`: recent flows and their states.
 
 use std::fmt;
 
@@ -25,19 +25,19 @@ const PAGE: usize = 50;
 /// Which flows.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Selector {
-    /// Flows that began since then: 15m, 2h, 7d, or an instant like 2026-01-31T09:30:00Z
+    /// Only flows that started since then: 15m, 2h, 7d, or an instant like 2026-01-31T09:30:00Z
     #[arg(long, value_name = "TIME", default_value = "1h")]
     since: Since,
     /// Only flows in this state; may be repeated
     #[arg(long, value_enum, value_name = "STATE")]
     state: Vec<FlowState>,
-    /// Only flows in which something is not as it should be
+    /// Only flows with an anomaly
     #[arg(long)]
     anomalous: bool,
-    /// Only flows with this fact: OrderCancelled, or orders.order_cancelled
-    #[arg(long = "type", value_name = "FACT")]
+    /// Only flows with this event: OrderCancelled, or orders.order_cancelled
+    #[arg(long = "type", value_name = "EVENT")]
     fact: Option<String>,
-    /// Only flows in which this service said or owes something
+    /// Only flows in which this service published an event or owes one
     #[arg(long)]
     service: Option<String>,
 }
@@ -50,7 +50,7 @@ pub struct List {
     /// Flows on one page, newest first
     #[arg(long, value_name = "N", default_value_t = PAGE)]
     limit: usize,
-    /// The page behind the one that ended here, as that page said
+    /// Continue before this stream sequence, which the previous page printed
     #[arg(long, value_name = "SEQUENCE")]
     before: Option<u64>,
 }
@@ -63,7 +63,7 @@ struct Page {
     flows: Vec<Summary>,
     /// For the next page: what to say with --before.
     next: Option<u64>,
-    /// Flows that have facts here and began before.
+    /// Flows that have events here and began before.
     begun_earlier: usize,
 }
 
@@ -171,13 +171,12 @@ impl Summary {
 
 impl fmt::Display for Page {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let width = self.flows.iter().map(|flow| flow.key.len()).max().unwrap_or_default();
-        self.flows.iter().try_for_each(|flow| writeln!(f, "{:<width$}  {flow}", flow.key))?;
+        f.write_str(&terminal::table("", self.flows.iter().map(|flow| [flow.key.clone(), flow.to_string()])))?;
         if self.flows.is_empty() {
             writeln!(f, "no such flow")?;
         }
         if self.begun_earlier > 0 {
-            writeln!(f, "{} flows have facts here and began before; --since shows them", self.begun_earlier)?;
+            writeln!(f, "{} flows have events here and began before; --since shows them", self.begun_earlier)?;
         }
         self.next.iter().try_for_each(|next| writeln!(f, "there are more: --before {next}"))
     }
@@ -189,7 +188,7 @@ impl fmt::Display for Summary {
         let last = self.last_fact.as_deref().map(spoken).unwrap_or_default();
         let odd = if self.anomalous { ", anomalous" } else { "" };
         let line = format!(
-            "{:<12}  {:>10}  {} facts, last {last}{odd}  {}",
+            "{:<12}  {:>10}  {} events, last {last}{odd}  {}",
             self.state,
             duration(time),
             self.facts,

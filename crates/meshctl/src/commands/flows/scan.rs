@@ -49,7 +49,7 @@ pub async fn of_kinds(broker: &Broker, kinds: &Kinds, start: Timestamp, now: Tim
     let total = consumer.cached_info().num_pending;
     if total > FACTS_MAX {
         return Err(Failure::usage(format!(
-            "{total} facts were stored since then, and no more than {FACTS_MAX} are looked at: name a later --since"
+            "{total} events were stored since then, and no more than {FACTS_MAX} are looked at: name a later --since"
         )));
     }
     let mut flows: HashMap<Uuid, Vec<StoredFact>> = HashMap::new();

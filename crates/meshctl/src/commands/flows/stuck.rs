@@ -1,4 +1,4 @@
-//! `flows stuck`: what does not go on, by cause.
+//! `flows stuck`: the flows that are held up, by cause.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,7 +23,6 @@ use crate::base::output::Format;
 use crate::base::output::duration;
 use crate::client::broker::Broker;
 use crate::declarations::Declarations;
-use flows::Kinds;
 
 /// Flows that are named of one group.
 pub(super) const NAMED: usize = 100;
@@ -33,13 +32,13 @@ const SHOWN: usize = 3;
 /// Which flows.
 #[derive(Debug, Clone, Args)]
 pub struct Stuck {
-    /// Flows that began since then: 15m, 2h, 7d, or an instant like 2026-01-31T09:30:00Z
+    /// Only flows that started since then: 15m, 2h, 7d, or an instant like 2026-01-31T09:30:00Z
     #[arg(long, value_name = "TIME", default_value = "24h")]
     pub(super) since: Since,
-    /// Only what this service owes
+    /// Only the steps that this service owes
     #[arg(long)]
     pub(super) service: Option<String>,
-    /// Flows that are in time as well
+    /// Include open flows that are on time
     #[arg(long)]
     pub(super) open: bool,
 }
@@ -191,10 +190,10 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (since, uncovered) = (self.since, self.uncovered.iter().map(|group| group.count).sum::<usize>());
         if self.is_fine() {
-            writeln!(f, "every flow that began since {since} goes on")?;
+            writeln!(f, "every flow that began since {since} is on time")?;
         }
         if self.flows > 0 {
-            writeln!(f, "{} flows that began since {since} do not go on", self.flows)?;
+            writeln!(f, "{} flows that began since {since} are held up", self.flows)?;
         }
         if uncovered > 0 {
             writeln!(f, "{uncovered} flows since {since} are covered by no declaration, and may be stuck")?;

@@ -1,4 +1,4 @@
-//! `flows tail`: facts as they are stored, one a line.
+//! `flows tail`: events as they are stored, one a line.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,10 +23,10 @@ pub struct Tail {
     /// Only the events of this flow that are about its own key: that key, such as an order id or a booking code, or the flow's id
     #[arg(long, value_name = "KEY")]
     flow: Option<FlowName>,
-    /// Begin with everything that is stored, instead of what comes next
+    /// Start with the stored events, instead of the next one
     #[arg(long)]
     all: bool,
-    /// End after so many facts; without it, Ctrl-C ends it, and so does whoever stops reading
+    /// Stop after this many events [default: at Ctrl-C, or when the reader of the output ends]
     #[arg(long, value_name = "N")]
     count: Option<u64>,
 }
@@ -38,7 +38,7 @@ struct Line {
     stored_at: Timestamp,
     time: Timestamp,
     id: Uuid,
-    /// Shared by the majors in which one occurrence is told; nothing when there is one.
+    /// Shared by the major versions of a dual-published event; nothing when there is one.
     occurrence_id: Option<Uuid>,
     flow_id: Uuid,
     key: String,
@@ -93,7 +93,7 @@ impl Tail {
 /// The error with its causes.
 fn told(error: &DecodeError) -> String {
     let causes = std::iter::successors(std::error::Error::source(error), |error| error.source());
-    causes.fold(format!("no fact: {error}"), |text, cause| format!("{text}: {cause}"))
+    causes.fold(format!("not an event: {error}"), |text, cause| format!("{text}: {cause}"))
 }
 
 impl Line {

@@ -148,7 +148,7 @@ fn a_refunded_order_is_told_from_its_facts() {
         Said { at_ms: 2_825, ..cancelled() }.stored(23, 2_830),
     ];
     let expected = "\
-order 0198c2f0-0000-7000-8000-000000000001: finished with OrderCancelled after 2825 ms, 5 facts, 1 duplicate
+order 0198c2f0-0000-7000-8000-000000000001: finished with OrderCancelled after 2825 ms, 5 events, 1 duplicate
 
      +0 ms  orders     OrderCreated            2 x mug, 39.98 EUR        place-order
     +41 ms  payments     PaymentProcessed      39.98 EUR                 charge-customer, because of OrderCreated
@@ -164,7 +164,7 @@ InventoryFailed, published 2500 ms later, stored again at 20
 fn what_is_still_owed_is_told_with_its_owner() {
     let facts = vec![created().stored(11, 3), processed().stored(14, 44)];
     let expected = "\
-order 0198c2f0-0000-7000-8000-000000000001: not finished after 41 ms, 2 facts
+order 0198c2f0-0000-7000-8000-000000000001: not finished after 41 ms, 2 events
 
    +0 ms  orders    OrderCreated        2 x mug, 39.98 EUR  place-order
   +41 ms  payments    PaymentProcessed  39.98 EUR           charge-customer, because of OrderCreated
@@ -207,7 +207,7 @@ fn other_content_under_the_same_id_is_an_anomaly_and_no_duplicate() {
     let timeline = told(vec![created().stored(1, 0), other.stored(5, 9)], 10);
     assert_eq!(timeline.facts[0].conflicts, [5]);
     assert!(timeline.facts[0].duplicates.is_empty());
-    assert_eq!(timeline.anomalies, ["OrderCreated says something else at 5 than at 1, under one id"]);
+    assert_eq!(timeline.anomalies, ["OrderCreated has other content at 5 than at 1, under one id"]);
 }
 
 #[test]
@@ -228,15 +228,15 @@ fn holes_and_lost_causes_are_anomalies() {
         timeline.anomalies,
         [
             "the cause of RefundIssued, 00000000-0000-0000-0000-000000000003, is not in the stream",
-            "fact number 2 of payments is not in the stream",
+            "event number 2 of payments is not in the stream",
         ]
     );
     // The cause may be a fact about another key, and those were not read.
     let part = timeline.without_other_keys(7_000_000);
-    assert_eq!(part.anomalies, ["fact number 2 of payments is not in the stream"]);
+    assert_eq!(part.anomalies, ["event number 2 of payments is not in the stream"]);
     let expected = "
 not looked for:
-  about other keys than its own: 7000000 facts were stored since it began, and --all looks at them
+  about other keys than its own: 7000000 events were stored since it began, and --all looks at them
 ";
     assert!(part.to_string().ends_with(expected), "{part}");
 }
@@ -258,8 +258,8 @@ fn each_key_has_its_own_numbers_and_may_belong_to_many_flows() {
     assert_eq!(anomalies(&[(4, order), (5, order)]), [""; 0]);
     // Other orders of the customer were paid in between.
     assert_eq!(anomalies(&[(1, order), (41, "account"), (47, "account")]), [""; 0]);
-    assert_eq!(anomalies(&[(4, order), (9, order)]), ["facts number 5 to 8 of payments are not in the stream"]);
-    assert_eq!(anomalies(&[(41, "account"), (41, "account")]), ["payments gave the number 41 to two facts"]);
+    assert_eq!(anomalies(&[(4, order), (9, order)]), ["events number 5 to 8 of payments are not in the stream"]);
+    assert_eq!(anomalies(&[(41, "account"), (41, "account")]), ["payments gave the number 41 to two events"]);
 }
 
 #[test]

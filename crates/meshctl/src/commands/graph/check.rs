@@ -20,7 +20,7 @@ pub struct Finding {
     pub rule: &'static str,
     /// Whether it makes the check fail.
     pub severity: Severity,
-    /// The fact, subscriber or flow that it is about.
+    /// The event, subscriber or flow that it is about.
     pub subject: String,
     /// What is wrong, in a sentence.
     pub detail: String,
@@ -78,27 +78,26 @@ pub fn all(catalogue: &Catalogue) -> Vec<Finding> {
 fn endless_cycles(graph: &Graph) -> Vec<Finding> {
     let endless = graph.cycles.iter().filter(|cycle| !cycle.ends);
     let finding = |cycle: &super::model::Cycle| {
-        let detail =
-            "these facts lead to each other, and no reaction among them says with at_most_per_key what ends it";
+        let detail = "these events cause each other, and no subscriber among them has an at_most_per_key that ends it";
         Finding::error("endless-cycle", cycle.facts.join(", "), detail)
     };
     endless.map(finding).collect()
 }
 
-/// Facts that nobody hears. One that ends or undoes something may be said to nobody; a failure may not.
+/// Events without a subscriber. An end or a compensation may have none; a failure may not.
 fn unheard(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
     for fact in graph.facts.iter().filter(|fact| graph.hearing(&fact.fact).next().is_none()) {
         if fact.is(OutcomeKind::Failure) {
             findings.push(Finding::error("unheard-failure", &fact.fact, "the flow fails, and nobody reacts to it"));
         } else if !fact.is(OutcomeKind::End) && !fact.is(OutcomeKind::Undo) {
-            findings.push(Finding::error("unheard-fact", &fact.fact, "nobody hears it"));
+            findings.push(Finding::error("unheard-fact", &fact.fact, "nobody subscribes to it"));
         }
     }
     findings
 }
 
-/// Facts that nobody says, and reactions that therefore never run.
+/// Events that nobody publishes, and reactions that therefore never run.
 fn unsaid(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
     let edges = graph.edges();
@@ -107,13 +106,13 @@ fn unsaid(graph: &Graph) -> Vec<Finding> {
     let said = |fact: &str| roots.contains(&fact) || roots.iter().any(|root| reachable(root, &edges).contains(fact));
     for fact in &graph.facts {
         if graph.saying(&fact.fact).next().is_none() {
-            findings.push(Finding::error("unsaid-fact", &fact.fact, "it is declared, and nothing says it"));
+            findings.push(Finding::error("unsaid-fact", &fact.fact, "it is declared, and nothing publishes it"));
         }
     }
     for hearer in &graph.speakers {
         let Some(on) = &hearer.on else { continue };
         if graph.fact(on).is_some() && !said(on) {
-            let detail = format!("nothing that begins by itself leads to {}, so it never runs", spoken(on));
+            let detail = format!("no request or timer leads to {}, so it never runs", spoken(on));
             findings.push(Finding::error("unfed-subscriber", format!("{}/{}", hearer.service, hearer.name), detail));
         }
     }
@@ -127,7 +126,7 @@ fn flows(graph: &Graph) -> Vec<Finding> {
     for flow in &graph.flows {
         let is_entry = graph.fact(&flow.entry).is_some_and(|fact| fact.is(OutcomeKind::Entry));
         if !is_entry {
-            findings.push(Finding::error("flow-entry", &flow.name, format!("{} is no entry fact", flow.entry)));
+            findings.push(Finding::error("flow-entry", &flow.name, format!("{} is no entry event", flow.entry)));
         }
         let reached = reachable(&flow.entry, &edges);
         for end in flow.terminal.iter().filter(|end| !reached.contains(end.as_str())) {
@@ -139,8 +138,12 @@ fn flows(graph: &Graph) -> Vec<Finding> {
             let able = graph.speakers.iter().filter(|speaker| speaker.service == step.owner);
             let mut able = able.filter(|speaker| speaker.on.as_ref().is_none_or(hears));
             if !able.any(|speaker| settles(&speaker.emits)) {
-                let detail =
-                    format!("{} owes {} after {}, and cannot say it", step.owner, step.expect.join(" or "), step.after);
+                let detail = format!(
+                    "{} owes {} after {}, and cannot publish it",
+                    step.owner,
+                    step.expect.join(" or "),
+                    step.after
+                );
                 findings.push(Finding::error("flow-step", &flow.name, detail));
             }
         }

@@ -7,7 +7,7 @@ use contracts::OutcomeKind;
 use super::model::{FactNode, Graph, Speaker};
 use crate::commands::flows::fact::spoken;
 
-/// A flowchart: services as boxes, facts as ovals, speakers as rectangles.
+/// A flowchart: services as boxes, events as ovals, speakers as rectangles.
 pub(super) fn mermaid(graph: &Graph) -> String {
     let mut out = String::from("flowchart LR\n");
     for service in services(graph) {
@@ -35,7 +35,7 @@ pub(super) fn mermaid(graph: &Graph) -> String {
     out
 }
 
-/// How facts of a part look: shape of the line, never colour alone.
+/// How events of a part look: shape of the line, never colour alone.
 const CLASSES: [(&str, &str, OutcomeKind); 3] = [
     ("failure", "stroke:#b3261e,stroke-dasharray:4 2", OutcomeKind::Failure),
     ("undo", "stroke:#8a5a00,stroke-dasharray:1 2", OutcomeKind::Undo),
@@ -76,7 +76,7 @@ fn dot_style(fact: &FactNode) -> &'static str {
     }
 }
 
-/// From fact to hearer and from speaker to fact, with the bound of the speaker.
+/// From event to hearer and from speaker to event, with the bound of the speaker.
 fn arrows(graph: &Graph) -> Vec<(String, String, Option<u32>)> {
     let of = |speaker: &Speaker| -> Vec<(String, String, Option<u32>)> {
         let me = speaker_id(speaker);

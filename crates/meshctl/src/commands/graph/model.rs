@@ -1,4 +1,4 @@
-//! The graph of a catalogue: facts, who speaks them, who hears them. Pure.
+//! The graph of a catalogue: events, their publishers and their subscribers. Pure.
 
 use std::collections::BTreeMap;
 
@@ -12,53 +12,53 @@ use crate::project::catalogue::Catalogue;
 /// Nodes and edges, and the cycles among them.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Graph {
-    /// Every declared fact, service by service.
+    /// Every declared event, service by service.
     pub facts: Vec<FactNode>,
-    /// Everything that speaks or hears: subscribers, requests and timers.
+    /// Everything that publishes or subscribes: subscribers, requests and timers.
     pub speakers: Vec<Speaker>,
-    /// Facts that lead to each other.
+    /// Events that lead to each other.
     pub cycles: Vec<Cycle>,
     /// What is expected after what.
     pub flows: Vec<Flow>,
 }
 
-/// A fact.
+/// An event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct FactNode {
-    /// `<domain>.<fact>`.
+    /// `<domain>.<event>`.
     pub fact: String,
-    /// The service that says it.
+    /// The service that publishes it.
     pub service: String,
     /// The majors that are published.
     pub majors: Vec<u16>,
     /// The parts that it plays.
     pub outcome: Vec<OutcomeKind>,
-    /// For an effect: the fact that undoes it.
+    /// For an effect: the event that undoes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub undone_by: Option<String>,
 }
 
-/// A subscriber, or a request or timer that speaks on its own account.
+/// A subscriber, or a request or timer that publishes on its own account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Speaker {
     /// Where it runs.
     pub service: String,
     /// Its durable name.
     pub name: String,
-    /// The fact that it hears; nothing for a request or a timer.
+    /// The event that it subscribes to; nothing for a request or a timer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on: Option<String>,
-    /// What it may say.
+    /// What it may publish.
     pub emits: Vec<String>,
-    /// How often it speaks for one key at most.
+    /// How often it publishes for one key at most.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at_most_per_key: Option<u32>,
 }
 
-/// Facts of which each leads to each other one.
+/// Events of which each leads to each other one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Cycle {
-    /// The facts, sorted.
+    /// The events, sorted.
     pub facts: Vec<String>,
     /// What ends it; empty when nothing does.
     pub ended_by: Vec<Bound>,
@@ -66,14 +66,14 @@ pub struct Cycle {
     pub ends: bool,
 }
 
-/// A reaction of a cycle that speaks a limited number of times for one key.
+/// A reaction of a cycle that publishes a limited number of times for one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Bound {
     /// Where it runs.
     pub service: String,
     /// Which subscriber.
     pub subscriber: String,
-    /// The facts of the cycle that it says so often and not again.
+    /// The events of the cycle that it publishes a limited number of times.
     pub facts: Vec<String>,
     /// How often.
     pub at_most_per_key: u32,
@@ -86,22 +86,22 @@ impl Graph {
         Self { facts: facts(catalogue), cycles: cycles(&speakers), speakers, flows: catalogue.flows.clone() }
     }
 
-    /// The fact of this name, `<domain>.<fact>`.
+    /// The event of this name, `<domain>.<event>`.
     pub fn fact(&self, name: &str) -> Option<&FactNode> {
         self.facts.iter().find(|fact| fact.fact == name)
     }
 
-    /// Whatever says this fact.
+    /// The publishers of this event.
     pub fn saying<'a>(&'a self, fact: &'a str) -> impl Iterator<Item = &'a Speaker> {
         self.speakers.iter().filter(move |speaker| speaker.emits.iter().any(|said| said == fact))
     }
 
-    /// The subscribers that hear this fact.
+    /// The subscribers of this event.
     pub fn hearing<'a>(&'a self, fact: &'a str) -> impl Iterator<Item = &'a Speaker> {
         self.speakers.iter().filter(move |speaker| speaker.on.as_deref() == Some(fact))
     }
 
-    /// What leads from fact to fact.
+    /// What leads from event to event.
     pub(super) fn edges(&self) -> Edges<'_> {
         edges(&self.speakers, |_| true)
     }

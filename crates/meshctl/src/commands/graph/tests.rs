@@ -227,7 +227,7 @@ fn drawings_have_every_node_and_edge_once() {
     let graph = Graph::new(&catalogue(vec![parcels(), carrier()]));
     let mermaid = draw::mermaid(&graph);
     let dot = draw::dot(&graph);
-    // book, withdraw, close, take: one arrow in for each but the first, one out for each fact that they say.
+    // book, withdraw, close, take: one arrow in for each but the first, one out for each event that they say.
     let arrows = 3 + 5;
     assert_eq!(mermaid.matches("-->").count(), arrows, "{mermaid}");
     assert_eq!(dot.matches(" -> ").count(), arrows, "{dot}");
@@ -247,17 +247,17 @@ fn the_text_says_who_hears_what() {
     let text = Graph::new(&catalogue(vec![parcels(), carrier()])).to_string();
     let expected = "\
 parcels
-  book      by itself   says Booked
-  withdraw  on Refused  says Withdrawn
-  close     on Taken    says Delivered
-  Booked (entry, effect, undone by Withdrawn), heard by carrier/take
-  Withdrawn (undo, end), heard by nobody
-  Delivered (end), heard by nobody
+  book      request or timer  publishes Booked
+  withdraw  on Refused        publishes Withdrawn
+  close     on Taken          publishes Delivered
+  Booked (entry, effect, undone by Withdrawn), consumed by carrier/take
+  Withdrawn (undo, end), consumed by nobody
+  Delivered (end), consumed by nobody
 
 carrier
-  take  on Booked  says Taken or Refused
-  Taken (note), heard by parcels/close
-  Refused (failure), heard by parcels/withdraw
+  take  on Booked  publishes Taken or Refused
+  Taken (note), consumed by parcels/close
+  Refused (failure), consumed by parcels/withdraw
 
 ";
     assert_eq!(text, expected);

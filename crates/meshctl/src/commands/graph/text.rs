@@ -7,6 +7,7 @@ use contracts::OutcomeKind;
 use super::check::Finding;
 use super::draw::services;
 use super::model::{Cycle, FactNode, Graph, Speaker};
+use crate::base::output::table;
 use crate::commands::flows::fact::spoken;
 
 impl fmt::Display for Graph {
@@ -15,11 +16,7 @@ impl fmt::Display for Graph {
             writeln!(f, "{service}")?;
             let rows: Vec<[String; 3]> =
                 self.speakers.iter().filter(|speaker| speaker.service == service).map(row).collect();
-            let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default();
-            let (names, heard) = (width(0), width(1));
-            for [name, on, says] in &rows {
-                writeln!(f, "{}", format!("  {name:<names$}  {on:<heard$}  {says}").trim_end())?;
-            }
+            f.write_str(&table("  ", rows))?;
             for fact in self.facts.iter().filter(|fact| fact.service == service) {
                 writeln!(f, "  {}", about(self, fact))?;
             }
@@ -30,25 +27,26 @@ impl fmt::Display for Graph {
 }
 
 fn row(speaker: &Speaker) -> [String; 3] {
-    let on = speaker.on.as_deref().map_or("by itself".to_owned(), |fact| format!("on {}", spoken(fact)));
+    let on = speaker.on.as_deref().map_or("request or timer".to_owned(), |fact| format!("on {}", spoken(fact)));
     let said: Vec<String> = speaker.emits.iter().map(|fact| spoken(fact)).collect();
-    let says = if said.is_empty() { "says nothing".to_owned() } else { format!("says {}", said.join(" or ")) };
+    let says =
+        if said.is_empty() { "publishes nothing".to_owned() } else { format!("publishes {}", said.join(" or ")) };
     let bound = speaker.at_most_per_key.map(|times| format!(", at most {times} for a key")).unwrap_or_default();
     [speaker.name.clone(), on, says + &bound]
 }
 
-/// Its parts, what undoes it, who hears it.
+/// Its parts, what undoes it, who subscribes to it.
 fn about(graph: &Graph, fact: &FactNode) -> String {
     let mut parts: Vec<String> = fact.outcome.iter().map(|part| word(*part).to_owned()).collect();
     parts.extend(fact.undone_by.iter().map(|undo| format!("undone by {}", spoken(undo))));
     if let [_, _, ..] = fact.majors[..] {
         let majors: Vec<String> = fact.majors.iter().map(|major| format!("v{major}")).collect();
-        parts.push(format!("said as {}", majors.join("+")));
+        parts.push(format!("published as {}", majors.join("+")));
     }
     let hearers: Vec<String> =
         graph.hearing(&fact.fact).map(|hearer| format!("{}/{}", hearer.service, hearer.name)).collect();
     let heard = if hearers.is_empty() { "nobody".to_owned() } else { hearers.join(", ") };
-    format!("{} ({}), heard by {heard}", spoken(&fact.fact), parts.join(", "))
+    format!("{} ({}), consumed by {heard}", spoken(&fact.fact), parts.join(", "))
 }
 
 /// The part in a word, as in the catalogue.
@@ -73,7 +71,12 @@ pub(super) fn cycles(f: &mut fmt::Formatter<'_>, cycles: &[Cycle]) -> fmt::Resul
             .map(|bound| {
                 let said: Vec<String> = bound.facts.iter().map(|fact| spoken(fact)).collect();
                 let times = bound.at_most_per_key;
-                format!("{} of {}/{}, said at most {times} for a key", said.join(", "), bound.service, bound.subscriber)
+                format!(
+                    "{} of {}/{}, published at most {times} for a key",
+                    said.join(", "),
+                    bound.service,
+                    bound.subscriber
+                )
             })
             .collect();
         let ended = if cycle.ends { format!("ended by {}", ends.join("; ")) } else { "nothing ends it".to_owned() };

@@ -34,12 +34,12 @@ fn flow(cause: u128) -> Vec<StoredFact> {
 #[test]
 fn twins_are_one_line_whichever_of_them_was_handled() {
     let expected = "\
-order 0198c2f0-0000-7000-8000-000000000001: finished with OrderCancelled after 412 ms, 5 facts
+order 0198c2f0-0000-7000-8000-000000000001: finished with OrderCancelled after 412 ms, 5 events
 
     +0 ms  orders     OrderCreated            2 x mug, 39.98 EUR        place-order
    +41 ms  payments     PaymentProcessed      39.98 EUR                 charge-customer, because of OrderCreated
   +187 ms  inventory      InventoryFailed     out_of_stock, 0 of 2 mug  reserve-stock, because of PaymentProcessed, \
-told as v1+v2
+published as v1+v2
   +302 ms  payments         RefundIssued      39.98 EUR, out_of_stock   refund-failed-order, because of InventoryFailed
   +412 ms  orders             OrderCancelled  out_of_stock              cancel-refunded-order, because of RefundIssued
 ";
@@ -88,5 +88,5 @@ fn a_missing_twin_is_a_hole() {
     facts.remove(3);
     let later = Said { id: 9, event_type: "inventory.inventory_released.v1", key_sequence: 3, ..failed() };
     facts.push(later.stored(24, 500));
-    assert_eq!(told(facts, 5_000).anomalies, ["fact number 2 of inventory is not in the stream"]);
+    assert_eq!(told(facts, 5_000).anomalies, ["event number 2 of inventory is not in the stream"]);
 }

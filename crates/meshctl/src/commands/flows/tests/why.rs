@@ -187,7 +187,7 @@ fn what_is_settled_and_forgotten_is_unknown_and_so_is_what_nobody_says() {
 fn nothing_is_concluded_from_the_silence_of_a_service_that_was_not_asked() {
     let unasked = Some("the database is away (500)".to_owned());
     let expected = Cause::Unknown {
-        missing: "the service could not be asked how its deliveries get on: the database is away (500)".to_owned(),
+        missing: "the service could not be asked about its deliveries: the database is away (500)".to_owned(),
     };
     let handled = delivered(2, "reserve-stock", "handled", None);
     for deliveries in [Vec::new(), vec![noted()], vec![noted(), handled]] {
@@ -242,15 +242,15 @@ fn flows_are_grouped_by_who_and_what_whatever_numbers_an_error_has() {
     assert_eq!((&groups["flows"], counts), (&json!(3), vec![json!(2), json!(1)]));
     assert_eq!(groups["groups"][0]["cause"], "dead_letter");
     let expected = "\
-3 flows that began since 2026-01-31T08:30:40.000Z do not go on
+3 flows that began since 2026-01-31T08:30:40.000Z are held up
 
 2 x InventoryReserved or InventoryFailed or OrderCancelled of inventory, the oldest since 40.0 s
-  dead letter: reserve-stock keeps 00000000-0000-0000-0000-000000000065 (rejected): row 17 is locked
+  dead letter: reserve-stock failed on 00000000-0000-0000-0000-000000000065 (rejected): row 17 is locked
   00000000-0000-0000-0000-000000000065
   00000000-0000-0000-0000-000000000066
 
 1 x InventoryReserved or InventoryFailed or OrderCancelled of inventory, the oldest since 40.0 s
-  dead letter: reserve-stock keeps 00000000-0000-0000-0000-000000000067 (rejected): out of paper
+  dead letter: reserve-stock failed on 00000000-0000-0000-0000-000000000067 (rejected): out of paper
   00000000-0000-0000-0000-000000000067
 ";
     assert_eq!(report.to_string(), expected);
@@ -283,9 +283,9 @@ fn nothing_is_said_of_flows_that_were_not_looked_at() {
         let nothing = Scanned { flows: Vec::new(), as_of: 14, begun_earlier };
         verb.report(nothing, &[], &BTreeMap::new(), at(0)).to_string()
     };
-    assert_eq!(told(0), "every flow that began since 2026-01-31T08:30:00.000Z goes on\n");
+    assert_eq!(told(0), "every flow that began since 2026-01-31T08:30:00.000Z is on time\n");
     let expected = "\
-every flow that began since 2026-01-31T08:30:00.000Z goes on
+every flow that began since 2026-01-31T08:30:00.000Z is on time
 3 that began earlier were not looked at: name an earlier --since
 ";
     assert_eq!(told(3), expected);

@@ -19,7 +19,7 @@ pub(super) fn check(catalogue: &Catalogue, graph: &Graph) -> Vec<Finding> {
             findings.push(Finding::error("service-twice", service, "two files describe it"));
         }
         for fact in entry.facts.iter().filter(|fact| fact.event_type.domain != *service) {
-            let detail = format!("{service} declares it, and only {} may say it", fact.event_type.domain);
+            let detail = format!("{service} declares it, and only {} may publish it", fact.event_type.domain);
             findings.push(Finding::error("foreign-fact", fact.event_type.fact(), detail));
         }
         for reaction in &entry.reactions {
@@ -39,16 +39,16 @@ pub(super) fn check(catalogue: &Catalogue, graph: &Graph) -> Vec<Finding> {
     }
     if !graph.facts.iter().any(|fact| fact.is(OutcomeKind::Entry)) {
         // Without one, every question about paths would be answered by "there is none".
-        findings.push(Finding::error("no-entry", "catalogue", "no fact begins a flow"));
+        findings.push(Finding::error("no-entry", "catalogue", "no event begins a flow"));
     }
     findings
 }
 
-/// A reaction hears one major that exists.
+/// A subscriber reads one major that exists.
 fn majors(graph: &Graph, name: &str, reaction: &Reaction) -> Vec<Finding> {
     let mut findings = Vec::new();
     let Some(fact) = graph.fact(&reaction.on) else {
-        let detail = format!("it hears {}, which nobody declares", reaction.on);
+        let detail = format!("it subscribes to {}, which nobody declares", reaction.on);
         return vec![Finding::error("unknown-fact", name, detail)];
     };
     for major in reaction.majors.iter().filter(|major| !fact.majors.contains(major)) {
@@ -71,13 +71,13 @@ fn lifts(fact: &FactNode, name: &str, reaction: &Reaction) -> Vec<Finding> {
     let [read] = reaction.majors[..] else { return Vec::new() };
     let mut findings = Vec::new();
     for major in reaction.lifts.iter().filter(|major| **major >= read) {
-        let detail = format!("it lifts version {major} of {}, and reads version {read}", reaction.on);
+        let detail = format!("it upcasts version {major} of {}, and reads version {read}", reaction.on);
         findings.push(Finding::error("lifts-newer", name, detail));
     }
     for major in fact.majors.iter().filter(|major| **major < read && !reaction.lifts.contains(major)) {
         let detail = format!(
-            "it reads version {read} of {} and does not lift version {major}: what a build says that knows no newer one, and \
-             what is stored of such builds, passes it by",
+            "it reads version {read} of {} and does not upcast version {major}: the events of builds that know no newer one, \
+             stored or new, do not reach it",
             reaction.on
         );
         findings.push(Finding::error("unlifted-major", name, detail));
@@ -88,9 +88,9 @@ fn lifts(fact: &FactNode, name: &str, reaction: &Reaction) -> Vec<Finding> {
 fn emitted(graph: &Graph, service: &str, speaker: &str, fact: &str) -> Option<Finding> {
     let name = format!("{service}/{speaker}");
     match graph.fact(fact) {
-        None => Some(Finding::error("unknown-fact", name, format!("it says {fact}, which nobody declares"))),
+        None => Some(Finding::error("unknown-fact", name, format!("it publishes {fact}, which nobody declares"))),
         Some(declared) if declared.service != service => {
-            let detail = format!("it says {fact}, which is {}'s to say", declared.service);
+            let detail = format!("it publishes {fact}, which belongs to {}", declared.service);
             Some(Finding::error("foreign-fact", name, detail))
         }
         Some(_) => None,

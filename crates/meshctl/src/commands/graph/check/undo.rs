@@ -16,7 +16,7 @@ pub(super) fn check(graph: &Graph) -> Vec<Finding> {
             findings.push(Finding::error(
                 "undo-missing",
                 &effect.fact,
-                "it is an effect and names no fact that undoes it",
+                "it is an effect and names no event that undoes it",
             ));
             continue;
         };
