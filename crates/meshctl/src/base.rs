@@ -5,3 +5,4 @@ pub mod confirm;
 pub(crate) mod json;
 pub mod outcome;
 pub mod output;
+pub(crate) mod signals;

@@ -56,6 +56,8 @@ enum Verb {
     /// List flows, show their timelines, and explain why they are stuck
     #[command(subcommand)]
     Flows(flows::Verb),
+    /// Serve the web page that shows every flow and why it is stuck, with a JSON API and metrics
+    Observer(observer::Config),
     /// Save flows of a running mesh to a file
     Capture(Capture),
     /// Replay captured flows in a private sandbox, and show the first difference
@@ -111,6 +113,7 @@ impl Cli {
             Verb::Dead(verb) => dead::run(verb, &selection.resolve()?, format).await,
             Verb::Reconcile(reconcile) => reconcile.run(&selection.resolve()?, format).await,
             Verb::Flows(verb) => verb.run_in(&selection.resolve()?, selection.project()?.as_ref(), format).await,
+            Verb::Observer(config) => crate::commands::observer::run(&config, &selection, format).await,
             Verb::Capture(capture) => capture.run(&selection, format).await,
             Verb::Replay(replay) => replay.run(&selection, format).await,
             Verb::Graph(draw) => draw.run_for(&selection, format).await,

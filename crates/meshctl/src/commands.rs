@@ -9,6 +9,7 @@ pub mod doctor;
 pub mod flows;
 pub mod graph;
 pub mod nats;
+pub(crate) mod observer;
 pub mod outbox;
 pub mod reconcile;
 pub mod replay;

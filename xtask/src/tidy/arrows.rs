@@ -16,12 +16,12 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("crates/replay", &["envelope"]),
     ("crates/terminal", &[]),
     ("crates/flows", &["contracts", "envelope", "terminal"]),
+    ("crates/observer", &["contracts", "envelope", "flows"]),
     ("crates/mesh", &["contracts", "envelope", "nats-rules", "replay", "testkit"]),
     ("services/orders", &["envelope", "events", "mesh", "testkit"]),
     ("services/payments", &["envelope", "events", "mesh", "testkit"]),
     ("services/inventory", &["envelope", "events", "mesh", "testkit"]),
     ("services/notifications", &["envelope", "events", "mesh", "testkit"]),
-    ("services/observer", &["envelope", "events", "mesh", "testkit"]),
     // What a team in another repository would have.
     ("examples/loyalty", &["envelope", "events", "mesh", "testkit"]),
     // The charts only to run its tests against the server that they configure; the shop only with its feature.
@@ -35,6 +35,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "flows",
             "mesh",
             "nats-rules",
+            "observer",
             "replay",
             "terminal",
             "testkit",

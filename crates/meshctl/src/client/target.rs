@@ -33,6 +33,23 @@ pub struct DevRecord {
     pub services: BTreeMap<String, Vec<ServiceRecord>>,
 }
 
+/// All of `dev.json`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct RunRecord {
+    #[serde(flatten)]
+    pub(crate) mesh: DevRecord,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) observer: Option<ObserverRecord>,
+}
+
+/// The observer of a `dev` run.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ObserverRecord {
+    pub(crate) http_url: String,
+    pub(crate) database_url: String,
+    pub(crate) nats_creds: PathBuf,
+}
+
 /// The broker of a `dev` run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NatsRecord {

@@ -4,6 +4,7 @@ mod detach;
 mod family;
 mod home;
 pub mod mesh;
+mod observer;
 pub(crate) mod ports;
 pub(crate) mod replica;
 pub mod servers;
@@ -14,14 +15,17 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use futures_util::FutureExt;
-use tokio::signal::unix::{SignalKind, signal};
+use futures_util::future::OptionFuture;
 
 use crate::base::outcome::Outcome;
 use crate::base::output::{Format, say};
+pub(crate) use crate::base::signals::Signals;
 use crate::client::state_dir::StateDir;
+use crate::client::target::RunRecord;
 use crate::commands::streams::Folders;
 use crate::project::Project;
 use mesh::{DevMesh, Options};
+use observer::DevObserver;
 use table::Table;
 
 /// The services of the shop.
@@ -48,7 +52,7 @@ pub struct Dev {
     /// Stop automatically after this many seconds
     #[arg(long, value_name = "N")]
     seconds: Option<u64>,
-    /// Leave this service out; may be repeated
+    /// Leave out this service, or `observer`; may be repeated
     #[arg(long, value_name = "NAME")]
     without: Vec<String>,
 
@@ -82,8 +86,13 @@ impl Dev {
         Self { project_dir: directory.map(Path::to_owned), ..self }
     }
 
-    fn project(&self) -> anyhow::Result<Project> {
-        Project::find_or_shop(self.project_dir.as_deref())?.without(&self.without)
+    /// The project less the services that are left out, and whether the observer runs.
+    fn project(&self) -> anyhow::Result<(Project, bool)> {
+        let project = Project::find_or_shop(self.project_dir.as_deref())?;
+        // In a project with a service of that name, the flag means the service.
+        let is_observer = |name: &String| name == observer::NAME && project.service(name).is_err();
+        let (observer, services): (Vec<_>, Vec<_>) = self.without.iter().cloned().partition(is_observer);
+        Ok((project.without(&services)?, observer.is_empty()))
     }
 
     /// Runs a mesh until it is signalled to stop.
@@ -107,7 +116,7 @@ impl Dev {
             // Fails only for the leader of a process group, which is independent enough.
             let _ = rustix::process::setsid();
         }
-        let project = self.project()?;
+        let (project, with_observer) = self.project()?;
         let mut told = Signals::new()?;
         let lock = state.lock().await?;
         if data.is_none() {
@@ -119,9 +128,12 @@ impl Dev {
             mesh = DevMesh::start_project(&project, &options) => mesh?,
             () = told.end() => return Ok(Outcome::Yes),
         };
-        lock.publish(&mesh.record())?;
+        let mut observer = if with_observer { Some(DevObserver::start(&mesh).await?) } else { None };
+        let observer_record = observer.as_ref().map(|observer| observer.record.clone());
+        let record = || RunRecord { mesh: mesh.record(), observer: observer_record.clone() };
+        lock.publish_run(&record())?;
         if !self.daemon {
-            format.print(&Table::new(mesh.record(), mesh.logs(), &project))?;
+            format.print(&Table::new(record(), mesh.logs(), &project))?;
         }
         let end = match self.seconds {
             Some(seconds) => tokio::time::sleep(Duration::from_secs(seconds)).left_future(),
@@ -130,9 +142,11 @@ impl Dev {
         let ended = tokio::select! {
             () = told.end() => Ok(()),
             () = end => Ok(()),
-            kept = mesh.keep_alive(|| lock.publish(&mesh.record())) => kept,
+            kept = mesh.keep_alive(|| lock.publish_run(&record())) => kept,
+            Some(error) = OptionFuture::from(observer.as_mut().map(|observer| observer.server.failed())) => Err(error),
         };
         say("stopping");
+        drop(observer);
         tokio::select! {
             stopped = mesh.stop() => stopped.and(ended).map(|()| Outcome::Yes),
             // Dropped there, and so killed.
@@ -148,33 +162,6 @@ impl Dev {
             declaration: self.folders.clone(),
             build: !self.no_build,
             demo_data: !self.empty,
-        }
-    }
-}
-
-/// What tells a run to end.
-#[derive(Debug)]
-pub(crate) struct Signals {
-    interrupt: tokio::signal::unix::Signal,
-    terminate: tokio::signal::unix::Signal,
-    hang_up: tokio::signal::unix::Signal,
-}
-
-impl Signals {
-    pub(crate) fn new() -> std::io::Result<Self> {
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-            hang_up: signal(SignalKind::hangup())?,
-        })
-    }
-
-    /// Waits for Ctrl-C, SIGTERM, or the end of the terminal.
-    pub(crate) async fn end(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-            _ = self.hang_up.recv() => {}
         }
     }
 }

@@ -42,6 +42,9 @@ pub struct Permissions {
     /// Grant the same permissions in this JetStream domain, for users of a leaf node
     #[arg(long, value_name = "NAME", value_parser = nats_rules::Api::of_domain)]
     domain: Option<nats_rules::Api>,
+    /// Add the user of `meshctl observer` [default: only if users.json has it]
+    #[arg(long)]
+    observer: bool,
     #[command(flatten)]
     folder: Folder,
 }
@@ -89,10 +92,14 @@ impl Permissions {
         let file =
             sources.project().filter(|_| self.folder.dir.is_none()).map(|project| project.nats.join("users.json"));
         let file = file.filter(|file| file.is_file()).map(|file| read_json::<Users>(&file)).transpose()?;
+        let observer = permissions::observer(declaration.stream_name());
         let declared = file.map_or(declaration.users, |file| file.users);
         // The operator comes with the mesh, once, and not with each team that adds to it.
         let has_operator = self.catalogue.is_empty() && declared.iter().any(|user| user.name == permissions::OPERATOR);
         users.users.retain(|user| has_operator || user.name != permissions::OPERATOR);
+        if self.observer || has_operator && declared.iter().any(|user| user.name == observer.name) {
+            users.users.push(observer);
+        }
         permissions::extend_to_domain(&mut users, &self.domain.unwrap_or_default());
         let committed = match self.check {
             Some(Some(file)) => read_json::<Users>(&file)?.users,

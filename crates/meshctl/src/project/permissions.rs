@@ -16,6 +16,9 @@ use crate::project::nats::{Permissions, Rule, User, Users};
 /// The NATS user of `meshctl`.
 pub const OPERATOR: &str = "operator";
 
+/// The user of `meshctl observer`. No service can have this name.
+pub const OBSERVER: &str = "mesh-observer";
+
 /// The users of a mesh of these services on the stream `stream`. A bucket belongs to the service that ends its name,
 /// `inbox_<service>` for instance.
 pub fn users(services: &[ServiceEntry], stream: &str, buckets: &[String]) -> Users {
@@ -49,7 +52,32 @@ pub fn filters(entry: &ServiceEntry) -> Vec<String> {
 
 /// The prefix of a user's reply subjects. With the shared default, any user could read its replies and pulled events.
 pub fn inbox_prefix(user: &str) -> String {
-    format!("_INBOX_{user}")
+    // Every service may reply below `_INBOX.`, so adding the observer changes no other user.
+    if user == OBSERVER { format!("_INBOX.{user}") } else { format!("_INBOX_{user}") }
+}
+
+/// The observer's user. It reads the stream, the declarations and the heartbeats, and calls the control endpoints that the
+/// page needs. It may not publish an event, acknowledge, or change a stream. A mesh without an observer does not need it.
+pub fn observer(stream: &str) -> User {
+    let reads = [stream, "DECLARATIONS"].into_iter();
+    let reads = reads.flat_map(|stream| [format!("STREAM.INFO.{stream}"), format!("STREAM.MSG.GET.{stream}")]);
+    // Without a name in the subject it creates ephemeral consumers only. The server names those, hence the wildcards.
+    let consumers = [("CREATE", ""), ("LIST", ""), ("INFO", ".*"), ("MSG.NEXT", ".*")];
+    let consumers = consumers.map(|(verb, name)| format!("CONSUMER.{verb}.{stream}{name}"));
+    let endpoints = [
+        "explain",
+        "capture",
+        "dead.list",
+        "dead.show",
+        "dead.preview",
+        "dead.redrive",
+        "dead.discard",
+        "operation.show",
+    ];
+    let mut publish: Vec<String> = reads.chain(consumers).map(|request| format!("$JS.API.{request}")).collect();
+    publish.extend(endpoints.map(|endpoint| format!("mesh.ctl.*.{endpoint}")));
+    publish.extend(["$SRV.INFO", "$SRV.INFO.*"].map(str::to_owned));
+    user(OBSERVER, publish, vec![format!("{}.>", inbox_prefix(OBSERVER)), "mesh.ops.*".to_owned()])
 }
 
 fn service<'a>(entry: &ServiceEntry, stream: &str, buckets: impl Iterator<Item = &'a String>) -> User {

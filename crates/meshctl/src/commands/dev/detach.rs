@@ -14,7 +14,7 @@ use super::{Dev, Signals, family};
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::{Format, say};
 use crate::client::state_dir::StateDir;
-use crate::client::target::DevRecord;
+use crate::client::target::RunRecord;
 
 /// A first start installs servers and builds services.
 const READY_WITHIN: Duration = Duration::from_secs(20 * 60);
@@ -26,7 +26,7 @@ const LOOK: Duration = Duration::from_millis(50);
 /// Starts a run that outlives this process, and returns when it is ready.
 pub(super) async fn start(dev: &Dev, state: &StateDir, kept: bool, format: Format) -> anyhow::Result<Outcome> {
     // Read here too, so that a mistake in it ends this process with its own exit code.
-    let project = dev.project()?;
+    let (project, _) = dev.project()?;
     if state.is_held()? {
         // Told by the run itself otherwise, but into its log.
         state.lock().await?;
@@ -57,13 +57,13 @@ pub(super) async fn start(dev: &Dev, state: &StateDir, kept: bool, format: Forma
 }
 
 /// The record of the run, or nothing when it has ended instead.
-async fn ready(child: &mut Child, state: &StateDir) -> anyhow::Result<Option<DevRecord>> {
+async fn ready(child: &mut Child, state: &StateDir) -> anyhow::Result<Option<RunRecord>> {
     let deadline = tokio::time::Instant::now() + READY_WITHIN;
     while tokio::time::Instant::now() < deadline {
         if child.try_wait()?.is_some() {
             return Ok(None);
         }
-        let record = state.running()?.filter(|record| child.id() == Some(record.pid));
+        let record = state.run()?.filter(|record| child.id() == Some(record.mesh.pid));
         if record.is_some() {
             return Ok(record);
         }

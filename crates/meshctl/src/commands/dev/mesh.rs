@@ -18,7 +18,7 @@ use crate::client::target::{DevRecord, NatsRecord, Target};
 use crate::commands::streams::{self, Folders};
 use crate::declarations::{Submission, store};
 use crate::project::Project;
-use crate::project::permissions::OPERATOR;
+use crate::project::permissions::{self, OBSERVER, OPERATOR};
 use crate::project::programs::{self, Launch};
 
 /// How to run a mesh.
@@ -78,8 +78,12 @@ impl DevMesh {
         let home = Home::open(options.data.as_deref(), &options.logs)?;
         say("starting nats-server and PostgreSQL");
         let (nats_options, postgres_options) = home.server_options()?;
+        let mut users = submission.declaration.users.clone();
+        if users.iter().all(|user| user.name != OBSERVER) {
+            users.push(permissions::observer(submission.declaration.stream_name()));
+        }
         let (nats, postgres) = tokio::try_join!(
-            Nats::start(nats_options.users(nats_users(&submission.declaration.users)).tokens()),
+            Nats::start(nats_options.users(nats_users(&users)).tokens()),
             Postgres::start(postgres_options),
         )?;
         let operator_creds = nats.creds_file(OPERATOR)?.to_owned();
@@ -142,6 +146,12 @@ impl DevMesh {
             plan.migrate().await?;
         }
         Ok(plan)
+    }
+
+    /// Creates the observer's database. Returns its URL and the observer's NATS credentials.
+    pub(super) async fn prepare_observer(&self) -> anyhow::Result<(String, PathBuf)> {
+        self.postgres.create_role_database(OBSERVER, OBSERVER).await?;
+        Ok((self.postgres.url_for(OBSERVER, OBSERVER), self.nats.creds_file(OBSERVER)?.to_owned()))
     }
 
     /// The contents of `dev.json`.

@@ -51,13 +51,13 @@ mod tests {
     #[test]
     fn a_taken_port_gives_way_to_a_free_one() {
         // Whoever holds that port here: it, another run, or this.
-        let first = Port::take(Some(8080)).unwrap();
-        let second = Port::take(Some(8080)).unwrap();
+        let first = Port::take(Some(8079)).unwrap();
+        let second = Port::take(Some(8079)).unwrap();
         assert_ne!(first.number, second.number);
         assert!(OTHERS.contains(&second.number));
         let _listening = TcpListener::bind(first.address());
         drop(first);
-        assert_ne!(Port::take(Some(8080)).unwrap().number, 8080);
+        assert_ne!(Port::take(Some(8079)).unwrap().number, 8079);
     }
 
     #[test]

@@ -5,14 +5,14 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::client::target::DevRecord;
+use crate::client::target::RunRecord;
 use crate::project::Project;
 
 /// The record of a run, and for people its addresses and what to do next.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(crate) struct Table {
-    record: DevRecord,
+    record: RunRecord,
     #[serde(skip)]
     logs: PathBuf,
     #[serde(skip)]
@@ -20,7 +20,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    pub(super) fn new(record: DevRecord, logs: PathBuf, project: &Project) -> Self {
+    pub(super) fn new(record: RunRecord, logs: PathBuf, project: &Project) -> Self {
         let next = if project.demo.is_shop() {
             "place an order:    meshctl order --wait\nsee its timeline:  meshctl flows show ORDER_ID"
         } else {
@@ -33,11 +33,13 @@ impl Table {
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let services =
-            self.record.services.iter().flat_map(|(name, replicas)| {
+            self.record.mesh.services.iter().flat_map(|(name, replicas)| {
                 replicas.iter().map(move |replica| (name.as_str(), replica.http_url.clone()))
             });
-        let servers = [("NATS", self.record.nats.url.clone()), ("NATS monitor", self.record.nats.monitor_url.clone())];
-        for (name, url) in services.chain(servers) {
+        let servers =
+            [("NATS", self.record.mesh.nats.url.clone()), ("NATS monitor", self.record.mesh.nats.monitor_url.clone())];
+        let observer = self.record.observer.iter().map(|observer| ("observer", observer.http_url.clone()));
+        for (name, url) in observer.chain(services).chain(servers) {
             writeln!(f, "{name:<13} {url}")?;
         }
         writeln!(f, "{:<13} {}", "logs", self.logs.display())?;

@@ -1,0 +1,125 @@
+//! `observer`: runs the web page, on the connection and with the code that the other commands use.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_nats::jetstream;
+use async_trait::async_trait;
+use contracts::catalogue::ServiceEntry;
+use flows::{Evidence, Heartbeat, Timeline};
+use observer::{Access, Config, ControlError, MeshClient, Server};
+use serde_json::Value;
+use tracing_subscriber::EnvFilter;
+
+use super::capture::{self, Wanted};
+use super::flows::evidence;
+use super::graph::check;
+use crate::base::outcome::{Failure, Outcome};
+use crate::base::output::{Format, say};
+use crate::base::signals::Signals;
+use crate::client::broker::{Broker, RequestError};
+use crate::client::control;
+use crate::client::selection::Selection;
+use crate::client::target::Target;
+use crate::declarations::{self, Declarations};
+use crate::project::Project;
+use crate::project::permissions::OBSERVER;
+
+/// Which logs are written.
+pub(crate) const LOG_FILTER: &str = "warn,observer=info";
+
+#[derive(Debug)]
+struct Client {
+    broker: Broker,
+    /// Stands in where the mesh has no declarations installed, as for `flows`.
+    project: Option<Project>,
+}
+
+/// Serves until it is told to end.
+pub(crate) async fn run(config: &Config, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+    // Before anything is connected to or bound.
+    let access = access(config)?;
+    let mut signals = Signals::new()?;
+    let log = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(LOG_FILTER)).with_ansi(false);
+    let log = log.with_writer(std::io::stderr);
+    // A program that embeds this command may have a subscriber of its own.
+    let _ = if format == Format::Json { log.json().try_init() } else { log.try_init() };
+    let mut server = start(config, access, &selection.resolve()?, selection.project()?).await?;
+    say(format_args!("the observer is at http://{}", server.address()));
+    let ended = tokio::select! {
+        () = signals.end() => Ok(Outcome::Yes),
+        error = server.failed() => Err(error),
+    };
+    server.stop().await;
+    ended
+}
+
+pub(crate) fn access(config: &Config) -> anyhow::Result<Access> {
+    Access::new(config).map_err(|why| Failure::usage(format!("the observer does not start: {why}")))
+}
+
+pub(crate) async fn start(
+    config: &Config,
+    access: Access,
+    target: &Target,
+    project: Option<Project>,
+) -> anyhow::Result<Server> {
+    // The observer logs a lost connection itself.
+    let broker = Broker::connect_with(target, OBSERVER, || ()).await?;
+    Server::start(config, access, Arc::new(Client { broker, project })).await
+}
+
+#[async_trait]
+impl MeshClient for Client {
+    fn nats(&self) -> &async_nats::Client {
+        &self.broker.client
+    }
+
+    fn jetstream(&self) -> &jetstream::Context {
+        &self.broker.jetstream
+    }
+
+    async fn declarations(&self) -> anyhow::Result<observer::Declarations> {
+        let Declarations { catalogue, personal_fields } =
+            declarations::of_mesh(&self.broker, self.project.as_ref()).await?;
+        let finding = |finding: check::Finding| observer::view::Finding {
+            rule: finding.rule.to_owned(),
+            severity: if finding.is_error() { "error" } else { "warning" }.to_owned(),
+            subject: finding.subject,
+            detail: finding.detail,
+        };
+        let findings = check::all(&catalogue).into_iter().map(finding).collect();
+        Ok(observer::Declarations { services: catalogue.services, flows: catalogue.flows, personal_fields, findings })
+    }
+
+    async fn evidence(
+        &self,
+        timelines: &[Timeline],
+        services: &[ServiceEntry],
+        heartbeats: &BTreeMap<String, Vec<Heartbeat>>,
+        timeout: Duration,
+    ) -> BTreeMap<String, Evidence> {
+        evidence::gather_with(&self.broker, timelines, services, heartbeats, timeout).await
+    }
+
+    async fn control(&self, service: &str, endpoint: &str, request: &Value) -> Result<Value, ControlError> {
+        control::ask_for(&self.broker, service, endpoint, request).await.map_err(|error| match error {
+            RequestError::Api { code, description } => ControlError::Refused { code, description },
+            other => ControlError::NoAnswer(other.to_string()),
+        })
+    }
+
+    async fn capture(&self, flow: &str, personal_fields: &BTreeSet<String>) -> anyhow::Result<Vec<u8>> {
+        let (broker, personal) = (self.broker.clone(), Some(personal_fields.iter().cloned().collect()));
+        let wanted = Wanted::Named { flows: vec![flow.to_owned()], dead: Vec::new(), all: false };
+        // A capture writes and syncs files, which would block a thread that serves requests.
+        let work = tokio::task::spawn_blocking(move || {
+            let folder = tempfile::tempdir()?;
+            let file = folder.path().join("capture.jsonl");
+            tokio::runtime::Handle::current().block_on(capture::capture(&broker, &wanted, personal, &file))?;
+            Ok(std::fs::read(file)?)
+        });
+        work.await?
+    }
+}

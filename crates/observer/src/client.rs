@@ -1,0 +1,71 @@
+//! What the observer needs from a mesh.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use async_nats::jetstream;
+use async_trait::async_trait;
+use contracts::catalogue::ServiceEntry;
+use contracts::flow::Flow;
+use flows::{Evidence, Heartbeat, Timeline};
+use serde_json::Value;
+
+use crate::view::Finding;
+
+/// A connection to a mesh. `meshctl` implements it with the code of its own commands.
+#[async_trait]
+pub trait MeshClient: std::fmt::Debug + Send + Sync {
+    /// The NATS connection.
+    fn nats(&self) -> &async_nats::Client;
+
+    /// JetStream on that connection.
+    fn jetstream(&self) -> &jetstream::Context;
+
+    /// Reads the declarations that are installed in the mesh.
+    async fn declarations(&self) -> anyhow::Result<Declarations>;
+
+    /// Asks the services that owe these flows a step about their deliveries. One that takes longer than `timeout` has
+    /// not answered.
+    async fn evidence(
+        &self,
+        timelines: &[Timeline],
+        services: &[ServiceEntry],
+        heartbeats: &BTreeMap<String, Vec<Heartbeat>>,
+        timeout: Duration,
+    ) -> BTreeMap<String, Evidence>;
+
+    /// Calls a control endpoint of a service.
+    async fn control(&self, service: &str, endpoint: &str, request: &Value) -> Result<Value, ControlError>;
+
+    /// Returns the capture file of the flow with this key or id, with pseudonyms for the personal fields.
+    async fn capture(&self, flow: &str, personal_fields: &BTreeSet<String>) -> anyhow::Result<Vec<u8>>;
+}
+
+/// The declarations of all owners of a mesh.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Declarations {
+    /// The catalogue.
+    pub services: Vec<ServiceEntry>,
+    /// The kinds of flows.
+    pub flows: Vec<Flow>,
+    /// The names of the fields that hold personal data.
+    pub personal_fields: BTreeSet<String>,
+    /// The defects of the graph.
+    pub findings: Vec<Finding>,
+}
+
+/// Why a control request failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ControlError {
+    /// The service answered with an error.
+    #[error("{description}")]
+    Refused {
+        /// The HTTP status that fits it.
+        code: u64,
+        /// The service's message.
+        description: String,
+    },
+    /// No usable answer came.
+    #[error("{0}")]
+    NoAnswer(String),
+}

@@ -1,0 +1,87 @@
+//! The last heartbeat of each running process.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use envelope::Timestamp;
+use flows::Heartbeat;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+/// Heartbeats come each second. A process that misses three is gone.
+const GONE_AFTER: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Default)]
+pub(crate) struct Heartbeats(Mutex<BTreeMap<Uuid, Beat>>);
+
+#[derive(Debug, Clone)]
+pub(crate) struct Beat {
+    /// The part that causes are derived from.
+    pub(crate) heartbeat: Heartbeat,
+    pub(crate) details: Details,
+    pub(crate) received: Instant,
+}
+
+/// The part that is only shown. A service in another language may leave out any of it.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Details {
+    pub(crate) build: String,
+    pub(crate) started_at: Option<Timestamp>,
+    pub(crate) outbox: Option<Outbox>,
+    pub(crate) database: Option<Reach>,
+    pub(crate) nats: Option<Reach>,
+    pub(crate) clock_offset_ms: Option<i64>,
+    pub(crate) in_flight: u64,
+    pub(crate) handlers: Vec<Failures>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Outbox {
+    pub(crate) unsent: u64,
+    pub(crate) oldest_seconds: f64,
+    pub(crate) failed: u64,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Reach {
+    pub(crate) ok: bool,
+    pub(crate) detail: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Failures {
+    pub(crate) subscriber: String,
+    pub(crate) retrying_count: u64,
+    pub(crate) parked: u64,
+    pub(crate) dead: u64,
+}
+
+impl Heartbeats {
+    /// Takes a message of `mesh.ops.<service>`, where operational events come too.
+    pub(crate) fn record(&self, subject: &str, payload: &[u8]) {
+        let Ok(message) = serde_json::from_slice::<Value>(payload) else { return };
+        let Ok(heartbeat) = Heartbeat::deserialize(&message) else { return };
+        // Permissions vouch for the subject, and not for the body.
+        if message["kind"] == "heartbeat" && subject.strip_prefix("mesh.ops.") == Some(&heartbeat.service) {
+            let details = Details::deserialize(&message).unwrap_or_default();
+            let mut beats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            beats.retain(|_, beat| beat.received.elapsed() < GONE_AFTER);
+            beats.insert(heartbeat.instance, Beat { heartbeat, details, received: Instant::now() });
+        }
+    }
+
+    pub(crate) fn by_service(&self) -> BTreeMap<String, Vec<Beat>> {
+        let beats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut services: BTreeMap<String, Vec<Beat>> = BTreeMap::new();
+        for beat in beats.values().filter(|beat| beat.received.elapsed() < GONE_AFTER) {
+            services.entry(beat.heartbeat.service.clone()).or_default().push(beat.clone());
+        }
+        services
+    }
+}

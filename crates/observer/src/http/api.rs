@@ -1,0 +1,199 @@
+//! The JSON API under `/api/v1`, and its OpenAPI document.
+
+use axum::body::Bytes;
+use axum::extract::{Path, RawQuery, State};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::http::{HeaderMap, Uri};
+use axum::response::IntoResponse;
+use axum::routing::{get, post};
+use axum::{Extension, Json, Router};
+use serde::de::DeserializeOwned;
+use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
+use utoipa::openapi::{Content, Ref, ResponseBuilder};
+use utoipa::{Modify, OpenApi};
+
+use super::live;
+use crate::access::Caller;
+use crate::error::Error;
+use crate::query::{DeadFilter, FlowFilter, parameter, parse};
+use crate::state::Observer;
+use crate::view::{
+    Action, ActionRequest, DeadLetterDetail, DeadLetters, FlowDetail, FlowPage, Graph, Lookup, Operation, Preview,
+    PreviewRequest, Problem, Services, Status, Summary,
+};
+
+type Reply<T> = Result<Json<T>, Error>;
+type Who = Extension<Caller>;
+
+#[derive(OpenApi)]
+#[openapi(
+    info(title = "Observer", description = "The flows, services and dead letters of a mesh."),
+    servers((url = "/api/v1")),
+    paths(
+        status, summary, flows, flow, capture, lookup, graph, services, dead, dead_letter, preview, redrive, discard,
+        operation, live::live
+    ),
+    components(schemas(Problem)),
+    security((), ("token" = [])),
+    modifiers(&Shared)
+)]
+struct Document;
+
+/// Adds what all operations have in common.
+struct Shared;
+
+impl Modify for Shared {
+    fn modify(&self, document: &mut utoipa::openapi::OpenApi) {
+        let token = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
+        document.components.get_or_insert_default().add_security_scheme("token", token);
+        let problem = ResponseBuilder::new()
+            .description("400, 401, 403, 404, 409 or 503")
+            .content("application/problem+json", Content::new(Some(Ref::from_schema_name("Problem"))))
+            .build();
+        for operation in document.paths.paths.values_mut().flat_map(|path| path.get.iter_mut().chain(&mut path.post)) {
+            operation.tags = None;
+            operation.responses.responses.insert("default".to_owned(), problem.clone().into());
+        }
+    }
+}
+
+pub(super) fn router() -> Router<Observer> {
+    Router::new()
+        .route("/openapi.json", get(async || Json(Document::openapi())))
+        .route("/status", get(status))
+        .route("/summary", get(summary))
+        .route("/flows", get(flows))
+        .route("/flows/{id}", get(flow))
+        .route("/flows/{id}/capture", get(capture))
+        .route("/lookup", get(lookup))
+        .route("/graph", get(graph))
+        .route("/services", get(services))
+        .route("/dead", get(dead))
+        .route("/dead/{service}/{id}", get(dead_letter))
+        .route("/dead/preview", post(preview))
+        .route("/dead/redrive", post(redrive))
+        .route("/dead/discard", post(discard))
+        .route("/operations/{service}/{id}", get(operation))
+        .route("/live", get(live::live))
+        .fallback(async |uri: Uri| Error::NotFound(format!("there is no route /api/v1{}", uri.path())))
+}
+
+/// Returns how current the read model is
+#[utoipa::path(get, path = "/status", responses((status = OK, description = "The status", body = Status)))]
+async fn status(State(observer): State<Observer>) -> Json<Status> {
+    Json(observer.status())
+}
+
+/// Returns counts, the last hour and the services
+#[utoipa::path(get, path = "/summary", responses((status = OK, description = "The overview", body = Summary)))]
+async fn summary(State(observer): State<Observer>) -> Reply<Summary> {
+    observer.summary().await.map(Json)
+}
+
+/// Lists flows, newest first
+#[utoipa::path(get, path = "/flows", params(FlowFilter),
+    responses((status = OK, description = "One page", body = FlowPage)))]
+async fn flows(State(observer): State<Observer>, caller: Who, RawQuery(query): RawQuery) -> Reply<FlowPage> {
+    observer.flows(&caller, &FlowFilter::parse(&query.unwrap_or_default())?).await.map(Json)
+}
+
+/// Returns a flow's timeline, and why it has not finished
+#[utoipa::path(get, path = "/flows/{id}",
+    params(("id" = String, Path, description = "The flow's id, or the key that it started from")),
+    responses((status = OK, description = "The flow", body = FlowDetail)))]
+async fn flow(State(observer): State<Observer>, caller: Who, Path(id): Path<String>) -> Reply<FlowDetail> {
+    observer.flow(&caller, &id).await.map(Json)
+}
+
+/// Captures a flow for `meshctl replay`, with pseudonyms for personal fields
+#[utoipa::path(get, path = "/flows/{id}/capture",
+    params(("id" = String, Path, description = "The flow's id, or the key that it started from")),
+    responses((status = OK, description = "The file", content_type = "application/jsonl", body = String)))]
+async fn capture(State(observer): State<Observer>, Path(id): Path<String>) -> Result<impl IntoResponse, Error> {
+    let (flow_id, file) = observer.capture(&id).await?;
+    let disposition = format!("attachment; filename=\"flow-{flow_id}.jsonl\"");
+    Ok(([(CONTENT_TYPE, "application/jsonl".to_owned()), (CONTENT_DISPOSITION, disposition)], file))
+}
+
+/// Finds the flows of an id or a key
+#[utoipa::path(get, path = "/lookup", params(("q" = String, Query, description = "A flow id, an event id or a key")),
+    responses((status = OK, description = "The matches", body = Lookup)))]
+async fn lookup(State(observer): State<Observer>, caller: Who, RawQuery(query): RawQuery) -> Reply<Lookup> {
+    let text = parameter(&query.unwrap_or_default(), "q")?.unwrap_or_default();
+    observer.lookup(&caller, &text).await.map(Json)
+}
+
+/// Returns who publishes and who subscribes, with rates and failures
+#[utoipa::path(get, path = "/graph", responses((status = OK, description = "The graph", body = Graph)))]
+async fn graph(State(observer): State<Observer>) -> Reply<Graph> {
+    observer.graph().await.map(Json)
+}
+
+/// Lists the services and their instances
+#[utoipa::path(get, path = "/services", responses((status = OK, description = "The services", body = Services)))]
+async fn services(State(observer): State<Observer>) -> Json<Services> {
+    Json(observer.services())
+}
+
+/// Lists dead letters, grouped by error
+#[utoipa::path(get, path = "/dead", params(DeadFilter),
+    responses((status = OK, description = "The groups", body = DeadLetters)))]
+async fn dead(State(observer): State<Observer>, caller: Who, RawQuery(query): RawQuery) -> Reply<DeadLetters> {
+    observer.dead(&caller, &DeadFilter::parse(&query.unwrap_or_default())?).await.map(Json)
+}
+
+/// Returns a dead letter with its attempts and its message
+#[utoipa::path(get, path = "/dead/{service}/{id}", params(("service" = String, Path), ("id" = i64, Path)),
+    responses((status = OK, description = "The dead letter", body = DeadLetterDetail)))]
+async fn dead_letter(
+    State(observer): State<Observer>,
+    caller: Who,
+    Path((service, id)): Path<(String, String)>,
+) -> Reply<DeadLetterDetail> {
+    observer.dead_letter(&caller, &service, parse("id", &id)?).await.map(Json)
+}
+
+/// Previews a redrive or a discard; for operators
+#[utoipa::path(post, path = "/dead/preview", request_body = PreviewRequest,
+    responses((status = OK, description = "What it would do", body = Preview)))]
+async fn preview(State(observer): State<Observer>, caller: Who, headers: HeaderMap, body: Bytes) -> Reply<Preview> {
+    observer.preview(&caller, &request(&caller, &headers, &body)?).await.map(Json)
+}
+
+/// Starts a previewed redrive; for operators
+#[utoipa::path(post, path = "/dead/redrive", request_body = ActionRequest,
+    responses((status = OK, description = "The operation", body = Operation)))]
+async fn redrive(State(observer): State<Observer>, caller: Who, headers: HeaderMap, body: Bytes) -> Reply<Operation> {
+    observer.act(&caller, Action::Redrive, &request(&caller, &headers, &body)?).await.map(Json)
+}
+
+/// Starts a previewed discard; for operators
+#[utoipa::path(post, path = "/dead/discard", request_body = ActionRequest,
+    responses((status = OK, description = "The operation", body = Operation)))]
+async fn discard(State(observer): State<Observer>, caller: Who, headers: HeaderMap, body: Bytes) -> Reply<Operation> {
+    observer.act(&caller, Action::Discard, &request(&caller, &headers, &body)?).await.map(Json)
+}
+
+/// Returns the progress of a redrive or a discard; for operators
+#[utoipa::path(get, path = "/operations/{service}/{id}", params(("service" = String, Path), ("id" = uuid::Uuid, Path)),
+    responses((status = OK, description = "The operation", body = Operation)))]
+async fn operation(
+    State(observer): State<Observer>,
+    caller: Who,
+    Path((service, id)): Path<(String, String)>,
+) -> Reply<Operation> {
+    observer.operation(&caller, &service, parse("id", &id)?).await.map(Json)
+}
+
+/// Reads the body of an operator's request. A viewer gets 403 whatever the body is.
+fn request<T: DeserializeOwned>(caller: &Caller, headers: &HeaderMap, body: &[u8]) -> Result<T, Error> {
+    caller.require_operator()?;
+    // Another site's form cannot send this type, even from a browser that sends no `Origin`.
+    if !headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/json")) {
+        return Err(Error::invalid("Content-Type", "it has to be application/json"));
+    }
+    serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_slice(body)).map_err(|error| {
+        let field = Some(error.path().to_string()).filter(|path| path != "." && path != "?");
+        Error::invalid(field.as_deref().unwrap_or("body"), error.inner().to_string())
+    })
+}

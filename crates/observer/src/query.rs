@@ -1,0 +1,12 @@
+//! The methods of [`crate::Observer`] that answer requests. Roles and masking are enforced here, for the API and the pages.
+
+mod dead;
+mod filter;
+mod flow;
+mod list;
+mod mask;
+mod overview;
+mod services;
+
+pub use filter::{DeadFilter, FlowFilter};
+pub(crate) use filter::{parameter, parse};

@@ -1,0 +1,182 @@
+//! Dead letters. The services hold them and act on them; the observer only asks.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use futures_util::future::join_all;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::filter::{DeadFilter, service_name};
+use super::mask::Mask;
+use crate::access::Caller;
+use crate::client::ControlError;
+use crate::error::Error;
+use crate::state::Observer;
+use crate::view::{
+    Action, ActionRequest, Attempt, DeadGroup, DeadLetter, DeadLetterDetail, DeadLetters, MoreDead, Operation, Preview,
+    PreviewRequest, Unavailable,
+};
+
+/// The most that a service lists at once.
+const PAGE: u16 = 200;
+/// One frozen service must not hold up the list of the others for long.
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The reply to `dead.list`.
+#[derive(Deserialize)]
+struct Page {
+    letters: Vec<DeadLetter>,
+    next_cursor: Option<i64>,
+}
+
+/// The reply to `dead.show`.
+#[derive(Deserialize)]
+struct Shown {
+    #[serde(flatten)]
+    letter: DeadLetter,
+    #[serde(default)]
+    history: Vec<Attempt>,
+    headers: Vec<(String, String)>,
+    payload_base64: String,
+    behind_count: u64,
+    can_be_redriven: bool,
+}
+
+impl Observer {
+    /// The dead and parked deliveries that match, grouped by error.
+    ///
+    /// # Errors
+    /// When NATS is down. A service that does not answer is named in the result.
+    pub async fn dead(&self, caller: &Caller, filter: &DeadFilter) -> Result<DeadLetters, Error> {
+        self.require_nats()?;
+        let subscribing = self.services().services.into_iter().filter(|service| !service.subscribers.is_empty());
+        let services = filter.service.clone().map_or_else(|| subscribing.map(|it| it.name).collect(), |one| vec![one]);
+        let wanted = json!({ "subscriber": filter.subscriber, "flow": filter.flow });
+        let request = json!({ "filter": wanted, "limit": PAGE, "cursor": filter.cursor });
+        let ask = |service| tokio::time::timeout(LIST_TIMEOUT, self.ask::<Page>(service, "dead.list", &request));
+        let pages = join_all(services.iter().map(String::as_str).map(ask).collect::<Vec<_>>()).await;
+        let (mut letters, mut more, mut unavailable) = (Vec::new(), Vec::new(), Vec::new());
+        for (service, page) in services.iter().cloned().zip(pages) {
+            match page {
+                Ok(Ok(page)) => {
+                    letters.extend(page.letters.into_iter().map(|letter| (service.clone(), letter)));
+                    more.extend(page.next_cursor.map(|cursor| MoreDead { service, cursor }));
+                }
+                Ok(Err(error)) => unavailable.push(Unavailable { service, error: error.to_string() }),
+                Err(_) => unavailable.push(Unavailable { error: format!("{service} does not answer"), service }),
+            }
+        }
+        let mask = self.mask_of(caller, letters.iter().filter_map(|(_, letter)| letter.flow_id).collect()).await?;
+        Ok(DeadLetters { total: letters.len() as u64, groups: groups(letters, &mask), more, unavailable })
+    }
+
+    /// A dead letter with its attempts and its message.
+    ///
+    /// # Errors
+    /// When there is none of this number, or its service does not answer.
+    pub async fn dead_letter(&self, caller: &Caller, service: &str, id: i64) -> Result<DeadLetterDetail, Error> {
+        let shown: Shown = self.ask(service, "dead.show", &json!({ "id": id })).await?;
+        let body = STANDARD.decode(&shown.payload_base64).unwrap_or_default();
+        let mut mask = self.mask_of(caller, shown.letter.flow_id.into_iter().collect()).await?;
+        mask.learn(&body);
+        let attempt = |attempt: Attempt| Attempt { error: mask.text(&attempt.error), ..attempt };
+        Ok(DeadLetterDetail {
+            service: service.to_owned(),
+            letter: masked(shown.letter, &mask),
+            attempts: shown.history.into_iter().map(attempt).collect(),
+            headers: shown.headers.iter().map(|(name, value)| mask.header(name, value)).collect(),
+            body: mask.body(&body),
+            behind_count: shown.behind_count,
+            can_be_redriven: shown.can_be_redriven,
+            masked: mask.is_active(),
+        })
+    }
+
+    /// Asks a service what an action would do.
+    ///
+    /// # Errors
+    /// When the caller is no operator, or the service refuses or does not answer.
+    pub async fn preview(&self, caller: &Caller, request: &PreviewRequest) -> Result<Preview, Error> {
+        caller.require_operator()?;
+        if request.ids.is_empty() {
+            return Err(Error::invalid("ids", "name at least one dead letter"));
+        }
+        let question = json!({ "action": request.action, "filter": { "ids": request.ids } });
+        self.ask(&request.service, "dead.preview", &question).await
+    }
+
+    /// Has a service start the action that it previewed.
+    ///
+    /// # Errors
+    /// When the caller is no operator, gives no reason, or the service refuses or does not answer.
+    pub async fn act(&self, caller: &Caller, action: Action, request: &ActionRequest) -> Result<Operation, Error> {
+        caller.require_operator()?;
+        let ActionRequest { service, token, reason } = request;
+        if reason.trim().is_empty() {
+            return Err(Error::invalid("reason", "say why, for the service's record"));
+        }
+        let endpoint = match action {
+            Action::Redrive => "dead.redrive",
+            Action::Discard => "dead.discard",
+        };
+        // The id follows from the token, so a form that is sent twice starts one operation.
+        let operation_id = envelope::ids::derive_named(*token, "observer", endpoint);
+        let order =
+            json!({ "token": token, "operation_id": operation_id, "reason": reason.trim(), "who": caller.name });
+        let operation: Operation = self.ask(service, endpoint, &order).await?;
+        tracing::info!(service, endpoint, %operation_id, who = caller.name, "started an operation");
+        Ok(operation)
+    }
+
+    /// The progress of an operation.
+    ///
+    /// # Errors
+    /// When the caller is no operator, there is no such operation, or the service does not answer.
+    pub async fn operation(&self, caller: &Caller, service: &str, id: Uuid) -> Result<Operation, Error> {
+        caller.require_operator()?;
+        self.ask(service, "operation.show", &json!({ "operation_id": id })).await
+    }
+
+    pub(super) fn require_nats(&self) -> Result<(), Error> {
+        self.is_connected().then_some(()).ok_or_else(|| Error::Unavailable("NATS is down".to_owned()))
+    }
+
+    async fn ask<A: DeserializeOwned>(&self, service: &str, endpoint: &str, request: &Value) -> Result<A, Error> {
+        let service = service_name(service)?;
+        self.require_nats()?;
+        let reply = self.mesh.control(service, endpoint, request).await.map_err(|error| match error {
+            ControlError::Refused { code: 404, description } => Error::NotFound(description),
+            ControlError::Refused { code: 400..500, description } => {
+                Error::Refused(format!("{service}: {description}"))
+            }
+            ControlError::Refused { description, .. } => Error::Unavailable(format!("{service}: {description}")),
+            ControlError::NoAnswer(why) => Error::Unavailable(format!("{service} does not answer: {why}")),
+        })?;
+        serde_json::from_value(reply)
+            .map_err(|error| Error::Unavailable(format!("the reply of {service} cannot be read: {error}")))
+    }
+}
+
+fn masked(letter: DeadLetter, mask: &Mask) -> DeadLetter {
+    DeadLetter { key: mask.text(&letter.key), error: mask.text(&letter.error), ..letter }
+}
+
+fn groups(letters: Vec<(String, DeadLetter)>, mask: &Mask) -> Vec<DeadGroup> {
+    let mut groups: BTreeMap<_, Vec<DeadLetter>> = BTreeMap::new();
+    for (service, letter) in letters {
+        let letter = masked(letter, mask);
+        let signature = (service, letter.subscriber.clone(), letter.reason.clone(), flows::signature(&letter.error));
+        groups.entry(signature).or_default().push(letter);
+    }
+    let group =
+        |((service, subscriber, reason, error), letters)| DeadGroup { service, subscriber, reason, error, letters };
+    let mut groups: Vec<DeadGroup> = groups.into_iter().map(group).collect();
+    groups.sort_by_key(|group| Reverse(group.letters.len()));
+    groups
+}

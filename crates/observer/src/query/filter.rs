@@ -1,0 +1,213 @@
+//! Query strings. An empty value means no value, as HTML forms send it. Pure.
+
+use std::fmt::Display;
+use std::str::FromStr;
+
+use envelope::ids;
+use flows::{Cause, FlowState, Since, display_name};
+use utoipa::IntoParams;
+use uuid::Uuid;
+
+use crate::clock;
+use crate::error::Error;
+use crate::store::{Category, Position};
+
+const LIMIT_MAX: u16 = 200;
+
+/// Selects flows. Everything that is given has to match.
+#[derive(Debug, Clone, Default, PartialEq, Eq, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct FlowFilter {
+    /// Any of these states; repeated, or separated by commas.
+    #[param(value_type = Option<Vec<String>>)]
+    state: Vec<FlowState>,
+    /// The declared kind.
+    kind: Option<String>,
+    /// The cause of the wait.
+    cause: Option<String>,
+    /// The service that has to act.
+    service: Option<String>,
+    /// An event that the flow has: `orders.order_created`, or `OrderCreated`.
+    #[param(rename = "type")]
+    event: Option<String>,
+    /// Whether the flow has an anomaly.
+    anomalous: Option<bool>,
+    /// Started then or later: `15m`, `2h`, `7d`, or an instant in RFC 3339.
+    #[param(value_type = Option<String>)]
+    pub(super) since: Option<Since>,
+    /// Started before then, in the same forms.
+    #[param(value_type = Option<String>)]
+    pub(super) until: Option<Since>,
+    /// Flows on a page; 50 by default.
+    #[param(minimum = 1, maximum = 200)]
+    pub(super) limit: Option<u16>,
+    /// The `next_cursor` of the page before.
+    #[param(value_type = Option<String>)]
+    pub(super) cursor: Option<Position>,
+}
+
+/// Selects dead letters.
+#[derive(Debug, Clone, Default, PartialEq, Eq, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct DeadFilter {
+    /// The service.
+    pub(super) service: Option<String>,
+    /// The subscriber.
+    pub(super) subscriber: Option<String>,
+    /// The flow, by its id or by the key that it started from.
+    #[param(value_type = Option<String>)]
+    pub(super) flow: Option<Uuid>,
+    /// Continues the list of `service`.
+    pub(super) cursor: Option<i64>,
+}
+
+impl FlowFilter {
+    /// Reads a query string.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], which names the parameter.
+    pub fn parse(query: &str) -> Result<Self, Error> {
+        let mut filter = Self::default();
+        for (name, value) in pairs(query) {
+            match name.as_str() {
+                "state" => {
+                    for word in value.split(',') {
+                        filter.state.push(one_of(&name, word.trim(), FlowState::ALL, FlowState::as_str)?);
+                    }
+                }
+                "cause" => filter.cause = Some(one_of(&name, &value, Cause::CODES, |code| code)?.to_owned()),
+                "kind" => filter.kind = Some(value),
+                "service" => filter.service = Some(value),
+                "type" => filter.event = Some(value),
+                "anomalous" => filter.anomalous = Some(parse(&name, &value)?),
+                "since" => filter.since = Some(parse(&name, &value)?),
+                "until" => filter.until = Some(parse(&name, &value)?),
+                "cursor" => filter.cursor = Some(position(&value).ok_or_else(|| bad_cursor(&value))?),
+                "limit" => {
+                    let limit = value.parse().ok().filter(|limit| (1..=LIMIT_MAX).contains(limit));
+                    let unusable = || Error::invalid(&name, format!("{value:?} is no number from 1 to {LIMIT_MAX}"));
+                    filter.limit = Some(limit.ok_or_else(unusable)?);
+                }
+                _ => {
+                    return Err(unknown(
+                        &name,
+                        "state, kind, cause, service, type, anomalous, since, until, limit, cursor",
+                    ));
+                }
+            }
+        }
+        Ok(filter)
+    }
+
+    pub(super) fn matches(&self, category: &Category) -> bool {
+        let agrees = |wanted: &Option<String>, value: Option<&str>| wanted.is_none() || wanted.as_deref() == value;
+        let has = |name: &String| category.events.iter().any(|event| event == name || display_name(event) == *name);
+        (self.state.is_empty() || self.state.iter().any(|state| state.as_str() == category.state))
+            && agrees(&self.kind, category.kind.as_deref())
+            && agrees(&self.cause, category.shown_cause())
+            && agrees(&self.service, category.service.as_deref())
+            && self.anomalous.is_none_or(|anomalous| anomalous == category.anomalous)
+            && self.event.as_ref().is_none_or(has)
+    }
+}
+
+impl DeadFilter {
+    /// Reads a query string.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], which names the parameter.
+    pub fn parse(query: &str) -> Result<Self, Error> {
+        let mut filter = Self::default();
+        for (name, value) in pairs(query) {
+            match name.as_str() {
+                "service" => filter.service = Some(service_name(&value)?.to_owned()),
+                "subscriber" => filter.subscriber = Some(value),
+                "flow" => filter.flow = Some(ids::flow(&value)),
+                "cursor" => filter.cursor = Some(value.parse().map_err(|_| bad_cursor(&value))?),
+                _ => return Err(unknown(&name, "service, subscriber, flow, cursor")),
+            }
+        }
+        if filter.cursor.is_some() && filter.service.is_none() {
+            return Err(Error::invalid("cursor", "it continues the list of one service, so `service` is needed too"));
+        }
+        Ok(filter)
+    }
+}
+
+/// The value of the only parameter that a query string may have.
+pub(crate) fn parameter(query: &str, only: &str) -> Result<Option<String>, Error> {
+    pairs(query)
+        .try_fold(None, |_, (name, value)| if name == only { Ok(Some(value)) } else { Err(unknown(&name, only)) })
+}
+
+pub(crate) fn parse<T: FromStr<Err: Display>>(name: &str, value: &str) -> Result<T, Error> {
+    value.parse().map_err(|error: T::Err| Error::invalid(name, error.to_string()))
+}
+
+/// The name becomes part of a NATS subject, where a dot or a space would make it another request.
+pub(super) fn service_name(name: &str) -> Result<&str, Error> {
+    let unusable = || Error::invalid("service", format!("{name:?} cannot be the name of a service"));
+    envelope::is_token(name).then_some(name).ok_or_else(unusable)
+}
+
+pub(super) fn cursor(position: Position) -> String {
+    format!("{}_{}", position.started_at.unix_millis(), position.flow_id.simple())
+}
+
+fn position(cursor: &str) -> Option<Position> {
+    let (millis, flow_id) = cursor.split_once('_')?;
+    Some(Position { started_at: clock::at(millis.parse().ok()?), flow_id: flow_id.parse().ok()? })
+}
+
+fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
+    let pairs = url::form_urlencoded::parse(query.as_bytes());
+    pairs.map(|(name, value)| (name.into_owned(), value.trim().to_owned())).filter(|(_, value)| !value.is_empty())
+}
+
+fn one_of<T: Copy, const N: usize>(
+    name: &str,
+    value: &str,
+    all: [T; N],
+    word: fn(T) -> &'static str,
+) -> Result<T, Error> {
+    let unusable = || Error::invalid(name, format!("{value:?} is none of {}", all.map(word).join(", ")));
+    all.into_iter().find(|one| word(*one) == value).ok_or_else(unusable)
+}
+
+fn unknown(name: &str, known: &str) -> Error {
+    Error::invalid(name, format!("there is no such parameter, only {known}"))
+}
+
+fn bad_cursor(value: &str) -> Error {
+    Error::invalid("cursor", format!("{value:?} is not a cursor that a page has given"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cursor_comes_back_as_it_went() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..1_000 {
+            let started_at = clock::at(random.i64(..) >> random.u32(0..40));
+            let at = Position { started_at, flow_id: Uuid::from_u128(random.u128(..)) };
+            assert_eq!(FlowFilter::parse(&format!("cursor={}", cursor(at))).unwrap().cursor, Some(at));
+        }
+    }
+
+    #[test]
+    fn any_query_is_a_usable_filter_or_names_a_parameter_of_it() {
+        let names = ["state", "cause", "since", "until", "limit", "cursor", "anomalous", "type", "page"];
+        let pieces = ["late", ",", "4294967295", "d", "-9", "_", "%00", "%ff", "ü", "T", "+", "2026-01-31", "0"];
+        let mut random = fastrand::Rng::with_seed(2);
+        for _ in 0..5_000 {
+            let name = random.choice(names).unwrap();
+            let value: String = (0..random.usize(0..4)).map(|_| random.choice(pieces).unwrap()).collect();
+            match FlowFilter::parse(&format!("kind=&{name}={value}")) {
+                Ok(filter) => assert!(filter.since.is_none_or(|since| since.before(clock::at(0)) <= clock::at(0))),
+                Err(error) => assert_eq!(error.problem().parameter.as_deref(), Some(name), "{value}"),
+            }
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Lists of flows, and look-up.
+
+use std::collections::BTreeSet;
+
+use envelope::{Timestamp, ids};
+use flows::{Cause, FlowState};
+use uuid::Uuid;
+
+use super::filter::{FlowFilter, cursor};
+use super::mask::Mask;
+use crate::access::Caller;
+use crate::clock;
+use crate::error::Error;
+use crate::state::Observer;
+use crate::store::{Counted, FlowRecord, Position};
+use crate::view::{Choices, FlowPage, FlowRow, Lookup, Match, Time};
+
+const PAGE: u16 = 50;
+const MATCHES_MAX: usize = 20;
+
+impl Observer {
+    /// One page of the flows that match.
+    ///
+    /// # Errors
+    /// When the database is unavailable.
+    pub async fn flows(&self, caller: &Caller, filter: &FlowFilter) -> Result<FlowPage, Error> {
+        let (status, now) = (self.status(), clock::now());
+        let categories = self.store.categories().await?;
+        let matching = || categories.iter().filter(|counted| filter.matches(&counted.category));
+        let since = filter.since.map_or(clock::at(i64::MIN), |since| since.before(now));
+        let until = match filter.until {
+            Some(until) => Position { started_at: until.before(now), flow_id: Uuid::nil() },
+            None => Position { started_at: clock::at(i64::MAX), flow_id: Uuid::max() },
+        };
+        let before = filter.cursor.map_or(until, |cursor| cursor.min(until));
+        let limit = filter.limit.unwrap_or(PAGE);
+        let ids: Vec<i64> = matching().map(|counted| counted.id).collect();
+        let mut flows = self.store.page(&ids, since, before, i64::from(limit) + 1).await?;
+        let has_more = flows.len() > usize::from(limit);
+        flows.truncate(usize::from(limit));
+        let last = flows.last().filter(|_| has_more);
+        let next_cursor =
+            last.map(|last| cursor(Position { started_at: last.started_at.into(), flow_id: last.flow_id }));
+        let is_counted = filter.since.is_none() && filter.until.is_none();
+        Ok(FlowPage {
+            status,
+            flows: self.rows(caller, flows).await?,
+            total: is_counted.then(|| matching().map(|counted| counted.flows).sum()),
+            next_cursor,
+            choices: choices(&categories),
+        })
+    }
+
+    /// The flows that a flow id, an event id or a key belongs to.
+    ///
+    /// # Errors
+    /// When the query is empty, or the database is unavailable.
+    pub async fn lookup(&self, caller: &Caller, query: &str) -> Result<Lookup, Error> {
+        let (status, query) = (self.status(), query.trim());
+        if query.is_empty() {
+            return Err(Error::invalid("q", "give a flow id, an event id or a key"));
+        }
+        let mut found = vec![("flow", ids::flow(query))];
+        let id = Uuid::try_parse(query).ok();
+        if let Some(id) = id {
+            found.extend(self.store.flow_of_event(id).await?.map(|flow| ("event", flow)));
+        }
+        // Services write a UUID in one form, however it is typed here.
+        let key = id.map_or_else(|| query.to_owned(), |id| id.to_string());
+        found.extend(self.store.flows_of_key(&key).await?.into_iter().map(|flow| ("key", flow)));
+        let rank = |flow: Uuid| found.iter().position(|(_, found)| *found == flow).unwrap_or_default();
+        let mut flows = self.store.flows(&found.iter().map(|(_, flow)| *flow).collect::<Vec<_>>()).await?;
+        flows.sort_by_key(|flow| rank(flow.flow_id));
+        flows.truncate(MATCHES_MAX);
+        let rows = self.rows(caller, flows).await?.into_iter();
+        let matches = rows.map(|flow| Match { matched: found[rank(flow.flow_id)].0.to_owned(), flow }).collect();
+        Ok(Lookup { status, matches })
+    }
+
+    async fn rows(&self, caller: &Caller, flows: Vec<FlowRecord>) -> Result<Vec<FlowRow>, Error> {
+        // A key that is the flow's id is in every link to the flow, so masking it would hide nothing.
+        let with_own_key = flows.iter().filter(|flow| Uuid::try_parse(&flow.key).is_err());
+        let mask = self.mask_of(caller, with_own_key.map(|flow| flow.flow_id).collect()).await?;
+        let now = clock::now();
+        Ok(flows.into_iter().map(|flow| row(flow, &mask, now)).collect())
+    }
+}
+
+pub(super) fn row(flow: FlowRecord, mask: &Mask, now: Timestamp) -> FlowRow {
+    let started_at = Timestamp::from(flow.started_at);
+    FlowRow {
+        flow_id: flow.flow_id,
+        key: mask.text(&flow.key),
+        cause: flow.category.shown_cause().map(str::to_owned),
+        kind: flow.category.kind,
+        state: flow.category.state,
+        open: flow.category.is_open,
+        anomalous: flow.category.anomalous,
+        started_at: Time(started_at),
+        duration_ms: flow.duration_ms,
+        age_ms: now.unix_millis() - started_at.unix_millis(),
+        event_count: flow.event_count.unsigned_abs(),
+        last_event: flow.last_event,
+        waiting_for: flow.waiting_for,
+        service: flow.category.service,
+    }
+}
+
+fn choices(categories: &[Counted]) -> Choices {
+    fn distinct<'a>(values: impl Iterator<Item = &'a String>) -> Vec<String> {
+        values.collect::<BTreeSet<_>>().into_iter().cloned().collect()
+    }
+    let all = || categories.iter().map(|counted| &counted.category);
+    Choices {
+        states: FlowState::ALL.map(|state| state.as_str().to_owned()).into(),
+        kinds: distinct(all().filter_map(|category| category.kind.as_ref())),
+        causes: Cause::CODES.map(str::to_owned).into(),
+        events: distinct(all().flat_map(|category| &category.events)),
+        services: distinct(all().filter_map(|category| category.service.as_ref())),
+    }
+}

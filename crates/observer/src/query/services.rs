@@ -1,0 +1,84 @@
+//! The services, from their declarations and heartbeats.
+
+use std::collections::BTreeMap;
+
+use contracts::catalogue::ServiceEntry;
+
+use crate::heartbeats::Beat;
+use crate::state::Observer;
+use crate::view::{Instance, Service, Services, Subscriber, Time};
+
+impl Observer {
+    /// The services that are declared or send heartbeats.
+    pub fn services(&self) -> Services {
+        let (model, mut beats) = (self.model(), self.heartbeats.by_service());
+        let declared = &model.declarations.services;
+        for entry in declared {
+            beats.entry(entry.service.clone()).or_default();
+        }
+        let is_connected = self.is_connected();
+        let describe = |(name, beats): (String, Vec<Beat>)| {
+            let entry = declared.iter().find(|entry| entry.service == name);
+            service(name, entry, &beats, is_connected)
+        };
+        Services { status: self.status(), services: beats.into_iter().map(describe).collect() }
+    }
+}
+
+fn service(name: String, entry: Option<&ServiceEntry>, beats: &[Beat], is_connected: bool) -> Service {
+    let instances: Vec<Instance> = beats.iter().map(instance).collect();
+    let health = match () {
+        () if !is_connected => "unknown",
+        () if instances.is_empty() => "down",
+        () if instances.iter().any(|instance| !instance.problems.is_empty()) => "degraded",
+        () => "up",
+    };
+    // Replicas share one consumer and one outbox, so the latest heartbeat speaks for all.
+    let latest = beats.iter().max_by_key(|beat| beat.received);
+    let outbox = latest.and_then(|beat| beat.details.outbox.as_ref());
+    let subscribers = subscribers(entry, beats);
+    Service {
+        name,
+        health: health.to_owned(),
+        lag: latest.and_then(|beat| beat.heartbeat.pending),
+        outbox_depth: outbox.map(|outbox| outbox.unsent),
+        outbox_oldest_seconds: outbox.map(|outbox| outbox.oldest_seconds),
+        dead_letters: subscribers.iter().map(|subscriber| subscriber.dead + subscriber.parked).sum(),
+        instances,
+        subscribers,
+    }
+}
+
+fn subscribers(entry: Option<&ServiceEntry>, beats: &[Beat]) -> Vec<Subscriber> {
+    let mut all: BTreeMap<&String, Subscriber> = BTreeMap::new();
+    for reaction in entry.into_iter().flat_map(|entry| &entry.reactions) {
+        all.entry(&reaction.subscriber).or_default().event = Some(reaction.on.clone());
+    }
+    for failures in beats.iter().flat_map(|beat| &beat.details.handlers) {
+        let subscriber = all.entry(&failures.subscriber).or_default();
+        // Each replica has its own retries, and all count the same dead letters.
+        subscriber.retrying += failures.retrying_count;
+        subscriber.parked = subscriber.parked.max(failures.parked);
+        subscriber.dead = subscriber.dead.max(failures.dead);
+    }
+    all.into_iter().map(|(name, subscriber)| Subscriber { name: name.clone(), ..subscriber }).collect()
+}
+
+fn instance(Beat { heartbeat, details, received }: &Beat) -> Instance {
+    let unreachable =
+        [("database", &details.database), ("NATS", &details.nats)].into_iter().filter_map(|(name, reach)| {
+            let reach = reach.as_ref().filter(|reach| !reach.ok)?;
+            Some(format!("{name}: {}", reach.detail.as_deref().unwrap_or("unavailable")))
+        });
+    let failed = details.outbox.iter().filter(|outbox| outbox.failed > 0);
+    let failed = failed.map(|outbox| format!("outbox: {} events could not be published", outbox.failed));
+    Instance {
+        id: heartbeat.instance,
+        build: details.build.clone(),
+        started_at: details.started_at.map(Time),
+        seen_ms_ago: u64::try_from(received.elapsed().as_millis()).unwrap_or(u64::MAX),
+        in_flight: details.in_flight,
+        clock_offset_ms: details.clock_offset_ms,
+        problems: unreachable.chain(failed).collect(),
+    }
+}

@@ -1,0 +1,154 @@
+//! What the background tasks and the requests share.
+
+use std::collections::{BTreeMap, HashSet};
+use std::ops::Deref;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use async_nats::connection::State;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use envelope::Timestamp;
+use flows::{Evidence, Kinds, Timeline, Why, cause};
+use sha2::{Digest, Sha256};
+use tokio::sync::{Semaphore, broadcast};
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use crate::client::{Declarations, MeshClient};
+use crate::clock;
+use crate::heartbeats::Heartbeats;
+use crate::metrics::Metrics;
+use crate::store::{Changes, Store};
+use crate::view::{Freshness, Status};
+
+/// Notifications that a slow listener may fall behind before it is told that anything may have changed.
+const CHANGES_BUFFERED: usize = 64;
+/// A capture reads the stream and is held in memory.
+const CAPTURES_AT_ONCE: usize = 2;
+
+/// A running observer. The JSON API and the pages call the same methods of it.
+#[derive(Debug, Clone)]
+pub struct Observer(Arc<Shared>);
+
+/// The state behind an [`Observer`].
+#[derive(Debug)]
+pub struct Shared {
+    pub(crate) mesh: Arc<dyn MeshClient>,
+    pub(crate) store: Store,
+    pub(crate) heartbeats: Heartbeats,
+    pub(crate) metrics: Metrics,
+    pub(crate) changes: broadcast::Sender<Changed>,
+    pub(crate) captures: Semaphore,
+    pub(crate) shutdown: CancellationToken,
+    started_at: Timestamp,
+    model: Mutex<Arc<Model>>,
+    status: Mutex<Status>,
+}
+
+/// Which flows have changed.
+#[derive(Debug, Clone)]
+pub(crate) enum Changed {
+    Flows(Arc<HashSet<Uuid>>),
+    Any,
+}
+
+/// The declarations, ready for use.
+#[derive(Debug)]
+pub(crate) struct Model {
+    pub(crate) declarations: Declarations,
+    pub(crate) kinds: Kinds,
+    /// Changes when the same events may give a flow another state.
+    pub(crate) digest: String,
+}
+
+impl Model {
+    fn new(declarations: Declarations) -> Self {
+        let Declarations { services, flows, personal_fields, .. } = &declarations;
+        let events: Vec<_> = services.iter().map(|service| &service.facts).collect();
+        let digest = STANDARD.encode(Sha256::digest(serde_json::json!([flows, events]).to_string()));
+        Self { kinds: Kinds::new(services, flows, personal_fields.clone()), digest, declarations }
+    }
+}
+
+impl Deref for Observer {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.0
+    }
+}
+
+impl Observer {
+    pub(crate) fn new(mesh: Arc<dyn MeshClient>, store: Store, declarations: Declarations) -> anyhow::Result<Self> {
+        let status =
+            Status { state: Freshness::CatchingUp, sequence: 0, behind: 0, read_at: None, error: None, reset: None };
+        Ok(Self(Arc::new(Shared {
+            mesh,
+            store,
+            heartbeats: Heartbeats::default(),
+            metrics: Metrics::new()?,
+            changes: broadcast::Sender::new(CHANGES_BUFFERED),
+            captures: Semaphore::new(CAPTURES_AT_ONCE),
+            shutdown: CancellationToken::new(),
+            started_at: clock::now(),
+            model: Mutex::new(Arc::new(Model::new(declarations))),
+            status: Mutex::new(status),
+        })))
+    }
+
+    /// How current the read model is.
+    pub fn status(&self) -> Status {
+        let status = self.status.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if self.is_connected() { status } else { Status { state: Freshness::NatsDown, ..status } }
+    }
+
+    pub(crate) fn update_status(&self, update: impl FnOnce(&mut Status)) {
+        update(&mut self.status.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        self.mesh.nats().connection_state() == State::Connected
+    }
+
+    pub(crate) fn model(&self) -> Arc<Model> {
+        Arc::clone(&self.model.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(crate) fn set_declarations(&self, mut declarations: Declarations) {
+        // Stored events keep their personal fields when the declarations that marked them are lost or replaced.
+        declarations.personal_fields.extend(self.model().declarations.personal_fields.iter().cloned());
+        *self.model.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(Model::new(declarations));
+    }
+
+    /// Reports a committed write to the metrics and to the live listeners.
+    pub(crate) fn announce(&self, changes: Changes) {
+        // A rebuild would count every old flow again.
+        let fresh = changes.finished.iter().filter(|flow| flow.at >= self.started_at);
+        fresh.for_each(|flow| self.metrics.finished(flow));
+        if !changes.flows.is_empty() {
+            self.notify(Changed::Flows(Arc::new(changes.flows)));
+        }
+    }
+
+    pub(crate) fn notify(&self, changed: Changed) {
+        // Fails only when nobody listens.
+        let _ = self.changes.send(changed);
+    }
+
+    /// Why each of these flows has not finished, by what the services say now.
+    pub(crate) async fn explain(&self, timelines: &[Timeline], timeout: Duration) -> Vec<Vec<Why>> {
+        let model = self.model();
+        let services = &model.declarations.services;
+        let (mut evidence, mut otherwise) = (BTreeMap::new(), Evidence::default());
+        if self.is_connected() {
+            let beats = self.heartbeats.by_service().into_iter();
+            let heartbeats = beats.map(|(name, beats)| (name, beats.into_iter().map(|beat| beat.heartbeat).collect()));
+            evidence = self.mesh.evidence(timelines, services, &heartbeats.collect(), timeout).await;
+        } else {
+            otherwise.unasked = Some("NATS is down".to_owned());
+        }
+        let evidence_of = |service: &str| evidence.get(service).unwrap_or(&otherwise);
+        timelines.iter().map(|timeline| cause::explain(timeline, services, evidence_of)).collect()
+    }
+}

@@ -1,0 +1,79 @@
+//! The read model in PostgreSQL. `migrations/observer` describes its tables.
+
+mod activity;
+mod events;
+mod flow;
+mod read;
+mod write;
+
+use std::time::Duration;
+
+use anyhow::Context;
+use sqlx::postgres::PgPoolOptions;
+use sqlx::{FromRow, PgPool};
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+pub(crate) use activity::{Activity, Series, latency, minute_of};
+pub(crate) use events::{MESSAGES_MAX, Message, Row};
+pub(crate) use flow::{Category, Counted, Explanation, FlowRecord};
+pub(crate) use read::Position;
+pub(crate) use write::{Changes, Finished};
+
+const CONNECTIONS_MAX: u32 = 8;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Every query on the large tables has an index. A plan that was cached while they were nearly empty would scan them
+/// throughout a catch-up, which fills them faster than autovacuum analyses them.
+const SESSION: &str = "set enable_seqscan = off; set enable_bitmapscan = off; set jit = off";
+
+#[derive(Debug, Clone)]
+pub(crate) struct Store {
+    pool: PgPool,
+}
+
+/// The one row of `observer.checkpoint`.
+#[derive(Debug, Clone, PartialEq, Eq, FromRow)]
+pub(crate) struct Checkpoint {
+    #[sqlx(try_from = "i64")]
+    pub(crate) stream_sequence: u64,
+    pub(crate) stored_at_ns: i64,
+    pub(crate) stream_created: Option<OffsetDateTime>,
+    pub(crate) declarations: String,
+    pub(crate) rederive_from: Option<Uuid>,
+    pub(crate) reset_at: Option<OffsetDateTime>,
+    pub(crate) reset_reason: Option<String>,
+}
+
+impl Store {
+    /// Connects, and brings the tables up to date.
+    pub(crate) async fn open(url: &str) -> anyhow::Result<Self> {
+        let pool = PgPoolOptions::new()
+            .max_connections(CONNECTIONS_MAX)
+            .acquire_timeout(CONNECT_TIMEOUT)
+            .after_connect(|connection, _| {
+                Box::pin(async move { sqlx::Executor::execute(connection, SESSION).await.map(drop) })
+            })
+            .connect(url)
+            .await
+            .context("cannot connect to the observer's database")?;
+        let mut migrator = sqlx::migrate!("../../migrations/observer");
+        // An older build keeps starting during a roll-out, and after a roll-back.
+        migrator.set_ignore_missing(true);
+        migrator.run(&pool).await.context("cannot migrate the observer's database")?;
+        Ok(Self { pool })
+    }
+
+    pub(crate) async fn checkpoint(&self) -> sqlx::Result<Checkpoint> {
+        sqlx::query_as("select * from observer.checkpoint").fetch_one(&self.pool).await
+    }
+}
+
+/// PostgreSQL's text cannot hold NUL, and one such key must not stop the observer.
+fn storable(text: &str) -> String {
+    text.replace('\0', "\u{fffd}")
+}
+
+fn signed(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}

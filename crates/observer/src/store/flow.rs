@@ -1,0 +1,152 @@
+//! The rows of `flow` and `category`, and how they follow from a timeline. Pure.
+
+use std::collections::BTreeSet;
+
+use envelope::Timestamp;
+use flows::{FlowState, Kinds, Timeline, Why};
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+use sqlx::FromRow;
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use super::{signed, storable};
+use crate::clock;
+
+/// Most waits end sooner, and nobody is asked about those.
+const EXPLAIN_AFTER_MS: i64 = 1_000;
+/// The services are asked again after a tenth of the time that a flow has waited, and at least this often.
+const EXPLAIN_EVERY_MS_MAX: i64 = 30_000;
+const UNKNOWN: &str = "unknown";
+
+/// Everything about a flow that a list filters by.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, FromRow)]
+pub(crate) struct Category {
+    pub(crate) kind: Option<String>,
+    pub(crate) state: String,
+    pub(crate) is_open: bool,
+    pub(crate) anomalous: bool,
+    pub(crate) cause: Option<String>,
+    pub(crate) service: Option<String>,
+    /// Sorted, each once.
+    pub(crate) events: Vec<String>,
+}
+
+/// A category with the number of its flows.
+#[derive(Debug, Clone, FromRow)]
+pub(crate) struct Counted {
+    pub(crate) id: i64,
+    #[sqlx(flatten)]
+    pub(crate) category: Category,
+    #[sqlx(try_from = "i64")]
+    pub(crate) flows: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, FromRow)]
+pub(crate) struct FlowRecord {
+    pub(crate) flow_id: Uuid,
+    #[sqlx(flatten)]
+    pub(crate) category: Category,
+    pub(crate) started_at: OffsetDateTime,
+    pub(crate) duration_ms: i64,
+    pub(crate) last_sequence: i64,
+    pub(crate) event_count: i64,
+    pub(crate) due_at: Option<OffsetDateTime>,
+    pub(crate) explain_at: Option<OffsetDateTime>,
+    pub(crate) key: String,
+    pub(crate) last_event: String,
+    pub(crate) waiting_for: Vec<String>,
+}
+
+/// The main cause of a wait. It holds until the flow gets another event.
+#[derive(Debug, Clone)]
+pub(crate) struct Explanation {
+    last_sequence: i64,
+    cause: String,
+    service: Option<String>,
+    next_at: Option<OffsetDateTime>,
+}
+
+impl Category {
+    /// A hash of the content, so that no writer has to look it up.
+    pub(super) fn id(&self) -> i64 {
+        let digest = Sha256::digest(serde_json::to_vec(self).unwrap_or_default());
+        i64::from_be_bytes(std::array::from_fn(|index| digest[index]))
+    }
+
+    /// The cause, or `unknown` for a late or stuck flow that the services have not been asked about yet.
+    pub(crate) fn shown_cause(&self) -> Option<&str> {
+        self.overdue_cause().or(self.cause.as_deref())
+    }
+
+    pub(crate) fn overdue_cause(&self) -> Option<&str> {
+        let is_overdue = [FlowState::Late, FlowState::Stuck].iter().any(|state| state.as_str() == self.state);
+        is_overdue.then(|| self.cause.as_deref().unwrap_or(UNKNOWN))
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        !self.is_open && self.kind.is_some()
+    }
+}
+
+impl Explanation {
+    pub(crate) fn new(timeline: &Timeline, whys: &[Why], now: Timestamp) -> Self {
+        let main = whys.iter().min_by_key(|why| why.cause.rank());
+        let waited = now.unix_millis() - timeline.started_at.unix_millis() - timeline.duration_ms;
+        let pause = (waited / 10).clamp(EXPLAIN_AFTER_MS, EXPLAIN_EVERY_MS_MAX);
+        Self {
+            last_sequence: last_sequence(timeline),
+            cause: main.map_or(UNKNOWN, |why| why.cause.code()).to_owned(),
+            service: main.map(|why| why.service.clone()),
+            next_at: Some(clock::at(now.unix_millis() + pause).as_offset()),
+        }
+    }
+}
+
+impl FlowRecord {
+    pub(crate) fn new(timeline: &Timeline, kinds: &Kinds, explanation: Option<Explanation>, now: Timestamp) -> Self {
+        let (is_open, last_sequence) = (timeline.state.is_open(), last_sequence(timeline));
+        let explanation = explanation.filter(|known| is_open && known.last_sequence == last_sequence);
+        let first_ask = || is_open.then(|| clock::at(now.unix_millis() + EXPLAIN_AFTER_MS).as_offset());
+        let explain_at = explanation.as_ref().map_or_else(first_ask, |known| known.next_at);
+        let (cause, service) = explanation.map(|known| (known.cause, known.service)).unzip();
+        let step = timeline.expected.first();
+        let events: BTreeSet<&str> = timeline.facts.iter().map(flows::TimelineEvent::fact).collect();
+        Self {
+            flow_id: timeline.flow_id,
+            category: Category {
+                kind: timeline.kind.as_deref().map(storable),
+                state: timeline.state.as_str().to_owned(),
+                is_open,
+                anomalous: !timeline.anomalies.is_empty(),
+                cause,
+                service: service.flatten().or_else(|| Some(step?.owner.clone())),
+                events: events.into_iter().map(str::to_owned).collect(),
+            },
+            started_at: timeline.started_at.as_offset(),
+            duration_ms: timeline.duration_ms,
+            last_sequence,
+            event_count: signed(timeline.facts.len() as u64),
+            due_at: timeline
+                .next_change_in_ms(kinds, now)
+                .map(|millis| clock::at(now.unix_millis().saturating_add(millis)).as_offset()),
+            explain_at,
+            key: storable(&timeline.name()),
+            last_event: timeline.facts.last().map(|event| event.fact().to_owned()).unwrap_or_default(),
+            waiting_for: step.map(|step| step.expect.clone()).unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn explanation(&self) -> Option<Explanation> {
+        let Category { cause, service, .. } = self.category.clone();
+        Some(Explanation { last_sequence: self.last_sequence, cause: cause?, service, next_at: self.explain_at })
+    }
+
+    pub(super) fn ended_at(&self) -> Timestamp {
+        clock::at(Timestamp::from(self.started_at).unix_millis() + self.duration_ms)
+    }
+}
+
+fn last_sequence(timeline: &Timeline) -> i64 {
+    signed(timeline.facts.iter().map(flows::TimelineEvent::last_place).max().unwrap_or_default())
+}

@@ -1,0 +1,109 @@
+//! Queries of the read model. None takes longer as the number of flows grows.
+
+use envelope::Timestamp;
+use sqlx::PgExecutor;
+use uuid::Uuid;
+
+use super::{Activity, Counted, FlowRecord, Row, Store, events, storable};
+
+/// A place in the order of lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Position {
+    pub(crate) started_at: Timestamp,
+    pub(crate) flow_id: Uuid,
+}
+
+impl Store {
+    pub(crate) async fn categories(&self) -> sqlx::Result<Vec<Counted>> {
+        sqlx::query_as("select * from observer.category where flows > 0").fetch_all(&self.pool).await
+    }
+
+    /// The newest flows of these categories that started at `since` or later and come before `before`.
+    pub(crate) async fn page(
+        &self,
+        categories: &[i64],
+        since: Timestamp,
+        before: Position,
+        limit: i64,
+    ) -> sqlx::Result<Vec<FlowRecord>> {
+        sqlx::query_as(
+            "select * from (
+                 select newest.flow_id from unnest($1) as wanted (id) cross join lateral (
+                     select started_at, flow_id from observer.flow
+                     where category = wanted.id and started_at >= $2 and (started_at, flow_id) < ($3, $4)
+                     order by started_at desc, flow_id desc limit $5
+                 ) newest
+                 order by newest.started_at desc, newest.flow_id desc limit $5
+             ) page
+             join observer.flow f using (flow_id) join observer.category c on c.id = f.category
+             order by f.started_at desc, f.flow_id desc",
+        )
+        .bind(categories)
+        .bind(since.as_offset())
+        .bind(before.started_at.as_offset())
+        .bind(before.flow_id)
+        .bind(limit)
+        .fetch_all(&self.pool)
+        .await
+    }
+
+    pub(crate) async fn flows(&self, ids: &[Uuid]) -> sqlx::Result<Vec<FlowRecord>> {
+        flows_by_id(&self.pool, ids).await
+    }
+
+    /// Calls `take` with the events of each of these distinct flows.
+    pub(crate) async fn events(&self, flows: &[Uuid], take: impl FnMut(Uuid, Vec<Row>)) -> sqlx::Result<()> {
+        events::by_flow(&self.pool, flows, take).await
+    }
+
+    pub(crate) async fn flow_of_event(&self, event_id: Uuid) -> sqlx::Result<Option<Uuid>> {
+        let query = sqlx::query_scalar("select flow_id from observer.event where event_id = $1 limit 1");
+        query.bind(event_id).fetch_optional(&self.pool).await
+    }
+
+    /// The flows of the latest events about a key that they did not start from, with repeats.
+    pub(crate) async fn flows_of_key(&self, key: &str) -> sqlx::Result<Vec<Uuid>> {
+        sqlx::query_scalar(
+            "select flow_id from observer.event where other_key = $1 order by stream_sequence desc limit 100",
+        )
+        .bind(storable(key))
+        .fetch_all(&self.pool)
+        .await
+    }
+
+    pub(crate) async fn activity(&self, from_minute: i64, to_minute: i64) -> sqlx::Result<Vec<Activity>> {
+        sqlx::query_as("select * from observer.activity where minute between $1 and $2 and count > 0 order by minute")
+            .bind(from_minute)
+            .bind(to_minute)
+            .fetch_all(&self.pool)
+            .await
+    }
+
+    /// Flows whose state has changed with time.
+    pub(crate) async fn due(&self, now: Timestamp, limit: i64) -> sqlx::Result<Vec<Uuid>> {
+        let query = sqlx::query_scalar("select flow_id from observer.flow where due_at <= $1 order by due_at limit $2");
+        query.bind(now.as_offset()).bind(limit).fetch_all(&self.pool).await
+    }
+
+    /// Flows to ask the services about. Half come from each end of the queue, so that a large backlog neither hides a new
+    /// cause nor is starved by new ones.
+    pub(crate) async fn to_explain(&self, now: Timestamp, limit: i64) -> sqlx::Result<Vec<Uuid>> {
+        sqlx::query_scalar(
+            "(select flow_id from observer.flow where explain_at <= $1 order by explain_at limit $2) union
+             (select flow_id from observer.flow where explain_at <= $1 order by explain_at desc limit $2)",
+        )
+        .bind(now.as_offset())
+        .bind(limit / 2)
+        .fetch_all(&self.pool)
+        .await
+    }
+}
+
+pub(super) async fn flows_by_id(executor: impl PgExecutor<'_>, ids: &[Uuid]) -> sqlx::Result<Vec<FlowRecord>> {
+    sqlx::query_as(
+        "select * from observer.flow f join observer.category c on c.id = f.category where f.flow_id = any ($1)",
+    )
+    .bind(ids)
+    .fetch_all(executor)
+    .await
+}

@@ -1,0 +1,251 @@
+//! Writes to the read model. Each is one transaction that holds the lock on the checkpoint.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use envelope::Timestamp;
+use flows::{Kinds, Timeline};
+use sqlx::{PgConnection, Postgres, Transaction};
+use uuid::Uuid;
+
+use super::activity::{Deltas, MINUTES_KEPT};
+use super::{Category, Checkpoint, Explanation, FlowRecord, Message, Row, Series, Store};
+use super::{events, minute_of, read, signed};
+use crate::clock;
+
+/// The flows that one transaction expires or derives again, so that it does not hold up the stream for long.
+const FLOWS_AT_ONCE: i64 = 500;
+
+/// An open transaction.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    transaction: Transaction<'static, Postgres>,
+    /// As it was when the lock was taken.
+    pub(crate) checkpoint: Checkpoint,
+    now: Timestamp,
+    activity: Deltas,
+    changes: Changes,
+}
+
+/// What a committed transaction changed.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    pub(crate) flows: HashSet<Uuid>,
+    pub(crate) finished: Vec<Finished>,
+}
+
+/// A flow that has just reached its end.
+#[derive(Debug)]
+pub(crate) struct Finished {
+    pub(crate) kind: String,
+    pub(crate) state: String,
+    pub(crate) at: Timestamp,
+    pub(crate) duration_ms: i64,
+}
+
+impl Store {
+    pub(crate) async fn write(&self) -> sqlx::Result<Writer> {
+        let mut transaction = self.pool.begin().await?;
+        let locked = sqlx::query_as("select * from observer.checkpoint for update");
+        let checkpoint = locked.fetch_one(&mut *transaction).await?;
+        let (activity, changes) = Default::default();
+        Ok(Writer { transaction, checkpoint, now: clock::now(), activity, changes })
+    }
+}
+
+impl Writer {
+    pub(crate) async fn commit(mut self) -> sqlx::Result<Changes> {
+        self.activity.write(&mut self.transaction, self.now).await?;
+        self.transaction.commit().await?;
+        Ok(self.changes)
+    }
+
+    /// Adds events, and derives their flows again.
+    pub(crate) async fn append(&mut self, kinds: &Kinds, messages: &[Message]) -> sqlx::Result<()> {
+        events::insert(&mut self.transaction, messages).await?;
+        for message in messages {
+            self.activity.add(message.stored_at, Series::Published, message.metadata.event_type.to_string(), 1);
+        }
+        let mut flows: Vec<Uuid> = messages.iter().map(|message| message.metadata.correlation_id).collect();
+        flows.sort_unstable();
+        flows.dedup();
+        self.derive(kinds, &flows, HashMap::new()).await?;
+        // A duplicate changes a flow's page and not its row.
+        self.changes.flows.extend(flows);
+        Ok(())
+    }
+
+    pub(crate) async fn advance(&mut self, to: &Checkpoint) -> sqlx::Result<()> {
+        sqlx::query("update observer.checkpoint set stream_sequence = $1, stored_at_ns = $2, stream_created = $3")
+            .bind(signed(to.stream_sequence))
+            .bind(to.stored_at_ns)
+            .bind(to.stream_created)
+            .execute(&mut *self.transaction)
+            .await
+            .map(drop)
+    }
+
+    /// Empties the read model, so that the stream is read from its start.
+    pub(crate) async fn reset(&mut self, reason: &str) -> sqlx::Result<()> {
+        let truncate = sqlx::query("truncate observer.flow, observer.category, observer.event, observer.activity");
+        truncate.execute(&mut *self.transaction).await?;
+        sqlx::query(
+            "update observer.checkpoint set stream_sequence = 0, stored_at_ns = 0, stream_created = null,
+                 rederive_from = null, reset_at = $1, reset_reason = $2",
+        )
+        .bind(self.now.as_offset())
+        .bind(reason)
+        .execute(&mut *self.transaction)
+        .await
+        .map(drop)
+    }
+
+    /// Derives these distinct flows from their events as of now. The only code that changes a flow's row.
+    pub(crate) async fn derive(
+        &mut self,
+        kinds: &Kinds,
+        flows: &[Uuid],
+        mut explanations: HashMap<Uuid, Explanation>,
+    ) -> sqlx::Result<()> {
+        let stored = read::flows_by_id(&mut *self.transaction, flows).await?;
+        let stored: HashMap<Uuid, FlowRecord> = stored.into_iter().map(|flow| (flow.flow_id, flow)).collect();
+        let (now, mut derived) = (self.now, Vec::new());
+        events::by_flow(&mut *self.transaction, flows, |id, rows| {
+            let timeline = Timeline::of(id, rows.iter().filter_map(Row::event).collect(), kinds, now);
+            let explanation = explanations.remove(&id).or_else(|| stored.get(&id)?.explanation());
+            let flow = timeline.map(|timeline| FlowRecord::new(&timeline, kinds, explanation, now));
+            derived.extend(flow.filter(|flow| stored.get(&id) != Some(flow)));
+        })
+        .await?;
+        let mut counts: BTreeMap<i64, (&Category, i64)> = BTreeMap::new();
+        for flow in &derived {
+            let before = stored.get(&flow.flow_id);
+            for (flow, count) in before.map(|before| (before, -1)).into_iter().chain([(flow, 1)]) {
+                counts.entry(flow.category.id()).or_insert((&flow.category, 0)).1 += count;
+                self.activity.add_flow(flow, count);
+            }
+            self.changes.note(before, flow);
+        }
+        counts.retain(|_, (_, count)| *count != 0);
+        add_counts(&mut self.transaction, &counts).await?;
+        upsert(&mut self.transaction, &derived).await
+    }
+
+    /// Derives the next flows again after the declarations have changed.
+    pub(crate) async fn rederive(&mut self, kinds: &Kinds, digest: &str) -> sqlx::Result<()> {
+        let from =
+            if self.checkpoint.declarations == digest { self.checkpoint.rederive_from } else { Some(Uuid::nil()) };
+        let mut flows: Vec<Uuid> =
+            sqlx::query_scalar("select flow_id from observer.flow where flow_id >= $1 order by flow_id limit $2")
+                .bind(from)
+                .bind(FLOWS_AT_ONCE + 1)
+                .fetch_all(&mut *self.transaction)
+                .await?;
+        let next = if signed(flows.len() as u64) > FLOWS_AT_ONCE { flows.pop() } else { None };
+        self.derive(kinds, &flows, HashMap::new()).await?;
+        let update = sqlx::query("update observer.checkpoint set declarations = $1, rederive_from = $2");
+        update.bind(digest).bind(next).execute(&mut *self.transaction).await.map(drop)
+    }
+
+    /// Deletes some flows that are not open and had their last event before `cutoff`. Returns whether more may be left.
+    pub(crate) async fn expire(&mut self, cutoff: Timestamp) -> sqlx::Result<bool> {
+        let expired: Vec<Uuid> = sqlx::query_scalar(
+            "with gone as (
+                 delete from observer.flow where flow_id = any (array(
+                     select f.flow_id from observer.category c cross join lateral (
+                         select flow_id from observer.flow
+                         where category = c.id and started_at < $1 and started_at + duration_ms * interval '1 ms' < $1
+                         order by started_at limit $2
+                     ) f where not c.is_open limit $2
+                 )) returning flow_id, category
+             ), counted as (
+                 update observer.category c set flows = c.flows - g.flows
+                 from (select category, count(*) as flows from gone group by category) g where c.id = g.category
+             )
+             select flow_id from gone",
+        )
+        .bind(cutoff.as_offset())
+        .bind(FLOWS_AT_ONCE)
+        .fetch_all(&mut *self.transaction)
+        .await?;
+        sqlx::query(
+            "with events as (delete from observer.event where flow_id = any ($1)),
+                  minutes as (delete from observer.activity where minute <= $2)
+             delete from observer.category where flows = 0",
+        )
+        .bind(&expired)
+        .bind(minute_of(self.now) - MINUTES_KEPT)
+        .execute(&mut *self.transaction)
+        .await?;
+        let is_full = signed(expired.len() as u64) == FLOWS_AT_ONCE;
+        self.changes.flows.extend(expired);
+        Ok(is_full)
+    }
+}
+
+impl Changes {
+    fn note(&mut self, before: Option<&FlowRecord>, flow: &FlowRecord) {
+        if before.is_none_or(|before| before.category != flow.category) {
+            self.flows.insert(flow.flow_id);
+        }
+        if flow.category.is_finished() && !before.is_some_and(|before| before.category.is_finished()) {
+            self.finished.push(Finished {
+                kind: flow.category.kind.clone().unwrap_or_default(),
+                state: flow.category.state.clone(),
+                at: flow.ended_at(),
+                duration_ms: flow.duration_ms,
+            });
+        }
+    }
+}
+
+async fn add_counts(connection: &mut PgConnection, counts: &BTreeMap<i64, (&Category, i64)>) -> sqlx::Result<()> {
+    sqlx::query(
+        "insert into observer.category as c
+         select id, kind, state, is_open, anomalous, cause, service, events, flows
+         from unnest($1, $2, $3) as delta (id, content, flows), jsonb_to_record(content) as content (
+             kind text, state text, is_open boolean, anomalous boolean, cause text, service text, events text[]
+         )
+         on conflict (id) do update set flows = c.flows + excluded.flows",
+    )
+    .bind(counts.keys().copied().collect::<Vec<_>>())
+    .bind(counts.values().map(|(category, _)| sqlx::types::Json(*category)).collect::<Vec<_>>())
+    .bind(counts.values().map(|(_, count)| *count).collect::<Vec<_>>())
+    .execute(connection)
+    .await
+    .map(drop)
+}
+
+async fn upsert(connection: &mut PgConnection, flows: &[FlowRecord]) -> sqlx::Result<()> {
+    fn column<'a, T>(flows: &'a [FlowRecord], value: impl Fn(&'a FlowRecord) -> T) -> Vec<T> {
+        flows.iter().map(value).collect()
+    }
+    // `unnest` would flatten an array of arrays, so the events that a flow waits for travel as one text.
+    sqlx::query(
+        "insert into observer.flow
+         select flow_id, category, started_at, duration_ms, last_sequence, event_count, due_at, explain_at, key,
+                last_event, string_to_array(waiting_for, ' ')
+         from unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11) as f (
+             flow_id, category, started_at, duration_ms, last_sequence, event_count, due_at, explain_at, key,
+             last_event, waiting_for
+         )
+         on conflict (flow_id) do update set
+             category = excluded.category, started_at = excluded.started_at, duration_ms = excluded.duration_ms,
+             last_sequence = excluded.last_sequence, event_count = excluded.event_count, due_at = excluded.due_at,
+             explain_at = excluded.explain_at, key = excluded.key, last_event = excluded.last_event,
+             waiting_for = excluded.waiting_for",
+    )
+    .bind(column(flows, |flow| flow.flow_id))
+    .bind(column(flows, |flow| flow.category.id()))
+    .bind(column(flows, |flow| flow.started_at))
+    .bind(column(flows, |flow| flow.duration_ms))
+    .bind(column(flows, |flow| flow.last_sequence))
+    .bind(column(flows, |flow| flow.event_count))
+    .bind(column(flows, |flow| flow.due_at))
+    .bind(column(flows, |flow| flow.explain_at))
+    .bind(column(flows, |flow| flow.key.as_str()))
+    .bind(column(flows, |flow| flow.last_event.as_str()))
+    .bind(column(flows, |flow| flow.waiting_for.join(" ")))
+    .execute(connection)
+    .await
+    .map(drop)
+}

@@ -1,0 +1,134 @@
+//! The background tasks that keep the read model current. Each outlasts any outage of NATS or PostgreSQL.
+
+mod ingest;
+mod reader;
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use flows::Timeline;
+use futures_util::StreamExt;
+use tokio::task::JoinSet;
+
+use crate::clock;
+use crate::state::Observer;
+use crate::store::{Explanation, Row};
+use crate::view::Freshness;
+
+pub(crate) use ingest::reset;
+
+const DUE_AT_ONCE: i64 = 500;
+const EXPLAINED_AT_ONCE: i64 = 200;
+/// How long a service may take to say why flows wait.
+const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause of a task with a backlog, in which the stream's writer gets the lock.
+const YIELD: Duration = Duration::from_millis(20);
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+/// Whether a task has more to do right away.
+type More = anyhow::Result<bool>;
+
+/// Starts the tasks. They end when the set is dropped.
+pub(crate) fn spawn(observer: &Observer, retention: Duration) -> JoinSet<()> {
+    let every = Duration::from_millis;
+    let mut tasks = JoinSet::new();
+    tasks.spawn(ingest::run(observer.clone()));
+    tasks.spawn(repeat(observer.clone(), "listen to heartbeats", every(1_000), listen));
+    tasks.spawn(repeat(observer.clone(), "mark overdue flows", every(250), mark_overdue));
+    tasks.spawn(repeat(observer.clone(), "explain open flows", every(500), explain));
+    tasks.spawn(repeat(observer.clone(), "read the declarations", every(5_000), reload_declarations));
+    tasks.spawn(repeat(observer.clone(), "apply changed declarations", every(1_000), rederive));
+    tasks.spawn(repeat(observer.clone(), "expire flows", every(5_000), move |observer| expire(observer, retention)));
+    tasks
+}
+
+async fn repeat<F: Future<Output = More>>(
+    observer: Observer,
+    task: &str,
+    pause: Duration,
+    step: impl Fn(Observer) -> F,
+) {
+    let mut is_failing = false;
+    loop {
+        let result = step(observer.clone()).await;
+        if let (Err(error), false) = (&result, is_failing) {
+            tracing::warn!("cannot {task}, and will keep trying: {error:#}");
+        }
+        is_failing = result.is_err();
+        let pause = result.map_or(RETRY_AFTER, |has_more| if has_more { YIELD } else { pause });
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn listen(observer: Observer) -> More {
+    let mut messages = observer.mesh.nats().subscribe("mesh.ops.*").await?;
+    while let Some(message) = messages.next().await {
+        observer.heartbeats.record(&message.subject, &message.payload);
+    }
+    Ok(false)
+}
+
+async fn mark_overdue(observer: Observer) -> More {
+    let flows = observer.store.due(clock::now(), DUE_AT_ONCE).await?;
+    if flows.is_empty() {
+        return Ok(false);
+    }
+    let mut writer = observer.store.write().await?;
+    writer.derive(&observer.model().kinds, &flows, HashMap::new()).await?;
+    observer.announce(writer.commit().await?);
+    Ok(true)
+}
+
+/// Never hurries: a backlog of stuck flows must not become a load on the services.
+async fn explain(observer: Observer) -> More {
+    // While it is behind, the events that flows seem to wait for may be in the stream already.
+    if observer.status().state != Freshness::Live {
+        return Ok(false);
+    }
+    let (now, model) = (clock::now(), observer.model());
+    let flows = observer.store.to_explain(now, EXPLAINED_AT_ONCE).await?;
+    if flows.is_empty() {
+        return Ok(false);
+    }
+    let mut timelines = Vec::new();
+    let read = observer.store.events(&flows, |id, rows| {
+        let events = rows.iter().filter_map(Row::event).map(flows::RecordedEvent::without_body);
+        timelines.extend(Timeline::of(id, events.collect(), &model.kinds, now));
+    });
+    read.await?;
+    let whys = observer.explain(&timelines, EXPLAIN_TIMEOUT).await;
+    let explained = timelines.iter().zip(&whys);
+    let explanations = explained.map(|(flow, whys)| (flow.flow_id, Explanation::new(flow, whys, now))).collect();
+    let mut writer = observer.store.write().await?;
+    writer.derive(&observer.model().kinds, &flows, explanations).await?;
+    observer.announce(writer.commit().await?);
+    Ok(false)
+}
+
+async fn reload_declarations(observer: Observer) -> More {
+    if observer.is_connected() {
+        observer.set_declarations(observer.mesh.declarations().await?);
+    }
+    Ok(false)
+}
+
+async fn rederive(observer: Observer) -> More {
+    let checkpoint = observer.store.checkpoint().await?;
+    if checkpoint.declarations == observer.model().digest && checkpoint.rederive_from.is_none() {
+        return Ok(false);
+    }
+    let mut writer = observer.store.write().await?;
+    let model = observer.model();
+    writer.rederive(&model.kinds, &model.digest).await?;
+    observer.announce(writer.commit().await?);
+    Ok(true)
+}
+
+async fn expire(observer: Observer, retention: Duration) -> More {
+    observer.metrics.upkeep();
+    let retention = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
+    let mut writer = observer.store.write().await?;
+    let has_more = writer.expire(clock::at(clock::now().unix_millis() - retention)).await?;
+    observer.announce(writer.commit().await?);
+    Ok(has_more)
+}

@@ -1,0 +1,206 @@
+//! Flows: lists, one flow's timeline, and look-up.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::{Header, Status, Time};
+
+/// One page of flows, newest first.
+#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+pub struct FlowPage {
+    /// How current it is.
+    pub status: Status,
+    /// The flows.
+    pub flows: Vec<FlowRow>,
+    /// Flows on all pages; null with a time filter, for which no count is kept.
+    pub total: Option<u64>,
+    /// The `cursor` of the next page.
+    pub next_cursor: Option<String>,
+    /// The values that the filters can take.
+    pub choices: Choices,
+}
+
+/// The values that the filters of a list can take.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Choices {
+    /// For `state`.
+    pub states: Vec<String>,
+    /// For `kind`.
+    pub kinds: Vec<String>,
+    /// For `cause`.
+    pub causes: Vec<String>,
+    /// For `type`.
+    pub events: Vec<String>,
+    /// For `service`.
+    pub services: Vec<String>,
+}
+
+/// A flow in a list.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+pub struct FlowRow {
+    /// The correlation id of its events.
+    pub flow_id: Uuid,
+    /// The key that it started from, else its id.
+    pub key: String,
+    /// Its declared kind.
+    pub kind: Option<String>,
+    /// `running`, `compensating`, `late`, `stuck`, `completed`, `cancelled` or `undeclared`.
+    pub state: String,
+    /// Whether a step is still expected.
+    pub open: bool,
+    /// Whether it has an anomaly.
+    pub anomalous: bool,
+    /// The time of its first event.
+    pub started_at: Time,
+    /// From its first event to its last.
+    pub duration_ms: i64,
+    /// From its first event until now.
+    pub age_ms: i64,
+    /// Its events, without duplicates.
+    pub event_count: u64,
+    /// Its last event.
+    pub last_event: String,
+    /// The events of which one settles its most urgent step.
+    pub waiting_for: Vec<String>,
+    /// The service that has to act: the one that the cause is about, else the owner of that step.
+    pub service: Option<String>,
+    /// Why it waits; null for the first moments of a wait.
+    pub cause: Option<String>,
+}
+
+/// A flow with its timeline.
+#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+pub struct FlowDetail {
+    /// How current it is.
+    pub status: Status,
+    /// As in a list.
+    pub flow: FlowRow,
+    /// The terminal events that it has.
+    pub ended_with: Vec<String>,
+    /// Why it has not finished: one entry for each step that holds up the others.
+    pub why: Vec<Why>,
+    /// The services that publish, consume or owe one of its events, in order of appearance.
+    pub lanes: Vec<String>,
+    /// Its events, in the order of the stream.
+    pub events: Vec<Event>,
+    /// Its open steps, most urgent first.
+    pub expected: Vec<ExpectedStep>,
+    /// Anomalies, as sentences.
+    pub anomalies: Vec<String>,
+    /// Whether it has more messages than are read of one flow.
+    pub truncated: bool,
+    /// Whether personal values are masked for this caller.
+    pub masked: bool,
+}
+
+/// Why a step is open.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Why {
+    /// The service that owes the step.
+    pub service: String,
+    /// The events of which one settles it.
+    pub expect: Vec<String>,
+    /// `not_published`, `not_reached`, `subscriber_down`, `retrying`, `parked_behind`, `dead_letter`, `nothing_emitted`,
+    /// `no_subscriber` or `unknown`.
+    pub cause: String,
+    /// The cause as `meshctl flows show` words it.
+    pub text: String,
+    /// The subscriber that it is about.
+    pub subscriber: Option<String>,
+    /// The last error.
+    pub error: Option<String>,
+    /// Whether nothing moves until a person acts.
+    pub needs_operator: bool,
+}
+
+/// An event of a flow.
+#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+pub struct Event {
+    /// Its id.
+    pub id: Uuid,
+    /// `<domain>.<event>`.
+    pub event: String,
+    /// The name for display, such as `OrderCreated`.
+    pub name: String,
+    /// `<domain>.<event>.v<major>`.
+    pub event_type: String,
+    /// The service that published it.
+    pub service: String,
+    /// The subscriber, endpoint or timer that published it.
+    pub handler: String,
+    /// Its key.
+    pub key: String,
+    /// When it happened.
+    pub time: Time,
+    /// Since the first event of the flow. Clocks of different services can make it negative.
+    pub offset_ms: i64,
+    /// Its stream sequence.
+    pub stream_sequence: u64,
+    /// When the stream stored it.
+    pub stored_at: Time,
+    /// The `id` of the event in this list that caused it.
+    pub caused_by: Option<Uuid>,
+    /// The length of its chain of causes.
+    pub depth: usize,
+    /// Whether it is a failure or a compensation.
+    pub setback: bool,
+    /// The body in a few words.
+    pub summary: String,
+    /// Its headers.
+    pub headers: Vec<Header>,
+    /// Its body: indented when it is JSON.
+    pub body: String,
+    /// Further copies of it in the stream.
+    pub duplicates: usize,
+    /// What the running subscribers did with it.
+    pub deliveries: Vec<Delivery>,
+}
+
+/// The outcome of one event at one subscriber.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Delivery {
+    /// The subscriber's service.
+    pub service: String,
+    /// The subscriber.
+    pub subscriber: String,
+    /// `handled`, `no_effect`, `retrying`, `parked`, `dead` or `discarded`.
+    pub state: String,
+    /// Attempts that failed.
+    pub failed_attempts: u32,
+    /// The reason for the state, as a code.
+    pub reason: Option<String>,
+    /// The last error.
+    pub error: Option<String>,
+}
+
+/// An open step.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+pub struct ExpectedStep {
+    /// The service that owes it.
+    pub service: String,
+    /// The events of which one settles it.
+    pub expect: Vec<String>,
+    /// The events that opened it.
+    pub because_of: Vec<String>,
+    /// Until it is due; negative when it is late.
+    pub due_in_ms: i64,
+}
+
+/// The flows that an id or a key belongs to.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Lookup {
+    /// How current it is.
+    pub status: Status,
+    /// At most 20, the best first.
+    pub matches: Vec<Match>,
+}
+
+/// A result of a look-up.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Match {
+    /// `flow`, `event` or `key`: what the query is to this flow.
+    pub matched: String,
+    /// The flow.
+    pub flow: FlowRow,
+}
