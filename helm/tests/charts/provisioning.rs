@@ -105,7 +105,7 @@ fn a_teams_consumer_has_the_usual_members() {
 #[test]
 fn a_consumer_of_the_shop_can_begin_later() {
     let page = std::fs::read_to_string(root().join("docs/services/notifications.md")).unwrap();
-    let values = page.split("```").find_map(|part| part.strip_prefix("yaml")).unwrap();
+    let values = &charts::blocks(&page, "yaml")[0];
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("values.yaml");
     std::fs::write(&file, values).unwrap();

@@ -15,10 +15,7 @@ fn yaml(path: &str) -> Value {
 
 /// The first block of a page in this language.
 fn block(page: &str, language: &str) -> String {
-    let page = read(page).unwrap();
-    let start = format!("{language}\n");
-    let found = page.split("```").find_map(|part| part.strip_prefix(start.as_str()));
-    found.unwrap().to_owned()
+    charts::blocks(&read(page).unwrap(), language).remove(0)
 }
 
 /// The keys that a server admits which reads what a command prints.

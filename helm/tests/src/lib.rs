@@ -6,6 +6,6 @@ mod object;
 mod paths;
 
 pub use helm::{Helm, Rendering, Values};
-pub use markdown::commands;
+pub use markdown::{blocks, commands};
 pub use object::{Manifest, Object};
 pub use paths::{read, root, scratch};

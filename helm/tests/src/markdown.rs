@@ -1,45 +1,39 @@
-//! The commands that a page shows.
+//! The code blocks of a page, and the commands in them.
+
+use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag};
+
+/// The fenced blocks of a page in this language, in their order.
+#[must_use]
+pub fn blocks(page: &str, language: &str) -> Vec<String> {
+    let opens = Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(language.into())));
+    let text = |event| if let Event::Text(text) = event { Some(text.into_string()) } else { None };
+    let mut events = Parser::new(page);
+    std::iter::from_fn(|| events.any(|event| event == opens).then(|| events.by_ref().map_while(text).collect()))
+        .collect()
+}
 
 /// The commands in the `sh` blocks of a page, as words. A continued line is one command, a loop over names is written out; `&`, a
 /// comment and what becomes of the output are left out.
 #[must_use]
 pub fn commands(page: &str) -> Vec<Vec<String>> {
-    written_out(&lines(page)).iter().map(|line| words(line)).filter(|words| !words.is_empty()).collect()
-}
-
-/// The lines of the `sh` blocks, continued ones as one.
-fn lines(page: &str) -> Vec<String> {
-    let mut lines = Vec::new();
-    let mut inside = false;
-    let mut begun = String::new();
-    for line in page.lines() {
-        if line.trim_start().starts_with("```") {
-            inside = line.trim() == "```sh";
-        } else if let Some(part) = line.strip_suffix('\\').filter(|_| inside) {
-            begun.push_str(part);
-        } else if inside {
-            begun.push_str(line);
-            lines.push(std::mem::take(&mut begun));
-        }
-    }
-    lines
+    let script = blocks(page, "sh").concat().replace("\\\n", "");
+    written_out(&script).iter().map(|line| words(line)).filter(|words| !words.is_empty()).collect()
 }
 
 /// The lines with what a loop does for each name.
-fn written_out(lines: &[String]) -> Vec<String> {
+fn written_out(script: &str) -> Vec<String> {
     let mut written = Vec::new();
-    let mut lines = lines.iter();
+    let mut lines = script.lines();
     while let Some(line) = lines.next() {
         let head = line.trim().strip_prefix("for ").and_then(|rest| rest.strip_suffix("; do"));
         let Some((variable, values)) = head.and_then(|head| head.split_once(" in ")) else {
-            written.push(line.clone());
+            written.push(line.to_owned());
             continue;
         };
-        let body: Vec<&String> = lines.by_ref().take_while(|line| line.trim() != "done").collect();
+        let body: Vec<&str> = lines.by_ref().take_while(|line| line.trim() != "done").collect();
         for value in values.split_whitespace() {
-            let named = |line: &&String| {
-                line.replace(&format!("${{{variable}}}"), value).replace(&format!("${variable}"), value)
-            };
+            let named =
+                |line: &&str| line.replace(&format!("${{{variable}}}"), value).replace(&format!("${variable}"), value);
             written.extend(body.iter().map(named));
         }
     }

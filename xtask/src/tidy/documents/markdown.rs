@@ -1,81 +1,93 @@
-//! As much of Markdown as the checks need.
+//! The parts of a Markdown page that the checks look at.
 
-/// A line of a document that is neither code nor drawing.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Line<'a> {
-    /// From 1.
-    pub(super) number: usize,
-    pub(super) text: &'a str,
+use std::ops::Range;
+
+use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};
+
+/// A part of a page and the line, from 1, on which it begins.
+pub(super) type Located<T> = (usize, T);
+
+/// A parsed page.
+#[derive(Debug, Default)]
+pub(super) struct Page {
+    /// The targets of links, images and link definitions.
+    pub(super) links: Vec<Located<String>>,
+    /// The code spans of the form `path/file.rs::name`, as file and name.
+    pub(super) test_references: Vec<Located<(String, String)>>,
+    pub(super) headings: Vec<Located<(HeadingLevel, String)>>,
+    /// The rows of all tables, each with the text of its table's header.
+    pub(super) rows: Vec<Located<String>>,
+    /// Each comment `<!-- from: path -->`, as the path and the code block that follows it, if one does.
+    pub(super) quotes: Vec<Located<(String, Option<String>)>>,
 }
 
-/// The lines outside fences.
-pub(super) fn prose(document: &str) -> Vec<Line<'_>> {
-    let mut in_fence = false;
-    let mut lines = Vec::new();
-    for (index, text) in document.lines().enumerate() {
-        let is_fence = text.trim_start().starts_with("```");
-        if !in_fence && !is_fence {
-            lines.push(Line { number: index + 1, text });
+impl Page {
+    pub(super) fn parse(source: &str) -> Self {
+        let breaks: Vec<usize> = source.match_indices('\n').map(|(offset, _)| offset).collect();
+        let line_of = |span: &Range<usize>| breaks.partition_point(|offset| *offset < span.start) + 1;
+        let parser = Parser::new_ext(source, Options::ENABLE_TABLES);
+        let definitions = parser.reference_definitions().iter();
+        let links = definitions.map(|(_, link)| (line_of(&link.span), link.dest.to_string())).collect();
+        let mut page = Self { links, ..Self::default() };
+        let (events, spans): (Vec<_>, Vec<_>) = parser.into_offset_iter().unzip();
+        let mut header = String::new();
+        for (index, event) in events.iter().enumerate() {
+            let (line, rest) = (line_of(&spans[index]), &events[index..]);
+            match event {
+                // A link with an id is checked at its definition.
+                Event::Start(Tag::Link { dest_url, id, .. } | Tag::Image { dest_url, id, .. }) if id.is_empty() => {
+                    page.links.push((line, dest_url.to_string()));
+                }
+                Event::Code(span) => page.test_references.extend(test_reference(span).map(|test| (line, test))),
+                Event::Start(Tag::Heading { level, .. }) => {
+                    page.headings.push((line, (*level, text(rest, TagEnd::Heading(*level)))));
+                }
+                Event::Start(Tag::TableHead) => header = text(rest, TagEnd::TableHead),
+                Event::Start(Tag::TableRow) => page.rows.push((line, header.clone())),
+                Event::Html(html) | Event::InlineHtml(html) => {
+                    page.quotes.extend(quote(html, &rest[1..]).map(|quote| (line, quote)));
+                }
+                _ => {}
+            }
         }
-        in_fence ^= is_fence;
+        page
     }
-    lines
+
+    /// Whether one of these lines names a test.
+    pub(super) fn names_a_test(&self, lines: Range<usize>) -> bool {
+        self.test_references.iter().any(|(line, _)| lines.contains(line))
+    }
+
+    /// The fragments that links can point at: the headings, as GitHub spells them.
+    pub(super) fn anchors(&self) -> Vec<String> {
+        let slug = |heading: &str| -> String {
+            let kept = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
+            kept.flat_map(char::to_lowercase).map(|c| if c == ' ' { '-' } else { c }).collect()
+        };
+        let slugs: Vec<String> = self.headings.iter().map(|(_, (_, heading))| slug(heading)).collect();
+        let numbered = |(index, slug): (usize, &String)| match slugs[..index].iter().filter(|s| *s == slug).count() {
+            0 => slug.clone(),
+            earlier => format!("{slug}-{earlier}"),
+        };
+        slugs.iter().enumerate().map(numbered).collect()
+    }
 }
 
-/// The targets of the links in a line; code spans hold none.
-pub(super) fn links(line: &str) -> Vec<&str> {
-    let mut found = Vec::new();
-    for (index, part) in line.split('`').enumerate() {
-        // The label of a link may be code, so the target may begin the part behind it.
-        if index % 2 == 0 {
-            let targets = part.match_indices("](").filter_map(|(start, _)| part[start + 2..].split(')').next());
-            found.extend(targets.map(|target| target.split_whitespace().next().unwrap_or_default()));
-        }
-    }
-    let definition = line.strip_prefix('[').and_then(|rest| rest.split_once("]: ")).map(|(_, target)| target.trim());
-    found.extend(definition);
-    found.retain(|target| !target.is_empty());
-    found
+/// The text of the events up to `end`, without markup.
+fn text(events: &[Event<'_>], end: TagEnd) -> String {
+    let inside = events.iter().take_while(|event| **event != Event::End(end));
+    inside
+        .filter_map(|event| if let Event::Text(text) | Event::Code(text) = event { Some(&**text) } else { None })
+        .collect()
 }
 
-/// The code spans of the form `path/file.rs::name`, as file and name.
-pub(super) fn test_references(line: &str) -> Vec<(&str, &str)> {
-    let spans = line.split('`').skip(1).step_by(2);
-    let reference = |span| {
-        let (file, name): (&str, &str) = str::split_once(span, ".rs::")?;
-        Some((&span[..file.len() + ".rs".len()], name.rsplit("::").next()?))
-    };
-    spans.filter_map(reference).collect()
+fn test_reference(span: &str) -> Option<(String, String)> {
+    let (file, name) = span.split_once(".rs::")?;
+    Some((format!("{file}.rs"), name.rsplit("::").next()?.to_owned()))
 }
 
-/// The fenced blocks below a comment `<!-- from: path -->`, as line, path and code.
-pub(super) fn quotes(document: &str) -> Vec<(usize, &str, &str)> {
-    let mut found = Vec::new();
-    for (start, mark) in document.match_indices("<!-- from: ") {
-        let rest = &document[start + mark.len()..];
-        let quote = rest.split_once(" -->\n```").and_then(|(source, fence)| {
-            let (_language, block) = fence.split_once('\n')?;
-            Some((source, block.split_once("```")?.0))
-        });
-        // A comment without a block quotes a file that does not exist.
-        let (source, code) = quote.unwrap_or((rest.lines().next().unwrap_or_default(), rest));
-        found.push((document[..start].lines().count() + 1, source, code));
-    }
-    found
-}
-
-/// The names that links can point at within a document: its headings, as the forges make them.
-pub(super) fn anchors(document: &str) -> Vec<String> {
-    let mut found: Vec<String> = Vec::new();
-    for line in prose(document) {
-        let heading = line.text.trim_start_matches('#');
-        if heading.len() == line.text.len() || !heading.starts_with(' ') {
-            continue;
-        }
-        let kept = heading.trim().chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
-        let anchor: String = kept.flat_map(char::to_lowercase).map(|c| if c == ' ' { '-' } else { c }).collect();
-        let again = found.iter().filter(|known| **known == anchor).count();
-        found.push(if again == 0 { anchor } else { format!("{anchor}-{again}") });
-    }
-    found
+fn quote(html: &str, following: &[Event<'_>]) -> Option<(String, Option<String>)> {
+    let path = html.trim().strip_prefix("<!-- from: ")?.trim_end_matches("-->").trim();
+    let is_code = matches!(following, [Event::End(TagEnd::HtmlBlock), Event::Start(Tag::CodeBlock(_)), ..]);
+    Some((path.to_owned(), is_code.then(|| text(following, TagEnd::CodeBlock))))
 }

@@ -23,6 +23,14 @@ fn a_link_leads_to_a_file_a_folder_or_a_heading() {
 }
 
 #[test]
+fn a_page_is_read_as_commonmark() {
+    let wrapped = "Text.\n\n[a label on\ntwo lines](gone.md)\n\n~~~\n[b](gone.md)\n~~~\n\n``a ` [c](gone.md)``\n";
+    assert_eq!(problems("x.md", wrapped), ["x.md:3: the link to `gone.md` leads nowhere"]);
+    let repeated = "# Do\n# Do\n# Do\n# See [this](#do)\n[a](#do-1) [b](#do-2) [c](#see-this) [d](#do-3)\n";
+    assert_eq!(problems("x.md", repeated), ["x.md:5: the link to `#do-3` leads nowhere"]);
+}
+
+#[test]
 fn a_named_test_exists() {
     assert!(problems("README.md", "see `a/tests/all.rs::it_holds`").is_empty());
     assert_eq!(problems("README.md", "see `a/tests/all.rs::it_held`").len(), 1);
