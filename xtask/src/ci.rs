@@ -28,7 +28,7 @@ const STEPS: [(&str, Work); 10] = [
     }),
     // This is also the runtime as a team's service has it: without `testing` and `failpoints`.
     ("lints without the shop", || {
-        clippy("--package meshctl --package mesh --no-default-features --features meshctl/shared-features")
+        clippy("-p meshctl -p mesh -p released-api --no-default-features --features meshctl/shared-features")
     }),
     ("tidy", || own(&["tidy"])),
     ("query metadata", || own(&["sqlx-prepare", "--check"])),

@@ -5,6 +5,7 @@ mod chaos;
 mod ci;
 mod dist;
 mod image;
+mod released;
 mod schemas;
 mod sqlx_prepare;
 mod tidy;
@@ -39,6 +40,8 @@ enum Verb {
     Image(image::Image),
     /// Build the release archive: programs, charts, completions, licence and library sources
     Dist(dist::Dist),
+    /// Record the public API or the stored data of a release, which later commits are checked against
+    Released(released::Released),
     /// Everything that continuous integration checks, in its order
     Ci,
 }
@@ -55,6 +58,7 @@ fn main() -> ExitCode {
         Verb::Bench(bench) => bench.run().map(|()| ExitCode::SUCCESS),
         Verb::Image(image) => image.run().map(|()| ExitCode::SUCCESS),
         Verb::Dist(dist) => dist.run().map(|()| ExitCode::SUCCESS),
+        Verb::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
         Verb::Ci => ci::run().map(|passed| if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }),
     };
     ended.unwrap_or_else(|error| {

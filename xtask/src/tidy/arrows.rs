@@ -64,6 +64,22 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     // The names in the charts are compared with the documents, which are compared with the code elsewhere.
     ("helm/tests", &["testkit"]),
+    // Every library of the last release.
+    (
+        "tests/released-api",
+        &[
+            "envelope",
+            "events",
+            "mesh",
+            "meshctl",
+            "testkit",
+            "loyalty",
+            "orders",
+            "payments",
+            "inventory",
+            "notifications",
+        ],
+    ),
     ("tests/chaos", &["acceptance", "testkit"]),
     // `meshctl` starts the whole shop for the flows that are sent through it.
     ("bench", &["envelope", "mesh", "meshctl", "testkit"]),

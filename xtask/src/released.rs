@@ -1,0 +1,77 @@
+//! Records what a release offered and stored, so that later commits can be checked against it.
+
+mod api;
+mod names;
+mod syntax;
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::Context;
+
+use crate::tree;
+
+/// What to record.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Released {
+    what: Record,
+    /// The commit or tag of the release
+    commit: String,
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Record {
+    /// Its public API, as the code of tests/released-api
+    Api,
+    /// Databases and a NATS store that its programs write, as a folder of tests/released-data
+    Data,
+}
+
+impl Released {
+    pub(crate) fn run(&self) -> anyhow::Result<()> {
+        let release = Release::check_out(&self.commit)?;
+        match self.what {
+            Record::Api => api::record(&release),
+            Record::Data => {
+                tree::run(&mut release.cargo(&["build", "--workspace", "--bin", "shop-under-test"]))?;
+                // The upgrade test has the load and the servers, and tries the new folder at once.
+                let mut test = tree::cargo(&["test", "--workspace", "--test", "e2e", "upgrade::"]);
+                tree::run(test.env("RECORD_RELEASE", &release.folder))
+            }
+        }
+    }
+}
+
+/// The sources of a release.
+struct Release {
+    /// Abbreviated.
+    commit: String,
+    folder: PathBuf,
+}
+
+impl Release {
+    /// Checks the commit out below the target directory, unless an earlier run has.
+    fn check_out(revision: &str) -> anyhow::Result<Self> {
+        let git = |arguments: &[&str]| tree::output(Command::new("git").args(arguments).current_dir(tree::root()));
+        let commit =
+            git(&["rev-parse", "--verify", "--short=7", "--end-of-options", &format!("{revision}^{{commit}}")]);
+        let commit = commit.with_context(|| format!("`{revision}` is not a commit"))?.trim().to_owned();
+        let folder = tree::target().join("released").join(&commit);
+        if !folder.exists() {
+            git(&["clone", "--quiet", "--shared", "--no-checkout", ".", &folder.to_string_lossy()])?;
+            git(&["-C", &folder.to_string_lossy(), "checkout", "--quiet", "--detach", &commit])?;
+        }
+        Ok(Self { commit, folder })
+    }
+
+    /// Cargo in the release's workspace. What it builds is in [`Self::target`].
+    fn cargo(&self, arguments: &[&str]) -> Command {
+        let mut cargo = tree::cargo(arguments);
+        cargo.current_dir(&self.folder).env("CARGO_TARGET_DIR", self.target());
+        cargo
+    }
+
+    fn target(&self) -> PathBuf {
+        self.folder.join("target")
+    }
+}
