@@ -1,4 +1,4 @@
-//! The HTTP surface; `openapi.json` describes it.
+//! The HTTP API, and the OpenAPI document that is derived from its handlers.
 
 mod count_stock;
 mod read;
@@ -8,8 +8,9 @@ mod view;
 use axum::Router;
 use axum::routing::get;
 use mesh::Mesh;
-use mesh::http::{BearerToken, post, put};
+use mesh::http::BearerToken;
 use serde_json::Value;
+use utoipa::OpenApi;
 
 pub use count_stock::CountStock;
 pub use restock::Restock;
@@ -28,15 +29,20 @@ pub fn routes() -> Router<Mesh> {
 fn guarded_routes(token: &BearerToken) -> Router<Mesh> {
     Router::new()
         .route("/stock", get(read::list))
-        .route("/stock/{sku}", token.guard(put(CountStock)).get(read::one))
-        .route("/stock/{sku}/restocks", token.guard(post(Restock)))
+        .route("/stock/{sku}", count_stock::route(token).get(read::one))
+        .route("/stock/{sku}/restocks", restock::route(token))
 }
 
 /// The OpenAPI document of [`routes`].
 #[must_use]
 pub fn openapi() -> Value {
-    // A test holds the file to JSON and to the routes.
-    serde_json::from_str(include_str!("../openapi.json")).unwrap_or_default()
+    #[derive(OpenApi)]
+    #[openapi(
+        info(description = "Tracks the stock of each SKU and reserves it for paid orders."),
+        paths(count_stock::route, restock::route, read::list, read::one)
+    )]
+    struct Api;
+    mesh::http::openapi(Api::openapi(), Some(&token()))
 }
 
 #[cfg(test)]

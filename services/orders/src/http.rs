@@ -1,4 +1,4 @@
-//! The HTTP surface; `openapi.json` describes it.
+//! The HTTP API, and the OpenAPI document that is derived from its handlers.
 
 mod cancel_order;
 mod place_order;
@@ -8,8 +8,8 @@ mod view;
 use axum::Router;
 use axum::routing::get;
 use mesh::Mesh;
-use mesh::http::post;
 use serde_json::Value;
+use utoipa::OpenApi;
 
 use crate::Settings;
 
@@ -19,16 +19,23 @@ pub use place_order::PlaceOrder;
 /// The routes of this service.
 pub fn routes(settings: Settings) -> Router<Mesh> {
     Router::new()
-        .route("/orders", post(PlaceOrder { flow_deadline: settings.flow_deadline }).get(read::list))
+        .route("/orders", place_order::route(settings.flow_deadline).get(read::list))
         .route("/orders/{order_id}", get(read::one))
-        .route("/orders/{order_id}/cancel", post(CancelOrder))
+        .route("/orders/{order_id}/cancel", cancel_order::route())
 }
 
 /// The OpenAPI document of [`routes`].
 #[must_use]
 pub fn openapi() -> Value {
-    // A test holds the file to JSON and to the routes.
-    serde_json::from_str(include_str!("../openapi.json")).unwrap_or_default()
+    #[derive(OpenApi)]
+    #[openapi(
+        info(
+            description = "Places orders and tracks their outcome. Amounts are in minor units of the order's currency."
+        ),
+        paths(place_order::route, cancel_order::route, read::list, read::one)
+    )]
+    struct Api;
+    mesh::http::openapi(Api::openapi(), None)
 }
 
 #[cfg(test)]

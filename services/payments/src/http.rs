@@ -1,4 +1,4 @@
-//! The HTTP surface; `openapi.json` describes it.
+//! The HTTP API, and the OpenAPI document that is derived from its handlers.
 
 mod deposit;
 mod open_account;
@@ -8,8 +8,9 @@ mod view;
 use axum::Router;
 use axum::routing::get;
 use mesh::Mesh;
-use mesh::http::{BearerToken, post};
+use mesh::http::BearerToken;
 use serde_json::Value;
+use utoipa::OpenApi;
 
 pub use deposit::Deposit;
 pub use open_account::OpenAccount;
@@ -27,17 +28,24 @@ pub fn routes() -> Router<Mesh> {
 
 fn guarded_routes(token: &BearerToken) -> Router<Mesh> {
     Router::new()
-        .route("/accounts", token.guard(post(OpenAccount)))
+        .route("/accounts", open_account::route(token))
         .route("/accounts/{customer_id}", get(read::account))
-        .route("/accounts/{customer_id}/deposits", token.guard(post(Deposit)))
+        .route("/accounts/{customer_id}/deposits", deposit::route(token))
         .route("/accounts/{customer_id}/entries", get(read::entries))
 }
 
 /// The OpenAPI document of [`routes`].
 #[must_use]
 pub fn openapi() -> Value {
-    // A test holds the file to JSON and to the routes.
-    serde_json::from_str(include_str!("../openapi.json")).unwrap_or_default()
+    #[derive(OpenApi)]
+    #[openapi(
+        info(
+            description = "Keeps customer accounts and charges orders. Amounts are in minor units of the account's currency."
+        ),
+        paths(open_account::route, deposit::route, read::account, read::entries)
+    )]
+    struct Api;
+    mesh::http::openapi(Api::openapi(), Some(&token()))
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ const TOKEN_LENGTH_MIN: usize = 16;
 /// The tokens that [guarded](Self::guard) routes take in `Authorization: Bearer`.
 #[derive(Debug, Clone)]
 pub struct BearerToken {
-    variable: &'static str,
+    pub(super) variable: &'static str,
     /// Digests, so that neither a log nor the time of a comparison tells anything of a token. `None` lets everybody in.
     digests: Option<Arc<[[u8; 32]]>>,
 }

@@ -8,9 +8,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::{FieldError, Problem};
 
 /// Items of a page when the caller does not say.
-const LIMIT_DEFAULT: u16 = 50;
+pub(super) const LIMIT_DEFAULT: u16 = 50;
 /// Most items of a page.
-const LIMIT_MAX: u16 = 200;
+pub(super) const LIMIT_MAX: u16 = 200;
 
 /// Turns the sort key of the last item into text that a caller gives back for the next page, and back.
 #[derive(Debug, Clone, Copy)]

@@ -7,6 +7,8 @@ mod cursor;
 mod idempotency;
 mod layers;
 mod locate;
+#[cfg(feature = "openapi")]
+mod openapi;
 mod operation;
 mod path;
 mod problem;
@@ -18,6 +20,8 @@ mod transaction;
 pub use bearer::BearerToken;
 pub use body::NoBody;
 pub use cursor::{Cursor, Limit, Page};
+#[cfg(feature = "openapi")]
+pub use openapi::openapi;
 pub use operation::{Operation, post, put};
 pub use path::Path;
 pub use problem::{FieldError, Problem};

@@ -17,7 +17,7 @@ mod kind;
 pub(super) use kind::Kind;
 
 /// Media type of a problem.
-const MEDIA_TYPE: &str = "application/problem+json";
+pub(super) const MEDIA_TYPE: &str = "application/problem+json";
 
 /// Namespace of our problem types.
 const TYPE_ROOT: &str = "urn:mesh:problem:";
@@ -41,8 +41,9 @@ pub struct Problem {
     source: Option<Arc<anyhow::Error>>,
 }
 
-/// One member of a request that cannot be used.
+/// An invalid field of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct FieldError {
     /// Where it is: `lines[0].quantity`, or the name of a parameter or header.
     pub field: String,
@@ -185,8 +186,9 @@ impl Problem {
     }
 }
 
-/// The members of RFC 9457, and `errors`.
+/// RFC 9457 problem details.
 #[derive(Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Problem))]
 pub(super) struct Document<'a> {
     #[serde(rename = "type")]
     kind: String,
@@ -194,7 +196,9 @@ pub(super) struct Document<'a> {
     status: u16,
     detail: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     instance: Option<&'a str>,
+    /// The invalid fields.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     errors: &'a [FieldError],
 }

@@ -1,9 +1,11 @@
 //! `PUT /stock/{sku}`.
 
+use axum::routing::MethodRouter;
 use events::Sku;
-use mesh::Tx;
-use mesh::http::{FieldError, Operation, Problem, Reply};
+use mesh::http::{BearerToken, FieldError, Operation, Problem, Reply, put};
+use mesh::{Mesh, Tx};
 use serde::Deserialize;
+use utoipa::ToSchema;
 
 use super::view::StockView;
 use crate::domain::{Stock, StockRefused};
@@ -13,11 +15,32 @@ use crate::store::stock;
 #[derive(Debug)]
 pub struct CountStock;
 
-/// What was counted.
-#[derive(Debug, Clone, Deserialize)]
+/// The result of a stock count.
+#[derive(Debug, Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Count {
+    /// The units in the warehouse.
+    #[schema(minimum = 0, maximum = 1_000_000_000)]
     on_hand: i64,
+}
+
+/// Set the number of units on hand
+///
+/// Responds with 409 if fewer units than are reserved would remain.
+#[utoipa::path(
+    put,
+    path = "/stock/{sku}",
+    operation_id = CountStock::NAME,
+    params(("sku" = String, Path, pattern = "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$")),
+    request_body = Count,
+    responses(
+        (status = OK, description = "The stock after the count.", body = StockView<'_>),
+        (status = CREATED, description = "The stock of a new SKU.", body = StockView<'_>),
+    ),
+    security(("token" = []), ()),
+)]
+pub(super) fn route(token: &BearerToken) -> MethodRouter<Mesh> {
+    token.guard(put(CountStock))
 }
 
 impl Operation for CountStock {

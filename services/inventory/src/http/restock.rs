@@ -1,9 +1,11 @@
 //! `POST /stock/{sku}/restocks`.
 
+use axum::routing::MethodRouter;
 use events::Sku;
-use mesh::Tx;
-use mesh::http::{FieldError, Operation, Problem, Reply};
+use mesh::http::{BearerToken, FieldError, Operation, Problem, Reply, post};
+use mesh::{Mesh, Tx};
 use serde::Deserialize;
+use utoipa::ToSchema;
 
 use super::read::no_such_sku;
 use super::view::StockView;
@@ -13,11 +15,28 @@ use crate::store::stock;
 #[derive(Debug)]
 pub struct Restock;
 
-/// What came in.
-#[derive(Debug, Clone, Deserialize)]
+/// A delivery to the warehouse.
+#[derive(Debug, Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = Restock)]
 pub struct Delivery {
+    /// The units that arrived.
+    #[schema(minimum = 1, maximum = 1_000_000_000)]
     quantity: i64,
+}
+
+/// Add units to the stock
+#[utoipa::path(
+    post,
+    path = "/stock/{sku}/restocks",
+    operation_id = Restock::NAME,
+    params(("sku" = String, Path, pattern = "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$")),
+    request_body = Delivery,
+    responses((status = OK, description = "The stock after the delivery.", body = StockView<'_>)),
+    security(("token" = []), ()),
+)]
+pub(super) fn route(token: &BearerToken) -> MethodRouter<Mesh> {
+    token.guard(post(Restock))
 }
 
 impl Operation for Restock {

@@ -2,16 +2,28 @@
 
 use events::Sku;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::domain::Stock;
 
-/// The representation of [`Stock`].
-#[derive(Debug, Serialize)]
+/// The stock of one SKU.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Stock)]
 pub(super) struct StockView<'a> {
+    /// Stock keeping unit.
+    #[schema(value_type = String, pattern = "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$")]
     pub(super) sku: &'a Sku,
+    /// The units in the warehouse, including reserved ones.
+    #[schema(minimum = 0, maximum = 1_000_000_000)]
     on_hand: i64,
+    /// The units that are reserved for orders.
+    #[schema(minimum = 0, maximum = 1_000_000_000)]
     reserved: i64,
+    /// `on_hand` minus `reserved`.
+    #[schema(minimum = 0, maximum = 1_000_000_000)]
     available: i64,
+    /// Starts at 1 and grows with every change.
+    #[schema(minimum = 1)]
     version: i64,
 }
 

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use events::{Currency, Money, MoneyError, OrderLine, Sku};
 use serde::Deserialize;
+use utoipa::ToSchema;
 use uuid::Uuid;
 
 /// Most lines of one order: with the longest SKUs its fact stays below the size limit of the contract.
@@ -11,27 +12,34 @@ pub const LINES_MAX: usize = 200;
 /// Most pieces of one line.
 pub const QUANTITY_MAX: u32 = 1_000_000;
 
-/// What a customer asks for, not checked yet.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+/// An order as a customer sends it, before validation.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = NewOrder)]
 pub struct Draft {
-    /// Who orders.
+    /// The customer who is charged.
     pub customer_id: Uuid,
     /// ISO 4217 code of every price.
+    #[schema(pattern = "^[A-Z]{3}$")]
     pub currency: String,
-    /// What is ordered.
+    /// One line per SKU. The total must be above zero.
+    #[schema(min_items = 1, max_items = 200)]
     pub lines: Vec<DraftLine>,
 }
 
-/// One position of a [`Draft`].
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+/// One line of a new order.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = NewLine)]
 pub struct DraftLine {
-    /// What is ordered.
+    /// Stock keeping unit.
+    #[schema(pattern = "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$")]
     pub sku: String,
-    /// How many pieces.
+    /// The number of units.
+    #[schema(minimum = 1, maximum = 1_000_000)]
     pub quantity: i64,
-    /// Price of one piece in minor units.
+    /// The price of one unit, in minor units.
+    #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     pub unit_price: i64,
 }
 

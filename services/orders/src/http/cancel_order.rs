@@ -1,8 +1,9 @@
 //! `POST /orders/{order_id}/cancel`.
 
+use axum::routing::MethodRouter;
 use events::OrderCancelled;
-use mesh::http::{NoBody, Operation, Problem, Reply};
-use mesh::{Publishes, Tx, publishes};
+use mesh::http::{NoBody, Operation, Problem, Reply, post};
+use mesh::{Mesh, Publishes, Tx, publishes};
 use uuid::Uuid;
 
 use super::read::no_such_order;
@@ -10,9 +11,23 @@ use super::view::OrderView;
 use crate::domain::{Input, Status};
 use crate::settlement::{COMPENSATION, Settlement, settle};
 
-/// Cancels a pending order because its customer asks for it. Asking again changes and says nothing more.
+/// Cancels a pending order because its customer asks for it. Asking again changes and publishes nothing.
 #[derive(Debug)]
 pub struct CancelOrder;
+
+/// Cancel a pending order
+///
+/// A cancelled order stays as it is. A confirmed order cannot be cancelled.
+#[utoipa::path(
+    post,
+    path = "/orders/{order_id}/cancel",
+    operation_id = CancelOrder::NAME,
+    params(("order_id" = Uuid, Path)),
+    responses((status = OK, description = "The cancelled order.", body = OrderView<'_>)),
+)]
+pub(super) fn route() -> MethodRouter<Mesh> {
+    post(CancelOrder)
+}
 
 impl Operation for CancelOrder {
     const NAME: &'static str = "cancel-order";

@@ -2,19 +2,32 @@
 
 use std::time::Duration;
 
+use axum::routing::MethodRouter;
 use events::OrderCreated;
-use mesh::http::{FieldError, Operation, Problem, Reply};
-use mesh::{Publishes, Tx, publishes};
+use mesh::http::{FieldError, Operation, Problem, Reply, post};
+use mesh::{Mesh, Publishes, Tx, publishes};
 
 use super::view::OrderView;
 use crate::domain::{Draft, Placement, Violation};
 use crate::store;
 
-/// Places an order and tells the others about it.
+/// Places an order and publishes `OrderCreated`.
 #[derive(Debug)]
 pub struct PlaceOrder {
     /// How long the order may stay pending.
     pub flow_deadline: Duration,
+}
+
+/// Place an order
+#[utoipa::path(
+    post,
+    path = "/orders",
+    operation_id = PlaceOrder::NAME,
+    request_body = Draft,
+    responses((status = CREATED, description = "The pending order.", body = OrderView<'_>)),
+)]
+pub(super) fn route(flow_deadline: Duration) -> MethodRouter<Mesh> {
+    post(PlaceOrder { flow_deadline })
 }
 
 impl Operation for PlaceOrder {

@@ -204,7 +204,7 @@ async fn a_list_is_paged_newest_first() {
 async fn the_openapi_document_lists_the_routes_and_nothing_else() {
     let (_database, _bed, caller) = served().await;
     let document = openapi();
-    let paths = document["paths"].as_object().expect("openapi.json is JSON with paths");
+    let paths = document["paths"].as_object().expect("the document has paths");
     let source = include_str!("../http.rs").split(".route(\"").skip(1);
     let routes: BTreeSet<&str> = source.filter_map(|rest| rest.split('"').next()).collect();
     assert_eq!(paths.keys().map(String::as_str).collect::<BTreeSet<_>>(), routes);
@@ -242,4 +242,13 @@ async fn an_order_has_the_members_that_the_document_promises() {
         let promised: BTreeMap<_, _> = schemas[schema]["properties"].as_object().unwrap().iter().collect();
         assert!(members.keys().eq(promised.keys()), "{schema}: {shown}");
     }
+}
+
+/// The attributes of the schema cannot name constants, so they repeat these.
+#[test]
+fn the_openapi_document_has_the_limits_that_are_enforced() {
+    let schemas = &openapi()["components"]["schemas"];
+    assert_eq!(schemas["NewOrder"]["properties"]["lines"]["maxItems"], crate::domain::LINES_MAX);
+    assert_eq!(schemas["NewLine"]["properties"]["quantity"]["maximum"], crate::domain::QUANTITY_MAX);
+    assert_eq!(schemas["NewLine"]["properties"]["unit_price"]["maximum"], envelope::INTEGER_MAX);
 }

@@ -3,29 +3,51 @@
 use envelope::Timestamp;
 use events::{CancelReason, Currency, Sku};
 use serde::Serialize;
+use utoipa::ToSchema;
 use uuid::Uuid;
 
+use super::read::StatusWord;
 use crate::domain::Order;
 
-/// The representation of an [`Order`].
-#[derive(Debug, Serialize)]
+/// An order and its status.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Order)]
 pub(super) struct OrderView<'a> {
     pub(super) order_id: Uuid,
     customer_id: Uuid,
+    /// ISO 4217 code.
+    #[schema(value_type = String, pattern = "^[A-Z]{3}$")]
     currency: Currency,
+    /// The amount that the customer is charged, in minor units.
+    #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     total: i64,
     lines: Vec<LineView<'a>>,
+    #[schema(value_type = StatusWord)]
     status: &'static str,
+    /// `payment_declined`, `out_of_stock`, `customer` or `deadline`; more may be added. Null unless cancelled.
+    #[schema(value_type = Option<String>, required)]
     cancel_reason: Option<&'a CancelReason>,
+    /// Starts at 1 and grows with every change.
+    #[schema(minimum = 1)]
     version: i64,
+    /// RFC 3339 in UTC, with milliseconds.
+    #[schema(value_type = String, format = DateTime)]
     created_at: Timestamp,
+    /// RFC 3339 in UTC, with milliseconds.
+    #[schema(value_type = String, format = DateTime)]
     updated_at: Timestamp,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Line)]
 struct LineView<'a> {
+    /// Stock keeping unit.
+    #[schema(value_type = String, pattern = "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$")]
     sku: &'a Sku,
+    #[schema(minimum = 1, maximum = 1_000_000)]
     quantity: u32,
+    /// The price of one unit, in minor units.
+    #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     unit_price: i64,
 }
 

@@ -1,8 +1,10 @@
 //! `POST /accounts/{customer_id}/deposits`.
 
-use mesh::Tx;
-use mesh::http::{FieldError, Operation, Problem, Reply};
+use axum::routing::MethodRouter;
+use mesh::http::{BearerToken, FieldError, Operation, Problem, Reply, post};
+use mesh::{Mesh, Tx};
 use serde::Deserialize;
+use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::read::no_such_account;
@@ -13,11 +15,28 @@ use crate::ledger;
 #[derive(Debug)]
 pub struct Deposit;
 
-/// How much, in minor units of the account's currency.
-#[derive(Debug, Clone, Deserialize)]
+/// A deposit into an account.
+#[derive(Debug, Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = Deposit)]
 pub struct NewDeposit {
+    /// In minor units of the account's currency.
+    #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
     amount: i64,
+}
+
+/// Deposit money
+#[utoipa::path(
+    post,
+    path = "/accounts/{customer_id}/deposits",
+    operation_id = Deposit::NAME,
+    params(("customer_id" = Uuid, Path)),
+    request_body = NewDeposit,
+    responses((status = OK, description = "The account after the deposit.", body = AccountView)),
+    security(("token" = []), ()),
+)]
+pub(super) fn route(token: &BearerToken) -> MethodRouter<Mesh> {
+    token.guard(post(Deposit))
 }
 
 impl Operation for Deposit {

@@ -1,9 +1,11 @@
 //! `POST /accounts`.
 
+use axum::routing::MethodRouter;
 use events::{Currency, Money};
-use mesh::Tx;
-use mesh::http::{FieldError, Operation, Problem, Reply};
+use mesh::http::{BearerToken, FieldError, Operation, Problem, Reply, post};
+use mesh::{Mesh, Tx};
 use serde::Deserialize;
+use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::view::AccountView;
@@ -14,12 +16,27 @@ use crate::ledger;
 #[derive(Debug)]
 pub struct OpenAccount;
 
-/// Whose account, in which currency.
-#[derive(Debug, Clone, Deserialize)]
+/// The owner and the currency of a new account.
+#[derive(Debug, Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewAccount {
     customer_id: Uuid,
+    /// ISO 4217 code.
+    #[schema(pattern = "^[A-Z]{3}$")]
     currency: String,
+}
+
+/// Open a customer's account
+#[utoipa::path(
+    post,
+    path = "/accounts",
+    operation_id = OpenAccount::NAME,
+    request_body = NewAccount,
+    responses((status = CREATED, description = "The account.", body = AccountView)),
+    security(("token" = []), ()),
+)]
+pub(super) fn route(token: &BearerToken) -> MethodRouter<Mesh> {
+    token.guard(post(OpenAccount))
 }
 
 impl Operation for OpenAccount {

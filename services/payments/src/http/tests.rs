@@ -180,7 +180,7 @@ async fn entries_are_paged_oldest_first_and_add_up_to_the_balance() {
 async fn the_openapi_document_lists_the_routes_and_nothing_else() {
     let (_database, _bed, caller) = served().await;
     let document = openapi();
-    let paths = document["paths"].as_object().expect("openapi.json is JSON with paths");
+    let paths = document["paths"].as_object().expect("the document has paths");
     let source = include_str!("../http.rs").split(".route(\"").skip(1);
     let routes: BTreeSet<&str> = source.filter_map(|rest| rest.split('"').next()).collect();
     assert_eq!(paths.keys().map(String::as_str).collect::<BTreeSet<_>>(), routes);

@@ -3,17 +3,26 @@
 use envelope::Timestamp;
 use events::Currency;
 use serde::Serialize;
+use utoipa::ToSchema;
+use utoipa::openapi::{ObjectBuilder, Type};
 use uuid::Uuid;
 
 use crate::domain::{Account, Entry};
 use crate::ledger::Recorded;
 
-/// The representation of an [`Account`].
-#[derive(Debug, Serialize)]
+/// A customer's account.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Account)]
 pub(super) struct AccountView {
     customer_id: Uuid,
+    /// ISO 4217 code.
+    #[schema(value_type = String, pattern = "^[A-Z]{3}$")]
     currency: Currency,
+    /// The amount that can be spent, in minor units.
+    #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     balance: i64,
+    /// The number of ledger entries.
+    #[schema(minimum = 1)]
     version: i64,
 }
 
@@ -24,18 +33,34 @@ impl From<&Account> for AccountView {
     }
 }
 
-/// The representation of an [`Entry`] as it stands in the ledger.
-#[derive(Debug, Serialize)]
+/// One entry of an account's ledger.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Entry)]
 pub(super) struct EntryView {
+    /// The position in the ledger, from 1 without gaps.
+    #[schema(minimum = 1)]
     pub(super) version: i64,
+    #[schema(schema_with = kinds)]
     kind: &'static str,
-    /// Signed: all entries add up to the balance.
+    /// The change of the balance, in minor units. All entries add up to the balance.
+    #[schema(minimum = -9_007_199_254_740_991_i64, maximum = 9_007_199_254_740_991_i64)]
     amount: i64,
+    /// ISO 4217 code.
+    #[schema(value_type = String, pattern = "^[A-Z]{3}$")]
     currency: Currency,
+    #[schema(required)]
     order_id: Option<Uuid>,
+    #[schema(required)]
     payment_id: Option<Uuid>,
+    #[schema(required)]
     refund_id: Option<Uuid>,
+    /// RFC 3339 in UTC, with milliseconds.
+    #[schema(value_type = String, format = DateTime)]
     recorded_at: Timestamp,
+}
+
+fn kinds() -> ObjectBuilder {
+    ObjectBuilder::new().schema_type(Type::String).enum_values(Some(["opened", "deposited", "charged", "refunded"]))
 }
 
 impl From<&Recorded> for EntryView {
