@@ -5,11 +5,8 @@ use std::collections::BTreeSet;
 
 use acceptance::checker::Mail;
 use acceptance::shop::{Shop, Workload};
-use anyhow::{Context, Result, ensure};
-use clap::Parser;
-use meshctl::cli::Cli;
+use anyhow::{Result, ensure};
 use meshctl::outcome::Outcome;
-use meshctl::permissions::OPERATOR;
 
 use crate::{run, shop};
 
@@ -18,9 +15,7 @@ const REFUSED: &str = "550 no such mailbox";
 
 /// What the command line answers to an operator of the shop.
 pub(crate) async fn meshctl(shop: &Shop, arguments: &[&str]) -> Result<Outcome> {
-    let (url, creds) = (shop.nats().url(), shop.nats().creds_file(OPERATOR)?.display().to_string());
-    let line = ["meshctl", "--nats-url", &url, "--nats-creds", &creds].into_iter().chain(arguments.iter().copied());
-    Cli::try_parse_from(line)?.run().await.with_context(|| arguments.join(" "))
+    acceptance::shop::meshctl(shop.nats(), arguments).await
 }
 
 fn ids(mails: &[Mail]) -> BTreeSet<&str> {

@@ -31,6 +31,7 @@ mod retention;
 mod rollouts;
 mod terminations;
 mod traces;
+mod upgrade;
 mod versions;
 
 use std::sync::LazyLock;

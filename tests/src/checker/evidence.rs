@@ -138,7 +138,7 @@ pub struct SentRow {
 }
 
 /// One mail.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Mail {
     /// `Message-ID`.
     pub message_id: String,

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{DeadLetter, Stored};
 
 /// Everything that was acknowledged to a client of the run.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Record {
     /// What was paid into each account, in minor units.
     pub deposits: BTreeMap<Uuid, i64>,
@@ -18,7 +19,7 @@ pub struct Record {
 }
 
 /// What was ordered.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Asked {
     /// Who ordered.
     pub customer_id: Uuid,

@@ -135,6 +135,28 @@ impl ShopBuilder {
         self
     }
 
+    /// Lets nothing expire for ten years: streams and buckets have no `max_age`, and the databases keep their rows for the
+    /// longest time that can be configured.
+    #[must_use]
+    pub fn long_lived(mut self) -> ShopBuilder {
+        self.declarations.without_max_age = true;
+        self
+    }
+
+    /// Takes the declarations and the users from this folder instead of `nats/`.
+    #[must_use]
+    pub fn declared_in(mut self, folder: PathBuf) -> ShopBuilder {
+        self.declarations.folder = Some(folder);
+        self
+    }
+
+    /// Starts from what [`Shop::save`] wrote, instead of from empty servers.
+    #[must_use]
+    pub fn restored_from(mut self, archive: PathBuf) -> ShopBuilder {
+        self.layout.archive = Some(archive);
+        self
+    }
+
     /// Sets a variable of every service.
     #[must_use]
     pub fn env(mut self, name: &str, value: &str) -> ShopBuilder {
@@ -169,6 +191,10 @@ impl ShopBuilder {
     fn replica(&self, service: Service, index: usize, servers: &Servers, logs: &Logs) -> Result<Replica> {
         let mut environment = servers.environment(service)?;
         environment.push(("ORDERS_FLOW_DEADLINE_SECONDS".to_owned(), FLOW_DEADLINE_SECONDS.to_owned()));
+        if self.declarations.without_max_age {
+            let retentions = ["MESH_IDEMPOTENCY_RETENTION_DAYS", "MESH_OUTBOX_SENT_RETENTION_DAYS"];
+            environment.extend(retentions.map(|name| (name.to_owned(), "3650".to_owned())));
+        }
         self.launch(service.name(), index, environment, logs)
     }
 

@@ -28,6 +28,7 @@ mod replica;
 mod secrets;
 mod servers;
 mod sessions;
+mod snapshot;
 mod trade;
 
 use std::collections::BTreeMap;
@@ -49,6 +50,7 @@ pub use replica::{Ended, Replica};
 pub use secrets::{Secret, Secrets};
 pub use servers::Servers;
 pub use sessions::Sessions;
+pub use snapshot::meshctl;
 pub use trade::{End, Line, order_request};
 
 use crate::checker::{self, Evidence, Expected, Record, Report, Sources, Stored};

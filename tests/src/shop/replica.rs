@@ -206,6 +206,12 @@ impl Replica {
         self.term().await.map(drop)
     }
 
+    /// Kills the process with SIGKILL and starts no other.
+    pub(super) async fn halt(&self) -> Result<()> {
+        self.supervisor.wanted.send_replace(false);
+        self.kill9().await
+    }
+
     /// Starts a process again after [`down`](Replica::down).
     pub fn up(&self) {
         self.supervisor.wanted.send_replace(true);

@@ -1,7 +1,7 @@
 //! PostgreSQL and NATS under a shop, and the links to them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -28,6 +28,8 @@ pub(super) struct Layout {
     pub(super) secured: bool,
     /// PostgreSQL that waits for its disk.
     pub(super) durable: bool,
+    /// What the servers hold at their start.
+    pub(super) archive: Option<PathBuf>,
     pub(super) nats: NatsOptions,
     pub(super) postgres: PostgresOptions,
 }
@@ -41,6 +43,16 @@ pub(super) struct Declarations {
     pub(super) also_hear: Vec<&'static str>,
     /// Declares what the service that writes mails needs as well.
     pub(super) mailing: bool,
+    /// No stream or bucket has a `max_age`.
+    pub(super) without_max_age: bool,
+    /// Instead of `nats/`.
+    pub(super) folder: Option<PathBuf>,
+}
+
+impl Declarations {
+    fn source(&self, name: &str) -> PathBuf {
+        self.folder.clone().unwrap_or_else(|| repository("nats")).join(name)
+    }
 }
 
 /// The servers of one shop.
@@ -64,7 +76,10 @@ pub struct Links {
 impl Servers {
     /// Starts one PostgreSQL for all services or one for each, and NATS; makes databases, roles, stream and durables.
     pub(super) async fn start(layout: &Layout, declarations: &Declarations) -> Result<Servers> {
-        let (postgres, broker) = tokio::try_join!(databases(layout), broker(layout, declarations))?;
+        let declared = testkit::scratch::dir("nats-declarations")?;
+        declare(declared.path(), declarations)?;
+        let users = users(&declared.path().join("users.json"))?;
+        let (postgres, broker) = tokio::try_join!(databases(layout), broker(layout, users, declared.path()))?;
         let mut links = BTreeMap::new();
         for service in Service::ALL.into_iter().filter(|_| layout.linked) {
             let database = Proxy::start(address_of(&postgres, service)?).await?;
@@ -78,7 +93,11 @@ impl Servers {
             let of_database = postgres.get(&service).and_then(|postgres| postgres.tls_files());
             secrets.insert(service, Secrets::of(service.name(), seed, nats.tls_files(), of_database)?);
         }
-        Ok(Servers { broker, postgres, links, secrets })
+        let servers = Servers { broker, postgres, links, secrets };
+        if let Some(archive) = &layout.archive {
+            servers.restore(archive, declared.path()).await?;
+        }
+        Ok(servers)
     }
 
     /// What carries the facts, with one user for each service as `nats/users.json` declares them.
@@ -271,19 +290,17 @@ async fn databases(layout: &Layout) -> Result<BTreeMap<Service, Arc<Postgres>>> 
     Ok(servers)
 }
 
-async fn broker(layout: &Layout, declarations: &Declarations) -> Result<Broker> {
-    let options = layout.nats.clone().users(users()?);
+async fn broker(layout: &Layout, users: Vec<NatsUser>, declared: &Path) -> Result<Broker> {
+    let options = layout.nats.clone().users(users);
     let options = if layout.secured { options.mutual_tls() } else { options };
     let broker = Broker::start(options, layout.clustered).await?;
-    let directory = testkit::scratch::dir("nats-declarations")?;
-    declare(directory.path(), declarations)?;
-    broker.apply(directory.path()).await?;
+    broker.apply(declared).await?;
     Ok(broker)
 }
 
 /// The users of `nats/users.json`, with what each may do.
-fn users() -> Result<Vec<NatsUser>> {
-    let declared = read(&repository("nats/users.json"))?;
+fn users(file: &Path) -> Result<Vec<NatsUser>> {
+    let declared = read(file)?;
     let subjects = |value: &Value| -> Vec<String> {
         let subjects = value["allow"].as_array().map(Vec::as_slice).unwrap_or_default();
         subjects.iter().filter_map(|subject| subject.as_str().map(str::to_owned)).collect()
@@ -307,18 +324,19 @@ fn users() -> Result<Vec<NatsUser>> {
 
 /// Copies the declarations of `nats/`, changed as the test wants them.
 fn declare(directory: &Path, declarations: &Declarations) -> Result<()> {
-    std::fs::copy(repository("nats/stream.json"), directory.join("stream.json"))?;
-    copy("streams", directory)?;
+    copy_stream(&declarations.source("stream.json"), &directory.join("stream.json"), declarations)?;
+    std::fs::copy(declarations.source("users.json"), directory.join("users.json"))?;
+    copy("streams", directory, declarations)?;
     let mut services = Service::ALL.map(Service::name).to_vec();
     if declarations.mailing {
-        copy("buckets", directory)?;
+        copy("buckets", directory, declarations)?;
         services.push(mails::SERVICE);
     }
     let consumers = directory.join("consumers");
     std::fs::create_dir(&consumers)?;
     for service in services {
         let file = format!("{service}.json");
-        let mut consumer = read(&repository("nats/consumers").join(&file))?;
+        let mut consumer = read(&declarations.source("consumers").join(&file))?;
         if let Some(ack_wait) = declarations.ack_wait {
             consumer["ack_wait"] = json!(u64::try_from(ack_wait.as_nanos())?);
         }
@@ -331,14 +349,22 @@ fn declare(directory: &Path, declarations: &Declarations) -> Result<()> {
 }
 
 /// Copies a directory of `nats/`.
-fn copy(name: &str, directory: &Path) -> Result<()> {
+fn copy(name: &str, directory: &Path, declarations: &Declarations) -> Result<()> {
     let target = directory.join(name);
     std::fs::create_dir(&target)?;
-    for entry in std::fs::read_dir(repository("nats").join(name))? {
+    for entry in std::fs::read_dir(declarations.source(name))? {
         let entry = entry?;
-        std::fs::copy(entry.path(), target.join(entry.file_name()))?;
+        copy_stream(&entry.path(), &target.join(entry.file_name()), declarations)?;
     }
     Ok(())
+}
+
+fn copy_stream(from: &Path, to: &Path, declarations: &Declarations) -> Result<()> {
+    let mut stream = read(from)?;
+    if declarations.without_max_age {
+        stream["max_age"] = json!(0);
+    }
+    Ok(std::fs::write(to, stream.to_string())?)
 }
 
 fn read(file: &Path) -> Result<Value> {

@@ -1,0 +1,88 @@
+//! The databases and the JetStream store of a shop as one archive, and a new shop on top of such an archive.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use clap::Parser;
+use meshctl::cli::Cli;
+use meshctl::outcome::Outcome;
+use meshctl::permissions::OPERATOR;
+use sqlx::{AssertSqlSafe, Connection, PgConnection};
+use testkit::Nats;
+
+use super::{Servers, Service, Shop};
+
+/// The folder that nats-server makes in its store directory.
+const JETSTREAM: &str = "jetstream";
+/// An order's deadline is an hour after it was placed, which was long ago.
+const PUT_OFF_DEADLINES: &str = "update flow_state set deadline_at = now() + interval '1 hour' where stage = 'open'";
+
+impl Shop {
+    /// Kills every service, stops NATS, and writes a `.tar.gz` with a dump of each database and the JetStream store.
+    ///
+    /// # Errors
+    /// When a server, `pg_dump` or `tar` fails.
+    pub async fn save(&self, archive: &Path) -> Result<()> {
+        for replica in self.all_replicas() {
+            replica.halt().await?;
+        }
+        if self.nats().process().is_running() {
+            self.nats().term().await?;
+        }
+        let dumps = testkit::scratch::dir("dumps")?;
+        let mut tar = Command::new("tar");
+        tar.args(["--owner=0", "--group=0", "--numeric-owner", "-czf"]).arg(archive).arg("-C").arg(dumps.path());
+        for service in Service::ALL {
+            let mut pg_dump = Command::new(self.servers.postgres(service)?.programs().join("pg_dump"));
+            let dump = output(pg_dump.args(["--no-owner", "--inserts", &self.servers.superuser_url(service)]))?;
+            // Without psql's own commands, and without a setting that older servers do not have.
+            let omitted = ["\\restrict ", "\\unrestrict ", "SET transaction_timeout"];
+            let sql = dump.split_inclusive('\n').filter(|line| !omitted.iter().any(|start| line.starts_with(start)));
+            fs::write(dumps.path().join(format!("{service}.sql")), sql.collect::<String>())?;
+            tar.arg(format!("{service}.sql"));
+        }
+        output(tar.arg("-C").arg(self.nats().store_dir()).arg(JETSTREAM)).map(drop)
+    }
+}
+
+impl Servers {
+    /// Fills the empty databases and replaces the JetStream store, then applies `declarations` as an upgrade does.
+    pub(super) async fn restore(&self, archive: &Path, declarations: &Path) -> Result<()> {
+        for service in Service::ALL {
+            let dump = output(Command::new("tar").arg("-xzOf").arg(archive).arg(format!("{service}.sql")))?;
+            let mut owner =
+                PgConnection::connect(&self.postgres(service)?.url_for(service.name(), service.name())).await?;
+            let restored = sqlx::raw_sql(AssertSqlSafe(dump)).execute(&mut owner).await;
+            restored.with_context(|| format!("restore the database of {service}"))?;
+            owner.close().await?;
+        }
+        self.execute(Service::Orders, PUT_OFF_DEADLINES.to_owned()).await?;
+        let nats = self.broker().entry();
+        nats.term().await?;
+        fs::remove_dir_all(nats.store_dir().join(JETSTREAM))?;
+        output(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(nats.store_dir()).arg(JETSTREAM))?;
+        nats.restart().await?;
+        let applied = meshctl(nats, &["streams", "apply", "--dir", &declarations.to_string_lossy()]).await?;
+        ensure!(applied == Outcome::Yes, "the declarations cannot be applied to the restored store");
+        Ok(())
+    }
+}
+
+/// Runs `meshctl` in this process, as the operator of a server.
+///
+/// # Errors
+/// When the command fails.
+pub async fn meshctl(nats: &Nats, arguments: &[&str]) -> Result<Outcome> {
+    let (url, creds) = (nats.url(), nats.creds_file(OPERATOR)?.display().to_string());
+    let line = ["meshctl", "--nats-url", &url, "--nats-creds", &creds].into_iter().chain(arguments.iter().copied());
+    Cli::try_parse_from(line)?.run().await.with_context(|| arguments.join(" "))
+}
+
+fn output(command: &mut Command) -> Result<String> {
+    let program = command.get_program().display().to_string();
+    let output = command.output().with_context(|| format!("run {program}"))?;
+    ensure!(output.status.success(), "{program} failed: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
+}
