@@ -43,7 +43,7 @@ fn the_metrics_are_those_of_the_enum() {
 fn the_exit_codes_are_those_that_help_tells() {
     assert_block("docs/exit-codes.md", "meshctl", &format!("```text\n{}\n```\n", meshctl::outcome::EXIT_CODES));
     let document = read(&root().join("docs/exit-codes.md"));
-    let source = read(&root().join("crates/mesh/src/cli.rs"));
+    let source = read(&root().join("crates/mesh/src/runtime/cli.rs"));
     let told = source.lines().find(|line| line.starts_with("Exit codes: ")).expect("what --help of a service says");
     assert!(document.contains(told), "docs/exit-codes.md does not quote {told:?}");
 }

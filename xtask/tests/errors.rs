@@ -14,42 +14,46 @@ const PAGE: &str = "docs/errors.md";
 
 /// Errors whose text an operator meets.
 const SHOWN: [(&str, &str); 11] = [
-    ("crates/mesh/src/broker/credentials.rs", "CredentialsError"),
-    ("crates/mesh/src/broker/mod.rs", "BrokerError"),
+    ("crates/mesh/src/nats/credentials.rs", "CredentialsError"),
+    ("crates/mesh/src/nats/mod.rs", "BrokerError"),
     ("crates/mesh/src/consumer/durable.rs", "DurableError"),
-    ("crates/mesh/src/kv/declared.rs", "DeclaredError"),
-    ("crates/mesh/src/reconcile/stored.rs", "LookError"),
-    ("crates/mesh/src/relay/row.rs", "RowError"),
-    ("crates/mesh/src/schema.rs", "SchemaError"),
-    ("crates/mesh/src/service.rs", "DefinitionError"),
-    ("crates/mesh/src/telemetry/log.rs", "TelemetryError"),
-    ("crates/mesh/src/telemetry/metrics/exposition.rs", "InstallError"),
-    ("crates/mesh/src/telemetry/otlp.rs", "OtlpError"),
+    ("crates/mesh/src/store/kv/declared.rs", "DeclaredError"),
+    ("crates/mesh/src/outbox/reconcile/stored.rs", "LookError"),
+    ("crates/mesh/src/outbox/relay/row.rs", "RowError"),
+    ("crates/mesh/src/postgres/schema/mod.rs", "SchemaError"),
+    ("crates/mesh/src/runtime/service.rs", "DefinitionError"),
+    ("crates/mesh/src/base/telemetry/log.rs", "TelemetryError"),
+    ("crates/mesh/src/base/metrics/exposition.rs", "InstallError"),
+    ("crates/mesh/src/base/telemetry/otlp.rs", "OtlpError"),
 ];
 
 /// Errors that are told elsewhere, and where.
 const ELSEWHERE: [(&str, &str, &str); 21] = [
     (
-        "crates/mesh/src/broker/acks.rs",
+        "crates/mesh/src/nats/acks.rs",
         "AckConnectionError",
         "a cause, on the page with the pull that it keeps from beginning",
     ),
-    ("crates/mesh/src/cli.rs", "Refused", "carries the text of another error"),
-    ("crates/mesh/src/config/check.rs", "ConfigErrors", "its problems are rows of the page"),
+    ("crates/mesh/src/runtime/cli.rs", "Refused", "carries the text of another error"),
+    ("crates/mesh/src/base/config/check.rs", "ConfigErrors", "its problems are rows of the page"),
     ("crates/mesh/src/consumer/message.rs", "NoMetadata", "kept as `unroutable`, with this as detail"),
-    ("crates/mesh/src/control/request.rs", "Refused", "the answer to a tool, which prints it"),
-    ("crates/mesh/src/dead_letter/operation.rs", "OperationError", "the answer to a tool, which prints it"),
-    ("crates/mesh/src/delivery/group.rs", "Broken", "told at debug: the deliveries run alone"),
+    ("crates/mesh/src/admin/control/request.rs", "Refused", "the answer to a tool, which prints it"),
+    (
+        "crates/mesh/src/store/postgres/dead_letter/operation/mod.rs",
+        "OperationError",
+        "the answer to a tool, which prints it",
+    ),
+    ("crates/mesh/src/store/postgres/batch/mod.rs", "Broken", "told at debug: the deliveries run alone"),
     ("crates/mesh/src/delivery/inbox.rs", "Outage", "carries the text of another error"),
-    ("crates/mesh/src/failpoints/armed.rs", "FaultError", "of builds for tests"),
-    ("crates/mesh/src/janitor/mod.rs", "RoundError", "passes by itself, counted in `janitor_failed_total`"),
-    ("crates/mesh/src/kv/bucket.rs", "KvError", "the error of a handler: an attempt, or an outage"),
-    ("crates/mesh/src/kv/letters/message.rs", "Spoilt", "told beside the letter that it is about"),
-    ("crates/mesh/src/lifecycle.rs", "Unfinished", "a drain that was cut off, which names the tasks"),
+    ("crates/mesh/src/base/failpoints/armed.rs", "FaultError", "of builds for tests"),
+    ("crates/mesh/src/maintenance/janitor/mod.rs", "RoundError", "passes by itself, counted in `janitor_failed_total`"),
+    ("crates/mesh/src/nats/bucket/mod.rs", "KvError", "the error of a handler: an attempt, or an outage"),
+    ("crates/mesh/src/store/kv/dead_letters/message.rs", "Spoilt", "told beside the letter that it is about"),
+    ("crates/mesh/src/base/lifecycle/mod.rs", "Unfinished", "a drain that was cut off, which names the tasks"),
     ("crates/mesh/src/outbox/staged.rs", "PublishError", "for programmers: the error of a handler"),
-    ("crates/mesh/src/reconcile/comparison.rs", "ComparisonError", "passes by itself"),
-    ("crates/mesh/src/reconcile/mod.rs", "TickError", "passes by itself"),
-    ("crates/mesh/src/relay/mod.rs", "TurnError", "passes by itself"),
+    ("crates/mesh/src/outbox/reconcile/comparison.rs", "ComparisonError", "passes by itself"),
+    ("crates/mesh/src/outbox/reconcile/mod.rs", "TickError", "passes by itself"),
+    ("crates/mesh/src/outbox/relay/mod.rs", "TurnError", "passes by itself"),
     ("crates/mesh/src/testing/conformance/mod.rs", "Rule", "of tests"),
     ("crates/mesh/src/testing/conformance/mod.rs", "ConformanceError", "of tests"),
     ("crates/meshctl/src/client/broker.rs", "RequestError", "a cause, in the words of who answered"),
@@ -58,23 +62,26 @@ const ELSEWHERE: [(&str, &str, &str); 21] = [
 
 /// Texts that are not in the attribute of an error.
 const LINES: [(&str, &str); 10] = [
-    ("crates/mesh/src/broker/events.rs", "the NATS server refused an operation"),
-    ("crates/mesh/src/config/check.rs", "the configuration cannot be used:"),
-    ("crates/mesh/src/janitor/horizon.rs", "MESH_INBOX_RETENTION_DAYS=… is shorter than a fact may come again:"),
-    ("crates/mesh/src/process.rs", "NATS cannot be reached yet; going on without it"),
-    ("crates/mesh/src/process.rs", "listen on …"),
-    ("crates/mesh/src/process.rs", "`…` ended by itself"),
-    ("crates/mesh/src/process/pools.rs", "reach the database …"),
+    ("crates/mesh/src/nats/events.rs", "the NATS server refused an operation"),
+    ("crates/mesh/src/base/config/check.rs", "the configuration cannot be used:"),
     (
-        "crates/mesh/src/process/pools.rs",
+        "crates/mesh/src/maintenance/janitor/horizon.rs",
+        "MESH_INBOX_RETENTION_DAYS=… is shorter than a fact may come again:",
+    ),
+    ("crates/mesh/src/runtime/process/mod.rs", "NATS cannot be reached yet; going on without it"),
+    ("crates/mesh/src/runtime/process/mod.rs", "listen on …"),
+    ("crates/mesh/src/runtime/process/mod.rs", "`…` ended by itself"),
+    ("crates/mesh/src/postgres/pools.rs", "reach the database …"),
+    (
+        "crates/mesh/src/postgres/pools.rs",
         "the database does not get the settings of the relay (… is …): a pooler drops them; set MESH_RELAY_DATABASE_URL to \
          the address of the server itself",
     ),
     (
-        "crates/mesh/src/relay/settle.rs",
+        "crates/mesh/src/outbox/relay/settle.rs",
         "the stream has the fact, and the database keeps it in the outbox: look for a trigger or a policy on mesh.outbox",
     ),
-    ("crates/mesh/src/schema.rs", "the schema is newer than this build"),
+    ("crates/mesh/src/postgres/schema/mod.rs", "the schema is newer than this build"),
 ];
 
 #[test]
@@ -128,10 +135,10 @@ fn the_tables_of_the_page_are_those_of_the_code() {
     same("problem type", &kinds, &rows("## HTTP errors"));
 }
 
-/// Their members are compared in `crates/mesh/src/ops/tests.rs`.
+/// Their members are compared in `crates/mesh/src/admin/heartbeat/tests.rs`.
 #[test]
 fn every_operational_event_has_its_row() {
-    let events = variants("crates/mesh/src/ops/event.rs", "OpsEvent");
+    let events = variants("crates/mesh/src/base/ops/event.rs", "OpsEvent");
     assert!(!events.is_empty(), "the events are somewhere else now");
     assert_eq!(events, rows_of("docs/operations-events.md", "## The events"));
 }

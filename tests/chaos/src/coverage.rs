@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn every_point_of_the_runtime_has_to_be_passed() {
-        let source = include_str!("../../../crates/mesh/src/failpoints.rs");
+        let source = include_str!("../../../crates/mesh/src/base/failpoints/mod.rs");
         let list = source.split_once("NAMES: [&str;").unwrap().1.split_once("];").unwrap().0;
         let named: BTreeSet<&str> = list.split('"').skip(1).step_by(2).collect();
         assert_eq!(named, all().collect());

@@ -10,7 +10,7 @@ const VERBS: [&str; 16] = [
 ];
 
 /// The files that may look beyond a sequence number, because they prove the floor that makes it safe.
-const CURSOR_FILES: [&str; 2] = ["crates/mesh/src/relay/claim.rs", "crates/mesh/src/relay/floor.rs"];
+const CURSOR_FILES: [&str; 2] = ["crates/mesh/src/outbox/relay/claim.rs", "crates/mesh/src/outbox/relay/floor.rs"];
 
 /// Where servers of tests are started and looked at.
 const SERVERS_OF_TESTS: &str = "crates/testkit/";
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn a_cursor_is_found_outside_the_files_that_prove_their_floor() {
         let cursor = "const A: &str = r#\"select seq\nfrom mesh.outbox o\nwhere o.seq > $1\"#;";
-        let findings = found("crates/mesh/src/relay/reader.rs", cursor);
+        let findings = found("crates/mesh/src/outbox/relay/reader.rs", cursor);
         assert_eq!(findings.len(), 1);
         assert_eq!(findings[0].0, 3);
         assert!(found(CURSOR_FILES[0], cursor).is_empty());

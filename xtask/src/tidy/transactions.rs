@@ -15,14 +15,14 @@ use crate::tree::{self, Tree};
 
 /// Files and folders whose functions run inside a transaction of their caller.
 const INSIDE: [&str; 13] = [
-    "crates/mesh/src/tx.rs",
-    "crates/mesh/src/inbox.rs",
-    "crates/mesh/src/dead_letter.rs",
-    "crates/mesh/src/dead_letter/claim.rs",
+    "crates/mesh/src/handler/tx/mod.rs",
+    "crates/mesh/src/store/postgres/claims.rs",
+    "crates/mesh/src/store/postgres/dead_letter/mod.rs",
+    "crates/mesh/src/store/postgres/dead_letter/claim.rs",
     "crates/mesh/src/outbox/",
-    "crates/mesh/src/relay/claim.rs",
-    "crates/mesh/src/relay/floor.rs",
-    "crates/mesh/src/relay/settle.rs",
+    "crates/mesh/src/outbox/relay/claim.rs",
+    "crates/mesh/src/outbox/relay/floor.rs",
+    "crates/mesh/src/outbox/relay/settle.rs",
     "crates/mesh/src/http/transaction.rs",
     "crates/mesh/src/delivery/attempts.rs",
     "services/orders/src/",
@@ -152,7 +152,7 @@ mod tests {
         let text =
             "async fn a(pool: Pool) {\n    pool.begin().await;\n}\nasync fn b() {\n    timeout(LIMIT, c()).await;\n}";
         assert!(lines("crates/mesh/src/a.rs", text).is_empty());
-        assert_eq!(lines("crates/mesh/src/tx.rs", text), [5]);
+        assert_eq!(lines("crates/mesh/src/handler/tx/mod.rs", text), [5]);
     }
 
     #[test]

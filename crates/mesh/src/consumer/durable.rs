@@ -4,8 +4,8 @@ use async_nats::jetstream::consumer::PullConsumer;
 use async_nats::jetstream::context::{ConsumerInfoError, ConsumerInfoErrorKind};
 use nats_rules::covers;
 
-use crate::broker::{Connection, STREAM};
 use crate::delivery::Registry;
+use crate::nats::{Connection, STREAM};
 
 /// Why the durable consumer cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::clock::{SharedClock, jittered};
+use crate::base::clock::{SharedClock, jittered};
 use crate::delivery::{ErasedSubscriber, Inbox, Outage, Registry};
 
 /// Between probes; jittered down to half of it, so at most one to two a second and replica.

@@ -4,6 +4,7 @@
 //! be tried again waits here, at the head of its lane, so that order per key survives the retry; it goes back to the
 //! broker only when the process stops. What came by a pull that has ended is not acknowledged ([`Source`]).
 
+mod batching;
 mod durable;
 mod gate;
 mod lanes;
@@ -11,7 +12,6 @@ mod message;
 mod pin;
 mod puller;
 mod pulling;
-mod sharing;
 mod work;
 mod workers;
 
@@ -22,20 +22,21 @@ use async_nats::jetstream;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use crate::broker::{Broker, answers};
+use crate::base::lifecycle::Readiness;
+use crate::base::metrics;
 use crate::delivery::{Delivery, Inbox, Registry};
-use crate::failure::Backoff;
-use crate::lifecycle::Readiness;
-use crate::telemetry::metrics;
-pub(crate) use durable::{DurableError, verify};
+use crate::handler::failure::Backoff;
+use crate::nats::{Broker, answers};
+use batching::Sharing;
 use gate::Gate;
 use lanes::Lanes;
 use message::Pending;
 use pin::Pin;
 use puller::Source;
 use pulling::{NextStep, Pull, next};
-use sharing::Sharing;
 use workers::Workers;
+
+pub(crate) use durable::{DurableError, verify};
 
 /// Pauses before the pull is built again.
 const REBUILD: Backoff = Backoff { first: Duration::from_millis(250), longest: Duration::from_secs(4) };

@@ -6,17 +6,16 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use async_nats::jetstream;
 use async_nats::jetstream::consumer::PullConsumer;
 use async_nats::jetstream::consumer::pull::BatchConfig;
-use async_nats::{Client, StatusCode, Subject, Subscriber};
+use async_nats::{Client, StatusCode, Subject, Subscriber, jetstream};
 use futures_util::StreamExt;
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
 use super::pin::Pin;
-use crate::broker::{AckConnection, BrokerEvents, Connection, STREAM};
+use crate::nats::{AckConnection, BrokerEvents, Connection, STREAM};
 
 /// How long a request waits at the server. Short, because a process that stops has to wait for its requests to end; so short that
 /// their ends are heartbeat enough.

@@ -10,11 +10,11 @@ use super::durable::{DurableError, verify};
 use super::pin::Pin;
 use super::puller::{Puller, Source, Trouble};
 use super::{Consumer, REBUILD, REBUILDS_BEFORE_CLIENT, WATCHDOG_EVERY};
-use crate::broker::{AckConnection, Broker};
-use crate::clock::jittered;
+use crate::base::clock::jittered;
+use crate::base::lifecycle::Check;
+use crate::base::metrics;
 use crate::delivery::{Inbox, Registry};
-use crate::lifecycle::Check;
-use crate::telemetry::metrics;
+use crate::nats::{AckConnection, Broker};
 
 /// The pull in use, or when the next one is built.
 pub(super) enum Pull {

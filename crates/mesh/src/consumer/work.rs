@@ -6,10 +6,11 @@ use std::time::Duration;
 use tracing::Instrument;
 
 use super::message::Pending;
-use crate::broken::{self, Break};
-use crate::delivery::{Delivered, Delivery, Inbox, Incoming, Retry, RetryCause, Unit, Verdict};
-use crate::failpoints;
-use crate::telemetry::{conventions, metrics, trace};
+use crate::base::broken::{self, Break};
+use crate::base::telemetry::{conventions, trace};
+use crate::base::{failpoints, metrics};
+use crate::delivery::{Delivered, Delivery, Inbox, Incoming, Retry, RetryCause, Verdict};
+use crate::store::postgres::batch::Unit;
 
 /// What is to happen with the message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,11 +8,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Consumer;
+use super::batching::Start;
 use super::message::{KeepAlive, Pending};
-use super::sharing::Start;
 use super::work::{Answer, work, work_together};
+use crate::base::failpoints;
 use crate::delivery::{Delivery, Inbox};
-use crate::failpoints;
 
 /// Messages of different keys, each with its key.
 type Messages<Context> = Vec<(String, Pending<Context>)>;

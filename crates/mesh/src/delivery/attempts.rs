@@ -56,7 +56,7 @@ impl Attempts {
 /// kills the process is counted this way.
 ///
 /// When nothing was written down, one earlier execution is assumed: it may have been cut off.
-pub(super) async fn begin(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<u32> {
+pub(crate) async fn begin(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<u32> {
     let attempts = sqlx::query_scalar!(
         r#"
         insert into mesh.delivery_attempt as a (event_id, subscriber, attempts)
@@ -73,7 +73,7 @@ pub(super) async fn begin(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sq
 }
 
 /// What is written down of a delivery.
-pub(super) async fn recorded(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<Attempts> {
+pub(crate) async fn recorded(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<Attempts> {
     let row = sqlx::query!(
         r#"
         select attempts, coalesce((history -> -1 ->> 'attempt')::integer, 0) as "ended!"

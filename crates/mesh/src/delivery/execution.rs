@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::task::{JoinError, JoinHandle};
 
 use super::{Delivery, Ended, ErasedSubscriber, Inbox, Incoming};
-use crate::clock::jittered;
-use crate::dead_letter::Letter;
-use crate::failure::{Backoff, Failure};
+use crate::base::clock::jittered;
+use crate::handler::failure::{Backoff, Failure};
+use crate::store::postgres::dead_letter::Letter;
 
 /// What one execution is about.
 #[derive(Debug)]
@@ -87,7 +87,7 @@ const GRACE: Duration = Duration::from_secs(60);
 
 /// Takes the connection from a handler that never returns. By then its BEGIN is long done, and the server has ended the
 /// session of a handler that waits without a statement; what is dropped is rolled back.
-pub(super) fn abort_late<T: Send + 'static>(task: JoinHandle<T>) {
+pub(crate) fn abort_late<T: Send + 'static>(task: JoinHandle<T>) {
     tokio::spawn(async move {
         tokio::time::sleep(GRACE).await;
         task.abort();

@@ -6,12 +6,13 @@ use std::future::Future;
 use envelope::DecodeError;
 use uuid::Uuid;
 
+use super::content::Content;
 use super::execution::Execution;
 use super::registry::Prepared;
-use super::{Attempts, Broken, Next, Unit, Verdict};
-use crate::dead_letter::DeadLetter;
-use crate::failure::Failure;
-use crate::inbox::Content;
+use super::{Attempts, Next, Verdict};
+use crate::handler::failure::Failure;
+use crate::store::postgres::batch::{Broken, Unit};
+use crate::store::postgres::dead_letter::DeadLetter;
 
 /// Where a service remembers its deliveries: claims, attempts, dead letters. Clones share it.
 ///

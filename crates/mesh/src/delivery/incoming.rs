@@ -6,8 +6,8 @@ use envelope::{DecodeError, EventType, Metadata, RawMessage, Subject, Timestamp,
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::broken::{self, Break};
-use crate::inbox::Content;
+use super::content::Content;
+use crate::base::broken::{self, Break};
 
 /// One received message.
 #[derive(Debug)]

@@ -1,49 +1,47 @@
 //! One message and one subscriber to one verdict. No NATS types here: the consumer translates verdicts to acknowledgements,
 //! and tests call this with messages of their own.
 
-mod attempts;
-mod care;
-mod execution;
-mod group;
+pub(crate) mod attempts;
+pub(crate) mod content;
+pub(crate) mod dead_letter;
+pub(crate) mod execution;
 mod held;
 mod inbox;
 mod incoming;
 mod newer;
 mod order;
 mod outcome;
-mod parts;
-mod registry;
+mod poison;
+pub(crate) mod registry;
+mod reporting;
 mod running;
-mod sql;
-mod suspects;
-mod telling;
 mod verdict;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) use attempts::{Attempts, Next};
 use envelope::{DecodeError, HOPS_MAX, Metadata};
-pub(crate) use execution::Execution;
-pub(crate) use group::{Broken, PARTS_MAX, Unit};
-pub(crate) use held::Held;
-pub(crate) use inbox::{Begun, Ended, Inbox, Outage};
-pub(crate) use incoming::Incoming;
-pub(crate) use registry::{ErasedSubscriber, Prepared, Registry};
-pub(crate) use sql::SqlInbox;
-pub(crate) use suspects::Turn;
 use tokio_util::sync::CancellationToken;
-pub use verdict::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
 
-use crate::clock::jittered;
-use crate::context::ServiceContext;
-use crate::dead_letter::{DeadLetter, Letter};
-use crate::failure::{Failure, describe};
+use crate::base::clock::jittered;
+use crate::base::context::ServiceContext;
+use crate::handler::failure::{Failure, describe};
+use crate::store::postgres::dead_letter::{DeadLetter, Letter};
+use crate::store::postgres::inbox::SqlInbox;
 use execution::execute;
 use order::KeyOrder;
 use outcome::Outcome;
+use poison::{Admission, Suspects};
 use running::Executions;
-use suspects::{Admission, Suspects};
+
+pub(crate) use attempts::{Attempts, Next};
+pub(crate) use execution::Execution;
+pub(crate) use held::Held;
+pub(crate) use inbox::{Begun, Ended, Inbox, Outage};
+pub(crate) use incoming::Incoming;
+pub(crate) use poison::Turn;
+pub(crate) use registry::{ErasedSubscriber, Prepared, Registry};
+pub use verdict::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
 
 /// The wait after something went away that deliveries need; the consumer probes it before it goes on.
 const OUTAGE_DELAY: Duration = Duration::from_secs(1);
@@ -62,7 +60,7 @@ pub(crate) struct Delivery<I = SqlInbox> {
     pub(crate) context: Arc<ServiceContext>,
     /// How long a version that this build does not know may wait for a deployment before it is parked.
     newer_version_wait: Duration,
-    running: Executions,
+    pub(crate) running: Executions,
     soft: CancellationToken,
     /// What may be the cause that processes end.
     pub(crate) suspects: Suspects,
@@ -247,7 +245,7 @@ impl<I: Inbox> Delivery<I> {
             };
             return self.keep(subscriber.name(), incoming, attempt, &outcome).await;
         }
-        telling::retrying(&self.context, subscriber.name(), incoming, (attempt, policy.attempts_max), after, error);
+        reporting::retrying(&self.context, subscriber.name(), incoming, (attempt, policy.attempts_max), after, error);
         Verdict::Retry(Retry { after, cause: RetryCause::Failure })
     }
 
@@ -273,7 +271,7 @@ impl<I: Inbox> Delivery<I> {
         match self.inbox.keep(&letter).await {
             Ok(false) => Verdict::Duplicate,
             Ok(true) => {
-                telling::kept(&self.context, &letter, incoming);
+                reporting::kept(&self.context, &letter, incoming);
                 outcome.verdict()
             }
             Err(error) => self.unavailable(&error),
@@ -286,7 +284,7 @@ impl<I: Inbox> Delivery<I> {
         self.keep("-", incoming, 1, &outcome).await
     }
 
-    fn unavailable(&self, why: &dyn std::fmt::Display) -> Verdict {
+    pub(crate) fn unavailable(&self, why: &dyn std::fmt::Display) -> Verdict {
         tracing::warn!(%why, "what a delivery needs did not answer");
         let after = jittered(OUTAGE_DELAY, &*self.context.clock);
         Verdict::Retry(Retry { after, cause: RetryCause::Outage })

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use envelope::DecodeError;
 
-use super::{Delivery, ErasedSubscriber, Inbox, Incoming, Outcome, ParkReason, Retry, RetryCause, Verdict, telling};
-use crate::clock::jittered;
+use super::{Delivery, ErasedSubscriber, Inbox, Incoming, Outcome, ParkReason, Retry, RetryCause, Verdict, reporting};
+use crate::base::clock::jittered;
 
 /// The wait before a message of an unknown version is looked at again.
 const NEWER_VERSION_DELAY: Duration = Duration::from_secs(5);
@@ -31,7 +31,7 @@ impl<I: Inbox> Delivery<I> {
         }
         if incoming.waited() < self.newer_version_wait && !self.held.are_too_many() {
             let after = jittered(NEWER_VERSION_DELAY, &*self.context.clock);
-            telling::newer_version(&self.context, &**subscriber, incoming, after);
+            reporting::newer_version(&self.context, &**subscriber, incoming, after);
             return Some(Verdict::Retry(Retry { after, cause: RetryCause::NewerVersion }));
         }
         let error = DecodeError::NewerMajor { got, known };

@@ -5,9 +5,9 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{DeadReason, ParkReason, Verdict};
-use crate::dead_letter::State;
-use crate::failure::publish_error;
+use crate::handler::failure::publish_error;
 use crate::outbox::PublishError;
+use crate::store::postgres::dead_letter::State;
 
 /// A delivery that ends as a dead letter, with the words that are kept.
 pub(super) enum Outcome {

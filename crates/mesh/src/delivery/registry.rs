@@ -7,10 +7,10 @@ use contracts::Publishes;
 use envelope::{DecodeError, Event, EventType, decode_peeked};
 
 use super::{Incoming, Outage, Verdict};
-use crate::failure::Failure;
-use crate::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber};
-use crate::telemetry::metrics;
-use crate::tx::Tx;
+use crate::base::metrics;
+use crate::handler::failure::Failure;
+use crate::handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber};
+use crate::handler::tx::Tx;
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{Delivery, Inbox, Incoming, Retry, RetryCause, Verdict};
-use crate::clock::jittered;
+use crate::base::clock::jittered;
 
 /// The wait before it is looked again whether an execution that is in the way has ended.
 const RUNNING_DELAY: Duration = Duration::from_secs(2);
@@ -27,14 +27,14 @@ pub(crate) struct Executions {
 
 /// One of them, until it is dropped.
 #[derive(Debug)]
-pub(super) struct Running {
+pub(crate) struct Running {
     executions: Executions,
     key: Key,
 }
 
 impl Executions {
     /// Whether an execution of the delivery has begun here and not ended.
-    pub(super) fn contains(&self, event_id: Uuid, subscriber: &'static str) -> bool {
+    pub(crate) fn contains(&self, event_id: Uuid, subscriber: &'static str) -> bool {
         self.lock().contains(&(event_id, subscriber))
     }
 
@@ -50,7 +50,7 @@ impl Executions {
     }
 
     /// Begins the execution of a delivery.
-    pub(super) fn enter(&self, event_id: Uuid, subscriber: &'static str) -> Running {
+    pub(crate) fn enter(&self, event_id: Uuid, subscriber: &'static str) -> Running {
         let key = (event_id, subscriber);
         self.lock().insert(key);
         Running { executions: self.clone(), key }

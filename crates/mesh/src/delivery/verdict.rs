@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::subscriber::Handled;
+use crate::handler::subscriber::Handled;
 
 /// The outcome of one delivery. Each kind is counted by itself, never merged with another.
 #[derive(Debug, Clone, PartialEq, Eq)]

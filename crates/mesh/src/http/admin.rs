@@ -9,8 +9,8 @@ use axum::routing::get;
 use axum::{Json, Router};
 use serde_json::{Value, json};
 
-use crate::lifecycle::Readiness;
-use crate::telemetry::metrics::Exposition;
+use crate::base::lifecycle::Readiness;
+use crate::base::metrics::Exposition;
 
 /// What every service answers beside its own routes.
 pub(super) const PATHS: [&str; 4] = ["/livez", "/readyz", "/metrics", "/openapi.json"];

@@ -10,7 +10,7 @@ use axum::routing::MethodRouter;
 use sha2::{Digest, Sha256};
 
 use super::problem::{Kind, Problem};
-use crate::config::ConfigError;
+use crate::base::config::ConfigError;
 
 /// Shorter ones can be guessed.
 const TOKEN_LENGTH_MIN: usize = 16;

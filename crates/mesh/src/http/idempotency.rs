@@ -14,7 +14,7 @@ use super::Problem;
 use super::problem::Kind;
 use super::reply::Rendered;
 use crate::Tx;
-use crate::broken::{self, Break};
+use crate::base::broken::{self, Break};
 
 const HEADER: &str = "idempotency-key";
 

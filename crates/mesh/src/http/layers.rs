@@ -13,7 +13,8 @@ use tracing::{Instrument, Span, field};
 
 use super::problem::Kind;
 use super::{Problem, admin};
-use crate::telemetry::{conventions, metrics, trace};
+use crate::base::metrics;
+use crate::base::telemetry::{conventions, trace};
 
 /// The outermost layer: one span and one measurement per request, and every error as a problem.
 pub(super) async fn observe(request: Request, next: Next) -> Response {

@@ -18,8 +18,8 @@ use tower_http::catch_panic::CatchPanicLayer;
 
 use super::admin::Admin;
 use super::{BODY_BYTES_MAX, layers};
-use crate::lifecycle::{Lifecycle, Readiness};
-use crate::telemetry::metrics::Exposition;
+use crate::base::lifecycle::{Lifecycle, Readiness};
+use crate::base::metrics::Exposition;
 
 /// How long a connection may be silent before the other end is asked whether it is still there.
 const SILENCE_MAX: Duration = Duration::from_secs(60);

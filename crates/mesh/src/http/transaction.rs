@@ -14,9 +14,9 @@ use super::idempotency::{self, Claim, Found};
 use super::operation::{Call, Operation};
 use super::problem::Race;
 use super::reply::Rendered;
-use crate::failure::is_outage;
-use crate::telemetry::metrics;
-use crate::{Mesh, Tx, clock, failpoints};
+use crate::base::{clock, failpoints, metrics};
+use crate::handler::failure::is_outage;
+use crate::{Mesh, Tx};
 
 /// How often an operation runs before the client is asked to come back.
 const RUNS_MAX: u32 = 3;

@@ -1,10 +1,12 @@
 //! The transactional outbox: staging, and the statements on its tables. No publishing here; that is the relay's.
 
 mod insert;
+pub(crate) mod reconcile;
+pub(crate) mod relay;
 pub(crate) mod retry;
 mod staged;
 pub(crate) mod status;
-pub(crate) mod vacuum;
+pub(crate) mod wake;
 pub(crate) mod why;
 
 pub(crate) use insert::insert;

@@ -98,7 +98,7 @@ async fn pending(connection: &mut PgConnection) -> sqlx::Result<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::schema;
+    use crate::postgres::schema;
 
     /// Who locks the outbox for an hour is waited for no longer than a count may take: the process would be taken for dead.
     #[tokio::test]

@@ -11,9 +11,9 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::clock::System;
-use crate::lifecycle::Check;
-use crate::telemetry::metrics;
+use crate::base::clock::System;
+use crate::base::lifecycle::Check;
+use crate::base::metrics;
 use crate::{Mesh, ServiceContext};
 
 /// A process without a database, serving.

@@ -95,7 +95,7 @@ pub(super) fn check_said<G>(trial: &Trial<G>, declared: &Declared, said: &[Strin
 }
 
 fn read<T: for<'de> Deserialize<'de>>(path: &str) -> anyhow::Result<T> {
-    let text = crate::text_file::read(path).with_context(|| format!("{path} cannot be read"))?;
+    let text = crate::base::text_file::read(path).with_context(|| format!("{path} cannot be read"))?;
     serde_json::from_str(&text).with_context(|| format!("{path} has another form"))
 }
 

@@ -9,8 +9,11 @@ use sqlx::PgPool;
 
 use super::snapshot::Snapshot;
 use super::wire::Wire;
-use super::{ConformanceError, Outcome, Rule, TestBed};
-use crate::delivery::{Delivery, ErasedSubscriber, Incoming, Next, SqlInbox, Unit, Verdict};
+use super::{ConformanceError, Outcome, Rule};
+use crate::delivery::{Delivery, ErasedSubscriber, Incoming, Next, Verdict};
+use crate::store::postgres::batch::Unit;
+use crate::store::postgres::inbox::SqlInbox;
+use crate::testing::TestBed;
 
 /// A database, the service on it, and the wire between them.
 pub(super) struct Trial<G> {

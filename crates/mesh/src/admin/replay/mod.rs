@@ -1,0 +1,197 @@
+//! A service's side of capture and replay: it reports its part in flows and, in a sandbox, takes one step at a time.
+
+mod records;
+pub(crate) mod sandbox;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use replay::protocol::{CaptureReply, CaptureRequest, Description, Part, Reply, Request};
+use replay::{Ending, StoredEvent};
+use serde_json::Value;
+use sqlx::PgPool;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::base::context::ServiceContext;
+use crate::delivery::{Delivery, ErasedSubscriber, Held, Incoming, Next, Registry, RetryCause, Verdict};
+use crate::handler::replayable::{ErasedReplay, Redo};
+use crate::handler::tx::{Cause, Tx};
+
+pub(crate) use records::Records;
+
+/// The pause before a delivery that could not begin is tried again.
+const PAUSE: Duration = Duration::from_millis(20);
+/// What a handler needs and a sandbox does not have will not come.
+const OUTAGE_PATIENCE: Duration = Duration::from_secs(1);
+/// An execution that outlasted its time-out may still commit.
+const RUNNING_PATIENCE: Duration = Duration::from_secs(60);
+
+/// Answers the endpoints `capture` and `replay`.
+pub(crate) struct Replayer<I: Records> {
+    registry: Registry<I::Context>,
+    delivery: Delivery<I>,
+    state: Option<Arc<dyn ErasedReplay>>,
+    timers: Vec<String>,
+    /// Only then may it be told to take a step.
+    pub(crate) in_sandbox: bool,
+}
+
+impl<I: Records> std::fmt::Debug for Replayer<I> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Replayer").field("in_sandbox", &self.in_sandbox).finish_non_exhaustive()
+    }
+}
+
+impl<I: Records> Replayer<I> {
+    pub(crate) fn new(
+        inbox: I,
+        context: &Arc<ServiceContext>,
+        registry: Registry<I::Context>,
+        in_sandbox: bool,
+    ) -> Self {
+        // No later build will come, and no retry is put off.
+        let mut delivery = Delivery::new(inbox, Arc::clone(context), Duration::ZERO);
+        delivery.held = Held::unlimited();
+        Self { registry, delivery, state: None, timers: Vec::new(), in_sandbox }
+    }
+
+    /// Adds what only a service with a database has.
+    pub(crate) fn with_state(self, state: Option<Arc<dyn ErasedReplay>>, timers: &[&str]) -> Self {
+        Self { state, timers: timers.iter().map(|name| (*name).to_owned()).collect(), ..self }
+    }
+
+    /// The service's part in each flow. It changes nothing.
+    pub(crate) async fn capture(&self, request: CaptureRequest) -> anyhow::Result<CaptureReply> {
+        let wanted: Vec<Vec<(Uuid, &'static str)>> =
+            request.flows.iter().map(|flow| self.deliveries_of(flow)).collect();
+        let mut recorded = self.recorded(wanted.concat()).await?.into_iter();
+        let mut published = records::published(self.delivery.inbox.pool(), &request.flows).await?;
+        let mut flows = Vec::new();
+        for (index, (flow, wanted)) in request.flows.iter().zip(wanted).enumerate() {
+            let (state, state_error) = match self.export(flow).await {
+                Ok(state) => (state, None),
+                Err(error) => (None, Some(records::shortened(&format!("{error:#}")))),
+            };
+            let deliveries = recorded.by_ref().take(wanted.len()).collect();
+            flows.push(Part {
+                state,
+                state_error,
+                deliveries,
+                published: published.remove(&index).unwrap_or_default(),
+            });
+        }
+        let subscribers = self.registry.iter().map(|subscriber| subscriber.name().to_owned()).collect();
+        Ok(CaptureReply { build: self.delivery.context.build.to_owned(), subscribers, flows })
+    }
+
+    /// Each occurrence of a flow with each subscriber that reads it.
+    fn deliveries_of(&self, flow: &[StoredEvent]) -> Vec<(Uuid, &'static str)> {
+        let mut deliveries = Vec::new();
+        for event in flow {
+            let readers = self.registry.iter().filter(|it| it.reads().contains(&event.metadata().event_type));
+            for delivery in readers.map(|subscriber| (event.occurrence(), subscriber.name())) {
+                if !deliveries.contains(&delivery) {
+                    deliveries.push(delivery);
+                }
+            }
+        }
+        deliveries
+    }
+
+    async fn recorded(
+        &self,
+        wanted: Vec<(Uuid, &'static str)>,
+    ) -> anyhow::Result<Vec<(replay::Delivery, Option<i64>)>> {
+        records::deliveries(&self.delivery.inbox, self.delivery.context.name, wanted).await
+    }
+
+    fn state(&self) -> Option<(&dyn ErasedReplay, &PgPool)> {
+        self.state.as_deref().zip(self.delivery.inbox.pool())
+    }
+
+    async fn export(&self, flow: &[StoredEvent]) -> anyhow::Result<Option<Value>> {
+        let Some((state, pool)) = self.state().filter(|_| !flow.is_empty()) else { return Ok(None) };
+        let mut transaction = pool.begin_with("begin read only").await?;
+        let exported = state.export(&mut transaction, flow).await;
+        transaction.rollback().await?;
+        exported
+    }
+
+    /// Takes one step of a replay.
+    pub(crate) async fn step(&self, request: Request) -> Reply {
+        let reply = match request {
+            Request::Describe => Ok(Reply::Described(self.description())),
+            Request::Import(state) => self.import(state).await,
+            Request::Redo(event) => self.redo(&event).await,
+            Request::Deliver { event, subscriber, again, once } => self.deliver(&event, &subscriber, again, once).await,
+        };
+        reply.unwrap_or_else(|error| Reply::Failed(records::shortened(&format!("{error:#}"))))
+    }
+
+    /// The same, and waits until the relay has published what the step committed.
+    pub(crate) async fn step_and_publish(&self, request: Request) -> Reply {
+        let reply = self.step(request).await;
+        let Some(pool) = self.delivery.inbox.pool() else { return reply };
+        sandbox::published(pool).await.map_or_else(|error| Reply::Failed(format!("{error:#}")), |()| reply)
+    }
+
+    pub(crate) fn description(&self) -> Description {
+        let subscriber = |it: &Arc<dyn ErasedSubscriber<I::Context>>| {
+            (it.name().to_owned(), it.reads().iter().map(ToString::to_string).collect())
+        };
+        Description {
+            build: self.delivery.context.build.to_owned(),
+            subscribers: self.registry.iter().map(subscriber).collect(),
+            timers: self.timers.clone(),
+            has_state: self.state.is_some(),
+        }
+    }
+
+    async fn import(&self, exported: Value) -> anyhow::Result<Reply> {
+        let (state, pool) = self.state().context("the service does not implement mesh::Replay")?;
+        let mut transaction = pool.begin().await?;
+        state.import(&mut transaction, exported).await?;
+        transaction.commit().await?;
+        Ok(Reply::Done)
+    }
+
+    async fn redo(&self, event: &StoredEvent) -> anyhow::Result<Reply> {
+        let Some((state, pool)) = self.state() else { return Ok(Reply::Unknown) };
+        let metadata = event.metadata();
+        let mut tx = Tx::begin_root(pool, &self.delivery.context, event.emitter(), event.occurrence()).await?;
+        if let Some(event_id) = metadata.causation_id {
+            let hops = metadata.hops.saturating_sub(1);
+            tx.continue_flow(Cause { event_id, correlation_id: metadata.correlation_id, hops });
+        }
+        let redone = state.redo(&mut tx, event).await;
+        if matches!(redone, Ok(Redo::Done)) {
+            tx.commit().await?;
+            return Ok(Reply::Done);
+        }
+        tx.rollback().await?;
+        redone.map(|_| Reply::Unknown)
+    }
+
+    /// The production path of a delivery, without the pauses between its attempts.
+    async fn deliver(&self, event: &StoredEvent, name: &str, again: bool, once: bool) -> anyhow::Result<Reply> {
+        let subscriber = self.registry.iter().find(|it| it.name() == name).context("it has no such subscriber")?;
+        let incoming = Arc::new(Incoming::new(event.raw().clone(), event.sequence(), event.stored_at(), again));
+        let (mut next, mut since) = (Next::on_arrival(&incoming), Instant::now());
+        while let Verdict::Retry(retry) = self.delivery.deliver(subscriber, &incoming, &mut next).await.verdict {
+            match retry.cause {
+                RetryCause::Failure if once => break,
+                RetryCause::Failure => since = Instant::now(),
+                RetryCause::Running if since.elapsed() < RUNNING_PATIENCE => tokio::time::sleep(PAUSE).await,
+                _ if since.elapsed() < OUTAGE_PATIENCE => tokio::time::sleep(PAUSE).await,
+                _ => break,
+            }
+        }
+        let (mut delivery, _) = self.recorded(vec![(event.occurrence(), subscriber.name())]).await?.remove(0);
+        if delivery.ending == Ending::Pending {
+            (delivery.ending, delivery.reason) = (Ending::Retrying, Some(RetryCause::Outage.code().to_owned()));
+        }
+        Ok(Reply::Delivered(delivery))
+    }
+}

@@ -1,0 +1,144 @@
+//! What inbox and outbox remember of a flow.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use replay::protocol::Published;
+use replay::{Delivery, Ending, StoredEvent};
+use sqlx::PgPool;
+use uuid::Uuid;
+
+use crate::admin::control::{self, Delivered};
+use crate::delivery::Inbox;
+use crate::store::kv::{self, KvInbox};
+use crate::store::postgres::inbox::SqlInbox;
+
+/// So much of an error goes into a reply, which has to hold those of many flows.
+const ERROR_CHARS_MAX: usize = 1_000;
+/// The bits of an id behind the millisecond that all events from one root share.
+const BEHIND_THE_MILLISECOND: u128 = u128::MAX >> 48;
+
+/// An inbox that can be asked about past deliveries.
+pub(crate) trait Records: Inbox {
+    /// What is known about these events.
+    fn explain(
+        &self,
+        events: &[Uuid],
+        subscribers: &HashSet<&'static str>,
+    ) -> impl Future<Output = anyhow::Result<Vec<Delivered>>> + Send;
+
+    /// The service's database, if it has one.
+    fn pool(&self) -> Option<&PgPool>;
+}
+
+impl Records for SqlInbox {
+    async fn explain(&self, events: &[Uuid], _: &HashSet<&'static str>) -> anyhow::Result<Vec<Delivered>> {
+        Ok(control::deliveries(&self.pool, events).await?)
+    }
+
+    fn pool(&self) -> Option<&PgPool> {
+        Some(&self.pool)
+    }
+}
+
+impl Records for KvInbox {
+    async fn explain(&self, events: &[Uuid], subscribers: &HashSet<&'static str>) -> anyhow::Result<Vec<Delivered>> {
+        Ok(kv::explain(self, events, subscribers).await?)
+    }
+
+    fn pool(&self) -> Option<&PgPool> {
+        None
+    }
+}
+
+pub(super) fn shortened(error: &str) -> String {
+    error.chars().take(ERROR_CHARS_MAX).collect()
+}
+
+/// How each of these deliveries ended and when, in their order.
+pub(super) async fn deliveries(
+    inbox: &impl Records,
+    service: &str,
+    wanted: Vec<(Uuid, &'static str)>,
+) -> anyhow::Result<Vec<(Delivery, Option<i64>)>> {
+    let events: Vec<Uuid> = wanted.iter().map(|(event, _)| *event).collect::<BTreeSet<_>>().into_iter().collect();
+    let known = inbox.explain(&events, &wanted.iter().map(|(_, subscriber)| *subscriber).collect()).await?;
+    let known: HashMap<_, _> = known.iter().map(|it| ((it.event_id, it.subscriber.as_str()), it)).collect();
+    let times = match inbox.pool() {
+        Some(pool) => settled_at(pool, &events).await?,
+        None => HashMap::new(),
+    };
+    let delivery = |(event, subscriber): (Uuid, &str)| {
+        let known = known.get(&(event, subscriber));
+        let ending = known.map_or(Ending::Pending, |known| ending(known));
+        let reason = known.and_then(|known| known.reason.clone()).filter(|_| ending != Ending::Retrying);
+        let error = known.and_then(|known| known.error.as_deref()).map(shortened);
+        let subscriber = subscriber.to_owned();
+        let at = times.get(&(event, subscriber.clone())).copied();
+        (Delivery { service: service.to_owned(), subscriber, event, ending, reason, error }, at)
+    };
+    Ok(wanted.into_iter().map(delivery).collect())
+}
+
+fn ending(known: &Delivered) -> Ending {
+    match (known.state.as_str(), known.reason.as_deref()) {
+        ("handled", _) => Ending::Handled,
+        ("no_effect", _) => Ending::NoEffect,
+        // Where a retry waits, in memory or parked, depends on the load.
+        ("retrying", _) | ("parked", Some("retrying")) => Ending::Retrying,
+        ("parked", _) => Ending::Parked,
+        ("discarded", _) => Ending::Discarded,
+        _ => Ending::Dead,
+    }
+}
+
+async fn settled_at(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<HashMap<(Uuid, String), i64>> {
+    let rows = sqlx::query!(
+        r#"
+        select event_id, subscriber, (extract(epoch from settled_at) * 1e6)::bigint as "at!"
+        from mesh.inbox where event_id = any($1)
+        "#,
+        events,
+    )
+    .fetch_all(pool)
+    .await?;
+    Ok(rows.into_iter().map(|row| ((row.event_id, row.subscriber), row.at)).collect())
+}
+
+/// What the service published in each flow, by the flow's index. Derived ids begin with the millisecond of their root, so
+/// the index on ids finds them, whatever their keys.
+pub(super) async fn published(
+    pool: Option<&PgPool>,
+    flows: &[Vec<StoredEvent>],
+) -> sqlx::Result<HashMap<usize, Vec<Published>>> {
+    let mut found: HashMap<usize, Vec<Published>> = HashMap::new();
+    let Some(pool) = pool else { return Ok(found) };
+    let range = |event: &StoredEvent| (event.id().as_u128() & !BEHIND_THE_MILLISECOND, event.metadata().correlation_id);
+    let ranges: BTreeSet<(u128, Uuid)> = flows.iter().flatten().map(range).collect();
+    let lows: Vec<Uuid> = ranges.iter().map(|(low, _)| Uuid::from_u128(*low)).collect();
+    let highs: Vec<Uuid> = ranges.iter().map(|(low, _)| Uuid::from_u128(low | BEHIND_THE_MILLISECOND)).collect();
+    let ids: Vec<Uuid> = ranges.iter().map(|(_, flow)| *flow).collect();
+    let rows = sqlx::query!(
+        r#"
+        select r.flow as "flow!", s.event_id, s.stream_sequence, (extract(epoch from s.created_at) * 1e6)::bigint as "at!"
+        from unnest($1::uuid[], $2::uuid[], $3::uuid[]) as r (flow, low, high)
+        cross join lateral (
+            select event_id, stream_sequence, created_at, headers
+            from mesh.outbox_sent where event_id between r.low and r.high offset 0
+        ) s
+        where strpos(s.headers, '["ce-correlationid","' || r.flow || '"]') > 0
+        "#,
+        &ids,
+        &lows,
+        &highs,
+    )
+    .fetch_all(pool)
+    .await?;
+    for row in rows {
+        let is_it = |flow: &Vec<StoredEvent>| flow.first().is_some_and(|it| it.metadata().correlation_id == row.flow);
+        if let Some(index) = flows.iter().position(is_it) {
+            let sequence = row.stream_sequence.unsigned_abs();
+            found.entry(index).or_default().push(Published { id: row.event_id, sequence, at: row.at });
+        }
+    }
+    Ok(found)
+}

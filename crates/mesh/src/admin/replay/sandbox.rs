@@ -1,0 +1,51 @@
+//! A process in the sandbox of `meshctl replay`. It consumes nothing and runs no timer; it does what it is told.
+
+use std::time::Duration;
+
+use replay::protocol::SANDBOX_VARIABLE;
+use sqlx::PgPool;
+use tokio::time::Instant;
+
+use crate::base::config::ProcessConfig;
+use crate::runtime::cli::Refused;
+
+/// How long the relay may take for what one step committed.
+const PUBLISHED_WITHIN: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(2);
+
+/// Whether this process is in a sandbox.
+///
+/// # Errors
+/// When the variable is set for a process that others can reach: in a deployment it would stop the consumer.
+pub(crate) fn is_asked_for(config: &ProcessConfig) -> Result<bool, Refused> {
+    match std::env::var_os(SANDBOX_VARIABLE) {
+        None => Ok(false),
+        Some(value) if value == "replay" && config.listen.ip().is_loopback() => Ok(true),
+        Some(_) => Err(Refused(format!("{SANDBOX_VARIABLE} is for `meshctl replay` to set: remove it"))),
+    }
+}
+
+/// Frees the leases of a process that was killed here. It had no replicas, so nobody has to wait for them to run out.
+pub(crate) async fn free_leases(pool: &PgPool) -> sqlx::Result<()> {
+    let free = "delete from mesh.outbox_relay; update mesh.outbox_lease set owner = null, expires_at = '-infinity'";
+    sqlx::raw_sql(free).execute(pool).await.map(drop)
+}
+
+/// Waits until the outbox is empty.
+pub(super) async fn published(pool: &PgPool) -> anyhow::Result<()> {
+    let since = Instant::now();
+    loop {
+        let waiting = sqlx::query!(
+            r#"
+            select event_type as "event_type!", last_error from mesh.outbox
+            union all
+            select event_type, error from mesh.outbox_dead
+            limit 1
+            "#
+        );
+        let Some(row) = waiting.fetch_optional(pool).await? else { return Ok(()) };
+        let why = row.last_error.unwrap_or_else(|| "its log says why".to_owned());
+        anyhow::ensure!(since.elapsed() < PUBLISHED_WITHIN, "the relay cannot publish {}: {why}", row.event_type);
+        tokio::time::sleep(POLL).await;
+    }
+}

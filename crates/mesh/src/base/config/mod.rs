@@ -1,0 +1,254 @@
+//! What a service is told from outside: flags, each also an environment variable with the prefix `MESH_`.
+//!
+//! [`Arguments`] is the text as given; [`Config`] is what it means. The step between them looks at everything and
+//! reports every mistake at once, before a socket is bound or a connection is opened.
+
+mod address;
+mod check;
+mod database_url;
+mod environment;
+mod findings;
+mod nats_tls;
+mod retention;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::failpoints::Faults;
+use super::telemetry::LogFormat;
+
+pub(crate) use address::{may_hold_secret, usage_without_secret, without_secret};
+pub(crate) use check::is_plain_http;
+pub use check::{ConfigError, ConfigErrors};
+pub use database_url::DatabaseUrl;
+pub(crate) use database_url::IDLE_IN_TRANSACTION;
+pub use environment::{unknown_settings, unknown_variables};
+pub use nats_tls::{NatsTls, NatsTlsArguments};
+pub use retention::{Retention, RetentionArguments};
+
+/// The flags and variables of a service with a database, unchecked.
+#[derive(Clone, Default, clap::Args)]
+pub struct Arguments {
+    /// PostgreSQL database of this service, as postgres://user:password@host:port/name
+    #[arg(long, env = "MESH_DATABASE_URL", hide_env_values = true, value_name = "URL", global = true)]
+    pub database_url: Option<String>,
+
+    /// Where `migrate` connects when the owner of the tables is another role, or a pooler stands before the database
+    /// [default: the database URL]
+    #[arg(long, env = "MESH_MIGRATION_DATABASE_URL", hide_env_values = true, value_name = "URL", global = true)]
+    pub migration_database_url: Option<String>,
+
+    /// Where the relay connects when a pooler stands before the database: it needs settings of its sessions, which poolers drop
+    /// [default: the database URL]
+    #[arg(long, env = "MESH_RELAY_DATABASE_URL", hide_env_values = true, value_name = "URL", global = true)]
+    pub relay_database_url: Option<String>,
+
+    /// What every process is told.
+    #[command(flatten)]
+    pub process: ProcessArguments,
+
+    /// Most connections of requests and handlers to the database; the relay has four of its own [default: 16]
+    #[arg(long, env = "MESH_DATABASE_CONNECTIONS_MAX", value_name = "COUNT", global = true)]
+    pub database_connections_max: Option<String>,
+
+    /// Most facts handled at once; at least two connections must remain for requests
+    /// [default: the connections less two, 16 at most]
+    #[arg(long, env = "MESH_CONCURRENCY", value_name = "COUNT", global = true)]
+    pub concurrency: Option<String>,
+
+    /// `inside` publishes committed facts from this process, `off` leaves that to `relay` processes [default: inside]
+    #[arg(long, env = "MESH_RELAY", value_name = "WHERE", global = true)]
+    pub relay: Option<String>,
+
+    /// How long what is done is kept.
+    #[command(flatten)]
+    pub retention: RetentionArguments,
+}
+
+/// The flags and variables of a service without a database, unchecked.
+#[derive(Clone, Default, clap::Args)]
+pub struct KvArguments {
+    /// What every process is told.
+    #[command(flatten)]
+    pub process: ProcessArguments,
+
+    /// Most facts handled at once [default: 64]
+    #[arg(long, env = "MESH_CONCURRENCY", value_name = "COUNT", global = true)]
+    pub concurrency: Option<String>,
+}
+
+/// The flags and variables of every process, unchecked.
+#[derive(Clone, Default, clap::Args)]
+pub struct ProcessArguments {
+    /// NATS servers, separated by commas, as nats://host:port, without a user: that is what the credentials are for;
+    /// ?domain=NAME names a JetStream domain
+    #[arg(long, env = "MESH_NATS_URL", hide_env_values = true, value_name = "URLS", global = true)]
+    pub nats_url: Option<String>,
+
+    /// Who we are to NATS: a .creds file or a file with a bare nkey seed; read again at every connect
+    #[arg(long, env = "MESH_NATS_CREDS", value_name = "FILE", global = true)]
+    pub nats_creds: Option<String>,
+
+    /// How NATS servers and we prove to each other who we are.
+    #[command(flatten)]
+    pub nats_tls: NatsTlsArguments,
+
+    /// Address of the HTTP interface [default: 0.0.0.0:8080]
+    #[arg(long, env = "MESH_LISTEN", value_name = "ADDRESS", global = true)]
+    pub listen: Option<String>,
+
+    /// How long work in flight may take after SIGTERM before the process ends without it, in seconds [default: 20]
+    #[arg(long, env = "MESH_DRAIN_SECONDS", value_name = "SECONDS", global = true)]
+    pub drain_seconds: Option<String>,
+
+    /// How long a fact of a version that this build does not know is put off before it is parked, in seconds
+    /// [default: 600]
+    #[arg(long, env = "MESH_NEWER_VERSION_WAIT_SECONDS", value_name = "SECONDS", global = true)]
+    pub newer_version_wait_seconds: Option<String>,
+
+    /// What is logged, as level or target=level, separated by commas [default: info,async_nats=warn]
+    #[arg(long, env = "MESH_LOG", value_name = "FILTER", global = true)]
+    pub log: Option<String>,
+
+    /// Form of the log: `text` or `json` [default: text]
+    #[arg(long, env = "MESH_LOG_FORMAT", value_name = "FORMAT", global = true)]
+    pub log_format: Option<String>,
+
+    /// Collector that receives traces over OTLP/HTTP, as http://host:4318 [default: OTEL_EXPORTER_OTLP_ENDPOINT, else none]
+    #[arg(long, env = "MESH_OTLP_ENDPOINT", hide_env_values = true, value_name = "URL", global = true)]
+    pub otlp_endpoint: Option<String>,
+
+    /// Fault to inject, as point=hit:action; see the list of points in the documentation
+    #[cfg(feature = "failpoints")]
+    #[arg(long, env = "MESH_FAILPOINT", value_name = "FAULTS", global = true)]
+    pub failpoint: Option<String>,
+
+    /// Promise to break, in a build that is there to be caught
+    #[cfg(feature = "broken")]
+    #[arg(long, env = "MESH_BROKEN", value_name = "PROMISE", global = true)]
+    pub broken: Option<String>,
+}
+
+/// The checked configuration of a running service with a database.
+#[derive(Debug, Clone)]
+pub struct Config {
+    /// Database of the service.
+    pub database_url: DatabaseUrl,
+    /// The same database for the relay, when it has an address of its own.
+    pub relay_database_url: Option<DatabaseUrl>,
+    /// What every process is told.
+    pub process: ProcessConfig,
+    /// Most connections of requests and handlers to the database.
+    pub database_connections_max: u32,
+    /// Whether this process publishes committed facts.
+    pub relay: RelayMode,
+    /// How long what is done is kept.
+    pub retention: Retention,
+}
+
+/// The checked configuration of every process; all that a service without a database is told.
+#[derive(Debug, Clone)]
+pub struct ProcessConfig {
+    /// NATS servers, separated by commas.
+    pub nats_url: String,
+    /// `.creds` file or bare nkey seed.
+    pub nats_creds: Option<PathBuf>,
+    /// Files of TLS with NATS.
+    pub nats_tls: NatsTls,
+    /// Address of the HTTP interface.
+    pub listen: SocketAddr,
+    /// How long work in flight may take after the first signal.
+    pub drain: Duration,
+    /// Most facts handled at once.
+    pub concurrency: u32,
+    /// How long a fact of a newer version is put off before it is parked.
+    pub newer_version_wait: Duration,
+    /// What is logged and where traces go.
+    pub telemetry: TelemetryConfig,
+    /// Faults to inject; a build without fail-points knows none.
+    pub(crate) faults: Faults,
+    /// The promise that is broken on purpose.
+    #[cfg(feature = "broken")]
+    pub(crate) broken: Option<super::broken::Break>,
+}
+
+/// What is logged and where traces go.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TelemetryConfig {
+    /// In the syntax of `tracing_subscriber::EnvFilter`.
+    pub filter: String,
+    /// Text or JSON.
+    pub format: LogFormat,
+    /// Base address of an OTLP/HTTP collector.
+    pub otlp_endpoint: Option<String>,
+}
+
+/// Where committed facts are published from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RelayMode {
+    /// From the service's own process.
+    Inside,
+    /// From separate `relay` processes.
+    Off,
+}
+
+const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 8080);
+const DRAIN: Duration = Duration::from_secs(20);
+const DATABASE_CONNECTIONS_MAX: u32 = 16;
+const CONCURRENCY: u32 = 16;
+/// Without a database: those that wait for the same disk are written down together, and more of them cost little.
+const KV_CONCURRENCY: u32 = 64;
+/// Without a database nothing else bounds it.
+const CONCURRENCY_MAX: u32 = 1_000;
+/// Connections that handlers of facts never take, so that requests are answered under any backlog.
+const CONNECTIONS_RESERVED: u32 = 2;
+const NEWER_VERSION_WAIT: Duration = Duration::from_secs(600);
+/// The client of NATS says at level info again what we log ourselves.
+const LOG_FILTER: &str = "info,async_nats=warn";
+
+impl Config {
+    /// The defaults with the two addresses that have none: for programs that embed a service.
+    #[must_use]
+    pub fn new(database_url: DatabaseUrl, nats_url: String) -> Self {
+        let mut process = ProcessConfig::new(nats_url);
+        process.concurrency = DATABASE_CONNECTIONS_MAX - CONNECTIONS_RESERVED;
+        Self {
+            database_url,
+            relay_database_url: None,
+            process,
+            database_connections_max: DATABASE_CONNECTIONS_MAX,
+            relay: RelayMode::Inside,
+            retention: Retention::default(),
+        }
+    }
+}
+
+impl ProcessConfig {
+    /// The defaults with the address that has none: for programs that embed a service.
+    #[must_use]
+    pub fn new(nats_url: String) -> Self {
+        Self {
+            nats_url,
+            nats_creds: None,
+            nats_tls: NatsTls::default(),
+            listen: LISTEN,
+            drain: DRAIN,
+            concurrency: KV_CONCURRENCY,
+            newer_version_wait: NEWER_VERSION_WAIT,
+            telemetry: TelemetryConfig::default(),
+            faults: Faults::default(),
+            #[cfg(feature = "broken")]
+            broken: None,
+        }
+    }
+}
+
+impl Default for TelemetryConfig {
+    fn default() -> Self {
+        Self { filter: LOG_FILTER.to_owned(), format: LogFormat::Text, otlp_endpoint: None }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,284 @@
+//! What is measured: one function per thing, so that names and labels exist in one place.
+//!
+//! What services do not measure themselves is closed to them, so that the compiler tells when nobody measures it any more.
+//! Values go to the recorder of the process; without one they go nowhere, so library code and tests may measure freely.
+#![expect(clippy::disallowed_macros, reason = "the one place where metric names meet the macros")]
+
+mod background;
+mod exposition;
+mod name;
+mod usage;
+
+use std::time::Duration;
+
+use ::metrics::{counter, gauge, histogram};
+
+pub(crate) use background::{
+    background_failing, janitor_deleted, janitor_dropped, janitor_failed, reconcile_failed, reconciled,
+};
+pub use exposition::{Exposition, InstallError, install};
+pub use name::{Definition, Kind, Metric, definitions};
+
+/// How the relay sent a fact.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PublishMethod {
+    /// In an atomic batch.
+    Batch,
+    /// On its own.
+    Single,
+}
+
+/// What the relay of this process is doing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RelayState {
+    /// Not started, or told to stop.
+    Off,
+    /// Waiting for facts or for leases.
+    Idle,
+    /// Publishing.
+    Publishing,
+    /// Facts are waiting and none could be published for a while.
+    Stalled,
+}
+
+impl RelayState {
+    const ALL: [(Self, &'static str); 4] =
+        [(Self::Off, "off"), (Self::Idle, "idle"), (Self::Publishing, "publishing"), (Self::Stalled, "stalled")];
+}
+
+/// Why a publish may end without a recorded acknowledgement.
+const RELAY_FAILURES: [&str; 5] = ["lease_lost", "not_moved", "refused", "remembered", "unknown"];
+/// Why something may stay that is no longer needed.
+const JANITOR_FAILURES: [&str; 4] = ["database", "held", "retention", "stream"];
+
+/// Makes failures visible at 0. A series that begins with its first failure has not grown, and no alarm sees it.
+fn failures_declared() {
+    let reasons: [(Metric, &[&str]); 2] =
+        [(Metric::RelayFailures, &RELAY_FAILURES), (Metric::JanitorFailures, &JANITOR_FAILURES)];
+    for (metric, reasons) in reasons {
+        for reason in reasons {
+            counter!(metric.definition().name, "reason" => *reason).increment(0);
+        }
+    }
+}
+
+fn add(metric: Metric, count: u64) {
+    counter!(metric.definition().name).increment(count);
+}
+
+fn set(metric: Metric, value: f64) {
+    gauge!(metric.definition().name).set(value);
+}
+
+fn observe(metric: Metric, elapsed: Duration) {
+    histogram!(metric.definition().name).record(elapsed.as_secs_f64());
+}
+
+/// A count as the number of a gauge. Exact below 2^53.
+fn exact(count: u64) -> f64 {
+    count as f64
+}
+
+/// Sets how many facts wait in the outbox and how long the oldest of them has.
+pub(crate) fn outbox_pending(count: u64, oldest: Duration) {
+    set(Metric::OutboxPending, exact(count));
+    set(Metric::OutboxOldestPending, oldest.as_secs_f64());
+}
+
+/// Sets how many facts the relay has given up.
+pub(crate) fn outbox_failed(count: u64) {
+    set(Metric::OutboxFailed, exact(count));
+}
+
+/// Records how long a fact took from its insert to its acknowledgement.
+pub(crate) fn publish_latency(elapsed: Duration) {
+    observe(Metric::PublishLatency, elapsed);
+}
+
+/// Counts acknowledged facts.
+pub(crate) fn relay_published(method: PublishMethod, facts: u64) {
+    let method = match method {
+        PublishMethod::Batch => "batch",
+        PublishMethod::Single => "single",
+    };
+    counter!(Metric::RelayPublished.definition().name, "method" => method).increment(facts);
+}
+
+/// Counts a publish that did not end in a recorded acknowledgement.
+pub(crate) fn relay_failed(reason: &'static str) {
+    debug_assert!(RELAY_FAILURES.contains(&reason), "{reason} is not declared");
+    counter!(Metric::RelayFailures.definition().name, "reason" => reason).increment(1);
+}
+
+/// Counts operational events that nobody was told.
+pub(crate) fn ops_events_dropped(events: u64) {
+    counter!(Metric::OpsEventsDropped.definition().name).increment(events);
+}
+
+/// Sets how many bucket groups this process publishes.
+pub(crate) fn relay_leases(count: u64) {
+    set(Metric::RelayLeases, exact(count));
+}
+
+/// Sets what the relay is doing.
+pub(crate) fn relay_state(current: RelayState) {
+    for (state, label) in RelayState::ALL {
+        let value = if state == current { 1.0 } else { 0.0 };
+        gauge!(Metric::RelayState.definition().name, "state" => label).set(value);
+    }
+}
+
+/// Counts a business effect that was undone (`refund`, `release`, `cancel`).
+pub(crate) fn compensated(action: &'static str) {
+    counter!(Metric::Compensations.definition().name, "action" => action).increment(1);
+}
+
+/// Sets how many flows are past their deadline.
+pub fn stuck_flows(count: u64) {
+    set(Metric::StuckFlows, exact(count));
+}
+
+/// Makes the series of a subscriber visible before it has heard anything.
+pub(crate) fn subscriber_declared(subscriber: &'static str, verdicts: &[&'static str]) {
+    counter!(Metric::Duplicates.definition().name, "subscriber" => subscriber).increment(0);
+    counter!(name::ID_CONFLICTS.name, "subscriber" => subscriber).increment(0);
+    counter!(Metric::SequenceGaps.definition().name, "subscriber" => subscriber).increment(0);
+    counter!(Metric::Redriven.definition().name, "subscriber" => subscriber).increment(0);
+    counter!(Metric::RedriveFailures.definition().name, "subscriber" => subscriber).increment(0);
+    drop(histogram!(Metric::InboxLag.definition().name, "subscriber" => subscriber));
+    for verdict in verdicts {
+        counter!(Metric::Verdicts.definition().name, "verdict" => *verdict, "subscriber" => subscriber).increment(0);
+    }
+}
+
+/// Counts a delivery of a fact that was settled before.
+pub(crate) fn duplicate(subscriber: &'static str) {
+    counter!(Metric::Duplicates.definition().name, "subscriber" => subscriber).increment(1);
+}
+
+/// Counts a delivery whose id was settled before with other content.
+pub(crate) fn id_conflict(subscriber: &'static str) {
+    counter!(name::ID_CONFLICTS.name, "subscriber" => subscriber).increment(1);
+}
+
+/// Records how long after it happened a fact was settled.
+pub(crate) fn inbox_lag(subscriber: &'static str, lag: Duration) {
+    histogram!(Metric::InboxLag.definition().name, "subscriber" => subscriber).record(lag.as_secs_f64());
+}
+
+/// Counts how a delivery ended.
+pub fn verdict(verdict: &'static str, subscriber: &'static str) {
+    counter!(Metric::Verdicts.definition().name, "verdict" => verdict, "subscriber" => subscriber).increment(1);
+}
+
+/// Counts a fact that was settled behind a later fact of its key.
+pub(crate) fn sequence_gap(subscriber: &'static str) {
+    counter!(Metric::SequenceGaps.definition().name, "subscriber" => subscriber).increment(1);
+}
+
+/// Sets how many facts wait in the stream for this service.
+pub(crate) fn consumer_pending(count: u64) {
+    set(Metric::ConsumerPending, exact(count));
+}
+
+/// Sets how many deliveries are being handled.
+pub(crate) fn consumer_in_flight(count: u64) {
+    set(Metric::ConsumerInFlight, exact(count));
+}
+
+/// Counts a replacement of the pull consumer or its client.
+pub(crate) fn consumer_rebuilt(reason: &'static str) {
+    counter!(Metric::ConsumerRebuilds.definition().name, "reason" => reason).increment(1);
+}
+
+/// Sets how many deliveries are kept: parked for a person, parked and going on by themselves, given up.
+pub(crate) fn dead_letters(parked: u64, going_on: u64, dead: u64) {
+    for (state, needs, n) in [("parked", "person", parked), ("parked", "nobody", going_on), ("dead", "person", dead)] {
+        gauge!(Metric::DeadLetters.definition().name, "state" => state, "needs" => needs).set(exact(n));
+    }
+}
+
+/// Counts a dead letter that is settled after all.
+pub(crate) fn redriven(subscriber: &'static str) {
+    counter!(Metric::Redriven.definition().name, "subscriber" => subscriber).increment(1);
+}
+
+/// Counts an execution of a dead letter that failed again. Only subscribers of this build run, so the set is bounded.
+pub(crate) fn redrive_failed(subscriber: &'static str) {
+    counter!(Metric::RedriveFailures.definition().name, "subscriber" => subscriber).increment(1);
+}
+
+/// Counts dead letters that an operator gave up for good.
+pub(crate) fn discarded(letters: u64) {
+    add(Metric::Discarded, letters);
+}
+
+/// Counts facts that went back into the outbox.
+pub(crate) fn outbox_retried(facts: u64) {
+    add(Metric::OutboxRetried, facts);
+}
+
+/// Counts facts that the stream had lost and that were published again.
+pub(crate) fn republished(facts: u64) {
+    add(Metric::Republished, facts);
+}
+
+/// Sets whether something holds that the process needs.
+pub(crate) fn check(name: &'static str, holds: bool) {
+    gauge!(Metric::ReadinessCheck.definition().name, "check" => name).set(f64::from(u8::from(holds)));
+}
+
+/// Sets whether the broker answers.
+pub(crate) fn broker_connected(connected: bool) {
+    set(Metric::BrokerConnected, f64::from(u8::from(connected)));
+}
+
+/// Counts a connection to the broker that was made again.
+pub(crate) fn broker_reconnected() {
+    add(Metric::BrokerReconnects, 1);
+}
+
+/// Records one HTTP exchange. `operation` is the method and the route's template, never a path with ids.
+pub(crate) fn http_request(operation: &str, status: u16, elapsed: Duration) {
+    let labels = [("operation", operation.to_owned()), ("status", status.to_string())];
+    histogram!(Metric::HttpRequests.definition().name, &labels).record(elapsed.as_secs_f64());
+}
+
+/// Counts a request with an `Idempotency-Key` by how the key was found.
+pub(crate) fn idempotent_request(operation: &'static str, outcome: &'static str) {
+    let name = Metric::IdempotentRequests.definition().name;
+    counter!(name, "operation" => operation, "outcome" => outcome).increment(1);
+}
+
+/// Records how long a transaction waited for its connection.
+pub(crate) fn pool_wait(elapsed: Duration) {
+    observe(Metric::PoolWait, elapsed);
+}
+
+/// Sets the size of the connection pool.
+pub(crate) fn pool_connections(size: u32, idle: u32) {
+    gauge!(Metric::PoolConnections.definition().name, "state" => "idle").set(f64::from(idle));
+    gauge!(Metric::PoolConnections.definition().name, "state" => "used").set(f64::from(size.saturating_sub(idle)));
+}
+
+/// Sets how many dead rows the outbox has, and how old the oldest transaction is that may keep them.
+pub(crate) fn outbox_dead_tuples(count: u64, oldest_transaction: Duration) {
+    set(Metric::DeadTuples, exact(count));
+    set(Metric::OldestTransaction, oldest_transaction.as_secs_f64());
+}
+
+/// Says what is running.
+pub(crate) fn build_info(service: &'static str, build: &'static str, instance: String) {
+    let name = Metric::BuildInfo.definition().name;
+    gauge!(name, "service" => service, "build" => build, "instance" => instance).set(1.0);
+}
+
+/// Sets what the process uses of its machine.
+fn process(usage: usage::Usage) {
+    counter!(Metric::ProcessCpu.definition().name).absolute(usage.cpu_seconds);
+    set(Metric::ProcessMemory, exact(usage.resident_bytes));
+    set(Metric::ProcessFiles, exact(usage.open_files));
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,13 @@
+//! What every other module needs: clock, configuration, lifecycle, telemetry and fail-points.
+
+pub(crate) mod background;
+pub(crate) mod broken;
+pub mod clock;
+pub mod config;
+pub(crate) mod context;
+pub(crate) mod failpoints;
+pub(crate) mod lifecycle;
+pub mod metrics;
+pub(crate) mod ops;
+pub mod telemetry;
+pub(crate) mod text_file;

@@ -1,0 +1,8 @@
+//! What a service's own code touches: subscribers, timers, transactions and failures.
+
+pub(crate) mod failure;
+pub(crate) mod mesh;
+pub(crate) mod replayable;
+pub(crate) mod subscriber;
+pub(crate) mod timer;
+pub(crate) mod tx;

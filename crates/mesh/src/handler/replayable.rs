@@ -1,0 +1,95 @@
+//! What a service adds so that its flows replay exactly: the state that its handlers read, and its own events.
+
+use futures_util::future::BoxFuture;
+use replay::StoredEvent;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use sqlx::PgConnection;
+
+use super::tx::Tx;
+
+/// Lets `meshctl capture` save what a service's handlers read for a flow, and `meshctl replay` put it back.
+///
+/// It is optional. A service without it is replayed on an empty database, and the events of its requests and timers are
+/// taken from the capture. Register it with [`Service::replay`](crate::Service::replay).
+///
+/// ```
+/// use mesh::{Replay, StoredEvent};
+/// use sqlx::PgConnection;
+///
+/// /// The handler writes the number of free seats that it saw into the booking's row.
+/// struct Seats;
+///
+/// impl Replay for Seats {
+///     type State = i32;
+///
+///     async fn export(&self, db: &mut PgConnection, flow: &[StoredEvent]) -> anyhow::Result<Option<i32>> {
+///         let seen = sqlx::query_scalar("select free_seats_seen from booking where trip = $1");
+///         Ok(seen.bind(&flow[0].metadata().key).fetch_optional(db).await?)
+///     }
+///
+///     async fn import(&self, db: &mut PgConnection, free_seats: i32) -> anyhow::Result<()> {
+///         sqlx::query("update flight set free_seats = $1").bind(free_seats).execute(db).await?;
+///         Ok(())
+///     }
+/// }
+/// ```
+pub trait Replay: Send + Sync + 'static {
+    /// What the handlers read and no event carries; `()` for nothing. Capture files keep it as JSON, so later builds have
+    /// to read it. Fields that the catalogue marks as personal get their pseudonyms here too.
+    type State: Serialize + DeserializeOwned + Send;
+
+    /// The state as it was when the handlers read it, not as it is now. `flow` has at least one event, in stream order.
+    /// It runs in production, in a read-only transaction. An error becomes a gap in the capture.
+    fn export(
+        &self,
+        _db: &mut PgConnection,
+        _flow: &[StoredEvent],
+    ) -> impl Future<Output = anyhow::Result<Option<Self::State>>> + Send {
+        std::future::ready(Ok(None))
+    }
+
+    /// Makes the tables hold that state. The flows of one file share a database, so the rows may exist already.
+    fn import(&self, _db: &mut PgConnection, _state: Self::State) -> impl Future<Output = anyhow::Result<()>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// Does again what the request or timer did that published `event`; [`StoredEvent::emitter`] names it. What `tx`
+    /// publishes and derives gets the original ids. Call the code that the request or timer calls, so that a replay tests it.
+    fn redo(&self, _tx: &mut Tx, _event: &StoredEvent) -> impl Future<Output = anyhow::Result<Redo>> + Send {
+        std::future::ready(Ok(Redo::Unknown))
+    }
+}
+
+/// The result of [`Replay::redo`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Redo {
+    /// Commit it.
+    Done,
+    /// The service does not know how: the event is published as it was captured.
+    Unknown,
+}
+
+/// A [`Replay`] whose state is JSON.
+pub(crate) trait ErasedReplay: Send + Sync {
+    fn export<'a>(&'a self, db: &'a mut PgConnection, flow: &'a [StoredEvent]) -> Erased<'a, Option<Value>>;
+    fn import<'a>(&'a self, db: &'a mut PgConnection, state: Value) -> Erased<'a, ()>;
+    fn redo<'a>(&'a self, tx: &'a mut Tx, event: &'a StoredEvent) -> Erased<'a, Redo>;
+}
+
+type Erased<'a, T> = BoxFuture<'a, anyhow::Result<T>>;
+
+impl<R: Replay> ErasedReplay for R {
+    fn export<'a>(&'a self, db: &'a mut PgConnection, flow: &'a [StoredEvent]) -> Erased<'a, Option<Value>> {
+        Box::pin(async move { Ok(Replay::export(self, db, flow).await?.map(serde_json::to_value).transpose()?) })
+    }
+
+    fn import<'a>(&'a self, db: &'a mut PgConnection, state: Value) -> Erased<'a, ()> {
+        Box::pin(async move { Replay::import(self, db, serde_path_to_error::deserialize(state)?).await })
+    }
+
+    fn redo<'a>(&'a self, tx: &'a mut Tx, event: &'a StoredEvent) -> Erased<'a, Redo> {
+        Box::pin(Replay::redo(self, tx, event))
+    }
+}

@@ -1,0 +1,283 @@
+//! A database transaction that can also speak: the only way to publish a fact.
+
+mod begin;
+mod origin;
+mod part;
+mod route;
+
+use std::collections::HashMap;
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+
+use envelope::{Event, EventType, Metadata, Timestamp, TraceContext, ids};
+use sqlx::{PgConnection, PgPool, Postgres, Transaction};
+use uuid::Uuid;
+
+use super::failure::is_outage;
+use crate::base::context::ServiceContext;
+use crate::base::metrics;
+use crate::outbox::{self, PublishError, StagedFact};
+use begin::{begin_read_committed, begun, limit_statements};
+use origin::Lineage;
+
+pub(crate) use begin::BEGIN;
+pub use origin::Cause;
+pub(crate) use origin::Origin;
+
+/// One transaction of a service's database. Dropping it without [`Tx::commit`] undoes everything.
+///
+/// It dereferences to the connection, so queries take `&mut **tx`. Facts given to [`Tx::publish`] are staged in memory and
+/// inserted by one statement just before the commit, when the business statements hold their locks: for one key, the
+/// order in the outbox is the order of the commits.
+#[derive(Debug)]
+pub struct Tx {
+    inner: Transaction<'static, Postgres>,
+    context: Arc<ServiceContext>,
+    /// Name of the subscriber, operation or timer: part of every derived id, so durable.
+    emitter: String,
+    origin: Origin,
+    trace: Option<TraceContext>,
+    staged: Vec<StagedFact>,
+    /// How many facts were staged before the part of the transaction that runs now.
+    staged_before: usize,
+    /// What this part has told by what its ids are derived from, a fact and its twins counted once.
+    told: HashMap<Uuid, u32>,
+    /// Business effects that are undone if the transaction commits, by what is done for it.
+    undone: Vec<&'static str>,
+}
+
+impl Tx {
+    /// Begins a transaction for a request from outside. `root_id` is the id that the first published fact will carry.
+    pub(crate) async fn begin_root(
+        pool: &PgPool,
+        context: &Arc<ServiceContext>,
+        operation: &str,
+        root_id: Uuid,
+    ) -> sqlx::Result<Self> {
+        let origin = Origin::Root { id: root_id, first: None };
+        Ok(Self::around(begun(pool.begin_with(BEGIN)).await?, context, operation, origin))
+    }
+
+    /// Begins a transaction that reacts to a fact.
+    pub(crate) async fn begin_reaction(
+        pool: &PgPool,
+        context: &Arc<ServiceContext>,
+        name: &str,
+        heard: &Metadata,
+    ) -> sqlx::Result<Self> {
+        let begin = concat!(begin_read_committed!(), "; ", limit_statements!());
+        Ok(Self::around(begun(pool.begin_with(begin)).await?, context, name, Origin::from(heard)))
+    }
+
+    fn around(
+        inner: Transaction<'static, Postgres>,
+        context: &Arc<ServiceContext>,
+        name: &str,
+        origin: Origin,
+    ) -> Self {
+        Self {
+            inner,
+            emitter: format!("{}/{name}", context.name),
+            context: Arc::clone(context),
+            origin,
+            trace: crate::base::telemetry::trace::current_context(),
+            staged: Vec::new(),
+            staged_before: 0,
+            told: HashMap::new(),
+            undone: Vec::new(),
+        }
+    }
+
+    /// Makes the facts of this transaction later steps of the flow that `cause` belongs to. For timers: a request or a
+    /// delivery has its cause already. Call it before [`Tx::publish`] and [`Tx::derive_id`].
+    ///
+    /// Ids are derived from the cause. A timer that speaks in a flow more than once names the fact that it said last, since
+    /// whatever reacts to one cause is taken for the same fact when it comes again.
+    pub fn continue_flow(&mut self, cause: Cause) {
+        self.origin = Origin::Reaction { occurrence: cause.event_id, cause };
+    }
+
+    /// Stages a fact; it becomes visible to the relay with the commit, or never. Returns the fact's id, which is the same
+    /// whenever this handling of the same cause runs again.
+    ///
+    /// The older majors that the fact declares as its [`TWINS`](Event::TWINS) are staged with it, before it: nobody who has
+    /// not moved yet is left out, and nobody hears of what follows from the fact before the fact.
+    ///
+    /// # Errors
+    /// [`PublishError`] when the fact is not this service's own, breaks the JSON profile or a size limit, has a key that
+    /// cannot be a header value, would be more than [`HOPS_MAX`](envelope::HOPS_MAX) reactions away from its root, or reacts
+    /// to one of many facts without saying which ([`Tx::publish_for`] does).
+    pub fn publish<E: Event>(&mut self, event: &E) -> Result<Uuid, PublishError> {
+        let lineage = Lineage {
+            origin: &self.origin,
+            emitter: &self.emitter,
+            ordinal: self.told(&self.origin),
+            trace: self.trace.clone(),
+        };
+        let (id, staged) = self.stage(event, &lineage)?;
+        if let Origin::Root { first, .. } = &mut self.origin {
+            first.get_or_insert(id);
+        }
+        self.keep(staged, self.origin.seed());
+        Ok(id)
+    }
+
+    /// Stages a fact that reacts to one of the facts that a [`BatchSubscriber`](crate::BatchSubscriber) received, told by its
+    /// metadata. Its id is the same in whatever company the received fact comes again, and alone.
+    ///
+    /// # Errors
+    /// As [`Tx::publish`].
+    pub fn publish_for<E: Event>(&mut self, heard: &Metadata, event: &E) -> Result<Uuid, PublishError> {
+        let origin = Origin::from(heard);
+        let lineage = Lineage {
+            origin: &origin,
+            emitter: &self.emitter,
+            ordinal: self.told(&origin),
+            trace: self.trace_for(heard),
+        };
+        let (id, staged) = self.stage(event, &lineage)?;
+        self.keep(staged, origin.seed());
+        Ok(id)
+    }
+
+    /// The fact under its id, behind its twins, the oldest first.
+    fn stage<E: Event>(&self, event: &E, lineage: &Lineage<'_>) -> Result<(Uuid, Vec<StagedFact>), PublishError> {
+        if E::DOMAIN != self.context.name {
+            return Err(PublishError::ForeignFact { domain: E::DOMAIN, service: self.context.name });
+        }
+        let newest = self.metadata::<E>(event.key(), lineage)?;
+        let mut staged = Vec::with_capacity(E::TWINS.len() + 1);
+        for twin in E::TWINS {
+            let event_type = EventType { major: twin.major(), ..newest.event_type.clone() };
+            let id = ids::of_major(newest.occurrence(), twin.major());
+            let metadata = Metadata { id, event_type, revision: twin.revision(), ..newest.clone() };
+            staged.push(StagedFact::new(&metadata, twin.encode(event)?)?);
+        }
+        staged.push(StagedFact::new(&newest, envelope::encode(event)?)?);
+        Ok((newest.id, staged))
+    }
+
+    /// A batch runs in one span for all of its facts, each of which belongs to a trace of its own.
+    fn trace_for(&self, heard: &Metadata) -> Option<TraceContext> {
+        match self.origin {
+            Origin::Batch => heard.trace.clone().or_else(|| self.trace.clone()),
+            Origin::Root { .. } | Origin::Reaction { .. } => self.trace.clone(),
+        }
+    }
+
+    /// How many facts of the same origin this part has told.
+    fn told(&self, origin: &Origin) -> u32 {
+        origin.seed().and_then(|seed| self.told.get(&seed)).copied().unwrap_or_default()
+    }
+
+    fn keep(&mut self, staged: Vec<StagedFact>, seed: Option<Uuid>) {
+        self.staged.extend(staged);
+        if let Some(seed) = seed {
+            let told = self.told.entry(seed).or_default();
+            *told = told.saturating_add(1);
+        }
+    }
+
+    fn metadata<E: Event>(&self, key: String, lineage: &Lineage<'_>) -> Result<Metadata, PublishError> {
+        let place = lineage.place(&key)?;
+        Ok(Metadata {
+            id: place.id::<E>(),
+            source: format!("urn:mesh:{}", self.context.name),
+            event_type: EventType::of::<E>(),
+            // The row's `occurred_at` and `key_version` give the real values, see `outbox`.
+            time: Timestamp::from_offset(time::OffsetDateTime::UNIX_EPOCH),
+            key,
+            revision: E::REVISION,
+            correlation_id: place.correlation_id,
+            causation_id: place.causation_id,
+            sequence: 0,
+            emitter: format!("{}@{}", self.emitter, self.context.build),
+            hops: place.hops,
+            trace: lineage.trace.clone(),
+            occurrence_id: place.occurrence_id::<E>(),
+            extensions: Vec::new(),
+        })
+    }
+
+    /// An id for something that this handling creates (a payment, a refund). The same whenever it runs again for the same
+    /// cause; different for every `label`. A [`BatchSubscriber`](crate::BatchSubscriber) uses [`Tx::derive_id_for`]: its
+    /// facts have no cause in common, and here it gets the same id for all of them.
+    #[must_use]
+    pub fn derive_id(&self, label: &str) -> Uuid {
+        let seed = self.origin.seed().unwrap_or(Uuid::nil());
+        ids::derive_named(seed, &self.emitter, label)
+    }
+
+    /// An id for something that a batch creates in reaction to one of its facts.
+    #[must_use]
+    pub fn derive_id_for(&self, heard: &Metadata, label: &str) -> Uuid {
+        ids::derive_named(heard.occurrence(), &self.emitter, label)
+    }
+
+    /// What this transaction reacts to; none for a request from outside, and none for a batch, whose facts each have their
+    /// own.
+    #[must_use]
+    pub fn cause(&self) -> Option<&Cause> {
+        match &self.origin {
+            Origin::Root { .. } | Origin::Batch => None,
+            Origin::Reaction { cause, .. } => Some(cause),
+        }
+    }
+
+    /// How many facts this handling has staged, twins included.
+    #[must_use]
+    pub fn staged_count(&self) -> usize {
+        self.staged.len() - self.staged_before
+    }
+
+    /// Counts an effect that an operation or a timer undoes (`refund`, `release`, `cancel`) in `saga_compensation_total`, once
+    /// it is committed. A subscriber says it with [`Handled::Compensated`](crate::Handled::Compensated) instead.
+    pub fn compensates(&mut self, action: &'static str) {
+        self.undone.push(action);
+    }
+
+    /// Inserts the staged facts and commits; then wakes the relay.
+    ///
+    /// An error of the COMMIT itself leaves the outcome *unknown*: the work is repeated, and the inbox or the idempotency
+    /// key decides.
+    pub(crate) async fn commit(mut self) -> sqlx::Result<()> {
+        if self.staged.is_empty() {
+            // A statement that failed, and whose error the handler swallowed, has aborted the transaction. COMMIT would roll
+            // it back and still report success; any other statement says so.
+            sqlx::query!("select 1 as sound").fetch_one(&mut *self.inner).await?;
+            self.inner.commit().await?;
+        } else {
+            outbox::insert(&mut self.inner, &self.staged).await?;
+            self.inner.commit().await?;
+            self.context.wake.facts_committed();
+        }
+        self.undone.into_iter().for_each(metrics::compensated);
+        Ok(())
+    }
+
+    /// Ends the transaction without effect and waits for it, so that the connection returns clean to its pool.
+    pub(crate) async fn rollback(self) -> sqlx::Result<()> {
+        match self.inner.rollback().await {
+            // The answer to a statement that nobody had waited for. The rollback follows when the connection is given back.
+            Err(error @ sqlx::Error::Database(_)) if !is_outage(&error) => Ok(()),
+            ended => ended,
+        }
+    }
+}
+
+impl Deref for Tx {
+    type Target = PgConnection;
+
+    fn deref(&self) -> &PgConnection {
+        &self.inner
+    }
+}
+
+impl DerefMut for Tx {
+    fn deref_mut(&mut self) -> &mut PgConnection {
+        &mut self.inner
+    }
+}
+
+#[cfg(test)]
+mod tests;

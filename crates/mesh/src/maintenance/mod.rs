@@ -1,0 +1,6 @@
+//! Periodic background work: clean-up, gauges and health checks.
+
+pub(crate) mod janitor;
+pub(crate) mod kv_upkeep;
+pub(crate) mod upkeep;
+pub(crate) mod vacuum;

@@ -1,0 +1,129 @@
+//! What a process looks after besides its work: partitions ahead of time, gauges, the health of its connections.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sqlx::{Connection, PgPool};
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use crate::base::context::ServiceContext;
+use crate::base::lifecycle::{Check, Lifecycle};
+use crate::base::metrics;
+use crate::handler::mesh::Mesh;
+use crate::nats::Broker;
+use crate::outbox::status;
+use crate::postgres::schema::Tables;
+use crate::runtime::cli::Refused;
+
+/// How often the gauges are taken.
+const GAUGES_EVERY: Duration = Duration::from_secs(5);
+
+/// How often partitions are made.
+const PARTITIONS_EVERY: Duration = Duration::from_secs(3_600);
+
+/// How soon after a failure. Rows go to the default partition meanwhile.
+const PARTITIONS_AGAIN: Duration = Duration::from_secs(60);
+
+/// How often it is checked that the tables are still the service's own.
+const TABLES_EVERY: Duration = Duration::from_secs(30);
+
+/// How long the database may be silent before its connections are taken for half-open.
+const DATABASE_SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// Partitions ready before their day comes: a week, so that days of failing DDL do not matter.
+const PARTITION_DAYS_AHEAD: i32 = 7;
+
+/// Looks after the process until it stops.
+pub(crate) async fn run(mesh: Mesh, broker: Arc<Broker>, tables: Tables) {
+    let lifecycle = mesh.lifecycle().clone();
+    let mut gauges = interval(GAUGES_EVERY);
+    gauges.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut partitions_due, mut tables_due) = (Instant::now(), Instant::now() + TABLES_EVERY);
+    loop {
+        tokio::select! {
+            _ = gauges.tick() => {}
+            () = lifecycle.soft().cancelled() => return,
+        }
+        if Instant::now() >= partitions_due {
+            let made = mesh.context().background.record("partitions", ensure_partitions(mesh.pool()).await);
+            partitions_due = Instant::now() + if made.is_some() { PARTITIONS_EVERY } else { PARTITIONS_AGAIN };
+        }
+        check_broker(&broker, &lifecycle).await;
+        if !answers_in_time(&mesh, &lifecycle).await {
+            return;
+        }
+        if Instant::now() >= tables_due {
+            tables_due = Instant::now() + TABLES_EVERY;
+            check_tables(&mesh, &tables).await;
+        }
+    }
+}
+
+async fn ensure_partitions(pool: &PgPool) -> sqlx::Result<()> {
+    for day in 0..=PARTITION_DAYS_AHEAD {
+        let made = sqlx::query_scalar!(r#"select mesh.ensure_partitions($1) as "made!""#, day).fetch_one(pool).await?;
+        tracing::debug!(day, made, "partitions are ready");
+    }
+    Ok(())
+}
+
+/// Tables that hide the service's own may appear while it runs. A database that does not answer is the other check's matter.
+async fn check_tables(mesh: &Mesh, tables: &Tables) {
+    let checked = async { tables.check(&mut *mesh.pool().acquire().await?).await };
+    match tokio::time::timeout(GAUGES_EVERY, checked).await {
+        Ok(Ok(())) => mesh.lifecycle().readiness().holds(Check::Schema),
+        Ok(Err(error)) if error.is::<Refused>() => mesh.lifecycle().readiness().fails(Check::Schema, error.to_string()),
+        Ok(Err(_)) | Err(_) => {}
+    }
+}
+
+/// Asks the broker, and leaves a server that is going to shut down.
+pub(crate) async fn check_broker(broker: &Broker, lifecycle: &Lifecycle) {
+    if broker.events().take_lame_duck() {
+        // The server cuts the connection some time after its notice; this tick comes at a different moment in each process.
+        broker.leave_server().await;
+    }
+    if broker.events().take_unreadable_address() {
+        broker.keep_to_named_servers().await;
+    }
+    let alive = broker.is_alive().await;
+    metrics::broker_connected(alive);
+    if alive {
+        lifecycle.readiness().holds(Check::Broker);
+    } else {
+        lifecycle.readiness().fails(Check::Broker, "NATS does not answer");
+    }
+}
+
+/// Asks the database, and ends the process when it gives neither answer nor error: its connections are half-open, and only
+/// new ones help. What was in flight is delivered again.
+async fn answers_in_time(mesh: &Mesh, lifecycle: &Lifecycle) -> bool {
+    let mut check = tokio::spawn(check_database(mesh.pool().clone(), lifecycle.clone(), Arc::clone(mesh.context())));
+    if tokio::time::timeout(DATABASE_SILENCE_MAX, &mut check).await.is_ok() {
+        return true;
+    }
+    tracing::error!(silence = ?DATABASE_SILENCE_MAX, "the database gives neither answer nor error; ending the process");
+    lifecycle.kill();
+    false
+}
+
+/// Asks whether the database answers, and takes the gauges of the outbox and of the dead letters. Somebody may have locked those
+/// tables for long: that is no reason to end anything.
+async fn check_database(pool: PgPool, lifecycle: Lifecycle, context: Arc<ServiceContext>) {
+    metrics::pool_connections(pool.size(), u32::try_from(pool.num_idle()).unwrap_or(u32::MAX));
+    if let Err(error) = ping(&pool).await {
+        context.database_doubted.notify_one();
+        return lifecycle.readiness().fails(Check::Database, format!("the database does not answer: {error}"));
+    }
+    lifecycle.readiness().holds(Check::Database);
+    if let Some(gauges) = context.background.record("gauges", status::gauges(&pool).await) {
+        context.ops.outbox(gauges);
+        metrics::outbox_pending(gauges.pending, gauges.oldest);
+        metrics::outbox_failed(gauges.failed);
+        metrics::dead_letters(gauges.parked, gauges.going_on, gauges.dead);
+    }
+}
+
+async fn ping(pool: &PgPool) -> sqlx::Result<()> {
+    pool.acquire().await?.ping().await
+}

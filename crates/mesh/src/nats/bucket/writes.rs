@@ -1,0 +1,82 @@
+//! What a handler wrote to buckets: whether the server still has it can be asked.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use async_nats::HeaderMap;
+use async_nats::jetstream::message::StreamMessage;
+use uuid::Uuid;
+
+use super::{Bucket, KvError};
+use crate::nats::Broker;
+
+/// Says which execution wrote an entry. Its revision does not: a server that comes back with an older store gives those out anew.
+const EXECUTION: &str = "Mesh-Execution";
+
+/// The newest acknowledged write, by bucket and key.
+type Newest = BTreeMap<(Arc<str>, String), Stored>;
+
+/// A write that the server has had.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Stored {
+    pub(super) revision: u64,
+    /// How often the connection had been lost before the server said so.
+    pub(super) disconnects: u64,
+}
+
+/// The writes of one execution. Clones share them.
+#[derive(Debug, Clone)]
+pub(crate) struct Writes {
+    execution: Uuid,
+    newest: Arc<Mutex<Newest>>,
+}
+
+impl Writes {
+    /// For an execution that no other shares this id with.
+    pub(crate) fn of(execution: Uuid) -> Self {
+        Self { execution, newest: Arc::default() }
+    }
+
+    /// Marks a write as this execution's, before it is sent.
+    pub(super) fn sign(&self, headers: &mut HeaderMap) {
+        headers.insert(EXECUTION, self.execution.to_string());
+    }
+
+    /// Notes an acknowledged write.
+    pub(super) fn note(&self, bucket: &Arc<str>, key: &str, stored: Stored) {
+        self.newest().insert((Arc::clone(bucket), key.to_owned()), stored);
+    }
+
+    /// Whether each key still has what this execution wrote last. The server is asked once after each lost connection: a loss that
+    /// leaves the connection standing, as of other nodes of a cluster, is not seen.
+    ///
+    /// Not when somebody else has written it since. A bucket keeps no history, so nothing tells whether that was written over this
+    /// execution's entry or, after a loss, in its place; and a repeat is what handlers are ready for, a loss is not.
+    pub(crate) async fn are_held(&self, broker: &Arc<Broker>) -> Result<bool, KvError> {
+        let disconnects = broker.events().disconnects();
+        for (place, Stored { revision, .. }) in self.before(disconnects) {
+            let last = Bucket::new(Arc::clone(broker), &place.0).last(&place.1).await?;
+            // A later one of its own was stored although no answer came.
+            if !last.is_some_and(|last| self.has_signed(&last) && last.sequence >= revision) {
+                return Ok(false);
+            }
+            self.newest().entry(place).and_modify(|stored| stored.disconnects = disconnects);
+        }
+        Ok(true)
+    }
+
+    /// What was last heard of over an earlier connection.
+    fn before(&self, disconnects: u64) -> Newest {
+        let newest = self.newest();
+        let earlier = newest.iter().filter(|(_, stored)| stored.disconnects != disconnects);
+        earlier.map(|(place, stored)| (place.clone(), *stored)).collect()
+    }
+
+    fn has_signed(&self, message: &StreamMessage) -> bool {
+        message.headers.get(EXECUTION).is_some_and(|id| id.as_str().parse() == Ok(self.execution))
+    }
+
+    fn newest(&self) -> MutexGuard<'_, Newest> {
+        self.newest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,277 @@
+use std::time::Duration;
+
+use testkit::nats::Operator;
+use testkit::{Direction, Nats, NatsCluster, NatsOptions, NatsUser, Proxy, wait};
+
+use super::*;
+
+const DECLARATIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../nats");
+
+fn options(nats: &Nats, tls: NatsTls) -> BrokerOptions {
+    BrokerOptions { url: nats.url(), credentials: None, tls }
+}
+
+async fn broker(options: BrokerOptions) -> Arc<Broker> {
+    let context = ServiceContext::new("orders", "test", Arc::new(crate::base::clock::System));
+    Broker::connect(options, context).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_server_that_asks_for_a_certificate_is_shown_one_and_trusted_by_its_authority() {
+    let nats = Nats::start(NatsOptions::new().mutual_tls()).await.unwrap();
+    let files = nats.tls_files().unwrap();
+    let ca = Some(files.authority.clone());
+    let client = Some((files.certificate.clone(), files.key.clone()));
+    let known = broker(options(&nats, NatsTls { ca: ca.clone(), client: client.clone() })).await;
+    wait::until("an answer over TLS", Duration::from_secs(20), || async {
+        if known.is_alive().await { Ok(()) } else { Err("no answer") }
+    })
+    .await
+    .unwrap();
+
+    // Without a certificate, and to a server that nobody vouches for, there is no connection.
+    for tls in [NatsTls { ca, client: None }, NatsTls { ca: None, client }] {
+        let stranger = options(&nats, tls).identity().unwrap();
+        stranger.connect(nats.url()).await.unwrap_err();
+    }
+}
+
+#[tokio::test]
+async fn files_of_tls_rule_out_a_connection_without_it() {
+    let (open, closed) = tokio::join!(Nats::start(NatsOptions::new()), Nats::start(NatsOptions::new().mutual_tls()));
+    let (open, closed) = (open.unwrap(), closed.unwrap());
+    let ca = Some(closed.tls_files().unwrap().authority.clone());
+    let careful = options(&open, NatsTls { ca, client: None }).identity().unwrap();
+    careful.connect(open.url()).await.unwrap_err();
+    options(&open, NatsTls::default()).identity().unwrap().connect(open.url()).await.unwrap();
+}
+
+/// As when the variable is empty that should hold the host.
+#[tokio::test]
+async fn a_server_that_advertises_no_host_keeps_nobody_out() {
+    let cluster = NatsCluster::start(2, NatsOptions::new().advertise(":4222")).await.unwrap();
+    let refused = ConnectOptions::new().connect(cluster.node(0).url()).await.unwrap_err();
+    assert_eq!(refused.kind(), async_nats::ConnectErrorKind::ServerParse, "what it is about");
+
+    let options = BrokerOptions { url: cluster.url(), credentials: None, tls: NatsTls::default() };
+    let (broker, lifecycle) = (broker(options).await, crate::base::lifecycle::Lifecycle::new());
+    wait::until("an answer", Duration::from_secs(20), || async {
+        crate::maintenance::upkeep::check_broker(&broker, &lifecycle).await;
+        if broker.is_alive().await { Ok(()) } else { Err("no answer") }
+    })
+    .await
+    .unwrap();
+    // The other server is a way on all the same.
+    cluster.node(0).kill9().await;
+    wait::until("an answer of the other", Duration::from_secs(20), || async {
+        if broker.is_alive().await { Ok(()) } else { Err("no answer") }
+    })
+    .await
+    .unwrap();
+}
+
+#[tokio::test]
+async fn a_server_that_takes_bytes_and_answers_nothing_is_not_alive() {
+    let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    let proxy = Proxy::start(nats.address()).await.unwrap();
+    let orders = broker(BrokerOptions { url: proxy.through(&nats.url()), ..options(&nats, NatsTls::default()) }).await;
+    orders.events().connected().await;
+    assert!(orders.is_alive().await, "even without the stream");
+    proxy.blackhole(Direction::ToClient);
+    assert!(!orders.is_alive().await);
+    assert!(orders.events().is_connected(), "the client's own pings take longer to notice");
+}
+
+#[tokio::test]
+async fn a_service_that_may_not_ask_about_the_stream_is_alive_and_refused_once() {
+    let user = NatsUser::new("orders").publish(["mesh.ops.orders"]).subscribe(["_INBOX_orders.>"]);
+    let nats = Nats::start(NatsOptions::new().users([user])).await.unwrap();
+    let credentials = Some(nats.creds_file("orders").unwrap().into());
+    let orders = broker(BrokerOptions { credentials, ..options(&nats, NatsTls::default()) }).await;
+    orders.events().connected().await;
+    assert!(orders.is_alive().await && orders.is_alive().await);
+    assert_eq!(orders.events().refusals(), 1);
+}
+
+#[tokio::test]
+async fn credentials_and_certificates_work_as_windows_saves_them() {
+    let operator = Operator::generate();
+    let nats = Nats::start(operator.of(NatsOptions::new().mutual_tls()).unwrap()).await.unwrap();
+    let (files, directory) = (nats.tls_files().unwrap(), testkit::scratch::dir("marked").unwrap());
+    let saved = |name: &str, text: &str| {
+        let path = directory.path().join(name);
+        std::fs::write(&path, format!("\u{feff}{}", text.replace('\n', "\r\n"))).unwrap();
+        path
+    };
+    let copy = |name, path: &PathBuf| saved(name, &std::fs::read_to_string(path).unwrap());
+    let client = Some((copy("certificate", &files.certificate), copy("key", &files.key)));
+    let tls = NatsTls { ca: Some(copy("ca", &files.authority)), client };
+    let credentials = Some(saved("creds", &operator.admit("orders").unwrap().0));
+    let identity = BrokerOptions { credentials, ..options(&nats, tls) };
+    let (first, second) = (identity.identity().unwrap(), identity.identity().unwrap());
+    first.connect(nats.url()).await.unwrap();
+
+    // The files are read when they are needed, and the server is verified by them.
+    let other = Nats::start(NatsOptions::new().mutual_tls()).await.unwrap();
+    copy("ca", &other.tls_files().unwrap().authority);
+    let refused = second.connect(nats.url()).await.unwrap_err().to_string();
+    assert!(refused.contains("certificate"), "{refused}");
+}
+
+#[test]
+fn a_list_of_servers_is_taken_apart() {
+    let list = servers("nats://a:4222, nats://b:4223").unwrap();
+    let hosts: Vec<_> = list.iter().map(|server| (server.host().to_owned(), server.port())).collect();
+    assert_eq!(hosts, [("a".to_owned(), 4222), ("b".to_owned(), 4223)]);
+    assert!(servers("nats://a:notaport").is_err());
+}
+
+/// As while the next file is being written.
+#[tokio::test]
+async fn a_client_that_cannot_be_replaced_stays_in_use() {
+    let operator = Operator::generate();
+    let nats = Nats::start(operator.of(NatsOptions::new()).unwrap()).await.unwrap();
+    let directory = testkit::scratch::dir("creds").unwrap();
+    let file = directory.path().join("nats.creds");
+    std::fs::write(&file, operator.admit("orders").unwrap().0).unwrap();
+    let orders =
+        broker(BrokerOptions { url: nats.url(), credentials: Some(file.clone()), tls: NatsTls::default() }).await;
+    orders.events().connected().await;
+    std::fs::write(&file, "-----BEGIN").unwrap();
+    orders.replace(0).await.unwrap_err();
+    assert!(orders.is_alive().await);
+}
+
+/// Nobody hears of it when the client of before loses its connection. Whoever stayed with it would not know that the server may have
+/// forgotten what it was told.
+#[tokio::test]
+async fn whoever_stays_with_a_replaced_client_is_told_that_its_connection_is_lost() {
+    let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    let orders = broker(options(&nats, NatsTls::default())).await;
+    orders.events().connected().await;
+    let (seen, _kept_open) = (orders.events().disconnects(), orders.connection());
+    orders.replace(0).await.unwrap();
+    assert!(orders.events().disconnects() > seen);
+}
+
+#[tokio::test]
+async fn a_connection_for_acknowledgements_is_not_made_again() {
+    let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    nats.apply(DECLARATIONS).await.unwrap();
+    let proxy = Proxy::start(nats.address()).await.unwrap();
+    let orders = broker(BrokerOptions { url: proxy.through(&nats.url()), ..options(&nats, NatsTls::default()) }).await;
+    orders.events().connected().await;
+    let acks = AckConnection::open(&orders, "orders").await.unwrap();
+    assert!(acks.acknowledge("place".into()).await && !acks.is_ending());
+
+    proxy.reset();
+    wait::until("its end, and the return of the other", Duration::from_secs(20), || async {
+        let is_refused = !acks.acknowledge("place".into()).await;
+        let is_back = orders.events().disconnects() > 0 && orders.is_alive().await;
+        if is_refused && acks.is_ending() && is_back { Ok(()) } else { Err(format!("{is_refused}, {is_back}")) }
+    })
+    .await
+    .unwrap();
+    assert_eq!(proxy.accepted(), 3, "two at first, and the client of the process once more");
+}
+
+/// Proxies to one server stand for the nodes of a cluster.
+#[tokio::test]
+async fn a_connection_for_acknowledgements_is_made_although_the_node_of_the_process_takes_nobody_else() {
+    let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    nats.apply(DECLARATIONS).await.unwrap();
+    let nodes = [Proxy::start(nats.address()).await.unwrap(), Proxy::start(nats.address()).await.unwrap()];
+    let url = nodes.each_ref().map(|node| node.through(&nats.url())).join(",");
+    let orders = broker(BrokerOptions { url, ..options(&nats, NatsTls::default()) }).await;
+    orders.events().connected().await;
+    nodes.iter().find(|node| node.accepted() == 1).unwrap().refuse().await;
+
+    AckConnection::open(&orders, "orders").await.unwrap();
+    assert_eq!(nodes.each_ref().map(Proxy::accepted), [1, 1]);
+}
+
+#[tokio::test]
+async fn a_connection_for_acknowledgements_does_not_wait_until_a_silent_node_is_given_up() {
+    let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    nats.apply(DECLARATIONS).await.unwrap();
+    let orders = broker(options(&nats, NatsTls::default())).await;
+    orders.events().connected().await;
+    let [first, second] = [Proxy::start(nats.address()).await.unwrap(), Proxy::start(nats.address()).await.unwrap()];
+    let pool = [&first, &second].map(|node| node.through(&nats.url()));
+    orders.connection().client.set_server_pool(pool.to_vec()).await.unwrap();
+    first.blackhole(Direction::ToClient);
+    second.blackhole(Direction::ToClient);
+
+    // Only the first ever answers, and only once the second is being tried: one after the other, neither would do.
+    let (acks, ()) = tokio::join!(AckConnection::open(&orders, "orders"), async {
+        wait::until("the second to be tried", Duration::from_secs(20), || async {
+            if second.accepted() == 1 { Ok(()) } else { Err("not yet") }
+        })
+        .await
+        .unwrap();
+        first.heal().await.unwrap();
+    });
+    acks.unwrap();
+}
+
+#[tokio::test]
+async fn a_connection_for_acknowledgements_is_of_no_use_where_the_durable_does_not_answer() {
+    let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    let orders = broker(options(&nats, NatsTls::default())).await;
+    orders.events().connected().await;
+    let refused = AckConnection::open(&orders, "orders").await.unwrap_err();
+    assert_eq!(refused.to_string(), "the durable does not answer over it");
+}
+
+#[tokio::test]
+async fn a_connection_for_acknowledgements_is_left_when_its_node_is_cut_off_from_the_cluster() {
+    let cluster = NatsCluster::start(3, NatsOptions::new().linked()).await.unwrap();
+    cluster.apply(DECLARATIONS).await.unwrap();
+    let orders = broker(options(cluster.node(0), NatsTls::default())).await;
+    orders.events().connected().await;
+    // Another node may be quicker to answer.
+    orders.connection().client.set_server_pool(cluster.node(0).url()).await.unwrap();
+    let acks = AckConnection::open(&orders, "orders").await.unwrap();
+
+    cluster.isolate(0);
+    wait::until("a probe that fails", Duration::from_secs(60), || async {
+        acks.probe("orders").await;
+        if acks.is_ending() { Ok(()) } else { Err("the durable answers") }
+    })
+    .await
+    .unwrap();
+    assert!(acks.acknowledge("place".into()).await, "the node itself would take them all");
+}
+
+/// The server may cut a user off before its new file has arrived: Kubernetes takes a minute to bring one.
+#[tokio::test]
+async fn whose_token_was_revoked_comes_back_with_the_next_file() {
+    let operator = Operator::generate();
+    let nats = Nats::start(operator.of(NatsOptions::new()).unwrap()).await.unwrap();
+    let directory = testkit::scratch::dir("creds").unwrap();
+    let file = directory.path().join("nats.creds");
+    let [(first, old), (second, new)] = ["orders", "orders"].map(|name| operator.admit(name).unwrap());
+    std::fs::write(&file, first).unwrap();
+    let tls = NatsTls::default();
+    let orders = broker(BrokerOptions { url: nats.url(), credentials: Some(file.clone()), tls }).await;
+    let connected_as = async |user: &str| {
+        wait::until("the connection of a user", Duration::from_secs(20), || async {
+            let state = nats.monitor("/connz?auth=true").await.map_err(|error| error.to_string())?;
+            let found = state["connections"].to_string().contains(user) && orders.is_alive().await;
+            if found { Ok(()) } else { Err(state["connections"].to_string()) }
+        })
+        .await
+        .unwrap();
+    };
+    connected_as(&old).await;
+
+    let (name, accounts) = operator.revoking(&[&old]).unwrap();
+    nats.reconfigure(name, accounts).await.unwrap();
+    wait::until("an end of the connection", Duration::from_secs(20), || async {
+        if orders.events().is_connected() { Err("it is there") } else { Ok(()) }
+    })
+    .await
+    .unwrap();
+    std::fs::write(&file, second).unwrap();
+    connected_as(&new).await;
+}

@@ -1,0 +1,217 @@
+//! What the relay does with the outcomes of a round and with finished moves.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::blocked::ATTEMPTS_MAX;
+use super::keeper::Held;
+use super::outcome::Outcome;
+use super::publish::Round;
+use super::row::Row;
+use super::settle::{self, Acknowledged, Stayed, StreamIdentity};
+use super::settler::Moved;
+use super::{Relay, TurnError};
+use crate::base::metrics::{self, PublishMethod};
+use crate::nats::method::Method;
+
+/// How often keys behind dead rows are read anew.
+const DEAD_KEYS_EVERY: Duration = Duration::from_secs(2);
+
+/// What a round says as a whole.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RoundEnd {
+    /// Every row was stored.
+    Stored,
+    /// Some rows were stored or refused, others not.
+    Partly,
+    /// No row was stored and none refused: the broker as a whole is in trouble, and no key is to blame.
+    Nothing,
+}
+
+impl Relay {
+    /// Acts on the outcomes of a round.
+    pub(super) async fn conclude(
+        &mut self,
+        identity: StreamIdentity,
+        rows: &[Row],
+        round: Round,
+    ) -> Result<RoundEnd, TurnError> {
+        let mut stored = Vec::with_capacity(rows.len());
+        let mut unknown = Vec::new();
+        let mut refused = Vec::new();
+        let mut remembered = Vec::new();
+        let mut given_back = Vec::new();
+        let now = self.context.clock.now().as_offset();
+        for (row, outcome) in rows.iter().zip(round.outcomes) {
+            match outcome {
+                Outcome::Stored(sequence) => {
+                    self.reader.blocked.stored(&row.key);
+                    // What comes back after days says nothing about how fast facts are published.
+                    if row.lost_sequence.is_none() {
+                        metrics::publish_latency((now - row.occurred_at).try_into().unwrap_or_default());
+                    }
+                    stored.push(acknowledged(row, sequence));
+                    continue;
+                }
+                Outcome::Unknown(why) => unknown.push((row, why)),
+                Outcome::Refused(why) => refused.push((row, why)),
+                Outcome::Remembered => remembered.push(row),
+                Outcome::HeldBack => {}
+            }
+            given_back.push(row.seq);
+        }
+        metrics::relay_published(published_as(round.method), stored.len() as u64);
+        let is_silent = stored.is_empty() && refused.is_empty() && remembered.is_empty();
+        let end = match (stored.len() == rows.len(), is_silent) {
+            (true, _) => RoundEnd::Stored,
+            (false, false) => RoundEnd::Partly,
+            (false, true) => RoundEnd::Nothing,
+        };
+        if !stored.is_empty() {
+            let moved = self.settler.start(identity, stored).await;
+            self.take_in(moved);
+        }
+        self.reader.give_back(given_back);
+        if let Some((_, why)) = unknown.first() {
+            metrics::relay_failed("unknown");
+            self.context.ops.relay_trouble(self.context.clock.now(), why);
+            tracing::warn!(rows = unknown.len(), why, "the outcome of publishes is unknown; they are sent again");
+        }
+        if end == RoundEnd::Partly {
+            let (now, scale) = (Instant::now(), self.jitter());
+            unknown.iter().for_each(|(row, _)| self.reader.blocked.failed(&row.key, now, scale));
+        }
+        remembered.into_iter().for_each(|row| self.wait_out(row));
+        for (row, why) in refused {
+            self.refuse(row, &why).await?;
+        }
+        Ok(end)
+    }
+
+    /// A row that the server remembers and does not hold: its key waits for the end of the duplicate window.
+    fn wait_out(&mut self, row: &Row) {
+        metrics::relay_failed("remembered");
+        tracing::debug!(event = %row.event_id, "the server remembers a fact that it has lost");
+        let scale = self.jitter();
+        self.reader.blocked.failed(&row.key, Instant::now(), scale);
+    }
+
+    /// A row that the broker refused: counted, held back with its key, put aside after the attempts.
+    async fn refuse(&mut self, row: &Row, why: &str) -> Result<(), TurnError> {
+        metrics::relay_failed("refused");
+        self.context.ops.relay_trouble(self.context.clock.now(), why);
+        let attempts = row.attempts + 1;
+        tracing::error!(event = %row.event_id, subject = row.subject, attempts, why, "the broker refused a fact");
+        if attempts >= ATTEMPTS_MAX {
+            // Before it is put aside: that may happen although its answer is lost. If it did not, the database says so soon.
+            self.reader.blocked.died(&row.key);
+            let mut connection = self.reader.session.take().await?;
+            settle::move_dead(&mut *connection, self.context.instance, row, why).await?;
+            self.reader.session.keep(connection);
+        } else {
+            // Held back before it is counted: the count may fail.
+            let scale = self.jitter();
+            self.reader.blocked.failed(&row.key, Instant::now(), scale);
+            let mut connection = self.reader.session.take().await?;
+            settle::count_refusal(&mut *connection, self.context.instance, row, why).await?;
+            self.reader.session.keep(connection);
+        }
+        Ok(())
+    }
+
+    /// What a build does that marks rows as sent before it publishes them.
+    pub(super) async fn mark_before(
+        &mut self,
+        identity: StreamIdentity,
+        rows: Vec<Row>,
+    ) -> Result<RoundEnd, TurnError> {
+        let marked = self.settler.start(identity, rows.iter().map(|row| acknowledged(row, 1)).collect()).await;
+        self.take_in(marked);
+        let marked = self.settler.finish(0).await;
+        self.take_in(marked);
+        self.publisher.publish(&rows, None).await;
+        Ok(RoundEnd::Stored)
+    }
+
+    fn jitter(&self) -> f64 {
+        0.5 + self.context.clock.random() / 2.0
+    }
+
+    /// What was read ahead rests on the round before it: it may hold later rows of a key whose earlier row was not stored.
+    pub(super) fn drop_ahead(&mut self) {
+        let ahead = std::mem::take(&mut self.ahead);
+        self.reader.give_back(ahead.rows.iter().map(|row| row.seq));
+    }
+
+    pub(super) fn take_in(&mut self, moved: Vec<Moved>) {
+        for Moved { sequences, complete, stayed } in moved {
+            self.hold_back(&sequences, stayed);
+            if complete {
+                self.reader.settled(sequences);
+            } else {
+                self.reader.give_back(sequences);
+                self.forget("acknowledged rows did not leave the outbox: a lease was lost");
+            }
+        }
+    }
+
+    /// Of the rows of a move, those that `stayed` are not published again: their keys wait until they can be moved.
+    fn hold_back(&mut self, sequences: &[i64], stayed: Vec<Stayed>) {
+        if let Some(first) = stayed.first() {
+            metrics::relay_failed("not_moved");
+            self.context.ops.relay_trouble(self.context.clock.now(), settle::STAYS);
+            tracing::error!(rows = stayed.len(), event = %first.acknowledged.event_id, key = first.key, "{}", settle::STAYS);
+        }
+        let left: Vec<i64> = stayed.iter().map(|row| row.acknowledged.seq).collect();
+        self.reader.blocked.unmoved.take_in(sequences, stayed);
+        self.reader.give_back(left);
+    }
+
+    /// Moves rows again that have stayed in the outbox, when it is time to.
+    pub(super) async fn follow_unmoved(&mut self, identity: StreamIdentity) -> Result<(), TurnError> {
+        let rows = self.reader.blocked.unmoved.due(identity, Instant::now());
+        if !rows.is_empty() {
+            let moved = self.settler.start(identity, rows).await;
+            self.take_in(moved);
+        }
+        if self.reader.blocked.unmoved.are_too_many() { Err(TurnError::Unmoved) } else { Ok(()) }
+    }
+
+    /// Takes over which keys wait behind a row that was put aside, every now and then.
+    pub(super) async fn follow_dead_keys(&mut self) -> Result<(), TurnError> {
+        if Instant::now() >= self.dead_keys_due {
+            let mut connection = self.reader.session.take().await?;
+            self.reader.set_dead_keys(settle::dead_keys(&mut *connection).await?);
+            self.reader.session.keep(connection);
+            self.reader.blocked.prune(Instant::now());
+            self.dead_keys_due = Instant::now() + DEAD_KEYS_EVERY;
+        }
+        Ok(())
+    }
+
+    /// Drops everything that rests on the leases, and asks for them anew.
+    pub(super) fn forget(&mut self, why: &'static str) {
+        tracing::warn!(why, "the relay reads anew");
+        metrics::relay_failed("lease_lost");
+        self.drop_ahead();
+        self.reader.set_leases(&[]);
+        self.held = Held { renewal: self.held.renewal, ..Held::default() };
+        self.shared.doubt();
+    }
+}
+
+fn acknowledged(row: &Row, stream_sequence: i64) -> Acknowledged {
+    let Row { bucket_group, seq, event_id, epoch, .. } = *row;
+    Acknowledged { bucket_group, seq, event_id, epoch, stream_sequence }
+}
+
+fn published_as(method: Method) -> PublishMethod {
+    match method {
+        Method::Pipelined => PublishMethod::Single,
+        Method::Batch => PublishMethod::Batch,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,280 @@
+//! What the relay reads next: the leased groups with their floors, the rows in flight, the keys that are held back.
+
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
+
+use sqlx::pool::PoolConnection;
+use sqlx::{PgConnection, PgPool, Postgres};
+use tokio::time::Instant;
+
+use super::blocked::BlockedKeys;
+use super::claim::{self, Range};
+use super::floor::{self, Drawn, Evidence};
+use super::leases::Lease;
+use super::row::Row;
+use super::session::Session;
+use crate::base::broken::{self, Break};
+use crate::nats::method::BATCH_MAX;
+
+/// Most bytes of one round.
+const ROUND_BYTES_MAX: usize = 8 * 1_024 * 1_024;
+
+/// How often the floors are advanced at most, and after how many rows. They spare a claim the rows that have gone, so a few
+/// of those cost less than four statements.
+const FLOOR_EVERY: Duration = Duration::from_millis(50);
+const FLOOR_AFTER: usize = 500;
+
+/// How often they are advanced however few rows there are: a row that commits very late lies above them all the same.
+const FLOOR_AT_LEAST_EVERY: Duration = Duration::from_secs(1);
+
+/// One leased bucket group.
+#[derive(Debug, Clone, Copy)]
+struct Group {
+    lease: Lease,
+    /// Nothing is left at or below it, and nothing can appear there any more.
+    floor: i64,
+    /// Nothing can appear at or below it any more, and what is left there is in flight. Falls back when a row is given back.
+    taken: i64,
+}
+
+/// Reads committed rows of the leased groups.
+#[derive(Debug)]
+pub(super) struct Reader {
+    pub(super) session: Session,
+    groups: Vec<Group>,
+    pub(super) blocked: BlockedKeys,
+    /// Claimed and neither settled nor given back: sequence and group.
+    in_flight: HashMap<i64, i16>,
+    evidence: Option<Evidence>,
+    /// Every row up to this sequence is committed or will never be.
+    proven: i64,
+    floors_seen: Instant,
+    /// Rows that were claimed since.
+    claimed: usize,
+    /// The last claim saw everything that there was, and nothing came back since.
+    pub(super) has_read_all: bool,
+    /// The last sequence for which all floors are known to be final.
+    settled_up_to: Option<i64>,
+}
+
+impl Reader {
+    pub(super) fn new(pool: PgPool) -> Self {
+        let now = Instant::now();
+        Self {
+            session: Session::of(pool),
+            groups: Vec::new(),
+            blocked: BlockedKeys::default(),
+            in_flight: HashMap::new(),
+            evidence: None,
+            proven: 0,
+            floors_seen: now,
+            claimed: 0,
+            has_read_all: false,
+            settled_up_to: None,
+        }
+    }
+
+    /// Takes over the leases that are held now. A group that is new, or whose epoch changed, starts from the beginning.
+    pub(super) fn set_leases(&mut self, leases: &[Lease]) {
+        let known = std::mem::take(&mut self.groups);
+        for &lease in leases {
+            let same = known.iter().find(|group| group.lease == lease);
+            self.groups.push(same.copied().unwrap_or(Group { lease, floor: 0, taken: 0 }));
+        }
+        if self.groups.iter().any(|group| group.floor == 0) {
+            self.settled_up_to = None;
+            self.has_read_all = false;
+        }
+    }
+
+    /// Takes over the keys behind dead rows. A key that is not among them any more had its row put back, at its old
+    /// sequence, which may lie below the floor: everything is read anew.
+    pub(super) fn set_dead_keys(&mut self, keys: Vec<String>) {
+        if self.blocked.set_dead(keys) {
+            self.reset_floors();
+        }
+    }
+
+    fn reset_floors(&mut self) {
+        for group in &mut self.groups {
+            (group.floor, group.taken) = (0, 0);
+        }
+        self.has_read_all = false;
+        self.settled_up_to = None;
+        self.evidence = None;
+        self.proven = 0;
+    }
+
+    pub(super) fn holds_nothing(&self) -> bool {
+        self.groups.is_empty()
+    }
+
+    /// Whether the row is still covered by the lease under which it was read.
+    fn covers(&self, row: &Row) -> bool {
+        let lease = Lease { bucket_group: row.bucket_group, epoch: row.epoch };
+        self.groups.iter().any(|group| group.lease == lease)
+    }
+
+    /// Of rows that were read ahead, those that may still be published: leased, and not of a key that failed meanwhile.
+    /// The others are given back.
+    pub(super) fn still_publishable(&mut self, rows: Vec<Row>, now: Instant) -> Vec<Row> {
+        let (keep, give_back): (Vec<Row>, Vec<Row>) =
+            rows.into_iter().partition(|row| self.covers(row) && !self.blocked.is_held(&row.key, now));
+        self.give_back(give_back.iter().map(|row| row.seq));
+        keep
+    }
+
+    /// The rows are not being published any more; the next claim sees them again.
+    pub(super) fn give_back(&mut self, sequences: impl IntoIterator<Item = i64>) {
+        for seq in sequences {
+            let Some(bucket_group) = self.in_flight.remove(&seq) else { continue };
+            self.has_read_all = false;
+            let group = self.groups.iter_mut().find(|group| group.lease.bucket_group == bucket_group);
+            group.into_iter().for_each(|group| group.taken = 0);
+        }
+    }
+
+    /// The rows have left the outbox.
+    pub(super) fn settled(&mut self, sequences: impl IntoIterator<Item = i64>) {
+        for seq in sequences {
+            self.in_flight.remove(&seq);
+        }
+    }
+
+    /// The groups with rows in flight.
+    pub(super) fn busy_groups(&self) -> HashSet<i16> {
+        self.in_flight.values().copied().collect()
+    }
+
+    /// Reads the next round: the first rows of each group that are neither in flight nor of a held key.
+    ///
+    /// Always in one statement, and from where it is proven that nothing is missed. A mere reading position would pass a row
+    /// that is committed late, and read a later row of its key first.
+    pub(super) async fn claim(&mut self) -> sqlx::Result<Vec<Row>> {
+        let mut connection = self.connection().await?;
+        let held = self.blocked.held(Instant::now());
+        // What is proven before the statement begins, the statement sees.
+        let proven = self.proven;
+        let in_flight = self.in_flight_behind_the_taken();
+        // Round by round another group comes first, so that a cut round starves none.
+        let step = usize::from(self.groups.len() > 1);
+        self.groups.rotate_left(step);
+        let ranges: Vec<Range> = self.groups.iter().map(Group::range).collect();
+        let per_group = BATCH_MAX.div_ceil(ranges.len().max(1)).max(64);
+        let limit = i64::try_from(per_group).unwrap_or(i64::MAX);
+        let mut rows = claim::above(&mut *connection, &ranges, &in_flight, &held, limit).await?;
+        self.session.keep(connection);
+        let read = rows.len();
+        cut(&mut rows);
+        self.has_read_all = read < per_group && rows.len() == read;
+        self.claimed += rows.len();
+        if broken::is(Break::RowsShared) {
+            // One of two relays has every other row, and is ahead.
+            rows.sort_by_key(|row| (row.seq % 2, row.seq));
+        }
+        if broken::is(Break::Cursor) {
+            self.groups.iter_mut().for_each(|group| group.pass(&rows));
+        }
+        self.in_flight.extend(rows.iter().map(|row| (row.seq, row.bucket_group)));
+        // The rows of held keys were passed over, and are not in flight.
+        if held.is_empty() {
+            for row in &rows {
+                let group = self.groups.iter_mut().find(|group| group.lease.bucket_group == row.bucket_group);
+                group.into_iter().for_each(|group| group.taken = group.taken.max(row.seq.min(proven)));
+            }
+        }
+        Ok(rows)
+    }
+
+    /// A connection. What was proven of another server, or of this one before a crash, says nothing any more: the sequence
+    /// may go on from an earlier value, below a floor.
+    async fn connection(&mut self) -> sqlx::Result<PoolConnection<Postgres>> {
+        let connection = self.session.take().await?;
+        if self.session.take_has_met_new() {
+            self.reset_floors();
+        }
+        Ok(connection)
+    }
+
+    /// The rows in flight that the next claim would come upon.
+    fn in_flight_behind_the_taken(&self) -> Vec<i64> {
+        let begins: HashMap<i16, i64> =
+            self.groups.iter().map(|group| (group.lease.bucket_group, group.range().after)).collect();
+        let is_behind = |seq: i64, group: &i16| begins.get(group).is_some_and(|begin| seq > *begin);
+        self.in_flight.iter().filter(|(seq, group)| is_behind(**seq, group)).map(|(seq, _)| *seq).collect()
+    }
+
+    /// Advances the floors as far as it is proven, when it is time to.
+    pub(super) async fn advance_floors(&mut self) -> sqlx::Result<()> {
+        let rest = if self.claimed < FLOOR_AFTER { FLOOR_AT_LEAST_EVERY } else { FLOOR_EVERY };
+        if self.floors_seen.elapsed() < rest || self.groups.is_empty() {
+            return Ok(());
+        }
+        (self.floors_seen, self.claimed) = (Instant::now(), 0);
+        let mut connection = self.connection().await?;
+        self.advance_floors_by(&mut connection).await?;
+        self.session.keep(connection);
+        Ok(())
+    }
+
+    async fn advance_floors_by(&mut self, connection: &mut PgConnection) -> sqlx::Result<()> {
+        let drawn = Drawn::now(&mut *connection).await?;
+        if self.groups.iter().any(|group| group.floor > drawn.0) {
+            // The sequence has gone backwards, below a floor.
+            self.reset_floors();
+        }
+        if self.settled_up_to == Some(drawn.0) {
+            return Ok(());
+        }
+        let evidence = match self.evidence.take() {
+            Some(evidence) => evidence,
+            None => drawn.evidence(&mut *connection).await?,
+        };
+        let open = if evidence.needs_no_wait() { HashSet::new() } else { floor::writers(&mut *connection).await? };
+        match evidence.proven(&open) {
+            Some(proven) => self.raise_floors(connection, proven).await?,
+            None => self.evidence = Some(evidence),
+        }
+        Ok(())
+    }
+
+    async fn raise_floors(&mut self, connection: &mut PgConnection, proven: i64) -> sqlx::Result<()> {
+        self.proven = proven;
+        let groups: Vec<i16> = self.groups.iter().map(|group| group.lease.bucket_group).collect();
+        let floors: Vec<i64> = self.groups.iter().map(|group| group.floor).collect();
+        for (bucket_group, lowest) in floor::lowest_remaining(connection, &groups, &floors).await? {
+            if let Some(group) = self.groups.iter_mut().find(|group| group.lease.bucket_group == bucket_group) {
+                group.floor = floor::advanced(group.floor, proven, lowest);
+            }
+        }
+        let all_final = self.groups.iter().all(|group| group.floor >= proven);
+        self.settled_up_to = all_final.then_some(proven);
+        Ok(())
+    }
+}
+
+impl Group {
+    /// What a build does that reads from a position.
+    fn pass(&mut self, rows: &[Row]) {
+        let own = rows.iter().filter(|row| row.bucket_group == self.lease.bucket_group);
+        self.floor = own.map(|row| row.seq).max().unwrap_or_default().max(self.floor);
+    }
+
+    fn range(&self) -> Range {
+        Range { bucket_group: self.lease.bucket_group, epoch: self.lease.epoch, after: self.floor.max(self.taken) }
+    }
+}
+
+/// Cuts a round to its limits. Rows of one key are in order, so what is cut of a key is its end.
+fn cut(rows: &mut Vec<Row>) {
+    let mut bytes = 0;
+    let within = rows.iter().take(BATCH_MAX).take_while(|row| {
+        bytes += row.bytes();
+        bytes <= ROUND_BYTES_MAX
+    });
+    let length = within.count().max(1);
+    rows.truncate(length);
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,135 @@
+use sqlx::migrate::Migrator;
+use sqlx::{Executor, Postgres};
+use testkit::{PostgresOptions, TestDatabase, wait};
+
+use super::*;
+use crate::postgres::schema;
+
+const ROUND: i64 = BATCH_MAX as i64;
+
+/// A reader that holds group 0 of a new outbox.
+async fn reader() -> (TestDatabase, Reader) {
+    let database = schema::migrated().await;
+    let reader = reader_of(database.pool());
+    (database, reader)
+}
+
+fn reader_of(pool: &PgPool) -> Reader {
+    let mut reader = Reader::new(pool.clone());
+    reader.set_leases(&[Lease { bucket_group: 0, epoch: 1 }]);
+    reader
+}
+
+/// Facts of group 0; the first of them gets the next `seq`.
+async fn insert(connection: impl Executor<'_, Database = Postgres>, facts: i64) {
+    sqlx::query(
+        "insert into mesh.outbox (bucket_group, event_id, subject, event_type, partition_key, key_version, headers, payload)
+         select 0, gen_random_uuid(), 'evt.a.b.v1.0', 'a.b.v1', 'key ' || n, 1, '[]', '{}' from generate_series(1, $1) n",
+    )
+    .bind(facts)
+    .execute(connection)
+    .await
+    .unwrap();
+}
+
+/// Gathers what can be proven now: a proof that has to wait for writers takes two looks.
+async fn prove(reader: &mut Reader) {
+    look(reader).await;
+    look(reader).await;
+}
+
+async fn look(reader: &mut Reader) {
+    reader.floors_seen -= FLOOR_AT_LEAST_EVERY;
+    reader.advance_floors().await.unwrap();
+}
+
+async fn claimed(reader: &mut Reader) -> Vec<i64> {
+    reader.claim().await.unwrap().iter().map(|row| row.seq).collect()
+}
+
+#[tokio::test]
+async fn a_row_that_commits_late_is_read_although_later_ones_are_in_flight() {
+    let (database, mut reader) = reader().await;
+    let mut late = database.pool().begin().await.unwrap();
+    insert(&mut *late, 1).await;
+    insert(database.pool(), 2).await;
+    prove(&mut reader).await;
+    assert_eq!(claimed(&mut reader).await, [2, 3]);
+    prove(&mut reader).await;
+    assert_eq!(claimed(&mut reader).await, Vec::<i64>::new(), "the first is not committed");
+    late.commit().await.unwrap();
+    // Now everything is proven up to 3, but nothing was read since.
+    prove(&mut reader).await;
+    assert_eq!(claimed(&mut reader).await, [1]);
+}
+
+#[tokio::test]
+async fn what_is_final_and_in_flight_is_not_come_upon_again() {
+    let (database, mut reader) = reader().await;
+    insert(database.pool(), 3 * ROUND).await;
+    prove(&mut reader).await;
+    assert_eq!(claimed(&mut reader).await, (1..=ROUND).collect::<Vec<_>>());
+    // As after their move, which this test leaves out: nothing is read again for it.
+    reader.settled(1..=ROUND);
+    assert_eq!(claimed(&mut reader).await, (ROUND + 1..=2 * ROUND).collect::<Vec<_>>());
+    assert_eq!(reader.groups[0].range().after, 2 * ROUND);
+    assert_eq!(reader.in_flight_behind_the_taken(), Vec::<i64>::new());
+}
+
+#[tokio::test]
+async fn a_row_that_is_given_back_is_read_again_before_later_ones() {
+    let (database, mut reader) = reader().await;
+    insert(database.pool(), 2 * ROUND).await;
+    prove(&mut reader).await;
+    claimed(&mut reader).await;
+    reader.give_back([7]);
+    let next = claimed(&mut reader).await;
+    assert_eq!(next[..2], [7, ROUND + 1]);
+}
+
+#[tokio::test]
+async fn the_rows_of_a_key_that_was_held_are_read_when_it_is_free() {
+    let (database, mut reader) = reader().await;
+    insert(database.pool(), 3).await;
+    prove(&mut reader).await;
+    assert!(!reader.blocked.set_dead(["key 2".to_owned()]));
+    assert_eq!(claimed(&mut reader).await, [1, 3]);
+    reader.set_dead_keys(Vec::new());
+    assert_eq!(claimed(&mut reader).await, [2]);
+    // The same for one whose time has come, which nobody tells the reader.
+    insert(database.pool(), 2).await;
+    prove(&mut reader).await;
+    reader.blocked.failed("key 1", Instant::now(), 1.0);
+    assert_eq!(claimed(&mut reader).await, [5]);
+    reader.blocked.stored("key 1");
+    assert_eq!(claimed(&mut reader).await, [4]);
+}
+
+/// The server recovers under its old start time, and its sequence goes on from what was flushed.
+#[tokio::test]
+async fn what_was_proven_before_the_server_crashed_hides_nothing_afterwards() {
+    let options = PostgresOptions::new().setting("wal_writer_delay", "10s");
+    let postgres = testkit::Postgres::start(options).await.unwrap();
+    postgres.create_role_database("mesh", "mesh").await.unwrap();
+    let url = postgres.url_for("mesh", "mesh");
+    schema::migrate(&url.parse().unwrap(), &Migrator::DEFAULT).await.unwrap();
+    let pool = PgPool::connect(&url).await.unwrap();
+    let mut reader = reader_of(&pool);
+    let mut lost = pool.begin().await.unwrap();
+    insert(&mut *lost, 500).await;
+    prove(&mut reader).await;
+
+    let session: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut *lost).await.unwrap();
+    let session = rustix::process::Pid::from_raw(session).unwrap();
+    rustix::process::kill_process(session, rustix::process::Signal::KILL).unwrap();
+    drop(lost);
+    // Its session ends with all others, in a moment.
+    while reader.claim().await.is_ok() {}
+    let recovered = || async { pool.acquire().await.map(drop).map_err(|error| error.to_string()) };
+    wait::until("the recovery of the server", Duration::from_secs(20), recovered).await.unwrap();
+    // Nobody is left who could have been waited for.
+    look(&mut reader).await;
+    insert(&pool, 600).await;
+    prove(&mut reader).await;
+    assert_eq!(claimed(&mut reader).await, (1..=600).collect::<Vec<_>>());
+}

@@ -1,0 +1,169 @@
+//! Moves acknowledged rows behind the relay's back, so that the next round is published meanwhile.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use sqlx::{PgConnection, PgPool};
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use super::session::Session;
+use super::settle::{self, Acknowledged, Stayed, StreamIdentity};
+use crate::base::clock::{SharedClock, jittered};
+use crate::base::failpoints;
+use crate::handler::failure::{Backoff, is_cancelled, is_conflict, is_outage};
+
+/// Delays between tries to move rows while the database is away. Their acknowledgements are known: publishing them again
+/// would only make duplicates.
+const BACKOFF: Backoff = Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(2) };
+
+/// Moves that run at the same time, at most.
+const MOVES_MAX: usize = 2;
+
+/// Runs the moves.
+#[derive(Debug)]
+pub(super) struct Settler {
+    pool: PgPool,
+    owner: Uuid,
+    clock: SharedClock,
+    stop: CancellationToken,
+    running: VecDeque<Moving>,
+    /// The connections of finished moves.
+    sessions: Vec<Session>,
+}
+
+/// What is being moved, and the task that moves it, which ends with its connection.
+type Moving = (Vec<i64>, JoinHandle<(Ended, Session)>);
+
+/// How a move ended. Nothing is known of one that was given up.
+#[derive(Debug, Default)]
+struct Ended {
+    complete: bool,
+    stayed: Vec<Stayed>,
+}
+
+/// A finished move.
+#[derive(Debug)]
+pub(super) struct Moved {
+    /// The rows that were acknowledged.
+    pub(super) sequences: Vec<i64>,
+    /// Whether all others left the outbox. If not, a lease was lost.
+    pub(super) complete: bool,
+    /// Those that are still there although their lease is held.
+    pub(super) stayed: Vec<Stayed>,
+}
+
+impl Settler {
+    /// `stop` ends waiting for a database that is away; rows that were not moved are published again by whoever comes
+    /// next.
+    pub(super) fn new(pool: PgPool, owner: Uuid, clock: SharedClock, stop: CancellationToken) -> Self {
+        Self { pool, owner, clock, stop, running: VecDeque::new(), sessions: Vec::new() }
+    }
+
+    /// Starts a move; returns those that had to end first.
+    pub(super) async fn start(&mut self, identity: StreamIdentity, rows: Vec<Acknowledged>) -> Vec<Moved> {
+        let finished = self.finish(MOVES_MAX - 1).await;
+        let sequences = rows.iter().map(|row| row.seq).collect();
+        let mut session = self.sessions.pop().unwrap_or_else(|| Session::of(self.pool.clone()));
+        let (owner, clock, stop) = (self.owner, self.clock.clone(), self.stop.clone());
+        let task = tokio::spawn(async move {
+            let ended = move_rows(&mut session, owner, &clock, &stop, identity, &rows).await;
+            (ended, session)
+        });
+        self.running.push_back((sequences, task));
+        finished
+    }
+
+    /// Waits until at most `most` moves are running; returns those that ended.
+    pub(super) async fn finish(&mut self, most: usize) -> Vec<Moved> {
+        let mut finished = Vec::new();
+        while self.running.len() > most || self.running.front().is_some_and(|(_, task)| task.is_finished()) {
+            let Some((sequences, task)) = self.running.pop_front() else { break };
+            let Ended { complete, stayed } = match task.await {
+                Ok((ended, session)) => {
+                    self.sessions.push(session);
+                    ended
+                }
+                Err(error) => {
+                    tracing::error!(%error, "a task that moves acknowledged rows ended");
+                    Ended::default()
+                }
+            };
+            finished.push(Moved { sequences, complete, stayed });
+        }
+        finished
+    }
+}
+
+async fn move_rows(
+    session: &mut Session,
+    owner: Uuid,
+    clock: &SharedClock,
+    stop: &CancellationToken,
+    identity: StreamIdentity,
+    rows: &[Acknowledged],
+) -> Ended {
+    let mut failures = 0;
+    loop {
+        failpoints::hit("relay.after_ack_before_mark");
+        match move_once(session, owner, identity, rows).await {
+            Ok(ended) => {
+                failpoints::hit("relay.after_mark");
+                return ended;
+            }
+            Err(error) => {
+                failures += 1;
+                tracing::warn!(%error, rows = rows.len(), "acknowledged rows could not be moved");
+            }
+        }
+        tokio::select! {
+            () = tokio::time::sleep(jittered(BACKOFF.delay(failures), &**clock)) => {}
+            () = stop.cancelled() => return Ended::default(),
+        }
+    }
+}
+
+async fn move_once(
+    session: &mut Session,
+    owner: Uuid,
+    identity: StreamIdentity,
+    rows: &[Acknowledged],
+) -> sqlx::Result<Ended> {
+    let mut connection = session.take().await?;
+    let moved = match settle::move_sent(&mut *connection, owner, identity, rows).await {
+        Err(error) if is_refusal(&error) => {
+            tracing::warn!(%error, rows = rows.len(), "the database refuses to move acknowledged rows; they go one by one");
+            one_by_one(&mut connection, owner, identity, rows).await?
+        }
+        moved => moved?,
+    };
+    let left = (rows.len() as u64).saturating_sub(moved);
+    let stayed = if left == 0 { Vec::new() } else { settle::stayed(&mut *connection, owner, identity, rows).await? };
+    session.keep(connection);
+    Ok(Ended { complete: stayed.len() as u64 == left, stayed })
+}
+
+/// Moves what can be moved, and returns how many that was: one row that is refused would hold up all others, and the relay
+/// with them.
+async fn one_by_one(
+    connection: &mut PgConnection,
+    owner: Uuid,
+    identity: StreamIdentity,
+    rows: &[Acknowledged],
+) -> sqlx::Result<u64> {
+    let mut moved = 0;
+    for row in rows {
+        match settle::move_sent(&mut *connection, owner, identity, std::slice::from_ref(row)).await {
+            Err(error) if is_refusal(&error) => {}
+            one => moved += one?,
+        }
+    }
+    Ok(moved)
+}
+
+/// Whether the database has something against the rows, and would have it again: a trigger that raises, a key that refers to
+/// one of them.
+fn is_refusal(error: &sqlx::Error) -> bool {
+    matches!(error, sqlx::Error::Database(_)) && !is_outage(error) && !is_conflict(error) && !is_cancelled(error)
+}

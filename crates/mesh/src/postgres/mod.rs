@@ -1,0 +1,7 @@
+//! Connections to PostgreSQL, the classes of its errors, and schema migrations.
+
+mod outage;
+pub(crate) mod pools;
+pub(crate) mod schema;
+pub(crate) mod stranded;
+pub(crate) mod task_lease;

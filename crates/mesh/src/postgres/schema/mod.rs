@@ -1,0 +1,246 @@
+//! The tables: brought up to date by `migrate`, only looked at by everything else.
+//!
+//! Two histories live in one database: the runtime's own in `mesh._sqlx_migrations`, the service's in its own table.
+//! Migrations only ever expand, so a build runs on its own schema and on any newer one; that is what makes a rollback of
+//! the program possible without one of the data.
+
+mod owner;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use sqlx::migrate::{Migrate, MigrateError, Migration, Migrator};
+use sqlx::postgres::PgConnectOptions;
+use sqlx::{Connection, PgConnection};
+
+use crate::handler::failure;
+
+pub(crate) use owner::{Tables, owner};
+
+/// The runtime's own tables.
+pub(crate) static MESH: Migrator = sqlx::migrate!("../../migrations/mesh");
+
+/// Namespace of the advisory lock that serialises migrations.
+const LOCK: &str = "mesh/migrate";
+
+/// How often a migration tries to get its tables, and the pause in which others do: three minutes in all.
+const TRIES_MAX: u32 = 60;
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// Why a database cannot be used or brought up to date.
+#[derive(Debug, thiserror::Error)]
+pub enum SchemaError {
+    /// The build needs migrations that were not run.
+    #[error("the schema is older than this build: {} not applied; run `{service} migrate` first", .pending.join(", "))]
+    Older {
+        /// The service whose `migrate` helps.
+        service: &'static str,
+        /// The missing migrations by number and name.
+        pending: Vec<String>,
+    },
+    /// A migration was edited after it had been applied.
+    #[error("migration {migration} was changed after it was applied to this database")]
+    Changed {
+        /// Its number and name.
+        migration: String,
+    },
+    /// A migration could not be applied.
+    #[error("a migration failed")]
+    Migrate(#[from] MigrateError),
+    /// The database cannot be reached or refuses.
+    #[error("the schema cannot be looked at")]
+    Database(#[from] sqlx::Error),
+}
+
+/// What `<service> migrate` does: [`migrate`], where that leads to the service's own tables, and a record of whose they are.
+///
+/// # Errors
+/// [`SchemaError`], or a refusal, before which none of the service's tables was touched.
+pub(crate) async fn migrate_service(
+    options: &PgConnectOptions,
+    service: &'static str,
+    migrator: &Migrator,
+) -> anyhow::Result<()> {
+    let tables = Tables::of(service, migrator);
+    let mut connection = PgConnection::connect_with(options).await.map_err(SchemaError::from)?;
+    tables.check(&mut connection).await?;
+    if !pending(&mut connection, migrator).await?.is_empty() {
+        tables.check_target(&mut connection).await?;
+        // Under a role named `mesh`, the runtime's schema is first on the path once it exists.
+        migrate(options, &Migrator::DEFAULT).await?;
+        tables.check(&mut connection).await?;
+    }
+    connection.close().await?;
+    migrate(options, migrator).await?;
+    // Another connection: migrations may take longer than an idle one is kept.
+    let mut connection = PgConnection::connect_with(options).await?;
+    tables.claim(&mut connection).await?;
+    tables.check(&mut connection).await?;
+    Ok(connection.close().await?)
+}
+
+/// Brings the runtime's tables and then the service's up to date. Any number of processes may do it at once.
+///
+/// A schema that is newer than the build is left as it is: after a rollback the older `migrate` has nothing to do. Whoever has
+/// nothing to do waits for nobody: while a newer build migrates, processes of the older one start.
+///
+/// # Errors
+/// [`SchemaError`]. Migrations that were applied before the failing one stay applied.
+pub(crate) async fn migrate(options: &PgConnectOptions, service: &Migrator) -> Result<(), SchemaError> {
+    let mut connection = PgConnection::connect_with(options).await?;
+    if pending(&mut connection, &MESH).await?.is_empty() && pending(&mut connection, service).await?.is_empty() {
+        return Ok(connection.close().await?);
+    }
+    // The library's own lock belongs to a session, and a pooler in transaction mode hands that session to others. So
+    // the lock is one of a transaction, held open on a connection that does nothing else.
+    let mut holder = PgConnection::connect_with(options).await?;
+    while !has_locked(&mut holder).await? {
+        tokio::time::sleep(AGAIN).await;
+    }
+    for migrator in [&MESH, service] {
+        // Even with nothing to apply, the library would create a history in the first schema of the path.
+        if pending(&mut connection, migrator).await?.is_empty() {
+            continue;
+        }
+        for migration in migrator.iter() {
+            apply(&mut connection, migrator, migration).await?;
+        }
+    }
+    connection.close().await?;
+    sqlx::raw_sql("commit").execute(&mut holder).await?;
+    holder.close().await?;
+    Ok(())
+}
+
+/// Takes the lock, with a transaction that stays open, if nobody has it. Nobody waits for it in a transaction: an index that is
+/// built beside the work of others waits for each that has a snapshot, for ever if whoever builds it has the lock.
+///
+/// The server looks every few seconds whether the holder is still there: a machine that is lost in the middle would have the
+/// lock for the hours that a connection may be silent.
+async fn has_locked(holder: &mut PgConnection) -> sqlx::Result<bool> {
+    const BEGIN: &str = "begin; set local idle_in_transaction_session_timeout = 0; set local tcp_keepalives_idle = 10;
+                         set local tcp_keepalives_interval = 5; set local tcp_keepalives_count = 4";
+    sqlx::raw_sql(BEGIN).execute(&mut *holder).await?;
+    let locked = sqlx::query_scalar!(r#"select pg_try_advisory_xact_lock(hashtextextended($1, 0)) as "locked!""#, LOCK)
+        .fetch_one(&mut *holder)
+        .await?;
+    if !locked {
+        sqlx::raw_sql("rollback").execute(holder).await?;
+    }
+    Ok(locked)
+}
+
+/// Brings the tables up to this migration, unless they are.
+///
+/// Whoever waits for a table has everybody wait behind it who comes later. So a migration gives way to a long reader, a backup
+/// for instance, and tries again. What builds an index beside the work of others is outside of transactions, stands in nobody's
+/// way, and could not be tried again.
+async fn apply(connection: &mut PgConnection, migrator: &Migrator, migration: &Migration) -> Result<(), SchemaError> {
+    let give_way = if migration.no_tx { "set lock_timeout = 0" } else { "set lock_timeout = '2s'" };
+    sqlx::query(give_way).execute(&mut *connection).await?;
+    let mut tries = 1;
+    loop {
+        match lenient(migrator).run_direct(Some(migration.version), connection, false).await {
+            Err(error) if is_locked(&error) && tries < TRIES_MAX => {
+                tracing::warn!(%error, tries, "somebody reads a table for long; the migration is tried again");
+                tries += 1;
+                tokio::time::sleep(AGAIN).await;
+            }
+            ended => return Ok(ended?),
+        }
+    }
+}
+
+/// Whether a migration waited too long for a table.
+fn is_locked(error: &MigrateError) -> bool {
+    let (MigrateError::Execute(error) | MigrateError::ExecuteMigration(error, _)) = error else { return false };
+    failure::is_locked(error)
+}
+
+/// The same migrations without the session lock, and content with a database that knows more of them.
+fn lenient(migrator: &Migrator) -> Migrator {
+    Migrator {
+        migrations: migrator.migrations.clone(),
+        ignore_missing: true,
+        locking: false,
+        no_tx: migrator.no_tx,
+        table_name: migrator.table_name.clone(),
+        create_schemas: migrator.create_schemas.clone(),
+    }
+}
+
+/// Whether this build can run on the database. Warns when the schema is newer, and when commits may be lost.
+///
+/// # Errors
+/// [`SchemaError::Older`], [`SchemaError::Changed`], or that the database cannot be asked.
+pub(crate) async fn check(
+    connection: &mut PgConnection,
+    service: &'static str,
+    migrator: &Migrator,
+) -> Result<(), SchemaError> {
+    let mut missing = pending(connection, &MESH).await?;
+    missing.extend(pending(connection, migrator).await?);
+    warn_of_lost_commits(connection).await?;
+    if missing.is_empty() { Ok(()) } else { Err(SchemaError::Older { service, pending: missing }) }
+}
+
+/// The migrations that this build needs and the database lacks, by number and name.
+async fn pending(connection: &mut PgConnection, migrator: &Migrator) -> Result<Vec<String>, SchemaError> {
+    let applied = applied(connection, migrator).await?;
+    let mut pending = Vec::new();
+    for migration in migrator.iter().filter(|migration| !migration.migration_type.is_down_migration()) {
+        match applied.get(&migration.version) {
+            None => pending.push(title(migration)),
+            Some(checksum) if *checksum != *migration.checksum => {
+                return Err(SchemaError::Changed { migration: title(migration) });
+            }
+            Some(_) => {}
+        }
+    }
+    let newer = applied.keys().filter(|version| !migrator.version_exists(**version)).count();
+    if newer > 0 {
+        tracing::warn!(newer, table = %migrator.table_name, "the schema is newer than this build");
+    }
+    Ok(pending)
+}
+
+/// Without synchronous commits a crash of the server undoes transactions whose facts may be in the stream already.
+async fn warn_of_lost_commits(connection: &mut PgConnection) -> Result<(), SchemaError> {
+    let setting = sqlx::query_scalar!(r#"select current_setting('synchronous_commit') as "setting!""#)
+        .fetch_one(&mut *connection)
+        .await?;
+    if setting == "off" {
+        tracing::warn!(synchronous_commit = setting, "a crash of the database may undo what was published");
+    } else {
+        tracing::debug!(synchronous_commit = setting, "commits survive a crash of the database");
+    }
+    Ok(())
+}
+
+fn title(migration: &Migration) -> String {
+    format!("{:04} {}", migration.version, migration.description)
+}
+
+/// Checksums by version; none when the history was never begun.
+async fn applied(connection: &mut PgConnection, migrator: &Migrator) -> Result<BTreeMap<i64, Vec<u8>>, SchemaError> {
+    let table: &str = &migrator.table_name;
+    if !exists(connection, table).await? {
+        return Ok(BTreeMap::new());
+    }
+    let applied = connection.list_applied_migrations(table).await?;
+    Ok(applied.into_iter().map(|migration| (migration.version, migration.checksum.into_owned())).collect())
+}
+
+async fn exists(connection: &mut PgConnection, table: &str) -> sqlx::Result<bool> {
+    sqlx::query_scalar!(r#"select to_regclass($1) is not null as "exists!""#, table).fetch_one(connection).await
+}
+
+/// A database for one test, with the runtime's tables.
+#[cfg(test)]
+pub(crate) async fn migrated() -> testkit::TestDatabase {
+    let migrate = |url: String| async move { migrate(&url.parse()?, &Migrator::DEFAULT).await };
+    testkit::database("mesh", migrate).await.unwrap()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,215 @@
+//! A service from its parts: what it hears, what it serves, what time makes due. `main` of a service is this and nothing
+//! else.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use contracts::{Contract, Flow, publishes};
+use sqlx::migrate::Migrator;
+
+use super::description::{Declarations, describe};
+use super::process;
+use crate::admin::replay::Replayer;
+use crate::base::clock::{SharedClock, System};
+use crate::base::config::IDLE_IN_TRANSACTION;
+use crate::delivery::Registry;
+use crate::handler::mesh::Mesh;
+use crate::handler::replayable::{ErasedReplay, Replay};
+use crate::handler::subscriber::{BatchSubscriber, Subscriber};
+use crate::handler::timer::{self, Timer};
+use crate::http::{self, Operation};
+use crate::store::postgres::inbox::SqlInbox;
+
+/// Starts a timer once the process runs.
+pub(crate) type TimerStart = Box<dyn FnOnce(&Mesh) + Send>;
+
+/// A service before it runs.
+pub struct Service {
+    pub(crate) name: &'static str,
+    pub(crate) build: &'static str,
+    pub(crate) migrations: Migrator,
+    pub(crate) registry: Registry,
+    pub(crate) routes: Router<Mesh>,
+    pub(crate) openapi: Option<serde_json::Value>,
+    pub(crate) timers: Vec<TimerStart>,
+    pub(crate) clock: SharedClock,
+    declared: Declarations,
+    replay: Option<Arc<dyn ErasedReplay>>,
+    timer_names: Vec<&'static str>,
+}
+
+impl Service {
+    /// A service that hears and serves nothing yet.
+    ///
+    /// `name` is the domain of its facts, its NATS user and its durable consumer; `build` goes into every fact that it
+    /// publishes; `migrations` are those of its own tables.
+    #[must_use]
+    pub fn new(name: &'static str, build: &'static str, migrations: Migrator) -> Self {
+        Self {
+            name,
+            build,
+            migrations,
+            registry: Registry::default(),
+            routes: Router::new(),
+            openapi: None,
+            timers: Vec::new(),
+            clock: Arc::new(System),
+            declared: Declarations::default(),
+            replay: None,
+            timer_names: Vec::new(),
+        }
+    }
+
+    /// Adds a reaction to a fact. Two subscribers of one name fail the start.
+    #[must_use]
+    pub fn subscribe(mut self, subscriber: impl Subscriber) -> Self {
+        self.registry.add(subscriber);
+        self
+    }
+
+    /// Adds a reaction to many facts at once.
+    #[must_use]
+    pub fn subscribe_batch(mut self, subscriber: impl BatchSubscriber) -> Self {
+        self.registry.add_batch(subscriber);
+        self
+    }
+
+    /// Ticks `timer` about every `period`, jittered, in every replica.
+    #[must_use]
+    pub fn every<T: Timer>(mut self, period: Duration, timer: T) -> Self {
+        self.declared.actions.push((T::NAME, T::PUBLISHES));
+        self.timer_names.push(T::NAME);
+        let timer = Arc::new(timer);
+        self.timers.push(Box::new(move |mesh: &Mesh| {
+            let lifecycle = mesh.lifecycle();
+            let ticks =
+                timer::run(timer, period, mesh.pool().clone(), Arc::clone(mesh.context()), lifecycle.soft().clone());
+            lifecycle.spawn_essential(T::NAME, ticks);
+        }));
+        self
+    }
+
+    /// Serves `operation` on `POST path`, and declares what it publishes.
+    #[must_use]
+    pub fn post<O: Operation>(self, path: &str, operation: O) -> Self {
+        self.operation::<O>().routes(Router::new().route(path, http::post(operation)))
+    }
+
+    /// Serves `operation` on `PUT path`, and declares what it publishes.
+    #[must_use]
+    pub fn put<O: Operation>(self, path: &str, operation: O) -> Self {
+        self.operation::<O>().routes(Router::new().route(path, http::put(operation)))
+    }
+
+    /// Declares what an operation publishes that is served through [`Service::routes`].
+    #[must_use]
+    pub fn operation<O: Operation>(mut self) -> Self {
+        self.declared.actions.push((O::NAME, O::PUBLISHES));
+        self
+    }
+
+    /// Declares an event of this service that no `publishes![]` lists yet. Its schema is a draft until one does.
+    #[must_use]
+    pub fn event<E: Contract>(mut self) -> Self {
+        self.declared.events.push(publishes![E]);
+        self
+    }
+
+    /// Declares a flow, usually one that this service begins. It changes nothing at run time: `meshctl sync` writes it into
+    /// `flows.json`.
+    #[must_use]
+    pub fn flow(mut self, flow: Flow) -> Self {
+        self.declared.flows.push(flow);
+        self
+    }
+
+    /// Serves these routes beside `/livez`, `/readyz` and `/metrics`.
+    #[must_use]
+    pub fn routes(mut self, routes: Router<Mesh>) -> Self {
+        self.routes = self.routes.merge(routes);
+        self
+    }
+
+    /// Serves this document at `/openapi.json`.
+    #[must_use]
+    pub fn openapi(mut self, document: serde_json::Value) -> Self {
+        self.openapi = Some(document);
+        self
+    }
+
+    /// Lets captures hold the state that its handlers read, and replays redo its requests and timers.
+    #[must_use]
+    pub fn replay(mut self, replay: impl Replay) -> Self {
+        self.replay = Some(Arc::new(replay));
+        self
+    }
+
+    /// What answers `meshctl capture` and `meshctl replay` for it.
+    pub(crate) fn replayer(&self, mesh: &Mesh, in_sandbox: bool) -> Replayer<SqlInbox> {
+        let inbox = SqlInbox::new(mesh.pool().clone(), Arc::clone(mesh.context()));
+        Replayer::new(inbox, mesh.context(), self.registry.clone(), in_sandbox)
+            .with_state(self.replay.clone(), &self.timer_names)
+    }
+
+    /// Takes time, ids and randomness from `clock`.
+    #[must_use]
+    pub fn clock(mut self, clock: SharedClock) -> Self {
+        self.clock = clock;
+        self
+    }
+
+    /// Runs the process that the command line asks for, until it is told to stop. The exit codes are in `--help`.
+    pub async fn main(self) -> ExitCode {
+        process::main(self).await
+    }
+
+    /// Its subscribers, events and flows, as `describe` prints them.
+    #[must_use]
+    pub fn description(&self) -> serde_json::Value {
+        let mut description = describe(self.name, self.build, &self.registry, &self.declared);
+        description.database = true;
+        serde_json::json!(description)
+    }
+}
+
+impl std::fmt::Debug for Service {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Service")
+            .field("name", &self.name)
+            .field("build", &self.build)
+            .field("subscribers", &self.registry)
+            .finish_non_exhaustive()
+    }
+}
+
+/// What can be wrong with a service before it starts.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DefinitionError {
+    #[error("two subscribers are named `{0}`; the inbox could not tell them apart")]
+    DuplicateSubscriber(&'static str),
+    #[error(
+        "subscriber `{name}` may take {timeout:?}, and the database ends a transaction that stands still for {}s: lower the \
+         timeout of its policy, and do what takes longer outside of the handler", IDLE_IN_TRANSACTION.as_secs()
+    )]
+    OutlastsTransaction { name: &'static str, timeout: Duration },
+}
+
+/// Checks that a handler which hangs is given up before the database ends its session: that is taken for an outage, which uses
+/// up no attempt, and such a handler would run for ever.
+pub(crate) fn check_timeouts(registry: &Registry) -> Result<(), DefinitionError> {
+    let slow = registry.iter().find(|subscriber| subscriber.policy().timeout > IDLE_IN_TRANSACTION);
+    slow.map_or(Ok(()), |subscriber| {
+        let (name, timeout) = (subscriber.name(), subscriber.policy().timeout);
+        Err(DefinitionError::OutlastsTransaction { name, timeout })
+    })
+}
+
+/// Checks what a service of either kind is made of.
+pub(crate) fn check<Context>(registry: &Registry<Context>) -> Result<(), DefinitionError> {
+    match registry.duplicate_name() {
+        Some(name) => Err(DefinitionError::DuplicateSubscriber(name)),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,167 @@
+//! One letter.
+
+use std::time::Duration;
+
+use envelope::Timestamp;
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use super::{Message, name_of};
+use crate::delivery::dead_letter::filter::Candidate;
+use crate::delivery::dead_letter::refusal::Failed;
+use crate::nats::bucket::Placed;
+use crate::store::kv::entry::{self, FailedAttempt};
+use crate::store::postgres::dead_letter::{DeadLetter, State};
+
+/// A kept delivery, in the members of the table `mesh.dead_letter`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::store::kv) struct Letter {
+    pub(in crate::store::kv) subscriber: String,
+    pub(in crate::store::kv) event_id: Uuid,
+    pub(in crate::store::kv) event_type: String,
+    pub(in crate::store::kv) partition_key: String,
+    pub(in crate::store::kv) correlation_id: Option<Uuid>,
+    /// `parked`, `dead` or `discarded`.
+    pub(in crate::store::kv) state: String,
+    pub(in crate::store::kv) reason: String,
+    pub(in crate::store::kv) detail: String,
+    pub(in crate::store::kv) attempts: u32,
+    pub(in crate::store::kv) history: Vec<FailedAttempt>,
+    pub(in crate::store::kv) behind_event: Option<Uuid>,
+    pub(in crate::store::kv) stream_sequence: u64,
+    pub(in crate::store::kv) build: String,
+    pub(in crate::store::kv) message: Message,
+    /// Of a letter that was written again: what its first write said by itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::store::kv) first: Option<First>,
+    /// The wait before it is tried again by itself, from this write on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::store::kv) retry_after_millis: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::store::kv) discarded: Option<Discarded>,
+}
+
+/// Number and time of the first write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::store::kv) struct First {
+    id: u64,
+    kept_at: Timestamp,
+}
+
+/// When, by whom and why a letter was given up for good.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::store::kv) struct Discarded {
+    pub(in crate::store::kv) at: Timestamp,
+    pub(in crate::store::kv) by: String,
+    pub(in crate::store::kv) reason: String,
+}
+
+/// The state of a letter that blocks nobody.
+pub(in crate::store::kv) const DISCARDED: &str = "discarded";
+
+/// A detail is kept up to here, so that a letter stays below what the server takes.
+const DETAIL_CHARS_MAX: usize = 20_000;
+
+impl Letter {
+    pub(super) fn of(letter: &DeadLetter<'_>, history: Vec<FailedAttempt>, message: Message) -> Self {
+        Self {
+            subscriber: letter.subscriber.to_owned(),
+            event_id: letter.event_id,
+            event_type: letter.event_type.to_owned(),
+            partition_key: letter.key.to_owned(),
+            correlation_id: letter.correlation_id,
+            state: letter.state.as_str().to_owned(),
+            reason: letter.reason.to_owned(),
+            detail: shortened(letter.detail),
+            attempts: letter.attempts,
+            history,
+            behind_event: letter.behind,
+            stream_sequence: letter.stream_sequence,
+            build: letter.build.to_owned(),
+            message,
+            first: None,
+            retry_after_millis: letter.retry_after.map(millis),
+            discarded: None,
+        }
+    }
+
+    /// The end of its place in the bucket, which stays the same whatever becomes of it.
+    pub(in crate::store::kv) fn name(&self) -> String {
+        name_of(&self.subscriber, &self.partition_key, self.event_id)
+    }
+
+    pub(in crate::store::kv) fn is_discarded(&self) -> bool {
+        self.state == DISCARDED
+    }
+
+    /// Whether it waits for nobody but an earlier one of its key, or for its time.
+    pub(in crate::store::kv) fn goes_on(&self) -> bool {
+        self.state == State::Parked.as_str()
+            && crate::delivery::dead_letter::refusal::GOING_ON.contains(&self.reason.as_str())
+    }
+
+    pub(in crate::store::kv) fn retry_after(&self) -> Duration {
+        Duration::from_millis(self.retry_after_millis.unwrap_or_default())
+    }
+}
+
+impl Placed<Letter> {
+    /// What operators call it by: the number of its first write, which no other write of the bucket has.
+    pub(in crate::store::kv) fn id(&self) -> i64 {
+        i64::try_from(self.first().id).unwrap_or(i64::MAX)
+    }
+
+    fn first(&self) -> First {
+        let kept_at = Timestamp::from_offset(self.written_at);
+        self.value.first.unwrap_or(First { id: self.revision, kept_at })
+    }
+
+    pub(in crate::store::kv) fn kept_at(&self) -> OffsetDateTime {
+        self.first().kept_at.as_offset()
+    }
+
+    /// Its place in the order of its key.
+    pub(in crate::store::kv) fn order(&self) -> (u64, i64) {
+        (self.value.stream_sequence, self.id())
+    }
+
+    pub(in crate::store::kv) fn candidate(&self) -> Candidate<'_> {
+        let Letter { subscriber, reason, state, event_type, partition_key, .. } = &self.value;
+        let (flow, event_id) = (self.value.correlation_id, self.value.event_id);
+        Candidate { id: self.id(), subscriber, reason, state, event_type, key: partition_key, flow, event_id }
+    }
+
+    /// The same letter, to be written again.
+    fn again(&self) -> Letter {
+        Letter { first: Some(self.first()), ..self.value.clone() }
+    }
+
+    /// The letter after it failed again. A discarded one stays discarded.
+    pub(in crate::store::kv) fn failed(&self, failure: FailedAttempt, failed: &Failed) -> Letter {
+        let mut letter = self.again();
+        letter.attempts = failure.attempt;
+        entry::remember(&mut letter.history, failure);
+        if !letter.is_discarded() {
+            failed.state.clone_into(&mut letter.state);
+        }
+        failed.reason.clone_into(&mut letter.reason);
+        letter.detail = shortened(&failed.detail);
+        letter.retry_after_millis = failed.retry_after.map(millis);
+        letter
+    }
+
+    /// The letter once it is given up for good.
+    pub(in crate::store::kv) fn discarded(&self, discarded: Discarded) -> Letter {
+        let discarded = Some(discarded);
+        Letter { state: DISCARDED.to_owned(), discarded, retry_after_millis: None, ..self.again() }
+    }
+}
+
+fn shortened(detail: &str) -> String {
+    detail.chars().take(DETAIL_CHARS_MAX).collect()
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,78 @@
+//! The buckets of a service: declared elsewhere, verified here, never created.
+
+use std::sync::{Arc, Once};
+
+use async_nats::jetstream::context::GetStreamErrorKind;
+use nats_rules::Config;
+use serde_json::json;
+
+use super::{DEAD, INBOX, bucket_name};
+use crate::nats::bucket::Bucket;
+use crate::nats::{Broker, STREAM};
+use crate::runtime::kv_service::KvService;
+
+/// What a service relies on.
+#[derive(Debug, Clone)]
+pub(crate) struct Buckets {
+    names: Vec<String>,
+    /// The buckets are looked at again and again; a weakness that does not stop the service is told once.
+    warned: Arc<Once>,
+}
+
+/// Why the buckets cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DeclaredError {
+    #[error("the bucket `{bucket}` does not exist ({why}); run `meshctl streams apply`")]
+    Missing { bucket: String, why: String },
+    #[error("the bucket `{bucket}` cannot be read ({why}); a missing permission looks like this too")]
+    Unavailable { bucket: String, why: String },
+    #[error("the bucket `{bucket}` has drifted: {}; run `meshctl streams diff`", .differences.join("; "))]
+    Drifted { bucket: String, differences: Vec<String> },
+}
+
+impl Buckets {
+    pub(crate) fn of(service: &KvService) -> Self {
+        let all = [INBOX, DEAD].into_iter().chain(service.buckets.iter().copied());
+        Self { names: all.map(|bucket| bucket_name(bucket, service.name)).collect(), warned: Arc::new(Once::new()) }
+    }
+
+    /// Compares what this build relies on with what is there.
+    pub(crate) async fn check(&self, broker: &Broker) -> Result<(), DeclaredError> {
+        let events_age = nats_rules::duration(&config_of(broker, STREAM, STREAM).await?, "max_age");
+        let mut forgetful = Vec::new();
+        for bucket in &self.names {
+            let config = config_of(broker, bucket, &Bucket::stream_of(bucket)).await?;
+            let violations = nats_rules::bucket(bucket, &config, events_age);
+            if !violations.is_empty() {
+                let differences = violations.into_iter().map(|violation| violation.why).collect();
+                return Err(DeclaredError::Drifted { bucket: bucket.clone(), differences });
+            }
+            if nats_rules::forgets_at_restart(&config) {
+                forgetful.push(bucket);
+            }
+        }
+        if !forgetful.is_empty() {
+            self.warned.call_once(|| {
+                tracing::warn!(
+                    buckets = ?forgetful,
+                    "without subject_delete_marker_ttl a restart of NATS drops unsettled entries that are older than max_age; \
+                     run `meshctl streams apply`"
+                );
+            });
+        }
+        Ok(())
+    }
+}
+
+async fn config_of(broker: &Broker, bucket: &str, stream: &str) -> Result<Config, DeclaredError> {
+    let (bucket, jetstream) = (bucket.to_owned(), broker.connection().jetstream);
+    match jetstream.get_stream(stream).await {
+        Ok(stream) => Ok(json!(stream.cached_info().config).as_object().cloned().unwrap_or_default()),
+        Err(error) => Err(match error.kind() {
+            GetStreamErrorKind::JetStream(why) if why.code() == 404 => {
+                DeclaredError::Missing { bucket, why: why.to_string() }
+            }
+            _ => DeclaredError::Unavailable { bucket, why: error.to_string() },
+        }),
+    }
+}

@@ -1,0 +1,76 @@
+//! How facts got on with the subscribers of a service without a database: what its inbox and its letters say.
+
+use std::collections::HashSet;
+
+use uuid::Uuid;
+
+use super::KvInbox;
+use super::dead_letters::Letter;
+use super::entry::{Entry, State};
+use crate::admin::control::Delivered;
+use crate::nats::bucket::{KvError, Placed};
+
+/// Every delivery of the facts to these subscribers that anything is known about. One that is not here was not begun, or
+/// its first execution has not ended.
+pub(crate) async fn explain(
+    inbox: &KvInbox,
+    events: &[Uuid],
+    subscribers: &HashSet<&'static str>,
+) -> Result<Vec<Delivered>, KvError> {
+    let mut asked = Vec::new();
+    for event in events {
+        asked.extend(subscribers.iter().map(|subscriber| (*event, (*subscriber).to_owned())));
+    }
+    let entries = inbox.entries(asked).await?;
+    // The newest of the letters of a delivery would do, but it is kept under a key that the fact alone does not tell.
+    let is_any_kept = entries.values().any(|entry| entry.is_concluded() && entry.state != State::Settled);
+    let letters = if is_any_kept { inbox.letters().all().await? } else { Vec::new() };
+    let mut known: Vec<Delivered> = entries
+        .iter()
+        .filter_map(|((event, subscriber), entry)| {
+            let is_its_letter =
+                |letter: &&Placed<Letter>| letter.value.event_id == *event && letter.value.subscriber == *subscriber;
+            delivered(*event, subscriber, entry, letters.iter().find(is_its_letter))
+        })
+        .collect();
+    known.sort_unstable_by(|a, b| (a.event_id, &a.subscriber).cmp(&(b.event_id, &b.subscriber)));
+    Ok(known)
+}
+
+fn delivered(event_id: Uuid, subscriber: &str, entry: &Entry, letter: Option<&Placed<Letter>>) -> Option<Delivered> {
+    let known = |state: &str, reason: Option<String>| Delivered {
+        event_id,
+        subscriber: subscriber.to_owned(),
+        state: state.to_owned(),
+        reason,
+        error: None,
+        attempts: None,
+        behind: None,
+    };
+    match (entry.state, letter) {
+        (State::Settled, _) if entry.no_effect.is_some() => Some(known("no_effect", entry.no_effect.clone())),
+        (State::Settled, _) => Some(known("handled", None)),
+        (_, Some(Placed { value: letter, .. })) => Some(Delivered {
+            error: Some(letter.detail.clone()),
+            attempts: Some(executions(letter.attempts)),
+            behind: letter.behind_event,
+            ..known(&letter.state, Some(letter.reason.clone()))
+        }),
+        // Somebody has taken its letter away.
+        (State::Kept, None) => Some(known("no_effect", Some("dead_letter".to_owned()))),
+        (State::Failed, None) => Some(retrying(known("retrying", None), entry, entry.attempt)),
+        (State::Claimed, None) if entry.attempt > 1 => {
+            Some(retrying(known("retrying", None), entry, entry.attempt - 1))
+        }
+        (State::Claimed, None) => None,
+    }
+}
+
+fn retrying(known: Delivered, entry: &Entry, ended: u32) -> Delivered {
+    let error = entry.history.last().map(|failed| failed.error.clone());
+    Delivered { error, attempts: Some(executions(ended)), ..known }
+}
+
+fn executions(count: u32) -> i32 {
+    i32::try_from(count).unwrap_or(i32::MAX)
+}

@@ -1,0 +1,287 @@
+//! One operation and how far it is. Pure.
+
+use std::collections::BTreeMap;
+
+use envelope::Timestamp;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::delivery::dead_letter::refusal::FAILURES_IN_ROW_MAX;
+use crate::nats::bucket::Placed;
+use crate::store::kv::dead_letters::Letter;
+use crate::store::postgres::dead_letter::{Action, Listed, Order, Progress, TROUBLES_MAX, Trouble, words};
+
+/// What is done to the members of a set, in the members of the table `mesh.operation`. The set is beside it, in the preview
+/// whose token it is.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Operation {
+    pub(super) operation_id: Uuid,
+    pub(super) token: Uuid,
+    pub(super) action: Action,
+    pub(super) state: State,
+    stop_reason: Option<String>,
+    pub(super) reason: String,
+    pub(super) requested_by: String,
+    pub(super) requested_at: Timestamp,
+    finished_at: Option<Timestamp>,
+    pub(super) rate_per_second: u16,
+    total: usize,
+    /// Members that have an outcome: they are worked on in their order.
+    pub(super) done: usize,
+    outcomes: BTreeMap<String, i64>,
+    troubles: Vec<Trouble>,
+    failures_in_row: i32,
+    last_signature: Option<String>,
+    /// The process that works on it. It says so again and again; when it does not any more, another one takes over.
+    pub(super) owner: Option<Uuid>,
+}
+
+/// How an operation is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum State {
+    Running,
+    Finished,
+    /// Before its end.
+    Stopped,
+}
+
+/// A letter as it was shown.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Member {
+    pub(super) id: i64,
+    pub(super) place: String,
+    /// It is still what was shown as long as it has this one.
+    pub(super) revision: u64,
+    pub(super) name: String,
+    pub(super) event_id: Uuid,
+    pub(super) subscriber: String,
+}
+
+/// What became of a member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Redriven,
+    Discarded,
+    /// Nothing was left to do.
+    Settled,
+    Failed {
+        detail: String,
+        signature: String,
+    },
+    /// An earlier letter of its key has to go first.
+    Waits(String),
+    Refused(String),
+}
+
+impl From<&Placed<Letter>> for Member {
+    fn from(letter: &Placed<Letter>) -> Self {
+        let Letter { subscriber, event_id, .. } = &letter.value;
+        Self {
+            id: letter.id(),
+            place: letter.key.clone(),
+            revision: letter.revision,
+            name: letter.value.name(),
+            event_id: *event_id,
+            subscriber: subscriber.clone(),
+        }
+    }
+}
+
+impl Operation {
+    pub(super) fn new(order: &Order, action: Action, total: usize, now: Timestamp, owner: Option<Uuid>) -> Self {
+        Self {
+            operation_id: order.operation_id,
+            token: order.token,
+            action,
+            state: State::Running,
+            stop_reason: None,
+            reason: words(&order.reason),
+            requested_by: words(&order.who),
+            requested_at: now,
+            finished_at: None,
+            rate_per_second: order.rate(),
+            total,
+            done: 0,
+            outcomes: BTreeMap::new(),
+            troubles: Vec::new(),
+            failures_in_row: 0,
+            last_signature: None,
+            owner,
+        }
+    }
+
+    /// Whether this is what is asked for again.
+    pub(super) fn is(&self, order: &Order, action: Action) -> bool {
+        self.token == order.token && self.action == action
+    }
+
+    /// The same in the hands of another process, or of none.
+    pub(super) fn owned_by(&self, owner: Option<Uuid>) -> Self {
+        Self { owner, ..self.clone() }
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.state == State::Running
+    }
+
+    /// Writes down what became of the next member; stops when one thing fails again and again.
+    pub(super) fn conclude(&mut self, member: &Member, outcome: &Outcome, now: Timestamp) {
+        self.done += 1;
+        *self.outcomes.entry(outcome.code().to_owned()).or_default() += 1;
+        let is_trouble = matches!(outcome, Outcome::Failed { .. } | Outcome::Waits(_) | Outcome::Refused(_));
+        if is_trouble && (self.troubles.len() as u64) < TROUBLES_MAX.unsigned_abs() {
+            self.troubles.push(Trouble {
+                member: member.id,
+                event_id: member.event_id,
+                subscriber: Some(member.subscriber.clone()),
+                outcome: outcome.code().to_owned(),
+                detail: outcome.detail().map(words),
+            });
+        }
+        match outcome {
+            Outcome::Redriven => (self.failures_in_row, self.last_signature) = (0, None),
+            Outcome::Failed { signature, .. } => self.count_failure(signature, now),
+            _ => {}
+        }
+        if self.done >= self.total {
+            self.end(State::Finished, None, now);
+        }
+    }
+
+    fn count_failure(&mut self, signature: &str, now: Timestamp) {
+        let is_same = self.last_signature.as_deref() == Some(signature);
+        self.failures_in_row = if is_same { self.failures_in_row + 1 } else { 1 };
+        self.last_signature = Some(signature.to_owned());
+        if self.failures_in_row >= FAILURES_IN_ROW_MAX {
+            let why = format!("{} failures in a row: {signature}", self.failures_in_row);
+            self.end(State::Stopped, Some(why), now);
+        }
+    }
+
+    /// Ends it, unless it has ended.
+    pub(super) fn end(&mut self, state: State, why: Option<String>, now: Timestamp) {
+        if self.is_running() {
+            (self.state, self.stop_reason, self.finished_at) = (state, why, Some(now));
+        }
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        Progress {
+            operation_id: self.operation_id,
+            action: self.action.as_str().to_owned(),
+            state: self.state.as_str().to_owned(),
+            stop_reason: self.stop_reason.clone(),
+            reason: self.reason.clone(),
+            requested_by: self.requested_by.clone(),
+            requested_at: self.requested_at.as_offset(),
+            finished_at: self.finished_at.map(|at| at.as_offset()),
+            rate_per_second: i32::from(self.rate_per_second),
+            total: i64::try_from(self.total).unwrap_or(i64::MAX),
+            outcomes: self.outcomes.clone(),
+            troubles: self.troubles.clone(),
+            is_new: false,
+        }
+    }
+
+    pub(super) fn listed(&self) -> Listed {
+        let Progress {
+            operation_id, action, state, stop_reason, reason, requested_by, requested_at, finished_at, ..
+        } = self.progress();
+        Listed { operation_id, action, state, stop_reason, reason, requested_by, requested_at, finished_at }
+    }
+}
+
+impl State {
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Finished => "finished",
+            Self::Stopped => "stopped",
+        }
+    }
+}
+
+impl Outcome {
+    const fn code(&self) -> &'static str {
+        match self {
+            Self::Redriven => "redriven",
+            Self::Discarded => "discarded",
+            Self::Settled => "settled",
+            Self::Failed { .. } => "failed",
+            Self::Waits(_) => "waits",
+            Self::Refused(_) => "refused",
+        }
+    }
+
+    fn detail(&self) -> Option<&str> {
+        match self {
+            Self::Redriven | Self::Discarded | Self::Settled => None,
+            Self::Failed { detail, .. } | Self::Waits(detail) | Self::Refused(detail) => Some(detail),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn operation(total: usize) -> Operation {
+        let order = Order {
+            token: Uuid::from_u128(1),
+            operation_id: Uuid::from_u128(2),
+            reason: "mended".to_owned(),
+            who: "kim".to_owned(),
+            rate_per_second: None,
+        };
+        Operation::new(&order, Action::Redrive, total, now(), None)
+    }
+
+    fn now() -> Timestamp {
+        "2026-01-01T00:00:00.000Z".parse().unwrap()
+    }
+
+    fn member() -> Member {
+        let name = "send-note.k.1".to_owned();
+        let (place, subscriber) = (format!("dead.{name}"), "send-note".to_owned());
+        Member { id: 17, place, revision: 17, name, event_id: Uuid::from_u128(3), subscriber }
+    }
+
+    fn failed(signature: &str) -> Outcome {
+        Outcome::Failed { detail: "no paper".to_owned(), signature: signature.to_owned() }
+    }
+
+    #[test]
+    fn it_is_finished_when_every_member_has_its_outcome() {
+        let mut operation = operation(3);
+        for outcome in [Outcome::Redriven, Outcome::Settled, failed("a")] {
+            assert!(operation.is_running());
+            operation.conclude(&member(), &outcome, now());
+        }
+        let progress = operation.progress();
+        assert_eq!((progress.state.as_str(), progress.total, progress.troubles.len()), ("finished", 3, 1));
+        let outcomes: Vec<_> = progress.outcomes.into_iter().collect();
+        assert_eq!(outcomes, [("failed", 1), ("redriven", 1), ("settled", 1)].map(|(code, n)| (code.to_owned(), n)));
+        assert_eq!(progress.troubles[0].detail.as_deref(), Some("no paper"));
+    }
+
+    #[test]
+    fn the_same_failure_again_and_again_stops_it() {
+        let mut operation = operation(20);
+        for outcome in [failed("a"), failed("a"), failed("b"), failed("a"), failed("a"), failed("a"), failed("a")] {
+            operation.conclude(&member(), &outcome, now());
+            assert!(operation.is_running());
+        }
+        operation.conclude(&member(), &Outcome::Redriven, now());
+        for _ in 0..4 {
+            operation.conclude(&member(), &failed("a"), now());
+            assert!(operation.is_running(), "what went through has begun the count anew");
+        }
+        operation.conclude(&member(), &failed("a"), now());
+        assert_eq!(operation.progress().stop_reason.as_deref(), Some("5 failures in a row: a"));
+        // Its last member ends what is stopped already.
+        operation.done = 19;
+        operation.conclude(&member(), &Outcome::Settled, now());
+        assert_eq!(operation.state, State::Stopped);
+    }
+}

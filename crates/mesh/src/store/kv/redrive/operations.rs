@@ -1,0 +1,195 @@
+//! Previews and operations in the bucket of the dead letters: `preview.<token>` and `operation.<id>`, of two tokens, where
+//! nothing looks for letters.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::operation::{Member, Operation, State};
+use crate::base::context::ServiceContext;
+use crate::nats::bucket::{Bucket, Found, KvError, Lifetime, Placed};
+use crate::store::postgres::dead_letter::{
+    Action, LISTED_MAX, Listed, OperationError, Order, RETENTION_DAYS, TOKEN_SECONDS, words,
+};
+
+/// Writes that are tried again because somebody else wrote first.
+const RACES_MAX: u32 = 5;
+
+/// The previews and operations of a service. Clones share them.
+#[derive(Debug, Clone)]
+pub(super) struct Operations(Bucket);
+
+/// A set that was shown.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Shown {
+    action: Action,
+    /// In the order of the work.
+    members: Vec<Member>,
+    /// The operation that is done to it: no other may be.
+    used_by: Option<Uuid>,
+}
+
+impl Operations {
+    pub(super) fn new(bucket: Bucket) -> Self {
+        Self(bucket)
+    }
+
+    /// Remembers a set for a while, under a token.
+    pub(super) async fn remember(&self, token: Uuid, action: Action, members: Vec<Member>) -> Result<(), KvError> {
+        let shown = Shown { action, members, used_by: None };
+        let lives = Lifetime::For(Duration::from_secs(u64::from(TOKEN_SECONDS)));
+        self.0.create(&preview_key(token), &shown, lives).await.map(drop)
+    }
+
+    /// Writes the operation down, over a set that still is what was shown, once. The second value tells whether this began
+    /// it.
+    ///
+    /// # Errors
+    /// [`OperationError`]; nothing has been done then.
+    pub(super) async fn begin(
+        &self,
+        order: &Order,
+        action: Action,
+        context: &ServiceContext,
+    ) -> Result<(Placed<Operation>, bool), OperationError> {
+        if let Some(known) = self.find(order.operation_id).await? {
+            return same(known, order, action);
+        }
+        let key = preview_key(order.token);
+        let shown = self.0.get::<Shown>(&key).await?.filter(|shown| shown.value.action == action);
+        let Some(Found { value: shown, revision }) = shown else { return Err(OperationError::UnknownToken(action)) };
+        // An operation of the same id that was not written down had its process end in between.
+        if shown.used_by.is_some_and(|id| id != order.operation_id) {
+            return Err(OperationError::UnknownToken(action));
+        }
+        if !self.is_as_shown(&shown.members).await? {
+            return Err(OperationError::Changed);
+        }
+        let total = shown.members.len();
+        let used = Shown { used_by: Some(order.operation_id), ..shown };
+        match self.0.update(&key, &used, revision, retained()).await {
+            Err(KvError::Conflict { .. }) => return Err(OperationError::UnknownToken(action)),
+            used => used?,
+        };
+        // A discard is done by who answers, a redrive by whoever comes to it.
+        let owner = (action == Action::Discard).then_some(context.instance);
+        let operation = Operation::new(order, action, total, context.clock.now(), owner);
+        match self.0.create(&operation_key(order.operation_id), &operation, Lifetime::OfBucket).await {
+            Err(KvError::Conflict { .. }) => {
+                let known = self.find(order.operation_id).await?;
+                same(known.ok_or(OperationError::Unknown(order.operation_id))?, order, action)
+            }
+            created => {
+                created?;
+                tracing::info!(
+                    operation = %order.operation_id,
+                    action = action.as_str(),
+                    members = total,
+                    reason = words(&order.reason),
+                    who = words(&order.who),
+                    "an operation was asked for"
+                );
+                let placed = self.find(order.operation_id).await?;
+                Ok((placed.ok_or(OperationError::Unknown(order.operation_id))?, true))
+            }
+        }
+    }
+
+    /// Whether every letter still has the revision under which it was shown.
+    async fn is_as_shown(&self, members: &[Member]) -> Result<bool, KvError> {
+        let places = members.iter().map(|member| member.place.clone()).collect();
+        let now = self.0.read_each::<serde_json::Value>(places).await?;
+        let is_there =
+            |member: &Member| now.iter().any(|letter| letter.key == member.place && letter.revision == member.revision);
+        Ok(members.iter().all(is_there))
+    }
+
+    pub(super) async fn find(&self, operation_id: Uuid) -> Result<Option<Placed<Operation>>, KvError> {
+        self.0.read(&operation_key(operation_id)).await
+    }
+
+    /// The members of an operation; none when its set is forgotten.
+    pub(super) async fn members(&self, operation: &Operation) -> Result<Vec<Member>, KvError> {
+        let shown = self.0.get::<Shown>(&preview_key(operation.token)).await?;
+        Ok(shown.map(|shown| shown.value.members).unwrap_or_default())
+    }
+
+    /// The last operations, the newest first.
+    pub(super) async fn list(&self) -> Result<Vec<Listed>, KvError> {
+        let mut operations = self.0.read_all::<Operation>("operation.*").await?;
+        operations.sort_unstable_by_key(|operation| std::cmp::Reverse(operation.value.requested_at));
+        let most = usize::try_from(LISTED_MAX).unwrap_or(usize::MAX);
+        Ok(operations.iter().take(most).map(|operation| operation.value.listed()).collect())
+    }
+
+    /// The ids of all operations.
+    pub(super) async fn ids(&self) -> Result<Vec<Uuid>, KvError> {
+        let keys = self.0.keys("operation.*").await?;
+        Ok(keys.iter().filter_map(|key| key.strip_prefix("operation.")?.parse().ok()).collect())
+    }
+
+    /// The last write to the bucket.
+    pub(super) async fn last_write(&self) -> Result<u64, KvError> {
+        self.0.last_write().await
+    }
+
+    /// Writes how far an operation is, over what was read. What has ended is remembered for a while.
+    pub(super) async fn write(
+        &self,
+        read: &Placed<Operation>,
+        operation: Operation,
+    ) -> Result<Placed<Operation>, KvError> {
+        let lives = if operation.is_running() { Lifetime::OfBucket } else { retained() };
+        let revision = self.0.update(&read.key, &operation, read.revision, lives).await?;
+        Ok(Placed { key: read.key.clone(), value: operation, revision, written_at: read.written_at })
+    }
+
+    /// Ends a running operation where it is; how it stands then.
+    ///
+    /// # Errors
+    /// When there is none of that id.
+    pub(super) async fn stop(
+        &self,
+        operation_id: Uuid,
+        who: &str,
+        context: &ServiceContext,
+    ) -> Result<Operation, OperationError> {
+        let mut races = 0;
+        loop {
+            let Some(found) = self.find(operation_id).await? else {
+                return Err(OperationError::Unknown(operation_id));
+            };
+            if !found.value.is_running() {
+                return Ok(found.value);
+            }
+            let mut stopped = found.value.clone();
+            stopped.end(State::Stopped, Some(format!("stopped by {}", words(who))), context.clock.now());
+            match self.write(&found, stopped).await {
+                Err(KvError::Conflict { .. }) if races < RACES_MAX => races += 1,
+                Err(error) => return Err(error.into()),
+                Ok(stopped) => {
+                    tracing::info!(operation = %operation_id, who, "an operation was stopped");
+                    return Ok(stopped.value);
+                }
+            }
+        }
+    }
+}
+
+/// The operation that goes by this id has to be this one.
+fn same(known: Placed<Operation>, order: &Order, action: Action) -> Result<(Placed<Operation>, bool), OperationError> {
+    if known.value.is(order, action) { Ok((known, false)) } else { Err(OperationError::Taken(order.operation_id)) }
+}
+
+fn retained() -> Lifetime {
+    Lifetime::For(Duration::from_secs(86_400 * u64::from(RETENTION_DAYS.unsigned_abs())))
+}
+
+fn preview_key(token: Uuid) -> String {
+    format!("preview.{token}")
+}
+
+fn operation_key(operation_id: Uuid) -> String {
+    format!("operation.{operation_id}")
+}

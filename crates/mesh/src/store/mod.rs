@@ -1,0 +1,4 @@
+//! The inbox and the dead letters, once for each backend.
+
+pub(crate) mod kv;
+pub(crate) mod postgres;

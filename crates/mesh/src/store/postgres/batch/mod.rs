@@ -1,0 +1,279 @@
+//! Many deliveries in one transaction: one claim, the handlers one after the other, one insert of their facts, one commit.
+//! Once a handler has failed, each has a savepoint ([`savepoints`]).
+//!
+//! A shortcut for first deliveries, and never a verdict of its own: what fails here is taken back without a trace, counts
+//! as no attempt, and is delivered alone, where everything about it is found out.
+
+mod parts;
+pub(crate) mod savepoints;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use envelope::HOPS_MAX;
+use tokio::time::Instant;
+use tracing::{Instrument, Span};
+
+use super::claims::{self, Claimant};
+use super::inbox::SqlInbox;
+use crate::base::failpoints;
+use crate::delivery::execution::abort_late;
+use crate::delivery::{Delivery, ErasedSubscriber, Inbox, Incoming, Next, Verdict};
+use crate::handler::failure::{Failure, database_error, is_locked, is_outage};
+use crate::handler::subscriber::Handled;
+use crate::handler::tx::{Origin, Tx};
+use parts::{Handler, Part, parts};
+
+/// Most savepoints of one transaction. A backend remembers 64 subtransactions where every snapshot of the server can see
+/// them; with more, each look at a row has to search for them.
+pub(crate) const PARTS_MAX: usize = 60;
+
+/// How long a shared transaction starts handlers. What it has not come to by then is delivered alone.
+const SHARED_MAX: Duration = Duration::from_secs(1);
+
+/// One subscriber and one message that it hears.
+pub(crate) struct Unit<Context = Tx> {
+    pub(crate) subscriber: Arc<dyn ErasedSubscriber<Context>>,
+    pub(crate) incoming: Arc<Incoming>,
+    /// What the handler runs in.
+    pub(crate) span: Span,
+}
+
+impl Unit {
+    fn claimant(&self) -> Claimant<'_> {
+        let (subscriber, key) = (self.subscriber.name(), self.incoming.key());
+        Claimant { event_id: self.incoming.id(), subscriber, key, content: self.incoming.content() }
+    }
+}
+
+/// How a part ended that did not end the transaction.
+enum Ran {
+    Handled(Vec<Handled>),
+    /// It failed and was taken back.
+    Failed,
+    /// It gave up on a row that another transaction holds, and was taken back.
+    Blocked,
+}
+
+impl<I: Inbox> Delivery<I> {
+    /// Whether the delivery may share a transaction: nothing about it has to be counted, put off or kept first.
+    pub(crate) fn may_share(
+        &self,
+        subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
+        incoming: &Incoming,
+        next: Next,
+    ) -> bool {
+        let plain = incoming.metadata().is_ok_and(|metadata| {
+            metadata.hops <= HOPS_MAX && metadata.event_type.major <= subscriber.event_type().major
+        });
+        I::SHARES && plain && next == Next::First && !self.running.contains(incoming.id(), subscriber.name())
+    }
+
+    /// Delivers the units in one transaction. None for each that has to be delivered alone.
+    pub(crate) async fn deliver_together(&self, units: Vec<Unit<I::Context>>) -> Vec<Option<Verdict>> {
+        let count = units.len();
+        let running: Vec<_> =
+            units.iter().map(|unit| self.running.enter(unit.incoming.id(), unit.subscriber.name())).collect();
+        let timeout = longest(&units);
+        let work = self.inbox.clone().run_together(units);
+        // A task of its own, as for a single execution: nothing cancels it, and a panic ends there.
+        let mut task = tokio::spawn(async move {
+            let _running = running;
+            work.await
+        });
+        match tokio::time::timeout(timeout, &mut task).await {
+            Ok(Ok(Ok(verdicts))) => verdicts,
+            Ok(Ok(Err(Broken::Database(error)))) if is_outage(&error) => vec![Some(self.unavailable(&error)); count],
+            Ok(Ok(Err(broken))) => alone(count, &broken),
+            Ok(Err(panicked)) => alone(count, &panicked),
+            Err(_) => {
+                abort_late(task);
+                alone(count, &format_args!("it took longer than {timeout:?}"))
+            }
+        }
+    }
+}
+
+/// Why a shared transaction came to nothing.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Broken {
+    #[error(transparent)]
+    Database(#[from] sqlx::Error),
+    #[error("a handler took longer than {0:?}")]
+    TimedOut(Duration),
+    /// Without savepoints it has taken everything with it.
+    #[error("a handler failed: {0}")]
+    Failed(Failure),
+}
+
+impl Broken {
+    /// Whether savepoints would tell which delivery is at fault, and save the others.
+    fn may_lie_with_a_handler(&self) -> bool {
+        match self {
+            Self::Database(error) => !is_outage(error),
+            Self::Failed(_) => true,
+            // Its company has waited long enough.
+            Self::TimedOut(_) => false,
+        }
+    }
+}
+
+/// What a handler that fails takes back with it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Undo {
+    /// What it did itself, to its savepoint.
+    Part,
+    /// The transaction.
+    All,
+}
+
+/// How long a shared transaction may take, with the second run that a failure costs. A handler has its own limit; a statement
+/// on a connection that has died without a word has none.
+fn longest<Context>(units: &[Unit<Context>]) -> Duration {
+    let handler = units.iter().map(|unit| unit.subscriber.policy().timeout).max().unwrap_or_default();
+    2 * (SHARED_MAX + handler)
+}
+
+fn alone(count: usize, why: &dyn std::fmt::Display) -> Vec<Option<Verdict>> {
+    tracing::debug!(%why, count, "a shared transaction came to nothing; its deliveries run alone");
+    vec![None; count]
+}
+
+pub(super) async fn transaction(inbox: &SqlInbox, units: &[Unit]) -> Result<Vec<Option<Verdict>>, Broken> {
+    if !inbox.care.is_due() {
+        match attempt(inbox, units, Undo::All).await {
+            Err(broken) if broken.may_lie_with_a_handler() => {
+                tracing::debug!(error = %broken, "a shared transaction is taken back and runs again with savepoints");
+                inbox.care.failed();
+            }
+            ended => return ended,
+        }
+    }
+    attempt(inbox, units, Undo::Part).await
+}
+
+async fn attempt(inbox: &SqlInbox, units: &[Unit], undo: Undo) -> Result<Vec<Option<Verdict>>, Broken> {
+    let mut tx = Tx::begin_shared(&inbox.pool, &inbox.context).await?;
+    match in_transaction(&mut tx, units, undo, inbox).await {
+        Ok(verdicts) if verdicts.iter().any(Option::is_some) => {
+            failpoints::hit("consume.before_commit");
+            tx.commit().await?;
+            Ok(verdicts)
+        }
+        Ok(verdicts) => {
+            tx.rollback().await?;
+            Ok(verdicts)
+        }
+        Err(broken) => {
+            tx.rollback().await?;
+            Err(broken)
+        }
+    }
+}
+
+async fn in_transaction(
+    tx: &mut Tx,
+    units: &[Unit],
+    undo: Undo,
+    inbox: &SqlInbox,
+) -> Result<Vec<Option<Verdict>>, Broken> {
+    let claimants: Vec<Claimant<'_>> = units.iter().map(Unit::claimant).collect();
+    let claimed = claims::claim_all(tx, &claimants).await?;
+    failpoints::hit("consume.after_inbox_insert");
+    let handled = run_all(tx, units, &claimed, undo).await?;
+    failpoints::hit("consume.after_effect_before_outbox");
+    let open = |index: &usize| claimed[*index] && handled[*index].is_none();
+    let open: Vec<_> = (0..units.len()).filter(open).map(|index| claimants[index]).collect();
+    if !open.is_empty() {
+        claims::unclaim(tx, &open).await?;
+    }
+    match (undo, open.is_empty()) {
+        (Undo::Part, true) => inbox.care.went_well(),
+        (Undo::Part, false) => inbox.care.failed(),
+        (Undo::All, _) => {}
+    }
+    let without = |(index, handled): (usize, &Option<Handled>)| match handled {
+        Some(Handled::NoEffect(reason)) => Some((claimants[index], *reason)),
+        _ => None,
+    };
+    let (without, reasons): (Vec<_>, Vec<_>) = handled.iter().enumerate().filter_map(without).unzip();
+    if !without.is_empty() {
+        claims::record_no_effects(tx, &without, &reasons).await?;
+    }
+    Ok(handled.into_iter().map(|handled| handled.map(Verdict::from)).collect())
+}
+
+/// Calls the handlers of the claimed units. None for each unit that is left to a transaction of its own.
+async fn run_all(tx: &mut Tx, units: &[Unit], claimed: &[bool], undo: Undo) -> Result<Vec<Option<Handled>>, Broken> {
+    let begun = Instant::now();
+    if undo == Undo::Part {
+        tx.begin_parts().await?;
+    }
+    let mut all = vec![None; units.len()];
+    for part in parts(units, claimed) {
+        if begun.elapsed() > SHARED_MAX {
+            break;
+        }
+        let about = part.units.clone();
+        match run(tx, part, units, undo).await? {
+            Ran::Handled(handled) => {
+                about.into_iter().zip(handled).for_each(|(index, handled)| all[index] = Some(handled));
+            }
+            Ran::Failed => {}
+            // Whoever has the row may wait for one of ours: a commit frees it, and more waiting would only hold it longer.
+            Ran::Blocked => break,
+        }
+    }
+    Ok(all)
+}
+
+/// Runs one part.
+async fn run(tx: &mut Tx, part: Part, units: &[Unit], undo: Undo) -> Result<Ran, Broken> {
+    let Some(first) = part.units.first().map(|&index| &units[index]) else { return Ok(Ran::Failed) };
+    let name = first.subscriber.name();
+    let handled = async {
+        match part.handler {
+            Handler::One(prepared) => {
+                tx.turn_to(name, first.incoming.metadata().map_or(Origin::Batch, Origin::from));
+                prepared.run(tx).await.map(|handled| vec![handled])
+            }
+            Handler::Many(prepared) => {
+                tx.turn_to(name, Origin::Batch);
+                prepared.run(tx).await
+            }
+        }
+    };
+    // A handler that takes too long is left where it is, and the transaction ends with it: the other deliveries wait
+    // only for a statement that it has begun. Nothing else of the transaction is ever left half-way.
+    let timeout = first.subscriber.policy().timeout;
+    let Ok(handled) = tokio::time::timeout(timeout, handled.instrument(first.span.clone())).await else {
+        return Err(Broken::TimedOut(timeout));
+    };
+    match (undo, keep(tx, handled, undo).await?) {
+        (_, Ok(handled)) => Ok(Ran::Handled(handled)),
+        (Undo::All, Err(failure)) => Err(Broken::Failed(failure)),
+        (Undo::Part, Err(failure)) => {
+            tracing::debug!(subscriber = name, error = %failure, "a handler failed in a shared transaction; it runs alone");
+            tx.take_back_part().await?;
+            let blocked = database_error(failure.error()).is_some_and(is_locked);
+            Ok(if blocked { Ran::Blocked } else { Ran::Failed })
+        }
+    }
+}
+
+/// Keeps the part of a handler that succeeded, unless a statement failed whose error the handler swallowed. Without a
+/// savepoint such an error shows in the next statement, whoever makes it, and at the latest in the insert of the facts.
+async fn keep(
+    tx: &mut Tx,
+    handled: Result<Vec<Handled>, Failure>,
+    undo: Undo,
+) -> sqlx::Result<Result<Vec<Handled>, Failure>> {
+    if undo == Undo::All || handled.is_err() {
+        return Ok(handled);
+    }
+    match tx.keep_part().await {
+        Ok(()) => Ok(handled),
+        Err(error) if is_outage(&error) => Err(error),
+        Err(error) => Ok(Err(error.into())),
+    }
+}

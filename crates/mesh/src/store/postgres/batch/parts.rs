@@ -1,0 +1,44 @@
+//! The calls of handlers that a shared transaction makes: one for each delivery, or one for all that a subscriber takes at once.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use super::Unit;
+use crate::delivery::Incoming;
+use crate::delivery::registry::{Prepared, PreparedBatch};
+
+/// One call of a handler.
+pub(super) struct Part {
+    /// The units that it is about.
+    pub(super) units: Vec<usize>,
+    pub(super) handler: Handler,
+}
+
+pub(super) enum Handler {
+    One(Box<dyn Prepared>),
+    Many(Box<dyn PreparedBatch>),
+}
+
+/// The calls to make for the claimed units. What cannot be decoded is left out, and so delivered alone.
+pub(super) fn parts(units: &[Unit], claimed: &[bool]) -> Vec<Part> {
+    let mut parts = Vec::new();
+    let mut batches: HashMap<&'static str, Vec<usize>> = HashMap::new();
+    for (index, unit) in units.iter().enumerate().filter(|&(index, _)| claimed[index]) {
+        if unit.subscriber.takes_batches() {
+            batches.entry(unit.subscriber.name()).or_default().push(index);
+        } else if let Ok(prepared) = Arc::clone(&unit.subscriber).prepare(&unit.incoming, 1) {
+            parts.push(Part { units: vec![index], handler: Handler::One(prepared) });
+        }
+    }
+    parts.extend(batches.into_values().filter_map(|batch| many(units, batch)));
+    parts
+}
+
+fn many(units: &[Unit], mut batch: Vec<usize>) -> Option<Part> {
+    let incoming: Vec<&Incoming> = batch.iter().map(|&index| &*units[index].incoming).collect();
+    let subscriber = Arc::clone(&units[*batch.first()?].subscriber);
+    let (prepared, readable) = subscriber.prepare_batch(&incoming)?;
+    let mut readable = readable.into_iter();
+    batch.retain(|_| readable.next() == Some(true));
+    Some(Part { units: batch, handler: Handler::Many(prepared) })
+}

@@ -1,0 +1,270 @@
+//! One letter, run again: the failed handler and no other, with the original bytes, through the decoding, the claim and
+//! the commit of every delivery.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use anyhow::anyhow;
+use envelope::{RawMessage, Timestamp};
+use sqlx::PgPool;
+use tokio::sync::Notify;
+
+use super::claim::Letter;
+use super::record::{Begun, Kept};
+use crate::base::clock::jittered;
+use crate::base::metrics;
+use crate::base::ops::OpsEvent;
+use crate::delivery::dead_letter::refusal::{Failed, Refusal, SPENT, is_spent};
+use crate::delivery::dead_letter::signature::signature;
+use crate::delivery::{
+    Attempts, DeadReason, Delivery, Ended, ErasedSubscriber, Incoming, ParkReason, Registry, Turn, Verdict,
+};
+use crate::handler::failure::Failure;
+use crate::handler::subscriber::Policy;
+
+#[cfg(feature = "broken")]
+use crate::base::broken::{self, Break};
+
+/// Runs letters again: those of operations, and those that waited behind one that is out of the way.
+pub(crate) struct Redriver {
+    pub(super) pool: PgPool,
+    registry: Registry,
+    delivery: Delivery,
+    /// Raised when an operation has been written down.
+    pub(super) operations: Notify,
+    /// Raised when a letter has gone out of the way of others.
+    pub(super) released: Notify,
+    /// Letters that go on by themselves and whose execution counts and has no end, because of an outage and not of a crash.
+    unended: Mutex<HashSet<i64>>,
+}
+
+/// What became of one letter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    /// It is settled.
+    Settled,
+    /// It stays, with its new failure.
+    Failed,
+    /// It was not run: an earlier letter has to go first, or nobody hears it.
+    Stays,
+    /// It has to be looked at again; `counted` when this execution counts already.
+    Again { counted: bool },
+}
+
+impl Redriver {
+    pub(crate) fn new(pool: PgPool, registry: Registry, delivery: Delivery) -> Arc<Self> {
+        Arc::new(Self {
+            pool,
+            registry,
+            delivery,
+            operations: Notify::new(),
+            released: Notify::new(),
+            unended: Mutex::default(),
+        })
+    }
+
+    /// The subscribers of this build.
+    pub(crate) fn subscribers(&self) -> HashSet<&'static str> {
+        self.registry.iter().map(|subscriber| subscriber.name()).collect()
+    }
+
+    /// There may be something to do.
+    pub(crate) fn wake(&self) {
+        self.operations.notify_one();
+        self.released.notify_one();
+    }
+
+    pub(super) fn names(&self) -> Vec<String> {
+        self.registry.iter().map(|subscriber| subscriber.name().to_owned()).collect()
+    }
+
+    pub(super) fn unended(&self) -> MutexGuard<'_, HashSet<i64>> {
+        // The set is whole between any two statements, so a panic elsewhere does not spoil it.
+        self.unended.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// In seconds; no letter is put off for longer by any subscriber of this build.
+    pub(super) fn longest_wait(&self) -> f64 {
+        let waits = self.registry.iter().map(|subscriber| subscriber.policy().backoff.longest);
+        // Twice, so that a clock that was corrected by a little changes nothing.
+        2.0 * waits.max().unwrap_or_default().as_secs_f64()
+    }
+
+    pub(super) fn delivery(&self) -> &Delivery {
+        &self.delivery
+    }
+
+    /// The turn of a letter of this subscriber; none while it has to wait for it.
+    pub(super) fn turn(&self, subscriber: &str, past: Attempts) -> Option<Turn> {
+        let policy = self.registry.iter().find(|known| known.name() == subscriber)?.policy();
+        self.delivery.suspects.turn(past, policy.attempts_max)
+    }
+
+    /// Runs a letter, if it can be run now.
+    pub(super) async fn run_letter(&self, letter: Letter, counted: bool) -> sqlx::Result<End> {
+        #[cfg(feature = "broken")]
+        if broken::is(Break::RedriveByStream) {
+            broken::publish_again(&self.pool, letter.id).await?;
+            letter.conclude(&self.pool, "redriven", None).await?;
+            return Ok(End::Settled);
+        }
+        let kept = match letter.begin(&self.pool, &self.names(), counted, self.longest_wait()).await? {
+            Begun::Kept(kept) => *kept,
+            Begun::Gone => {
+                letter.conclude(&self.pool, "settled", None).await?;
+                return Ok(End::Settled);
+            }
+            Begun::Waits(event) => return self.waits(letter, &event.to_string()).await,
+            Begun::Unheard(name) => {
+                let detail = format!("{} has no subscriber `{name}`", self.delivery.context.build);
+                letter.conclude(&self.pool, "refused", Some(&detail)).await?;
+                return Ok(End::Stays);
+            }
+            Begun::Elsewhere => return Ok(End::Again { counted }),
+        };
+        let named = self.registry.iter().find(|subscriber| subscriber.name() == kept.subscriber);
+        // `begin` takes letters of our own subscribers only.
+        let Some(subscriber) = named else { return Ok(End::Stays) };
+        let (name, policy) = (subscriber.name(), subscriber.policy());
+        let refusal = match incoming(&kept) {
+            // Nobody looks on while it goes on by itself, so it must not end one process after the other.
+            Ok(_) if is_spent(&kept.reason, kept.attempts.unsigned_abs(), policy) => {
+                Refusal::Failed(anyhow!(SPENT).into())
+            }
+            Ok(incoming) => return self.execute(letter, &kept, subscriber, &incoming).await,
+            Err(error) => Refusal::Parked(ParkReason::Undecodable("malformed_headers"), error.to_string()),
+        };
+        self.failed(letter, &kept, (name, policy), refusal).await
+    }
+
+    async fn execute(
+        &self,
+        letter: Letter,
+        kept: &Kept,
+        subscriber: &Arc<dyn ErasedSubscriber>,
+        incoming: &Arc<Incoming>,
+    ) -> sqlx::Result<End> {
+        let attempt = kept.attempts.unsigned_abs();
+        match self.delivery.redeliver(subscriber, incoming, attempt, letter).await {
+            Ended::Settled(Verdict::Duplicate) => {
+                letter.remove_settled(&self.pool, incoming.id()).await?;
+                letter.conclude(&self.pool, "settled", None).await?;
+                Ok(End::Settled)
+            }
+            Ended::Settled(verdict) => {
+                report(letter, kept, subscriber.name(), &verdict);
+                let operation = letter.item.map(|item| item.operation_id);
+                self.tell(OpsEvent::redriven(subscriber.name(), kept.event_id, operation));
+                self.released.notify_one();
+                Ok(End::Settled)
+            }
+            Ended::Behind(event) => self.waits(letter, &event.to_string()).await,
+            Ended::Elsewhere => Ok(End::Again { counted: true }),
+            Ended::Outage(why) => Ok(outage(letter, &why)),
+            Ended::Failed(Failure::Outage(error)) => Ok(outage(letter, &format_args!("{error:#}"))),
+            Ended::Undecodable(error) => {
+                let reason =
+                    if error.is_newer() { ParkReason::NewerVersion } else { ParkReason::Undecodable(error.reason()) };
+                let refusal = Refusal::Parked(reason, crate::handler::failure::describe(&error));
+                self.failed(letter, kept, (subscriber.name(), subscriber.policy()), refusal).await
+            }
+            Ended::Failed(failure) => {
+                // A handler that took too long still has the letter, and may settle it after all. Its failure could not be
+                // written before, and it would be run again and again without being counted.
+                if !self.delivery.until_ended(incoming, subscriber.name()).await {
+                    return Ok(End::Again { counted: true });
+                }
+                self.failed(letter, kept, (subscriber.name(), subscriber.policy()), Refusal::Failed(failure)).await
+            }
+        }
+    }
+
+    async fn waits(&self, letter: Letter, event: &str) -> sqlx::Result<End> {
+        let detail = format!("{event} of the same key is still kept");
+        letter.conclude(&self.pool, "waits", Some(&detail)).await?;
+        Ok(End::Stays)
+    }
+
+    async fn failed(
+        &self,
+        letter: Letter,
+        kept: &Kept,
+        (name, policy): (&'static str, Policy),
+        refusal: Refusal,
+    ) -> sqlx::Result<End> {
+        let mut failed = refusal.as_kept(name, &kept.reason, kept.attempts.unsigned_abs(), policy);
+        failed.retry_after = failed.retry_after.map(|after| jittered(after, &*self.delivery.context.clock));
+        tracing::warn!(
+            letter = letter.id,
+            subscriber = name,
+            event = %kept.event_id,
+            attempt = kept.attempts,
+            reason = failed.reason,
+            error = failed.detail,
+            "a dead letter failed again"
+        );
+        if !letter.fail(&self.pool, &failed, self.delivery.context.build).await? {
+            return Ok(End::Again { counted: true });
+        }
+        metrics::redrive_failed(name);
+        let operation = letter.item.map(|item| item.operation_id);
+        self.tell(OpsEvent::redrive_failed(name, kept.event_id, operation, &failed.detail));
+        Ok(End::Failed)
+    }
+
+    fn tell(&self, event: OpsEvent) {
+        let context = &self.delivery.context;
+        context.ops.emit(context.clock.now(), event);
+    }
+
+    /// Writes down that the process that ran the letter has ended in the middle. Nothing is lost by it: its transaction is
+    /// gone with it.
+    pub(super) async fn cut_off(&self, letter: Letter) -> sqlx::Result<End> {
+        let error = "the process ended in the middle of it".to_owned();
+        let signature = signature("-", &error);
+        let reason = DeadReason::AttemptsExhausted.code();
+        let failed = Failed { state: "dead", reason, detail: error, retry_after: None, signature };
+        if letter.fail(&self.pool, &failed, self.delivery.context.build).await? {
+            return Ok(End::Failed);
+        }
+        match letter.begin(&self.pool, &self.names(), true, self.longest_wait()).await? {
+            Begun::Gone => {
+                letter.conclude(&self.pool, "settled", None).await?;
+                Ok(End::Settled)
+            }
+            _ => Ok(End::Again { counted: true }),
+        }
+    }
+}
+
+/// Nothing can be said about the letter: it is looked at again, and the execution that counts is this one.
+fn outage(letter: Letter, why: &dyn std::fmt::Display) -> End {
+    tracing::warn!(%why, letter = letter.id, "what a redrive needs did not answer");
+    End::Again { counted: true }
+}
+
+/// The message as it was received.
+fn incoming(kept: &Kept) -> serde_json::Result<Arc<Incoming>> {
+    let headers = serde_json::from_str(&kept.headers)?;
+    let raw = RawMessage { subject: kept.subject.clone(), headers, body: kept.payload.clone() };
+    let stored_at = Timestamp::from_offset(kept.kept_at);
+    Ok(Arc::new(Incoming::new(raw, kept.stream_sequence.unsigned_abs(), stored_at, true)))
+}
+
+fn report(letter: Letter, kept: &Kept, subscriber: &'static str, verdict: &Verdict) {
+    metrics::redriven(subscriber);
+    if let Verdict::Compensated(action) = verdict {
+        metrics::compensated(action);
+    }
+    tracing::info!(
+        letter = letter.id,
+        operation = letter.item.map(|item| item.operation_id.to_string()).unwrap_or_default(),
+        verdict = verdict.label(),
+        detail = verdict.detail(),
+        subscriber,
+        event = %kept.event_id,
+        key = kept.key,
+        attempt = kept.attempts,
+        "redriven"
+    );
+}

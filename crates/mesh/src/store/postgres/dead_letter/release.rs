@@ -1,0 +1,197 @@
+//! What goes on by itself: letters that were kept only because of an earlier one of their key, once nothing is before them,
+//! and those that have attempts left, when their time has come. The earlier one was redriven or discarded, or it went just
+//! when they were put behind it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use super::claim::Letter;
+use super::redrive::{End, Redriver};
+use crate::delivery::Attempts;
+use crate::delivery::dead_letter::refusal::GOING_ON;
+
+/// Keys that one look finds.
+const KEYS_MAX: i64 = 100;
+
+/// The name of the task.
+const FREE: &str = "releases";
+
+/// The first letter of a key.
+#[derive(Debug)]
+struct First {
+    id: i64,
+    subscriber: String,
+    key: String,
+    /// It goes on by itself, it is due, and no operation is about to run it.
+    is_free: bool,
+    /// As in [`Attempts`].
+    begun: i32,
+    ended: i32,
+}
+
+impl Redriver {
+    /// Lets go what is free until `soft`, that of each subscriber by itself: one that is slow or fails holds up no other.
+    pub(crate) async fn follow_releases(self: Arc<Self>, soft: CancellationToken) {
+        let mut at_work: HashMap<String, JoinHandle<()>> = HashMap::new();
+        while !soft.is_cancelled() {
+            at_work.retain(|_, task| !task.is_finished());
+            let idle: Vec<String> = self.names().into_iter().filter(|name| !at_work.contains_key(name)).collect();
+            let mut found: HashMap<String, Vec<First>> = HashMap::new();
+            let looked = self.free(&idle).await;
+            // A look that finds letters is no success yet: running them may fail each time.
+            let is_work_left = looked.as_ref().is_ok_and(|free| !free.is_empty() || !at_work.is_empty());
+            let free = if is_work_left { looked.ok() } else { self.delivery().context.background.record(FREE, looked) };
+            for first in free.unwrap_or_default() {
+                found.entry(first.subscriber.clone()).or_default().push(first);
+            }
+            for (subscriber, letters) in found {
+                let release = Arc::clone(&self).release(letters, soft.clone());
+                at_work.insert(subscriber, tokio::spawn(release));
+            }
+            self.rest(&self.released, &soft).await;
+        }
+        // They end with the letter that they have in hand.
+        join_all(at_work.into_values()).await;
+    }
+
+    /// Runs letters of one subscriber, and what becomes free meanwhile, for as long as any of them goes out of the way.
+    async fn release(self: Arc<Self>, mut letters: Vec<First>, soft: CancellationToken) {
+        loop {
+            let Some(subscriber) = letters.first().map(|first| first.subscriber.clone()) else { return };
+            let mut has_moved = false;
+            for first in letters {
+                has_moved |= self.tried(FREE, self.release_key(first, &soft)).await;
+            }
+            if !has_moved || soft.is_cancelled() {
+                return;
+            }
+            letters = self.tried(FREE, self.free(&[subscriber])).await;
+        }
+    }
+
+    /// Runs the letters of a key in their order, up to one that has to wait. Returns whether any has an end.
+    async fn release_key(&self, first: First, soft: &CancellationToken) -> sqlx::Result<bool> {
+        let mut has_moved = false;
+        let mut next = Some(first);
+        while let Some(first) = next.filter(|first| first.is_free && !soft.is_cancelled()) {
+            let past = Attempts { begun: first.begun.unsigned_abs(), ended: first.ended.unsigned_abs() };
+            let past = if self.unended().contains(&first.id) { past.before(past.begun) } else { past };
+            let Some(_turn) = self.turn(&first.subscriber, past) else { return Ok(has_moved) };
+            let is_counted = self.unended().remove(&first.id);
+            let ended = self.run_letter(Letter { id: first.id, item: None }, is_counted).await;
+            // An outage uses up no attempt: the next execution is this one.
+            let counts_on = match &ended {
+                Ok(End::Again { counted }) => *counted,
+                Ok(_) => false,
+                Err(_) => is_counted,
+            };
+            if counts_on {
+                self.unended().insert(first.id);
+            }
+            next = match ended? {
+                End::Settled => self.first_of(&first.subscriber, &first.key).await?,
+                // It has its time to be tried again.
+                End::Failed => return Ok(true),
+                // An earlier one has come before it, or it is at work elsewhere, or what it needs does not answer.
+                End::Stays | End::Again { .. } => return Ok(has_moved),
+            };
+            has_moved = true;
+        }
+        Ok(has_moved)
+    }
+
+    /// The letters of these subscribers that nothing is before, the one that has been due for the longest time first. One that
+    /// fails is behind the others then: in the order of the stream it would keep them waiting until its attempts are used up.
+    ///
+    /// A time to be tried again that is later than any wait was written before the clock of the database was set back, and has come.
+    async fn free(&self, subscribers: &[String]) -> sqlx::Result<Vec<First>> {
+        sqlx::query_as!(
+            First,
+            r#"
+            select d.id, d.subscriber, d.partition_key as key, d.attempts as begun,
+                   coalesce((d.history -> -1 ->> 'attempt')::integer, 0) as "ended!", true as "is_free!"
+            from mesh.dead_letter d
+            where d.reason in ('behind', 'retrying') and d.state = 'parked' and d.subscriber = any ($1)
+              and not coalesce(d.retry_at, '-infinity') between clock_timestamp() and clock_timestamp() + make_interval(secs => $3)
+              and not exists (select from mesh.dead_letter e
+                              where e.subscriber = d.subscriber and e.partition_key = d.partition_key
+                                and e.state <> 'discarded' and (e.stream_sequence, e.id) < (d.stream_sequence, d.id))
+              and not exists (select from mesh.operation_item i join mesh.operation o on o.operation_id = i.operation_id
+                              where i.member = d.id and i.outcome is null and o.state = 'running' and o.action = 'redrive')
+            order by coalesce(d.retry_at, '-infinity'), d.stream_sequence, d.id
+            limit $2
+            "#,
+            subscribers,
+            KEYS_MAX,
+            self.longest_wait(),
+        )
+        .fetch_all(&self.pool)
+        .await
+    }
+
+    /// The letter that is first in a key now.
+    async fn first_of(&self, subscriber: &str, key: &str) -> sqlx::Result<Option<First>> {
+        sqlx::query_as!(
+            First,
+            r#"
+            select d.id, d.subscriber, d.partition_key as key, d.attempts as begun,
+                   coalesce((d.history -> -1 ->> 'attempt')::integer, 0) as "ended!",
+                   d.reason = any ($3)
+                   and not coalesce(d.retry_at, '-infinity') between clock_timestamp()
+                                                                 and clock_timestamp() + make_interval(secs => $4)
+                   and not exists (select from mesh.operation_item i join mesh.operation o on o.operation_id = i.operation_id
+                                   where i.member = d.id and i.outcome is null and o.state = 'running'
+                                     and o.action = 'redrive') as "is_free!"
+            from mesh.dead_letter d
+            where d.subscriber = $1 and d.partition_key = $2 and d.state <> 'discarded'
+            order by d.stream_sequence, d.id
+            limit 1
+            "#,
+            subscriber,
+            key,
+            &GOING_ON.map(str::to_owned),
+            self.longest_wait(),
+        )
+        .fetch_optional(&self.pool)
+        .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::base::context::ServiceContext;
+    use crate::delivery::{Delivery, Registry};
+    use crate::postgres::schema;
+    use crate::store::postgres::inbox::SqlInbox;
+
+    #[tokio::test]
+    async fn whose_time_came_first_is_looked_at_first_and_no_key_out_of_its_order() {
+        let database = schema::migrated().await;
+        // A hundred that have just failed once more are earlier in the stream than one that has waited for an hour.
+        sqlx::raw_sql(
+            "insert into mesh.dead_letter (subscriber, event_id, event_type, partition_key, state, reason, detail, attempts,
+                                           subject, headers, payload, stream_sequence, build, retry_at)
+             select 'slow', gen_random_uuid(), 't', 'key ' || least(n, 101), 'parked',
+                    case when n > 101 then 'behind' else 'retrying' end, '', 1, 's', '[]', '', n, 'b',
+                    case when n < 101 then now() - interval '1 second' when n = 101 then now() - interval '1 hour' end
+             from generate_series(1, 102) n",
+        )
+        .execute(database.pool())
+        .await
+        .unwrap();
+        let context = ServiceContext::new("orders", "test", Arc::new(crate::base::clock::System));
+        let inbox = SqlInbox::new(database.pool().clone(), Arc::clone(&context));
+        let delivery = Delivery::new(inbox, context, Duration::ZERO);
+        let redriver = Redriver::new(database.pool().clone(), Registry::default(), delivery);
+        let free = redriver.free(&["slow".to_owned()]).await.unwrap();
+        let keys: Vec<&str> = free.iter().map(|first| first.key.as_str()).collect();
+        assert_eq!((keys.len(), &keys[..3]), (100, &["key 101", "key 1", "key 2"][..]));
+    }
+}

@@ -1,0 +1,6 @@
+//! Inbox and dead letters in the tables of the schema `mesh`.
+
+pub(crate) mod batch;
+pub(crate) mod claims;
+pub(crate) mod dead_letter;
+pub(crate) mod inbox;

@@ -1,0 +1,55 @@
+//! A whole service without a database inside the process of a test.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::base::config::ProcessConfig;
+use crate::base::context::ServiceContext;
+use crate::base::lifecycle::Lifecycle;
+use crate::runtime::kv_process;
+use crate::runtime::kv_service::KvService;
+
+/// A running service without a database. No signals, no logs of its own.
+#[derive(Debug)]
+pub struct RunningKv {
+    lifecycle: Lifecycle,
+    address: SocketAddr,
+    drain: Duration,
+}
+
+impl RunningKv {
+    /// Starts `service` as its process would, against the real server that `config` names. Use port 0.
+    ///
+    /// # Errors
+    /// What would end the process at its start.
+    pub async fn start(service: KvService, config: ProcessConfig) -> anyhow::Result<Self> {
+        let context = ServiceContext::new(service.name, service.build, Arc::clone(&service.clock));
+        let lifecycle = Lifecycle::new();
+        let address = kv_process::start(service, &config, context, &lifecycle).await?;
+        Ok(Self { lifecycle, address, drain: config.drain })
+    }
+
+    /// Looks at what `service` needs, as `<service> check` does.
+    ///
+    /// # Errors
+    /// What keeps it from running.
+    pub async fn check(service: &KvService, config: &ProcessConfig) -> anyhow::Result<()> {
+        kv_process::check(service, config).await
+    }
+
+    /// Where HTTP is served.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Drains, as after SIGTERM.
+    ///
+    /// # Errors
+    /// When something had to be cut off.
+    pub async fn stop(self) -> anyhow::Result<()> {
+        self.lifecycle.drain(self.drain).await?;
+        Ok(())
+    }
+}
