@@ -20,12 +20,14 @@ mod store;
 #[cfg(feature = "testing")]
 pub mod testing;
 
+pub use base::backoff::Backoff;
 pub use base::context::ServiceContext;
 pub use base::ops::{Ops, OpsEvent};
 pub use base::{clock, config, telemetry};
 pub use contracts::{Publishes, publishes};
 pub use delivery::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
-pub use handler::failure::{Backoff, Failure, OrReject};
+pub use handler::failure::{Failure, OrReject};
+pub use handler::kv::Kv;
 pub use handler::mesh::Mesh;
 pub use handler::replayable::{Redo, Replay};
 pub use handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber};
@@ -38,4 +40,3 @@ pub use postgres::schema::SchemaError;
 pub use replay::StoredEvent;
 pub use runtime::kv_service::KvService;
 pub use runtime::service::Service;
-pub use store::kv::Kv;

@@ -1,10 +1,12 @@
 //! What every other module needs: clock, configuration, lifecycle, telemetry and fail-points.
 
 pub(crate) mod background;
+pub(crate) mod backoff;
 pub(crate) mod broken;
 pub mod clock;
 pub mod config;
 pub(crate) mod context;
+pub(crate) mod errors;
 pub(crate) mod failpoints;
 pub(crate) mod lifecycle;
 pub mod metrics;

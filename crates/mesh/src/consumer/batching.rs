@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use crate::store::postgres::batch::PARTS_MAX;
+use crate::delivery::batch::PARTS_MAX;
 
 /// Shared transactions at the same time. A few keep the database busy; more only wait for each other.
 const GROUPS_MAX: usize = 4;

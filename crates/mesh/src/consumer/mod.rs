@@ -22,10 +22,10 @@ use async_nats::jetstream;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
+use crate::base::backoff::Backoff;
 use crate::base::lifecycle::Readiness;
 use crate::base::metrics;
 use crate::delivery::{Delivery, Inbox, Registry};
-use crate::handler::failure::Backoff;
 use crate::nats::{Broker, answers};
 use batching::Sharing;
 use gate::Gate;

@@ -9,8 +9,8 @@ use super::message::Pending;
 use crate::base::broken::{self, Break};
 use crate::base::telemetry::{conventions, trace};
 use crate::base::{failpoints, metrics};
+use crate::delivery::batch::Unit;
 use crate::delivery::{Delivered, Delivery, Inbox, Incoming, Retry, RetryCause, Verdict};
-use crate::store::postgres::batch::Unit;
 
 /// What is to happen with the message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,8 +6,9 @@ use std::time::Duration;
 use tokio::task::{JoinError, JoinHandle};
 
 use super::{Delivery, Ended, ErasedSubscriber, Inbox, Incoming};
+use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
-use crate::handler::failure::{Backoff, Failure};
+use crate::handler::failure::Failure;
 use crate::store::postgres::dead_letter::Letter;
 
 /// What one execution is about.

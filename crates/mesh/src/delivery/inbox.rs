@@ -6,13 +6,14 @@ use std::future::Future;
 use envelope::DecodeError;
 use uuid::Uuid;
 
+use super::batch::Unit;
 use super::content::Content;
+use super::dead_letter::DeadLetter;
 use super::execution::Execution;
 use super::registry::Prepared;
 use super::{Attempts, Next, Verdict};
 use crate::handler::failure::Failure;
-use crate::store::postgres::batch::{Broken, Unit};
-use crate::store::postgres::dead_letter::DeadLetter;
+use crate::store::postgres::batch::Broken;
 
 /// Where a service remembers its deliveries: claims, attempts, dead letters. Clones share it.
 ///

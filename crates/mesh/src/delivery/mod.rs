@@ -2,6 +2,7 @@
 //! and tests call this with messages of their own.
 
 pub(crate) mod attempts;
+pub(crate) mod batch;
 pub(crate) mod content;
 pub(crate) mod dead_letter;
 pub(crate) mod execution;
@@ -25,9 +26,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
-use crate::handler::failure::{Failure, describe};
-use crate::store::postgres::dead_letter::{DeadLetter, Letter};
+use crate::base::errors::describe;
+use crate::handler::failure::Failure;
+use crate::store::postgres::dead_letter::Letter;
 use crate::store::postgres::inbox::SqlInbox;
+use dead_letter::DeadLetter;
 use execution::execute;
 use order::KeyOrder;
 use outcome::Outcome;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use super::dead_letter::State;
 use super::{DeadReason, ParkReason, Verdict};
 use crate::handler::failure::publish_error;
 use crate::outbox::PublishError;
-use crate::store::postgres::dead_letter::State;
 
 /// A delivery that ends as a dead letter, with the words that are kept.
 pub(super) enum Outcome {

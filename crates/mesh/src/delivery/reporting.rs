@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use envelope::Timestamp;
 
+use super::dead_letter::{DeadLetter, State};
 use super::{ErasedSubscriber, Incoming};
 use crate::base::context::ServiceContext;
 use crate::base::ops::{OpsEvent, Retrying};
-use crate::store::postgres::dead_letter::{DeadLetter, State};
 
 /// A delivery waits for its next try, `after` from now; it was tried `attempt` of `attempts_max` times.
 pub(super) fn retrying(

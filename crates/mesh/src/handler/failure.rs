@@ -1,10 +1,10 @@
 //! How a handler says that it could not do its work, and what that means for the delivery.
 
 use std::fmt;
-use std::time::Duration;
 
 use crate::nats::bucket::KvError;
 use crate::outbox::PublishError;
+use crate::postgres::errors::{database_error, is_cancelled, is_conflict, is_outage};
 
 /// Why a handler did not settle its fact.
 ///
@@ -43,11 +43,6 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
             _ => Self::Retry(error),
         }
     }
-}
-
-/// The database's error under an error, however deep a team's own error types have wrapped it.
-pub(crate) fn database_error(error: &anyhow::Error) -> Option<&sqlx::Error> {
-    error.chain().find_map(|cause| cause.downcast_ref())
 }
 
 /// The bucket's error under an error, likewise.
@@ -90,77 +85,3 @@ impl<T, E: Into<anyhow::Error>> OrReject<T> for Result<T, E> {
         })
     }
 }
-
-/// True when another transaction won a race for the same rows: serialization failure, deadlock, a unique key that two
-/// writers took at once, or a lock that was not to be had in time. Running again from a fresh read decides it.
-#[must_use]
-pub(crate) fn is_conflict(error: &sqlx::Error) -> bool {
-    let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
-    matches!(code.as_deref(), Some("40001" | "40P01" | "23505" | "55P03"))
-}
-
-/// True when a statement gave up on a lock that somebody else holds.
-pub(crate) fn is_locked(error: &sqlx::Error) -> bool {
-    error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some("55P03")
-}
-
-/// True when a statement was ended before it was done: by the limit of the role, or by an operator.
-pub(crate) fn is_cancelled(error: &sqlx::Error) -> bool {
-    error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some("57014")
-}
-
-/// True when the database could not be reached or was going away, so that nothing can be said about the work itself.
-///
-/// Classes 08 (connection), 53 (resources) and 57P (operator intervention) of the PostgreSQL error codes, the session's own
-/// limits (25P03 and 25P04, which a process meets that was stopped for a while), and the errors of the connection or the
-/// pool. Protocol errors are none: that is how the client reports a statement that can never be sent.
-pub(crate) fn is_outage(error: &sqlx::Error) -> bool {
-    match error {
-        sqlx::Error::Io(_)
-        | sqlx::Error::Tls(_)
-        | sqlx::Error::PoolTimedOut
-        | sqlx::Error::PoolClosed
-        | sqlx::Error::WorkerCrashed => true,
-        sqlx::Error::Database(database) => database.code().is_some_and(|code| {
-            let class = ["08", "53", "57P"].iter().any(|class| code.starts_with(class));
-            // 53400 is a limit of the configuration: it does not pass.
-            (class && code != "53400") || code == "25P03" || code == "25P04"
-        }),
-        _ => false,
-    }
-}
-
-/// Exponential back-off: `first`, doubled with every failure, at most `longest`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Backoff {
-    /// The delay after the first failure.
-    pub first: Duration,
-    /// The longest delay.
-    pub longest: Duration,
-}
-
-impl Backoff {
-    /// The delay before jitter after `failures` failures in a row (1 is the first).
-    #[must_use]
-    pub fn delay(&self, failures: u32) -> Duration {
-        let doublings = failures.saturating_sub(1).min(30);
-        self.first.saturating_mul(1 << doublings).min(self.longest)
-    }
-}
-
-/// An error with its causes on one line, each of them once: the errors of sqlx already end in their cause.
-pub(crate) fn describe(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let told = format!(": {cause}");
-        if !text.ends_with(&told) {
-            text.push_str(&told);
-        }
-        source = cause.source();
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests;

@@ -1,6 +1,7 @@
 //! What a service's own code touches: subscribers, timers, transactions and failures.
 
 pub(crate) mod failure;
+pub(crate) mod kv;
 pub(crate) mod mesh;
 pub(crate) mod replayable;
 pub(crate) mod subscriber;

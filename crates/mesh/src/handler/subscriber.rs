@@ -6,8 +6,9 @@ use std::time::Duration;
 use contracts::Publishes;
 use envelope::{Event, Metadata};
 
-use super::failure::{Backoff, Failure};
+use super::failure::Failure;
 use super::tx::Tx;
+use crate::base::backoff::Backoff;
 
 /// One named reaction of one service to one fact.
 ///

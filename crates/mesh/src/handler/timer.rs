@@ -8,8 +8,9 @@ use contracts::Publishes;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
 
-use super::failure::{Backoff, Failure};
+use super::failure::Failure;
 use super::tx::Tx;
+use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 

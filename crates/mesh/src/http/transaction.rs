@@ -15,7 +15,7 @@ use super::operation::{Call, Operation};
 use super::problem::Race;
 use super::reply::Rendered;
 use crate::base::{clock, failpoints, metrics};
-use crate::handler::failure::is_outage;
+use crate::postgres::errors::is_outage;
 use crate::{Mesh, Tx};
 
 /// How often an operation runs before the client is asked to come back.

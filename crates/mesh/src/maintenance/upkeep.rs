@@ -7,13 +7,13 @@ use sqlx::{Connection, PgPool};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::base::context::ServiceContext;
+use crate::base::errors::Refused;
 use crate::base::lifecycle::{Check, Lifecycle};
 use crate::base::metrics;
 use crate::handler::mesh::Mesh;
 use crate::nats::Broker;
 use crate::outbox::status;
 use crate::postgres::schema::Tables;
-use crate::runtime::cli::Refused;
 
 /// How often the gauges are taken.
 const GAUGES_EVERY: Duration = Duration::from_secs(5);

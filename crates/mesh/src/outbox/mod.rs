@@ -3,6 +3,7 @@
 mod insert;
 pub(crate) mod reconcile;
 pub(crate) mod relay;
+pub(crate) mod report;
 pub(crate) mod retry;
 mod staged;
 pub(crate) mod status;

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use sqlx::{PgConnection, PgPool};
 
+use crate::base::ops::Gauges;
+
 /// A deeper backlog is estimated. Every replica asks every few seconds, and counting would read the whole table each time.
 const COUNT_MAX: i64 = 100_000;
 
@@ -13,23 +15,6 @@ const SAMPLE_PAGES: f64 = 2_000.0;
 /// Counting dead letters stops here. Somebody who has this many of them does not need to know how many more there are. Where
 /// more go on by themselves, the rest is told to need a person: so many are worth a look.
 const LETTERS_MAX: i64 = 100_000;
-
-/// The numbers of one moment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Gauges {
-    /// Rows not yet acknowledged; an estimate from about 100,000 on.
-    pub(crate) pending: u64,
-    /// Age of the oldest of them.
-    pub(crate) oldest: Duration,
-    /// Rows that the relay gave up.
-    pub(crate) failed: u64,
-    /// Deliveries that were parked and need a person.
-    pub(crate) parked: u64,
-    /// Deliveries that were parked and go on by themselves, at most 100,000.
-    pub(crate) going_on: u64,
-    /// Deliveries that were given up, at most 100,000.
-    pub(crate) dead: u64,
-}
 
 /// Rows at the front of each group among which the oldest one is looked for. All of them may wait behind facts that were given up:
 /// then none is told of.
@@ -75,7 +60,7 @@ pub(crate) async fn gauges(pool: &PgPool) -> sqlx::Result<Gauges> {
 
 /// How many rows wait. The sample is of the same pages each time, so that a backlog that stands still does not seem to move. The
 /// statistics of the table would be cheaper, but a crash or a failover resets them, and that is when there is a backlog.
-async fn pending(connection: &mut PgConnection) -> sqlx::Result<i64> {
+pub(crate) async fn pending(connection: &mut PgConnection) -> sqlx::Result<i64> {
     sqlx::query_scalar!(
         r#"
         with sample as (

@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use sqlx::postgres::PgConnectOptions;
-use sqlx::{ConnectOptions, Connection, PgPool};
+use sqlx::{ConnectOptions, Connection, PgConnection, PgPool};
 use tokio_util::sync::CancellationToken;
 
-use super::pools::refuse_standby;
+use super::errors::is_outage;
+use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::config::DatabaseUrl;
 use crate::base::context::ServiceContext;
-use crate::handler::failure::{Backoff, is_outage};
 
 /// Pauses between tries; jittered down to half of it, so at most one a second when it takes longer.
 const ASK: Backoff = Backoff { first: Duration::from_millis(250), longest: Duration::from_secs(2) };
@@ -120,5 +120,14 @@ impl Outages {
         for (pool, place) in &self.pools {
             pool.set_connect_options(self.url.with_current_files(place));
         }
+    }
+}
+
+/// What is done with a new connection. After a failover an address may lead to a standby for a while, and would for as long as
+/// the connection lives.
+pub(super) async fn refuse_standby(connection: &mut PgConnection) -> sqlx::Result<()> {
+    match sqlx::query_scalar("select pg_is_in_recovery()").fetch_one(connection).await? {
+        true => Err(sqlx::Error::Io(std::io::Error::other("the server is a standby"))),
+        false => Ok(()),
     }
 }

@@ -8,14 +8,15 @@ use futures_util::future::BoxFuture;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{Connection, PgConnection, PgPool};
 
-use super::outage::Outages;
+use super::errors::{database_error, is_outage};
+use super::outage::{Outages, refuse_standby};
 use super::schema::{self, Tables};
+use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::config::{Config, DatabaseUrl};
 use crate::base::context::ServiceContext;
+use crate::base::errors::{Refused, describe};
 use crate::base::lifecycle::{Check, Lifecycle};
-use crate::handler::failure::{Backoff, database_error, describe, is_outage};
-use crate::runtime::cli::Refused;
 use crate::runtime::service::Service;
 
 /// Connections of the relay: one reads, two move, one keeps the leases.
@@ -127,15 +128,6 @@ impl Pools {
         lifecycle.readiness().holds(Check::Schema);
         lifecycle.readiness().holds(Check::Database);
         Ok(())
-    }
-}
-
-/// What is done with a new connection. After a failover an address may lead to a standby for a while, and would for as long as
-/// the connection lives.
-pub(super) async fn refuse_standby(connection: &mut PgConnection) -> sqlx::Result<()> {
-    match sqlx::query_scalar("select pg_is_in_recovery()").fetch_one(connection).await? {
-        true => Err(sqlx::Error::Io(std::io::Error::other("the server is a standby"))),
-        false => Ok(()),
     }
 }
 

@@ -8,6 +8,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use crate::base::config::{
     Arguments, Config, ConfigErrors, DatabaseUrl, KvArguments, ProcessConfig, unknown_variables,
 };
+use crate::base::errors::Refused;
 use crate::base::failpoints;
 use crate::postgres::schema::SchemaError;
 
@@ -49,11 +50,6 @@ pub(crate) enum KvInvocation {
     /// Print what the service is.
     Describe,
 }
-
-/// Why a start was refused that was well configured: something outside must be put right first.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct Refused(pub(crate) String);
 
 #[derive(Parser)]
 #[command(after_help = "\
@@ -227,7 +223,7 @@ impl ParseError {
 /// The code to end with. An error is printed with its causes on one line.
 pub(crate) fn finish(name: &str, outcome: Result<(), anyhow::Error>) -> ExitCode {
     let Err(error) = outcome else { return Exit::Done.into() };
-    eprintln!("{name}: {}", crate::handler::failure::describe(&*error));
+    eprintln!("{name}: {}", crate::base::errors::describe(&*error));
     exit_of(&error).into()
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use tokio::net::TcpListener;
 
-use super::cli::{self, KvInvocation, Refused};
+use super::cli::{self, KvInvocation};
 use super::kv_service::KvService;
 use super::process::check::reach_broker;
 use super::process::{answer_control, check_durable, until_stopped};
@@ -18,6 +18,7 @@ use crate::admin::heartbeat::Beat;
 use crate::admin::replay::{Replayer, sandbox};
 use crate::base::config::ProcessConfig;
 use crate::base::context::ServiceContext;
+use crate::base::errors::Refused;
 use crate::base::lifecycle::{Check, Lifecycle};
 use crate::consumer::Consumer;
 use crate::delivery::Delivery;

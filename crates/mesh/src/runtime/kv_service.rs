@@ -1,16 +1,16 @@
 //! A service without a database, from its parts.
 
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::description::{Declarations, describe};
 use super::kv_process;
-use super::service::Service;
-use crate::base::clock::{SharedClock, System};
+use crate::base::clock::SharedClock;
 use crate::delivery::Registry;
+use crate::handler::kv::Kv;
 use crate::handler::subscriber::Subscriber;
-use crate::store::kv::{DEAD, INBOX, Kv, bucket_name};
+use crate::nats::bucket::bucket_name;
+use crate::store::kv::{DEAD, INBOX};
 
 /// A service without a database before it runs. It hears facts and publishes none: there is nothing that a fact could be
 /// committed with.
@@ -20,18 +20,6 @@ pub struct KvService {
     pub(crate) registry: Registry<Kv>,
     pub(crate) buckets: Vec<&'static str>,
     pub(crate) clock: SharedClock,
-}
-
-impl Service {
-    /// A service that has no database, and hears nothing yet.
-    ///
-    /// `name` is its NATS user, its durable consumer, and the end of the names of its buckets: `inbox_<name>` remembers
-    /// what was delivered and `dead_<name>` keeps what was given up. All are declared in `nats/`.
-    #[must_use]
-    pub fn without_database(name: &'static str, build: &'static str) -> KvService {
-        let (registry, clock) = (Registry::default(), Arc::new(System));
-        KvService { name, build, registry, buckets: Vec::new(), clock }
-    }
 }
 
 impl KvService {

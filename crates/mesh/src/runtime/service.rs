@@ -10,6 +10,7 @@ use contracts::{Contract, Flow, publishes};
 use sqlx::migrate::Migrator;
 
 use super::description::{Declarations, describe};
+use super::kv_service::KvService;
 use super::process;
 use crate::admin::replay::Replayer;
 use crate::base::clock::{SharedClock, System};
@@ -211,5 +212,17 @@ pub(crate) fn check<Context>(registry: &Registry<Context>) -> Result<(), Definit
     match registry.duplicate_name() {
         Some(name) => Err(DefinitionError::DuplicateSubscriber(name)),
         None => Ok(()),
+    }
+}
+
+impl Service {
+    /// A service that has no database, and hears nothing yet.
+    ///
+    /// `name` is its NATS user, its durable consumer, and the end of the names of its buckets: `inbox_<name>` remembers
+    /// what was delivered and `dead_<name>` keeps what was given up. All are declared in `nats/`.
+    #[must_use]
+    pub fn without_database(name: &'static str, build: &'static str) -> KvService {
+        let (registry, clock) = (Registry::default(), Arc::new(System));
+        KvService { name, build, registry, buckets: Vec::new(), clock }
     }
 }

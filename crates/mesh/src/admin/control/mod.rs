@@ -5,13 +5,13 @@
 //! written down, done by whichever replica comes to it, and asked about with `operation.show`.
 
 mod dead;
-mod explain;
+pub(crate) mod explain;
 pub(crate) mod kv;
 mod operation;
-mod outbox;
+pub(crate) mod outbox;
 mod reconcile;
 mod replays;
-mod request;
+pub(crate) mod request;
 mod route;
 mod verb;
 
@@ -35,7 +35,7 @@ use crate::{Mesh, ServiceContext};
 use request::Refused;
 use verb::Verb;
 
-pub(crate) use explain::{Delivered, deliveries};
+pub(crate) use explain::Delivered;
 
 /// Who answers, and what.
 trait Answering: Clone + Send + Sync + 'static {
@@ -146,7 +146,7 @@ impl Answering for Desk {
     async fn answer(&self, verb: Verb, body: &[u8]) -> Result<Bytes, Refused> {
         match verb {
             Verb::Status => encode(&Status::of(&self.mesh)),
-            Verb::Outbox => self.content(outbox::look(self.mesh.pool()).await?),
+            Verb::Outbox => self.content(crate::outbox::report::look(self.mesh.pool()).await?),
             Verb::Explain => self.content(explain::look(self.mesh.pool(), request::read(body)?).await?),
             Verb::Reconcile => self.content(reconcile::look(self.mesh.pool(), request::read(body)?).await?),
             Verb::RouteProbe => self.content(route::probe(&self.mesh).await?),

@@ -3,13 +3,13 @@
 use serde::de::DeserializeOwned;
 
 use crate::nats::bucket::KvError;
-use crate::store::postgres::dead_letter::OperationError;
+use crate::store::operation::OperationError;
 
 const LINE_CHARS_MAX: usize = 1_000;
 
 /// Why a request has no answer.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Refused {
+pub(crate) enum Refused {
     /// It cannot be understood.
     #[error("{0}")]
     Bad(String),
@@ -41,7 +41,7 @@ impl Refused {
 
     pub(super) fn failed(error: &(dyn std::error::Error + 'static)) -> Self {
         tracing::warn!(error, "a control request failed");
-        Self::Failed(line(&crate::handler::failure::describe(error)))
+        Self::Failed(line(&crate::base::errors::describe(error)))
     }
 }
 

@@ -58,7 +58,7 @@ pub(super) struct Outbox {
     /// Age of the oldest of them, 0 when there is none.
     pub(super) oldest_seconds: f64,
     /// Facts that were given up.
-    pub(super) failed: u64,
+    pub(crate) failed: u64,
     /// How old these numbers are.
     pub(super) taken_seconds_ago: f64,
     /// The last publish of this process that failed.

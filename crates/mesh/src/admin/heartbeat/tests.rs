@@ -8,9 +8,7 @@ use super::position::Position;
 use super::stall;
 use crate::ServiceContext;
 use crate::base::clock::{Clock, System};
-use crate::base::ops::{EVENTS_MAX, Ops, OpsEvent, Retrying};
-use crate::outbox::status::Gauges;
-use crate::store::postgres::dead_letter::counts::Kept;
+use crate::base::ops::{EVENTS_MAX, Gauges, Kept, Ops, OpsEvent, Retrying};
 
 fn context() -> Arc<ServiceContext> {
     ServiceContext::new("orders", "1.2.3", Arc::new(System))

@@ -7,7 +7,7 @@ use replay::{Delivery, Ending, StoredEvent};
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use crate::admin::control::{self, Delivered};
+use crate::admin::control::Delivered;
 use crate::delivery::Inbox;
 use crate::store::kv::{self, KvInbox};
 use crate::store::postgres::inbox::SqlInbox;
@@ -32,7 +32,7 @@ pub(crate) trait Records: Inbox {
 
 impl Records for SqlInbox {
     async fn explain(&self, events: &[Uuid], _: &HashSet<&'static str>) -> anyhow::Result<Vec<Delivered>> {
-        Ok(control::deliveries(&self.pool, events).await?)
+        Ok(crate::store::postgres::explain::deliveries(&self.pool, events).await?)
     }
 
     fn pool(&self) -> Option<&PgPool> {

@@ -7,7 +7,7 @@ use sqlx::PgPool;
 use tokio::time::Instant;
 
 use crate::base::config::ProcessConfig;
-use crate::runtime::cli::Refused;
+use crate::base::errors::Refused;
 
 /// How long the relay may take for what one step committed.
 const PUBLISHED_WITHIN: Duration = Duration::from_secs(20);

@@ -7,13 +7,13 @@ use async_nats::ServerAddr;
 use tracing_subscriber::EnvFilter;
 
 use super::findings::Findings;
+use super::log_format::LogFormat;
 use super::{
     Arguments, CONCURRENCY, CONCURRENCY_MAX, CONNECTIONS_RESERVED, Config, DATABASE_CONNECTIONS_MAX, DRAIN,
     DatabaseUrl, KV_CONCURRENCY, KvArguments, LISTEN, LOG_FILTER, NEWER_VERSION_WAIT, ProcessArguments, ProcessConfig,
     RelayMode, TelemetryConfig, may_hold_secret,
 };
 use crate::base::failpoints::Faults;
-use crate::base::telemetry::LogFormat;
 
 /// One variable or flag that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,6 +8,7 @@ mod check;
 mod database_url;
 mod environment;
 mod findings;
+pub(crate) mod log_format;
 mod nats_tls;
 mod retention;
 
@@ -16,7 +17,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::failpoints::Faults;
-use super::telemetry::LogFormat;
+use log_format::LogFormat;
 
 pub(crate) use address::{may_hold_secret, usage_without_secret, without_secret};
 pub(crate) use check::is_plain_http;

@@ -9,6 +9,7 @@ mod event;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use envelope::Timestamp;
 use tokio::sync::Notify;
@@ -16,8 +17,6 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::metrics;
-use crate::outbox::status::Gauges;
-use crate::store::postgres::dead_letter::counts::Kept;
 
 pub use event::OpsEvent;
 
@@ -157,4 +156,29 @@ impl Ops {
         // The board is whole between any two statements, so a panic elsewhere does not spoil it.
         self.board.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The numbers of one moment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Gauges {
+    /// Rows not yet acknowledged; an estimate from about 100,000 on.
+    pub(crate) pending: u64,
+    /// Age of the oldest of them.
+    pub(crate) oldest: Duration,
+    /// Rows that the relay gave up.
+    pub(crate) failed: u64,
+    /// Deliveries that were parked and need a person.
+    pub(crate) parked: u64,
+    /// Deliveries that were parked and go on by themselves, at most 100,000.
+    pub(crate) going_on: u64,
+    /// Deliveries that were given up, at most 100,000.
+    pub(crate) dead: u64,
+}
+
+/// The numbers of one subscriber.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Kept {
+    pub(crate) subscriber: String,
+    pub(crate) parked: u64,
+    pub(crate) dead: u64,
 }

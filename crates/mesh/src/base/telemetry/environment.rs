@@ -12,7 +12,7 @@ use crate::base::context::ServiceContext;
 /// Looks up a variable; an empty one is not set.
 pub(super) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-pub(super) fn of_the_process(name: &str) -> Option<String> {
+pub(crate) fn of_the_process(name: &str) -> Option<String> {
     std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
 }
 
@@ -20,7 +20,7 @@ pub(super) fn of_the_process(name: &str) -> Option<String> {
 ///
 /// # Errors
 /// Why nothing is exported although the variables ask for it.
-pub(super) fn traces_endpoint(own: Option<&str>, variable: Environment<'_>) -> Result<Option<String>, &'static str> {
+pub(crate) fn traces_endpoint(own: Option<&str>, variable: Environment<'_>) -> Result<Option<String>, &'static str> {
     let is = |name: &str, value: &str| variable(name).is_some_and(|given| given.eq_ignore_ascii_case(value));
     if is("OTEL_SDK_DISABLED", "true") || is("OTEL_TRACES_EXPORTER", "none") {
         return Ok(None);
@@ -41,7 +41,7 @@ pub(super) fn traces_endpoint(own: Option<&str>, variable: Environment<'_>) -> R
 }
 
 /// What every span of the process says about its origin. Of two values for a key the later counts.
-pub(super) fn resource(context: &ServiceContext, variable: Environment<'_>) -> Resource {
+pub(crate) fn resource(context: &ServiceContext, variable: Environment<'_>) -> Resource {
     let listed = variable("OTEL_RESOURCE_ATTRIBUTES").unwrap_or_default();
     let decoded = |text: &str| percent_decode_str(text.trim()).decode_utf8_lossy().into_owned();
     let listed = listed.split(',').filter_map(|pair| pair.split_once('='));

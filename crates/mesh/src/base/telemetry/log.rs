@@ -1,7 +1,6 @@
 //! The subscriber of the process: where log lines and spans go.
 
 use std::io::{self, IsTerminal};
-use std::str::FromStr;
 use std::time::Duration;
 
 use opentelemetry::InstrumentationScope;
@@ -16,32 +15,11 @@ use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 
 use super::environment::{of_the_process, resource, traces_endpoint};
 use super::otlp::{self, OtlpError};
+use crate::base::config::log_format::LogFormat;
 use crate::base::context::ServiceContext;
 
 /// How long the last spans may take to leave at the end of the process.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The form of a log line.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum LogFormat {
-    /// One line for people.
-    #[default]
-    Text,
-    /// One JSON object per line for collectors.
-    Json,
-}
-
-impl FromStr for LogFormat {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "text" => Ok(Self::Text),
-            "json" => Ok(Self::Json),
-            _ => Err("expected `text` or `json`"),
-        }
-    }
-}
 
 /// Why telemetry cannot start.
 #[derive(Debug, thiserror::Error)]

@@ -6,5 +6,6 @@ mod log;
 mod otlp;
 pub mod trace;
 
+pub use super::config::log_format::LogFormat;
 pub use super::metrics;
-pub use log::{LogFormat, Telemetry, TelemetryError};
+pub use log::{Telemetry, TelemetryError};

@@ -1,7 +1,48 @@
 //! Dead-letter types and the rules that both stores follow. No I/O.
 
+use std::time::Duration;
+
+use envelope::RawMessage;
+use uuid::Uuid;
+
 pub(crate) mod filter;
 pub(crate) mod payload;
 pub(crate) mod plan;
 pub(crate) mod refusal;
 pub(crate) mod signature;
+
+/// Everything about a delivery that is kept.
+#[derive(Debug, Clone)]
+pub(crate) struct DeadLetter<'a> {
+    pub(crate) subscriber: &'a str,
+    pub(crate) event_id: Uuid,
+    pub(crate) event_type: &'a str,
+    pub(crate) key: &'a str,
+    pub(crate) correlation_id: Option<Uuid>,
+    pub(crate) state: State,
+    pub(crate) reason: &'a str,
+    pub(crate) detail: &'a str,
+    pub(crate) attempts: u32,
+    pub(crate) behind: Option<Uuid>,
+    /// The wait before it is tried again by itself.
+    pub(crate) retry_after: Option<Duration>,
+    pub(crate) raw: &'a RawMessage,
+    pub(crate) stream_sequence: u64,
+    pub(crate) build: &'a str,
+}
+
+/// Whether the delivery waits for something to change, or was given up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum State {
+    Parked,
+    Dead,
+}
+
+impl State {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Parked => "parked",
+            Self::Dead => "dead",
+        }
+    }
+}

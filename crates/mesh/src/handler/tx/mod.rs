@@ -13,10 +13,10 @@ use envelope::{Event, EventType, Metadata, Timestamp, TraceContext, ids};
 use sqlx::{PgConnection, PgPool, Postgres, Transaction};
 use uuid::Uuid;
 
-use super::failure::is_outage;
 use crate::base::context::ServiceContext;
 use crate::base::metrics;
 use crate::outbox::{self, PublishError, StagedFact};
+use crate::postgres::errors::is_outage;
 use begin::{begin_read_committed, begun, limit_statements};
 use origin::Lineage;
 

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
 use crate::PublishError;
-use crate::handler::failure::{is_cancelled, is_conflict, is_outage};
+use crate::postgres::errors::{is_cancelled, is_conflict, is_outage};
 
 mod kind;
 

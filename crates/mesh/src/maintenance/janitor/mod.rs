@@ -13,12 +13,13 @@ use sqlx::PgPool;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::config::Retention;
 use crate::base::context::ServiceContext;
 use crate::base::{failpoints, metrics};
-use crate::handler::failure::{Backoff, is_locked, is_outage};
 use crate::nats::{Broker, STREAM};
+use crate::postgres::errors::{is_locked, is_outage};
 use crate::postgres::task_lease::{self, Task, TaskLease};
 use horizon::{InboxTooShort, inbox_retention};
 use removal::{Kept, Removed};

@@ -268,3 +268,8 @@ fn ttl_seconds(time: Duration) -> u32 {
 fn is_entry(message: &StreamMessage) -> bool {
     message.headers.get(OPERATION).is_none() && message.headers.get(MARKER).is_none()
 }
+
+/// The full name of a service's bucket.
+pub(crate) fn bucket_name(name: &str, service: &str) -> String {
+    format!("{name}_{service}")
+}

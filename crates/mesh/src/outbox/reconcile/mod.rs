@@ -22,12 +22,13 @@ use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 use crate::base::metrics;
 use crate::base::ops::OpsEvent;
-use crate::handler::failure::{Backoff, is_outage};
 use crate::nats::Broker;
+use crate::postgres::errors::is_outage;
 use crate::postgres::task_lease::{self, Task, TaskLease};
 use cause::{Cause, Moment, Rollback};
 use comparison::{Comparison, ComparisonError};

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::unmoved::Unmoved;
+use crate::base::backoff::Backoff;
 use crate::base::broken::{self, Break};
-use crate::handler::failure::Backoff;
 
 /// Delays before a key is tried again.
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(30) };

@@ -27,12 +27,12 @@ use sqlx::PgPool;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::base::backoff::Backoff;
 use crate::base::broken::{self, Break};
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 use crate::base::failpoints;
 use crate::base::metrics::{self, RelayState};
-use crate::handler::failure::Backoff;
 use crate::nats::{Broker, STREAM};
 use ahead::Ahead;
 use conclude::RoundEnd;

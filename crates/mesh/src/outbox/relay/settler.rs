@@ -10,9 +10,10 @@ use uuid::Uuid;
 
 use super::session::Session;
 use super::settle::{self, Acknowledged, Stayed, StreamIdentity};
+use crate::base::backoff::Backoff;
 use crate::base::clock::{SharedClock, jittered};
 use crate::base::failpoints;
-use crate::handler::failure::{Backoff, is_cancelled, is_conflict, is_outage};
+use crate::postgres::errors::{is_cancelled, is_conflict, is_outage};
 
 /// Delays between tries to move rows while the database is away. Their acknowledgements are known: publishing them again
 /// would only make duplicates.

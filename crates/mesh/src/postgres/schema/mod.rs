@@ -13,8 +13,6 @@ use sqlx::migrate::{Migrate, MigrateError, Migration, Migrator};
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection, PgConnection};
 
-use crate::handler::failure;
-
 pub(crate) use owner::{Tables, owner};
 
 /// The runtime's own tables.
@@ -154,7 +152,7 @@ async fn apply(connection: &mut PgConnection, migrator: &Migrator, migration: &M
 /// Whether a migration waited too long for a table.
 fn is_locked(error: &MigrateError) -> bool {
     let (MigrateError::Execute(error) | MigrateError::ExecuteMigration(error, _)) = error else { return false };
-    failure::is_locked(error)
+    super::errors::is_locked(error)
 }
 
 /// The same migrations without the session lock, and content with a database that knows more of them.

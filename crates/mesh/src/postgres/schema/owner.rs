@@ -7,7 +7,7 @@ use sqlx::migrate::Migrator;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
-use crate::runtime::cli::Refused;
+use crate::base::errors::Refused;
 
 /// What a service knows its tables by.
 #[derive(Debug, Clone)]

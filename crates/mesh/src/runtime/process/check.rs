@@ -5,13 +5,13 @@ use std::sync::Arc;
 use super::Role;
 use crate::base::config::{Config, ProcessConfig};
 use crate::base::context::ServiceContext;
+use crate::base::errors::Refused;
 use crate::base::lifecycle::Lifecycle;
 use crate::consumer;
 use crate::delivery::Registry;
 use crate::maintenance::janitor;
 use crate::nats::{Broker, BrokerOptions};
 use crate::postgres::pools::Pools;
-use crate::runtime::cli::Refused;
 use crate::runtime::service::Service;
 
 /// Where a start goes on without a broker, this fails: who asks wants to know.

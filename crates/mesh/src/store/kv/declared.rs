@@ -6,8 +6,8 @@ use async_nats::jetstream::context::GetStreamErrorKind;
 use nats_rules::Config;
 use serde_json::json;
 
-use super::{DEAD, INBOX, bucket_name};
-use crate::nats::bucket::Bucket;
+use super::{DEAD, INBOX};
+use crate::nats::bucket::{Bucket, bucket_name};
 use crate::nats::{Broker, STREAM};
 use crate::runtime::kv_service::KvService;
 

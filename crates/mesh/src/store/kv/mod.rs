@@ -15,49 +15,13 @@
 pub(crate) mod dead_letters;
 pub(crate) mod declared;
 mod entry;
-mod explain;
-mod inbox;
+pub(crate) mod explain;
+pub(crate) mod inbox;
 pub(crate) mod redrive;
 mod standing;
 
-use std::sync::Arc;
-
-use crate::base::context::ServiceContext;
-use crate::nats::Broker;
-use crate::nats::bucket::Bucket;
-use crate::nats::bucket::writes::Writes;
-
 pub(crate) use explain::explain;
 pub(crate) use inbox::KvInbox;
-
-/// What a handler without a database works in: its delivery is claimed, and is settled when it returns.
-///
-/// There is no transaction. Whatever the handler does should be the same when it is done again, or be recognisable as a
-/// repeat by the id of its fact.
-#[derive(Debug)]
-pub struct Kv {
-    broker: Arc<Broker>,
-    context: Arc<ServiceContext>,
-    writes: Writes,
-}
-
-impl Kv {
-    pub(crate) fn new(broker: Arc<Broker>, context: Arc<ServiceContext>) -> Self {
-        let writes = Writes::of(context.clock.draw_id());
-        Self { broker, context, writes }
-    }
-
-    /// The service's own bucket `<name>_<service>`.
-    #[must_use]
-    pub fn bucket(&self, name: &str) -> Bucket {
-        Bucket::new(Arc::clone(&self.broker), &bucket_name(name, self.context.name)).noting(&self.writes)
-    }
-}
-
-/// The full name of a service's bucket.
-pub(crate) fn bucket_name(name: &str, service: &str) -> String {
-    format!("{name}_{service}")
-}
 
 /// What was delivered.
 pub(crate) const INBOX: &str = "inbox";

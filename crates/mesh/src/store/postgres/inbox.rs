@@ -6,19 +6,22 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::batch::savepoints::Care;
-use super::batch::{self, Broken, Unit};
+use super::batch::{self, Broken};
 use super::claims::{self, Claim};
-use super::dead_letter::{self, DeadLetter};
+use super::dead_letter;
 use crate::base::broken::{self, Break};
 use crate::base::context::ServiceContext;
 use crate::base::failpoints;
+use crate::delivery::batch::Unit;
 use crate::delivery::content::Content;
+use crate::delivery::dead_letter::DeadLetter;
 use crate::delivery::execution::Execution;
 use crate::delivery::registry::Prepared;
-use crate::delivery::{Attempts, Begun, Ended, Inbox, Next, Outage, Verdict, attempts};
-use crate::handler::failure::{Failure, database_error, is_outage};
+use crate::delivery::{Attempts, Begun, Ended, Inbox, Next, Outage, Verdict};
+use crate::handler::failure::Failure;
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::Tx;
+use crate::postgres::errors::{database_error, is_outage};
 
 /// The tables of the schema `mesh`.
 #[derive(Debug, Clone)]
@@ -43,7 +46,7 @@ impl Inbox for SqlInbox {
             Next::First => 1,
             Next::Count if broken::is(Break::AttemptsInMemory) => 2,
             Next::Failed(attempt) if broken::is(Break::AttemptsInMemory) => attempt + 1,
-            Next::Count | Next::Failed(_) => attempts::begin(&self.pool, event_id, subscriber).await?,
+            Next::Count | Next::Failed(_) => super::attempts::begin(&self.pool, event_id, subscriber).await?,
             Next::Counted(attempt) => attempt,
         }))
     }
@@ -57,7 +60,7 @@ impl Inbox for SqlInbox {
     }
 
     async fn attempts(&self, event_id: Uuid, subscriber: &'static str) -> Result<Attempts, Outage> {
-        Ok(attempts::recorded(&self.pool, event_id, subscriber).await?)
+        Ok(super::attempts::recorded(&self.pool, event_id, subscriber).await?)
     }
 
     async fn record_failure(
@@ -67,7 +70,7 @@ impl Inbox for SqlInbox {
         attempt: u32,
         error: &str,
     ) -> Result<(), Outage> {
-        Ok(attempts::record_failure(&self.pool, event_id, subscriber, attempt, error).await?)
+        Ok(super::attempts::record_failure(&self.pool, event_id, subscriber, attempt, error).await?)
     }
 
     async fn note_last(&self, event_id: Uuid, subscriber: &'static str, attempt: u32, why: &str) -> Result<(), Outage> {
@@ -142,7 +145,7 @@ impl Execution {
             Claim::Claimed => {}
             // A redelivery was counted before it was found settled.
             Claim::Duplicate if self.attempt > 1 && self.letter.is_none() => {
-                attempts::forget(tx, event_id, self.name).await?;
+                super::attempts::forget(tx, event_id, self.name).await?;
                 return Ok(Step::Commit(Verdict::Duplicate));
             }
             Claim::Duplicate => return Ok(Step::Stop(Ended::Settled(Verdict::Duplicate))),
@@ -153,7 +156,7 @@ impl Execution {
         let handled = prepared.run(tx).await?;
         failpoints::hit("consume.after_effect_before_outbox");
         if self.attempt > 1 {
-            attempts::forget(tx, event_id, self.name).await?;
+            super::attempts::forget(tx, event_id, self.name).await?;
         }
         if let Some(letter) = &self.letter {
             letter.settle(tx).await?;

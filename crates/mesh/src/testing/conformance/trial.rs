@@ -10,8 +10,8 @@ use sqlx::PgPool;
 use super::snapshot::Snapshot;
 use super::wire::Wire;
 use super::{ConformanceError, Outcome, Rule};
+use crate::delivery::batch::Unit;
 use crate::delivery::{Delivery, ErasedSubscriber, Incoming, Next, Verdict};
-use crate::store::postgres::batch::Unit;
 use crate::store::postgres::inbox::SqlInbox;
 use crate::testing::TestBed;
 

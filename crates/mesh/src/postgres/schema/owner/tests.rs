@@ -4,9 +4,9 @@ use sqlx::{Connection, PgConnection};
 use testkit::{Postgres, PostgresOptions, TestDatabase};
 
 use super::Tables;
+use crate::base::errors::Refused;
 use crate::postgres::schema::migrate_service;
 use crate::postgres::schema::tests::{empty, service};
-use crate::runtime::cli::Refused;
 
 async fn execute(database: &TestDatabase, sql: &'static str) {
     sqlx::raw_sql(sql).execute(database.pool()).await.unwrap();

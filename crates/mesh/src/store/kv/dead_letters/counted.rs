@@ -4,9 +4,9 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::{Letters, pattern};
+use crate::delivery::dead_letter::State;
 use crate::delivery::dead_letter::refusal::GOING_ON;
 use crate::nats::bucket::KvError;
-use crate::store::postgres::dead_letter::State;
 
 /// What is parked has to be read to be told apart. Whoever has read rests for so many times as long, however much there is.
 const REST: u32 = 20;

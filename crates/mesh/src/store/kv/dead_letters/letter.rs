@@ -10,9 +10,9 @@ use uuid::Uuid;
 use super::{Message, name_of};
 use crate::delivery::dead_letter::filter::Candidate;
 use crate::delivery::dead_letter::refusal::Failed;
+use crate::delivery::dead_letter::{DeadLetter, State};
 use crate::nats::bucket::Placed;
 use crate::store::kv::entry::{self, FailedAttempt};
-use crate::store::postgres::dead_letter::{DeadLetter, State};
 
 /// A kept delivery, in the members of the table `mesh.dead_letter`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::Letters;
+use crate::delivery::dead_letter::DeadLetter;
 use crate::nats::bucket::{KvError, Lifetime, Placed};
-use crate::store::postgres::dead_letter::DeadLetter;
 
 /// The longest text of a message that goes into the letter itself. A longer one is cut into parts of this size, since a
 /// message may be as large as the server takes, and a letter is larger than its message.

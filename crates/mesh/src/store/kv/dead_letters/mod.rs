@@ -15,8 +15,8 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::entry::FailedAttempt;
+use crate::delivery::dead_letter::{DeadLetter, State};
 use crate::nats::bucket::{Bucket, Found, KvError, Lifetime, Placed};
-use crate::store::postgres::dead_letter::{DeadLetter, State};
 
 pub(crate) use counted::Counted;
 pub(super) use letter::{Discarded, Letter};

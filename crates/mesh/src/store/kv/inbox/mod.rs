@@ -12,15 +12,17 @@ use uuid::Uuid;
 use super::dead_letters::Letters;
 use super::entry::{self, Begin, Claim, Entry, FailedAttempt, State};
 use super::standing::Standing;
-use super::{DEAD, INBOX, Kv, bucket_name};
+use super::{DEAD, INBOX};
 use crate::base::context::ServiceContext;
 use crate::base::failpoints;
 use crate::delivery::content::Content;
+use crate::delivery::dead_letter::DeadLetter;
 use crate::delivery::{Attempts, Begun, Ended, Execution, Inbox, Next, Outage, Prepared, Verdict};
+use crate::handler::kv::Kv;
 use crate::nats::Broker;
-use crate::nats::bucket::{Bucket, Found, KvError, Lifetime};
-use crate::store::postgres::dead_letter::DeadLetter;
+use crate::nats::bucket::{Bucket, Found, KvError, Lifetime, bucket_name};
 use effect::Done;
+
 pub(super) use kept::Requeued;
 
 /// Writes that are tried again because somebody else wrote first. More than one such meeting is rare.

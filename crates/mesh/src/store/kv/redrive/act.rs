@@ -11,7 +11,8 @@ use super::operation::{Member, Operation, Outcome, State};
 use super::redriver::{End, KvRedriver};
 use crate::nats::bucket::{KvError, Placed};
 use crate::store::kv::entry::Redrive;
-use crate::store::postgres::dead_letter::{Action, OperationError, Order, Progress};
+use crate::store::operation::OperationError;
+use crate::store::postgres::dead_letter::{Action, Order, Progress};
 
 /// How often a process says that it still works on an operation; well within the time after which another takes over.
 const RENEW: Duration = Duration::from_secs(3);

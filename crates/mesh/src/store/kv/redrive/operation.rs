@@ -9,7 +9,8 @@ use uuid::Uuid;
 use crate::delivery::dead_letter::refusal::FAILURES_IN_ROW_MAX;
 use crate::nats::bucket::Placed;
 use crate::store::kv::dead_letters::Letter;
-use crate::store::postgres::dead_letter::{Action, Listed, Order, Progress, TROUBLES_MAX, Trouble, words};
+use crate::store::operation::{TROUBLES_MAX, words};
+use crate::store::postgres::dead_letter::{Action, Listed, Order, Progress, Trouble};
 
 /// What is done to the members of a set, in the members of the table `mesh.operation`. The set is beside it, in the preview
 /// whose token it is.

@@ -9,9 +9,8 @@ use uuid::Uuid;
 use super::operation::{Member, Operation, State};
 use crate::base::context::ServiceContext;
 use crate::nats::bucket::{Bucket, Found, KvError, Lifetime, Placed};
-use crate::store::postgres::dead_letter::{
-    Action, LISTED_MAX, Listed, OperationError, Order, RETENTION_DAYS, TOKEN_SECONDS, words,
-};
+use crate::store::operation::{LISTED_MAX, OperationError, RETENTION_DAYS, TOKEN_SECONDS, words};
+use crate::store::postgres::dead_letter::{Action, Listed, Order};
 
 /// Writes that are tried again because somebody else wrote first.
 const RACES_MAX: u32 = 5;

@@ -9,7 +9,8 @@ use crate::delivery::dead_letter::payload::Payload;
 use crate::nats::bucket::{KvError, Placed};
 use crate::store::kv::KvInbox;
 use crate::store::kv::dead_letters::Letter;
-use crate::store::postgres::dead_letter::{BEHIND_MAX, Page, Shown, Summary};
+use crate::store::operation::BEHIND_MAX;
+use crate::store::postgres::dead_letter::{Page, Shown, Summary};
 
 /// Reads a page, the last kept first; `cursor` is the id of the last letter of the page before.
 pub(crate) async fn list(inbox: &KvInbox, filter: &Filter, cursor: Option<i64>, limit: u16) -> Result<Page, KvError> {

@@ -18,12 +18,13 @@ use crate::base::{failpoints, metrics};
 use crate::delivery::dead_letter::refusal::{Refusal, SPENT, is_spent};
 use crate::delivery::{Attempts, Delivery, Ended, ErasedSubscriber, Incoming, ParkReason, Registry, Verdict};
 use crate::handler::failure::Failure;
+use crate::handler::kv::Kv;
 use crate::nats::bucket::{KvError, Placed};
+use crate::store::kv::KvInbox;
 use crate::store::kv::dead_letters::{Letter, Letters, place_of_key};
 use crate::store::kv::entry::{Redrive, Requeue, State};
 use crate::store::kv::inbox::Requeued;
 use crate::store::kv::standing::Standing;
-use crate::store::kv::{Kv, KvInbox};
 use crate::store::postgres::dead_letter;
 
 /// Runs letters again: those of operations, and those that waited behind one that is out of the way.
@@ -211,7 +212,7 @@ impl KvRedriver {
         }
         if let Err(error) = incoming.metadata() {
             let refusal =
-                Refusal::Parked(ParkReason::Undecodable(error.reason()), crate::handler::failure::describe(error));
+                Refusal::Parked(ParkReason::Undecodable(error.reason()), crate::base::errors::describe(error));
             return self.failed(run, read_as, refusal).await;
         }
         let is_unrecorded = self.inbox().is_unrecorded(read_as, name);
@@ -228,7 +229,7 @@ impl KvRedriver {
             Ended::Undecodable(error) => {
                 let reason =
                     if error.is_newer() { ParkReason::NewerVersion } else { ParkReason::Undecodable(error.reason()) };
-                self.failed(run, read_as, Refusal::Parked(reason, crate::handler::failure::describe(&error))).await
+                self.failed(run, read_as, Refusal::Parked(reason, crate::base::errors::describe(&error))).await
             }
             Ended::Failed(failure) => {
                 // A handler that took too long goes on for up to a minute, and may settle it after all. Without an operation, which

@@ -4,40 +4,24 @@
 //! A shortcut for first deliveries, and never a verdict of its own: what fails here is taken back without a trace, counts
 //! as no attempt, and is delivered alone, where everything about it is found out.
 
-mod parts;
+pub(crate) mod parts;
 pub(crate) mod savepoints;
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use envelope::HOPS_MAX;
 use tokio::time::Instant;
-use tracing::{Instrument, Span};
+use tracing::Instrument;
 
 use super::claims::{self, Claimant};
 use super::inbox::SqlInbox;
 use crate::base::failpoints;
-use crate::delivery::execution::abort_late;
-use crate::delivery::{Delivery, ErasedSubscriber, Inbox, Incoming, Next, Verdict};
-use crate::handler::failure::{Failure, database_error, is_locked, is_outage};
+use crate::delivery::Verdict;
+use crate::delivery::batch::{SHARED_MAX, Unit};
+use crate::handler::failure::Failure;
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::{Origin, Tx};
+use crate::postgres::errors::{database_error, is_locked, is_outage};
 use parts::{Handler, Part, parts};
-
-/// Most savepoints of one transaction. A backend remembers 64 subtransactions where every snapshot of the server can see
-/// them; with more, each look at a row has to search for them.
-pub(crate) const PARTS_MAX: usize = 60;
-
-/// How long a shared transaction starts handlers. What it has not come to by then is delivered alone.
-const SHARED_MAX: Duration = Duration::from_secs(1);
-
-/// One subscriber and one message that it hears.
-pub(crate) struct Unit<Context = Tx> {
-    pub(crate) subscriber: Arc<dyn ErasedSubscriber<Context>>,
-    pub(crate) incoming: Arc<Incoming>,
-    /// What the handler runs in.
-    pub(crate) span: Span,
-}
 
 impl Unit {
     fn claimant(&self) -> Claimant<'_> {
@@ -47,51 +31,12 @@ impl Unit {
 }
 
 /// How a part ended that did not end the transaction.
-enum Ran {
+pub(crate) enum Ran {
     Handled(Vec<Handled>),
     /// It failed and was taken back.
     Failed,
     /// It gave up on a row that another transaction holds, and was taken back.
     Blocked,
-}
-
-impl<I: Inbox> Delivery<I> {
-    /// Whether the delivery may share a transaction: nothing about it has to be counted, put off or kept first.
-    pub(crate) fn may_share(
-        &self,
-        subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
-        incoming: &Incoming,
-        next: Next,
-    ) -> bool {
-        let plain = incoming.metadata().is_ok_and(|metadata| {
-            metadata.hops <= HOPS_MAX && metadata.event_type.major <= subscriber.event_type().major
-        });
-        I::SHARES && plain && next == Next::First && !self.running.contains(incoming.id(), subscriber.name())
-    }
-
-    /// Delivers the units in one transaction. None for each that has to be delivered alone.
-    pub(crate) async fn deliver_together(&self, units: Vec<Unit<I::Context>>) -> Vec<Option<Verdict>> {
-        let count = units.len();
-        let running: Vec<_> =
-            units.iter().map(|unit| self.running.enter(unit.incoming.id(), unit.subscriber.name())).collect();
-        let timeout = longest(&units);
-        let work = self.inbox.clone().run_together(units);
-        // A task of its own, as for a single execution: nothing cancels it, and a panic ends there.
-        let mut task = tokio::spawn(async move {
-            let _running = running;
-            work.await
-        });
-        match tokio::time::timeout(timeout, &mut task).await {
-            Ok(Ok(Ok(verdicts))) => verdicts,
-            Ok(Ok(Err(Broken::Database(error)))) if is_outage(&error) => vec![Some(self.unavailable(&error)); count],
-            Ok(Ok(Err(broken))) => alone(count, &broken),
-            Ok(Err(panicked)) => alone(count, &panicked),
-            Err(_) => {
-                abort_late(task);
-                alone(count, &format_args!("it took longer than {timeout:?}"))
-            }
-        }
-    }
 }
 
 /// Why a shared transaction came to nothing.
@@ -120,26 +65,14 @@ impl Broken {
 
 /// What a handler that fails takes back with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Undo {
+pub(crate) enum Undo {
     /// What it did itself, to its savepoint.
     Part,
     /// The transaction.
     All,
 }
 
-/// How long a shared transaction may take, with the second run that a failure costs. A handler has its own limit; a statement
-/// on a connection that has died without a word has none.
-fn longest<Context>(units: &[Unit<Context>]) -> Duration {
-    let handler = units.iter().map(|unit| unit.subscriber.policy().timeout).max().unwrap_or_default();
-    2 * (SHARED_MAX + handler)
-}
-
-fn alone(count: usize, why: &dyn std::fmt::Display) -> Vec<Option<Verdict>> {
-    tracing::debug!(%why, count, "a shared transaction came to nothing; its deliveries run alone");
-    vec![None; count]
-}
-
-pub(super) async fn transaction(inbox: &SqlInbox, units: &[Unit]) -> Result<Vec<Option<Verdict>>, Broken> {
+pub(crate) async fn transaction(inbox: &SqlInbox, units: &[Unit]) -> Result<Vec<Option<Verdict>>, Broken> {
     if !inbox.care.is_due() {
         match attempt(inbox, units, Undo::All).await {
             Err(broken) if broken.may_lie_with_a_handler() => {
@@ -228,7 +161,7 @@ async fn run_all(tx: &mut Tx, units: &[Unit], claimed: &[bool], undo: Undo) -> R
 }
 
 /// Runs one part.
-async fn run(tx: &mut Tx, part: Part, units: &[Unit], undo: Undo) -> Result<Ran, Broken> {
+pub(crate) async fn run(tx: &mut Tx, part: Part, units: &[Unit], undo: Undo) -> Result<Ran, Broken> {
     let Some(first) = part.units.first().map(|&index| &units[index]) else { return Ok(Ran::Failed) };
     let name = first.subscriber.name();
     let handled = async {

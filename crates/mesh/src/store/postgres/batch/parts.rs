@@ -3,24 +3,24 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::Unit;
 use crate::delivery::Incoming;
+use crate::delivery::batch::Unit;
 use crate::delivery::registry::{Prepared, PreparedBatch};
 
 /// One call of a handler.
-pub(super) struct Part {
+pub(crate) struct Part {
     /// The units that it is about.
     pub(super) units: Vec<usize>,
     pub(super) handler: Handler,
 }
 
-pub(super) enum Handler {
+pub(crate) enum Handler {
     One(Box<dyn Prepared>),
     Many(Box<dyn PreparedBatch>),
 }
 
 /// The calls to make for the claimed units. What cannot be decoded is left out, and so delivered alone.
-pub(super) fn parts(units: &[Unit], claimed: &[bool]) -> Vec<Part> {
+pub(crate) fn parts(units: &[Unit], claimed: &[bool]) -> Vec<Part> {
     let mut parts = Vec::new();
     let mut batches: HashMap<&'static str, Vec<usize>> = HashMap::new();
     for (index, unit) in units.iter().enumerate().filter(|&(index, _)| claimed[index]) {

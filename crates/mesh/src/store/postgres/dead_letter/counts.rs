@@ -2,16 +2,10 @@
 
 use sqlx::PgPool;
 
+use crate::base::ops::Kept;
+
 /// Counting stops here: a number that large says everything, and counting on would be work for nothing.
 const COUNT_MAX: i64 = 10_000;
-
-/// The numbers of one subscriber.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Kept {
-    pub(crate) subscriber: String,
-    pub(crate) parked: u64,
-    pub(crate) dead: u64,
-}
 
 /// Takes the numbers, up to ten thousand deliveries in all.
 pub(crate) async fn look(pool: &PgPool) -> sqlx::Result<Vec<Kept>> {

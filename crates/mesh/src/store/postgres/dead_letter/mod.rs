@@ -4,68 +4,27 @@
 //! is redriven in one transaction with the removal of its letter and of its row in the inbox: whatever is cut off in
 //! between leaves it kept. A discarded letter stays too; it only blocks nobody any more.
 
-mod claim;
+pub(crate) mod claim;
 pub(crate) mod counts;
-mod operation;
-mod preview;
-mod read;
+pub(crate) mod operation;
+pub(crate) mod preview;
+pub(crate) mod read;
 mod record;
-mod redrive;
+pub(crate) mod redrive;
 mod release;
 mod runner;
 
-pub(crate) use claim::Letter;
-use std::time::Duration;
-
-use envelope::RawMessage;
 use sqlx::PgPool;
-use uuid::Uuid;
 
 use crate::base::broken::{self, Break};
 use crate::delivery::content::Content;
-pub(crate) use operation::{
-    Action, LISTED_MAX, Listed, OperationError, Order, Progress, RETENTION_DAYS, TOKEN_SECONDS, TROUBLES_MAX, Trouble,
-    insert_preview, stop, words,
-};
+use crate::delivery::dead_letter::DeadLetter;
+pub(crate) use claim::Letter;
+
+pub(crate) use operation::{Action, Listed, Order, Progress, Trouble, insert_preview, stop};
 pub(crate) use preview::{Preview, preview};
-pub(crate) use read::{BEHIND_MAX, Page, Shown, Summary, list, show};
+pub(crate) use read::{Page, Shown, Summary, list, show};
 pub(crate) use redrive::Redriver;
-
-/// Everything about a delivery that is kept.
-#[derive(Debug, Clone)]
-pub(crate) struct DeadLetter<'a> {
-    pub(crate) subscriber: &'a str,
-    pub(crate) event_id: Uuid,
-    pub(crate) event_type: &'a str,
-    pub(crate) key: &'a str,
-    pub(crate) correlation_id: Option<Uuid>,
-    pub(crate) state: State,
-    pub(crate) reason: &'a str,
-    pub(crate) detail: &'a str,
-    pub(crate) attempts: u32,
-    pub(crate) behind: Option<Uuid>,
-    /// The wait before it is tried again by itself.
-    pub(crate) retry_after: Option<Duration>,
-    pub(crate) raw: &'a RawMessage,
-    pub(crate) stream_sequence: u64,
-    pub(crate) build: &'a str,
-}
-
-/// Whether the delivery waits for something to change, or was given up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum State {
-    Parked,
-    Dead,
-}
-
-impl State {
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::Parked => "parked",
-            Self::Dead => "dead",
-        }
-    }
-}
 
 /// Keeps a delivery, and claims it in the inbox by the same statement: a delivery is either settled or kept, never both.
 /// Returns whether it was kept; if not, it was settled or kept before, or by somebody else just now. The history of its

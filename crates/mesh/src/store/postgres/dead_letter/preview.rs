@@ -67,7 +67,7 @@ impl Preview {
         Self {
             action,
             token,
-            valid_seconds: super::operation::TOKEN_SECONDS,
+            valid_seconds: crate::store::operation::TOKEN_SECONDS,
             eligible: plan.members.len(),
             included: plan.included,
             discarded: plan.discarded,
@@ -139,7 +139,7 @@ fn line(id: i64, state: &str, reason: &str, attempts: i32) -> String {
 }
 
 /// The same digest, of the members as they are now; locks them until the end of the transaction when `lock` is set.
-pub(super) async fn digest_now(connection: &mut PgConnection, members: &[i64], lock: bool) -> sqlx::Result<Vec<u8>> {
+pub(crate) async fn digest_now(connection: &mut PgConnection, members: &[i64], lock: bool) -> sqlx::Result<Vec<u8>> {
     if lock {
         // One order for everybody, so that two who discard the same letters do not wait for each other.
         sqlx::query!("select id from mesh.dead_letter where id = any ($1) order by id for update", members)

@@ -9,9 +9,7 @@ use uuid::Uuid;
 
 use crate::delivery::dead_letter::filter::Filter;
 use crate::delivery::dead_letter::payload::Payload;
-
-/// Letters that wait behind one, by fact, that are shown.
-pub(crate) const BEHIND_MAX: i64 = 50;
+use crate::store::operation::BEHIND_MAX;
 
 /// One page of a list, the last kept first.
 #[derive(Debug, Clone, PartialEq, Serialize)]

@@ -165,7 +165,7 @@ impl Redriver {
             Ended::Undecodable(error) => {
                 let reason =
                     if error.is_newer() { ParkReason::NewerVersion } else { ParkReason::Undecodable(error.reason()) };
-                let refusal = Refusal::Parked(reason, crate::handler::failure::describe(&error));
+                let refusal = Refusal::Parked(reason, crate::base::errors::describe(&error));
                 self.failed(letter, kept, (subscriber.name(), subscriber.policy()), refusal).await
             }
             Ended::Failed(failure) => {

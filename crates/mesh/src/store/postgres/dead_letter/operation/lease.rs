@@ -12,14 +12,14 @@ const LEASE_SECONDS: f64 = 10.0;
 
 /// An operation that this replica works on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in super::super) struct Leased {
+pub(crate) struct Leased {
     pub(in super::super) operation_id: Uuid,
     pub(in super::super) rate_per_second: u32,
 }
 
 /// The next member of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in super::super) struct Next {
+pub(crate) struct Next {
     pub(in super::super) item: Item,
     pub(in super::super) letter: i64,
     /// The work on it began, and no end of it is written down.

@@ -1,25 +1,19 @@
 //! What operators had done: written down before the first member is touched, idempotent by its id, observable while it
 //! runs.
 
-mod lease;
-mod status;
-mod submit;
+pub(crate) mod lease;
+pub(crate) mod status;
+pub(crate) mod submit;
 
 use serde::{Deserialize, Serialize};
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use crate::nats::bucket::KvError;
+use crate::store::operation::TOKEN_SECONDS;
 
 pub(super) use lease::{Leased, Next};
-pub(crate) use status::{LISTED_MAX, Listed, Progress, TROUBLES_MAX, Trouble};
-pub(crate) use submit::{stop, words};
-
-/// How long a token is good.
-pub(crate) const TOKEN_SECONDS: u32 = 300;
-
-/// How long finished operations can be looked at.
-pub(crate) const RETENTION_DAYS: i32 = 90;
+pub(crate) use status::{Listed, Progress, Trouble};
+pub(crate) use submit::stop;
 
 /// What is done to the members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,29 +51,6 @@ pub(crate) struct Order {
     pub(crate) who: String,
     /// Members per second, 20 when absent.
     pub(crate) rate_per_second: Option<u16>,
-}
-
-/// Why an operation is not done.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum OperationError {
-    /// It was never given out, was acted upon, or is of another action.
-    #[error("no {} goes by this token: ask for a preview first", .0.as_str())]
-    UnknownToken(Action),
-    #[error("the token has expired: ask for a preview again")]
-    Expired,
-    /// Doing it to what is there now is not what was agreed to.
-    #[error("the set has changed since the preview: ask for a preview again")]
-    Changed,
-    #[error("operation {0} is another one: choose a new id")]
-    Taken(Uuid),
-    #[error("there is no operation {0}")]
-    Unknown(Uuid),
-    #[error("{0}")]
-    Incomplete(&'static str),
-    #[error("the database did not do it")]
-    Database(#[from] sqlx::Error),
-    #[error("the bucket did not do it")]
-    Bucket(#[from] KvError),
 }
 
 /// Remembers a set; the members are in the order of the work. Forgets the sets of tokens that have expired.

@@ -8,13 +8,7 @@ use time::OffsetDateTime;
 use time::serde::rfc3339;
 use uuid::Uuid;
 
-use super::OperationError;
-
-/// Members that are shown with what is wrong with them.
-pub(crate) const TROUBLES_MAX: i64 = 20;
-
-/// Operations that are listed.
-pub(crate) const LISTED_MAX: i64 = 50;
+use crate::store::operation::{LISTED_MAX, OperationError, TROUBLES_MAX};
 
 /// An operation and what became of its members.
 #[derive(Debug, Clone, PartialEq, Serialize)]

@@ -3,8 +3,9 @@
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use super::{Action, OperationError, Order, Progress, RETENTION_DAYS};
+use super::{Action, Order, Progress};
 use crate::outbox::retry;
+use crate::store::operation::{OperationError, RETENTION_DAYS, words};
 use crate::store::postgres::dead_letter::preview::digest_now;
 
 /// Members per second, unless something else is asked for.
@@ -12,9 +13,6 @@ const RATE: u16 = 20;
 
 /// Namespace of the advisory lock that serialises the beginnings of operations.
 const LOCK: &str = "mesh/operation";
-
-/// Longest reason and name that are kept.
-const WORDS_MAX: usize = 500;
 
 impl Order {
     /// Writes the operation down and, but for a redrive, does it in the same transaction. Asked for again it is told how far
@@ -238,9 +236,4 @@ pub(crate) async fn stop(pool: &PgPool, operation_id: Uuid, who: &str) -> sqlx::
     .execute(pool)
     .await?;
     Ok(stopped.rows_affected() == 1)
-}
-
-/// As text that every memory takes.
-pub(crate) fn words(text: &str) -> String {
-    text.trim().replace('\0', "\u{fffd}").chars().take(WORDS_MAX).collect()
 }

@@ -1,0 +1,80 @@
+//! Classifies database errors as conflicts, outages and time-outs.
+
+/// The database's error under an error, however deep a team's own error types have wrapped it.
+pub(crate) fn database_error(error: &anyhow::Error) -> Option<&sqlx::Error> {
+    error.chain().find_map(|cause| cause.downcast_ref())
+}
+
+/// True when another transaction won a race for the same rows: serialization failure, deadlock, a unique key that two
+/// writers took at once, or a lock that was not to be had in time. Running again from a fresh read decides it.
+#[must_use]
+pub(crate) fn is_conflict(error: &sqlx::Error) -> bool {
+    let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
+    matches!(code.as_deref(), Some("40001" | "40P01" | "23505" | "55P03"))
+}
+
+/// True when a statement gave up on a lock that somebody else holds.
+pub(crate) fn is_locked(error: &sqlx::Error) -> bool {
+    error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some("55P03")
+}
+
+/// True when a statement was ended before it was done: by the limit of the role, or by an operator.
+pub(crate) fn is_cancelled(error: &sqlx::Error) -> bool {
+    error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some("57014")
+}
+
+/// True when the database could not be reached or was going away, so that nothing can be said about the work itself.
+///
+/// Classes 08 (connection), 53 (resources) and 57P (operator intervention) of the PostgreSQL error codes, the session's own
+/// limits (25P03 and 25P04, which a process meets that was stopped for a while), and the errors of the connection or the
+/// pool. Protocol errors are none: that is how the client reports a statement that can never be sent.
+pub(crate) fn is_outage(error: &sqlx::Error) -> bool {
+    match error {
+        sqlx::Error::Io(_)
+        | sqlx::Error::Tls(_)
+        | sqlx::Error::PoolTimedOut
+        | sqlx::Error::PoolClosed
+        | sqlx::Error::WorkerCrashed => true,
+        sqlx::Error::Database(database) => database.code().is_some_and(|code| {
+            let class = ["08", "53", "57P"].iter().any(|class| code.starts_with(class));
+            // 53400 is a limit of the configuration: it does not pass.
+            (class && code != "53400") || code == "25P03" || code == "25P04"
+        }),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sqlx::{Connection, PgConnection};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// As PostgreSQL does while it dies: it takes the connection and says nothing.
+    #[tokio::test]
+    async fn a_server_that_hangs_up_on_a_new_connection_is_away() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("postgres://nobody@{}/nothing", listener.local_addr().unwrap());
+        let dying = tokio::spawn(async move {
+            while let Ok((connection, _)) = listener.accept().await {
+                // It reads the question first: unread, it would be a reset.
+                connection.readable().await.unwrap();
+                let _ = connection.try_read(&mut [0; 64]);
+            }
+        });
+        let refused = PgConnection::connect(&url).await.unwrap_err();
+        assert!(
+            matches!(&refused, sqlx::Error::Io(io) if io.kind() == std::io::ErrorKind::UnexpectedEof),
+            "{refused:?}"
+        );
+        assert!(is_outage(&refused), "{refused:?}");
+        dying.abort();
+    }
+
+    #[test]
+    fn a_statement_that_can_never_be_sent_is_no_outage() {
+        let never = sqlx::Error::Protocol("query string too large".to_owned());
+        assert!(!is_outage(&never));
+    }
+}
