@@ -9,8 +9,6 @@ use crate::{Delivery, StoredEvent};
 
 /// The endpoint that every running service has. It only reads.
 pub const CAPTURE: &str = "capture";
-/// The endpoint that a service has in a sandbox, and nowhere else.
-pub const REPLAY: &str = "replay";
 /// Set to `replay` for the services of a sandbox.
 pub const SANDBOX_VARIABLE: &str = "MESH_SANDBOX";
 /// Flows in one [`CaptureRequest`].

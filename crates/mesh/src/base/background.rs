@@ -5,9 +5,9 @@ use std::fmt::Display;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use control::status::{CheckReport, Report};
 use tokio::time::Instant;
 
-use super::lifecycle::{CheckReport, Report};
 use super::metrics;
 
 /// Failures in a row from which a task counts as failing. Fewer are a lost connection or a lock.
@@ -67,7 +67,7 @@ impl Background {
         for (name, Failures { in_row, error, .. }) in self.lock().iter() {
             if *in_row >= FAILING_FROM {
                 let detail = Some(format!("failed {in_row} times in a row: {error}"));
-                report.checks.push(CheckReport { name, ok: false, detail });
+                report.checks.push(CheckReport { name: (*name).to_owned(), ok: false, detail });
             }
         }
         report

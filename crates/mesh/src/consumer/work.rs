@@ -9,7 +9,7 @@ use super::message::Pending;
 use crate::base::broken::{self, Break};
 use crate::base::telemetry::{conventions, trace};
 use crate::base::{failpoints, metrics};
-use crate::delivery::batch::Unit;
+use crate::delivery::Unit;
 use crate::delivery::{Delivered, Delivery, Inbox, Incoming, Retry, RetryCause, Verdict};
 
 /// What is to happen with the message.
@@ -40,7 +40,9 @@ pub(super) async fn work<I: Inbox>(delivery: &Delivery<I>, pending: &mut Pending
     for (subscriber, mut next) in std::mem::take(&mut pending.open) {
         let span = span(delivery.context.name, subscriber.name(), &incoming);
         let delivered = delivery.deliver(&subscriber, &incoming, &mut next).instrument(span.clone()).await;
-        conventions::processed(&span, &delivered.verdict);
+        if matches!(delivered.verdict, Verdict::Retry(_) | Verdict::Parked(_) | Verdict::Dead(_)) {
+            conventions::failed(&span, delivered.verdict.label());
+        }
         report(delivery, subscriber.name(), &incoming, &delivered);
         if delivered.verdict == Verdict::Duplicate {
             report_repeat(delivery, subscriber.name(), &incoming).await;
@@ -148,7 +150,7 @@ fn span(service: &'static str, subscriber: &str, incoming: &Incoming) -> tracing
     {
         trace::set_parent(&span, context);
     }
-    conventions::process(&span, service, incoming);
+    conventions::process(&span, service, &incoming.raw().subject, incoming.metadata().ok());
     span
 }
 

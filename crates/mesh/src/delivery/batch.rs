@@ -9,10 +9,8 @@ use envelope::HOPS_MAX;
 use tracing::Span;
 
 use super::execution::abort_late;
-use super::{Delivery, ErasedSubscriber, Inbox, Incoming, Next, Verdict};
+use super::{BatchError, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Unit, Verdict};
 use crate::handler::tx::Tx;
-use crate::postgres::errors::is_outage;
-use crate::store::postgres::batch::Broken;
 
 /// Most savepoints of one transaction. A backend remembers 64 subtransactions where every snapshot of the server can see
 /// them; with more, each look at a row has to search for them.
@@ -20,14 +18,6 @@ pub(crate) const PARTS_MAX: usize = 60;
 
 /// How long a shared transaction starts handlers. What it has not come to by then is delivered alone.
 pub(crate) const SHARED_MAX: Duration = Duration::from_secs(1);
-
-/// One subscriber and one message that it hears.
-pub(crate) struct Unit<Context = Tx> {
-    pub(crate) subscriber: Arc<dyn ErasedSubscriber<Context>>,
-    pub(crate) incoming: Arc<Incoming>,
-    /// What the handler runs in.
-    pub(crate) span: Span,
-}
 
 impl<I: Inbox> Delivery<I> {
     /// Whether the delivery may share a transaction: nothing about it has to be counted, put off or kept first.
@@ -57,8 +47,8 @@ impl<I: Inbox> Delivery<I> {
         });
         match tokio::time::timeout(timeout, &mut task).await {
             Ok(Ok(Ok(verdicts))) => verdicts,
-            Ok(Ok(Err(Broken::Database(error)))) if is_outage(&error) => vec![Some(self.unavailable(&error)); count],
-            Ok(Ok(Err(broken))) => alone(count, &broken),
+            Ok(Ok(Err(BatchError::Outage(error)))) => vec![Some(self.unavailable(&error)); count],
+            Ok(Ok(Err(BatchError::Failed(error)))) => alone(count, &error),
             Ok(Err(panicked)) => alone(count, &panicked),
             Err(_) => {
                 abort_late(task);

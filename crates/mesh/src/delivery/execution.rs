@@ -5,23 +5,10 @@ use std::time::Duration;
 
 use tokio::task::{JoinError, JoinHandle};
 
-use super::{Delivery, Ended, ErasedSubscriber, Inbox, Incoming};
+use super::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming};
 use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::handler::failure::Failure;
-use crate::store::postgres::dead_letter::Letter;
-
-/// What one execution is about.
-#[derive(Debug)]
-pub(crate) struct Execution {
-    /// The subscriber.
-    pub(crate) name: &'static str,
-    pub(crate) incoming: Arc<Incoming>,
-    /// Which execution of this delivery it is: 1 is the first.
-    pub(crate) attempt: u32,
-    /// The delivery did not arrive just now: it was kept as this dead letter.
-    pub(crate) letter: Option<Letter>,
-}
 
 /// Fresh tries after losing a race for the same rows, before it counts as a failed attempt.
 const CONFLICT_TRIES: u32 = 5;
@@ -35,7 +22,7 @@ pub(super) async fn execute<I: Inbox>(
     subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
     incoming: &Arc<Incoming>,
     attempt: u32,
-    letter: Option<Letter>,
+    letter: Option<I::Letter>,
 ) -> Ended {
     let mut tries = 0;
     loop {
@@ -58,7 +45,7 @@ async fn guarded<I: Inbox>(
     subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
     incoming: &Arc<Incoming>,
     attempt: u32,
-    letter: Option<Letter>,
+    letter: Option<I::Letter>,
 ) -> Ended {
     let timeout = subscriber.policy().timeout;
     let execution = Execution { name: subscriber.name(), incoming: Arc::clone(incoming), attempt, letter };

@@ -2,18 +2,18 @@
 
 use std::fmt::Debug;
 use std::future::Future;
+use std::sync::Arc;
 
 use envelope::DecodeError;
+use tracing::Span;
 use uuid::Uuid;
 
-use super::batch::Unit;
 use super::content::Content;
 use super::dead_letter::DeadLetter;
-use super::execution::Execution;
 use super::registry::Prepared;
-use super::{Attempts, Next, Verdict};
+use super::{Attempts, ErasedSubscriber, Incoming, Next, Verdict};
 use crate::handler::failure::Failure;
-use crate::store::postgres::batch::Broken;
+use crate::handler::tx::Tx;
 
 /// Where a service remembers its deliveries: claims, attempts, dead letters. Clones share it.
 ///
@@ -21,6 +21,9 @@ use crate::store::postgres::batch::Broken;
 pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
     /// What a handler works in.
     type Context: Send + 'static;
+
+    /// What the store needs to know about a dead letter while its handler runs again.
+    type Letter: Copy + Debug + Send + Sync + 'static;
 
     /// Which execution begins; written down first when an earlier one failed or may have happened.
     fn begin(
@@ -73,8 +76,11 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
     fn keep(&self, letter: &DeadLetter<'_>) -> impl Future<Output = Result<bool, Outage>> + Send;
 
     /// Claims the delivery, runs the handler, settles the delivery.
-    fn run(self, execution: Execution, handler: Box<dyn Prepared<Self::Context>>)
-    -> impl Future<Output = Ended> + Send;
+    fn run(
+        self,
+        execution: Execution<Self::Letter>,
+        handler: Box<dyn Prepared<Self::Context>>,
+    ) -> impl Future<Output = Ended> + Send;
 
     /// Whether what has failed is kept when the process stops, and does not go back to the broker.
     const KEEPS_AT_STOP: bool = false;
@@ -86,7 +92,7 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
     fn run_together(
         self,
         units: Vec<Unit<Self::Context>>,
-    ) -> impl Future<Output = Result<Vec<Option<Verdict>>, Broken>> + Send {
+    ) -> impl Future<Output = Result<Vec<Option<Verdict>>, BatchError>> + Send {
         std::future::ready(Ok(vec![None; units.len()]))
     }
 
@@ -123,4 +129,33 @@ pub(crate) enum Ended {
     Undecodable(DecodeError),
     /// The handler did not settle it.
     Failed(Failure),
+}
+
+/// What one execution is about.
+#[derive(Debug)]
+pub(crate) struct Execution<Letter> {
+    /// The subscriber.
+    pub(crate) name: &'static str,
+    pub(crate) incoming: Arc<Incoming>,
+    /// Which execution of this delivery it is: 1 is the first.
+    pub(crate) attempt: u32,
+    /// The delivery did not arrive just now: it was kept as this dead letter.
+    pub(crate) letter: Option<Letter>,
+}
+
+/// One subscriber and one message that it hears.
+pub(crate) struct Unit<Context = Tx> {
+    pub(crate) subscriber: Arc<dyn ErasedSubscriber<Context>>,
+    pub(crate) incoming: Arc<Incoming>,
+    /// What the handler runs in.
+    pub(crate) span: Span,
+}
+
+/// Why a batch was rolled back.
+#[derive(Debug)]
+pub(crate) enum BatchError {
+    /// The store cannot be reached.
+    Outage(String),
+    /// Anything else. Its deliveries run alone, which shows the one at fault.
+    Failed(String),
 }

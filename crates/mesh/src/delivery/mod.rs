@@ -28,8 +28,6 @@ use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 use crate::base::errors::describe;
 use crate::handler::failure::Failure;
-use crate::store::postgres::dead_letter::Letter;
-use crate::store::postgres::inbox::SqlInbox;
 use dead_letter::DeadLetter;
 use execution::execute;
 use order::KeyOrder;
@@ -38,9 +36,8 @@ use poison::{Admission, Suspects};
 use running::Executions;
 
 pub(crate) use attempts::{Attempts, Next};
-pub(crate) use execution::Execution;
 pub(crate) use held::Held;
-pub(crate) use inbox::{Begun, Ended, Inbox, Outage};
+pub(crate) use inbox::{BatchError, Begun, Ended, Execution, Inbox, Outage, Unit};
 pub(crate) use incoming::Incoming;
 pub(crate) use poison::Turn;
 pub(crate) use registry::{ErasedSubscriber, Prepared, Registry};
@@ -58,7 +55,7 @@ pub(crate) struct Delivered {
 
 /// Runs deliveries against the service's memory.
 #[derive(Debug, Clone)]
-pub(crate) struct Delivery<I = SqlInbox> {
+pub(crate) struct Delivery<I> {
     pub(crate) inbox: I,
     pub(crate) context: Arc<ServiceContext>,
     /// How long a version that this build does not know may wait for a deployment before it is parked.
@@ -145,7 +142,7 @@ impl<I: Inbox> Delivery<I> {
         subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
         incoming: &Arc<Incoming>,
         attempt: u32,
-        letter: Letter,
+        letter: I::Letter,
     ) -> Ended {
         if self.is_running(incoming, subscriber.name()) {
             return Ended::Elsewhere;

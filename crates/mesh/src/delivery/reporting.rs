@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use control::heartbeat::Retrying;
 use envelope::Timestamp;
 
 use super::dead_letter::{DeadLetter, State};
 use super::{ErasedSubscriber, Incoming};
 use crate::base::context::ServiceContext;
-use crate::base::ops::{OpsEvent, Retrying};
+use crate::base::ops::OpsEvent;
 
 /// A delivery waits for its next try, `after` from now; it was tried `attempt` of `attempts_max` times.
 pub(super) fn retrying(
@@ -20,8 +21,9 @@ pub(super) fn retrying(
 ) {
     let next_at = Timestamp::from_offset(context.clock.now().as_offset() + after);
     let sequence = incoming.stream_sequence();
-    let retrying = Retrying { sequence, attempt, attempts_max, next_at, error: error.to_owned() };
-    context.ops.retrying(incoming.id(), subscriber, retrying);
+    let retrying =
+        Retrying { event_id: incoming.id(), sequence, attempt, attempts_max, next_at, error: error.to_owned() };
+    context.ops.retrying(subscriber, retrying);
 }
 
 /// A delivery waits for a build that knows its version; no attempt is made.

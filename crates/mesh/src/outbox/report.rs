@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use control::explain::Unpublished;
+use control::outbox::{BackingOff, Dead, Group, Outbox};
 use sqlx::PgPool;
 
 use super::status;
-use crate::admin::control::explain::Unpublished;
-use crate::admin::control::outbox::{BackingOff, Dead, Group, Outbox};
 use crate::outbox;
 
 /// Facts in the outbox that are listed.

@@ -1,5 +1,6 @@
 //! Rows that the relay gave up, back into the outbox: in their old places, before the later rows of their keys.
 
+use control::outbox::RetryFilter;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool};
@@ -7,15 +8,6 @@ use uuid::Uuid;
 
 /// Rows that one retry takes at most.
 const ROWS_MAX: i64 = 10_000;
-
-/// Which rows are meant: those that agree with everything that is given.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct Filter {
-    pub(crate) event_id: Option<Uuid>,
-    pub(crate) key: Option<String>,
-    pub(crate) event_type: Option<String>,
-}
 
 /// The rows that a retry would put back.
 #[derive(Debug, PartialEq, Eq)]
@@ -30,7 +22,7 @@ pub(crate) struct Dead {
 }
 
 /// Finds the rows that agree with `filter`, and those that are before them in their keys.
-pub(crate) async fn find(pool: &PgPool, filter: &Filter) -> sqlx::Result<Dead> {
+pub(crate) async fn find(pool: &PgPool, filter: &RetryFilter) -> sqlx::Result<Dead> {
     let rows = sqlx::query!(
         r#"
         with picked as (

@@ -1,86 +1,12 @@
 //! Where a fact is on its way to the stream, and what holds it up.
 
+use control::outbox::{Cause, Event, Explanation, Lease, Place, WhyRequest};
 use serde::{Deserialize, Serialize};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 /// Rows of one key that are looked at.
 const ROWS_MAX: i64 = 200;
-
-/// Which fact, or the facts of which key.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Question {
-    pub(crate) event_id: Option<Uuid>,
-    pub(crate) key: Option<String>,
-}
-
-/// The facts of one key, each with what holds it up.
-#[derive(Debug, PartialEq, Serialize)]
-pub(crate) struct Explanation {
-    /// Null when no such fact is known: never committed here, or sent so long ago that it was forgotten.
-    pub(crate) key: Option<String>,
-    /// Who publishes the facts of the key; null when the key is not known.
-    pub(crate) lease: Option<Lease>,
-    /// Those that were asked for, in their order.
-    pub(crate) facts: Vec<Fact>,
-}
-
-/// The lease of the key's bucket group.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct Lease {
-    bucket_group: i16,
-    owner: Option<Uuid>,
-    label: Option<String>,
-    /// Negative when it has run out; null when nobody has it.
-    expires_in_seconds: Option<f64>,
-}
-
-/// One fact.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct Fact {
-    event_id: Uuid,
-    event_type: String,
-    place: Place,
-    cause: Cause,
-    /// The fact that has to go first.
-    held_by: Option<Uuid>,
-    attempts: i32,
-    last_error: Option<String>,
-    /// Since it was committed, or, when it was sent, from there until it was.
-    waiting_seconds: f64,
-    /// Where in the stream it is.
-    stream_sequence: Option<i64>,
-}
-
-/// Which table has it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-enum Place {
-    Outbox,
-    Dead,
-    Sent,
-}
-
-/// What holds it up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-enum Cause {
-    /// Nothing: the stream has it.
-    Sent,
-    /// Every publish was refused; a retry puts it back.
-    GivenUp,
-    /// A fact of its key was given up: retry that one.
-    BehindGivenUp,
-    /// An earlier fact of its key waits itself.
-    Behind,
-    /// No relay holds the lease of its bucket group.
-    NobodyPublishes,
-    /// The last publish was refused, and it is tried again.
-    BackingOff,
-    /// Nothing: it is the next of its key.
-    Next,
-}
 
 /// A row that waits or was given up.
 #[derive(Debug, Clone)]
@@ -95,14 +21,14 @@ struct Row {
 }
 
 /// Looks for it. There is no index for it, on purpose: the tables are written for every fact and searched by hand only.
-pub(crate) async fn explain(pool: &PgPool, question: &Question) -> sqlx::Result<Explanation> {
+pub(crate) async fn explain(pool: &PgPool, question: &WhyRequest) -> sqlx::Result<Explanation> {
     let mut tx = pool.begin().await?;
     let explained = look(&mut tx, question).await;
     tx.rollback().await?;
     explained
 }
 
-async fn look(connection: &mut PgConnection, question: &Question) -> sqlx::Result<Explanation> {
+async fn look(connection: &mut PgConnection, question: &WhyRequest) -> sqlx::Result<Explanation> {
     sqlx::query("set local statement_timeout = '4s'").execute(&mut *connection).await?;
     let unsent = match (&question.key, question.event_id) {
         (None, Some(event_id)) => key_of(connection, event_id).await?,
@@ -180,7 +106,7 @@ async fn rows(connection: &mut PgConnection, key: &str) -> sqlx::Result<Vec<Row>
     .await
 }
 
-async fn sent(connection: &mut PgConnection, event_id: Uuid) -> sqlx::Result<Option<(String, Fact)>> {
+async fn sent(connection: &mut PgConnection, event_id: Uuid) -> sqlx::Result<Option<(String, Event)>> {
     let row = sqlx::query!(
         r#"
         select partition_key, event_type, attempts, stream_sequence,
@@ -193,7 +119,7 @@ async fn sent(connection: &mut PgConnection, event_id: Uuid) -> sqlx::Result<Opt
     .fetch_optional(connection)
     .await?;
     Ok(row.map(|row| {
-        let fact = Fact {
+        let fact = Event {
             event_id,
             event_type: row.event_type,
             place: Place::Sent,
@@ -209,7 +135,7 @@ async fn sent(connection: &mut PgConnection, event_id: Uuid) -> sqlx::Result<Opt
 }
 
 /// What holds up each row of one key. A relay holds a key back as long as any row of it is given up.
-fn causes(rows: &[Row], is_leased: bool) -> Vec<Fact> {
+fn causes(rows: &[Row], is_leased: bool) -> Vec<Event> {
     let given_up = rows.iter().filter(|row| row.is_dead).min_by_key(|row| row.seq);
     let first = rows.iter().filter(|row| !row.is_dead).min_by_key(|row| row.seq);
     let cause = |row: &Row| match (given_up, first) {
@@ -222,7 +148,7 @@ fn causes(rows: &[Row], is_leased: bool) -> Vec<Fact> {
     };
     let fact = |row: &Row| {
         let (cause, held_by) = cause(row);
-        Fact {
+        Event {
             event_id: row.event_id,
             event_type: row.event_type.clone(),
             place: if row.is_dead { Place::Dead } else { Place::Outbox },

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::future::BoxFuture;
+use sqlx::migrate::Migrator;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{Connection, PgConnection, PgPool};
 
@@ -17,7 +18,6 @@ use crate::base::config::{Config, DatabaseUrl};
 use crate::base::context::ServiceContext;
 use crate::base::errors::{Refused, describe};
 use crate::base::lifecycle::{Check, Lifecycle};
-use crate::runtime::service::Service;
 
 /// Connections of the relay: one reads, two move, one keeps the leases.
 const RELAY_CONNECTIONS: u32 = 4;
@@ -121,10 +121,15 @@ impl Pools {
     }
 
     /// Whether the tables are the service's own, and new enough.
-    pub(crate) async fn check_schema(&self, service: &Service, lifecycle: &Lifecycle) -> anyhow::Result<()> {
+    pub(crate) async fn check_schema(
+        &self,
+        service: &'static str,
+        migrations: &Migrator,
+        lifecycle: &Lifecycle,
+    ) -> anyhow::Result<()> {
         let mut connection = self.work.acquire().await?;
-        Tables::of(service.name, &service.migrations).check(&mut connection).await?;
-        schema::check(&mut connection, service.name, &service.migrations).await?;
+        Tables::of(service, migrations).check(&mut connection).await?;
+        schema::check(&mut connection, service, migrations).await?;
         lifecycle.readiness().holds(Check::Schema);
         lifecycle.readiness().holds(Check::Database);
         Ok(())

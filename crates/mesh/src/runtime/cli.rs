@@ -27,26 +27,15 @@ pub(crate) enum Exit {
 
 /// What the process was told to do.
 #[derive(Debug)]
-pub(crate) enum Invocation {
+pub(crate) enum Invocation<C> {
     /// Run everything.
-    Serve(Config),
+    Serve(C),
     /// Publish committed facts, nothing else.
-    Relay(Config),
+    Relay(C),
     /// Bring the tables up to date.
     Migrate(DatabaseUrl),
     /// Look whether it could run.
-    Check(Config),
-    /// Print what the service is.
-    Describe,
-}
-
-/// What the process of a service without a database was told to do.
-#[derive(Debug)]
-pub(crate) enum KvInvocation {
-    /// Run everything.
-    Serve(Box<ProcessConfig>),
-    /// Look whether it could run.
-    Check(Box<ProcessConfig>),
+    Check(C),
     /// Print what the service is.
     Describe,
 }
@@ -107,7 +96,7 @@ enum KvCommand {
 ///
 /// # Errors
 /// The code to end with, after the reason (or the help) was printed.
-pub(crate) fn parse_process(name: &'static str, build: &'static str) -> Result<Invocation, ExitCode> {
+pub(crate) fn parse_process(name: &'static str, build: &'static str) -> Result<Invocation<Config>, ExitCode> {
     let invocation = parse(name, build, std::env::args_os(), variables()).map_err(|error| error.report(name))?;
     if let Invocation::Serve(config) | Invocation::Relay(config) | Invocation::Check(config) = &invocation {
         warn_about(name, [&config.database_url].into_iter().chain(&config.relay_database_url));
@@ -126,9 +115,9 @@ pub(crate) fn parse_process(name: &'static str, build: &'static str) -> Result<I
 ///
 /// # Errors
 /// The code to end with, after the reason (or the help) was printed.
-pub(crate) fn parse_kv_process(name: &'static str, build: &'static str) -> Result<KvInvocation, ExitCode> {
+pub(crate) fn parse_kv_process(name: &'static str, build: &'static str) -> Result<Invocation<ProcessConfig>, ExitCode> {
     let invocation = parse_kv(name, build, std::env::args_os(), variables()).map_err(|error| error.report(name))?;
-    if let KvInvocation::Serve(config) = &invocation {
+    if let Invocation::Serve(config) = &invocation {
         failpoints::arm(&config.faults);
     }
     Ok(invocation)
@@ -159,7 +148,7 @@ fn parse(
     build: &'static str,
     arguments: impl IntoIterator<Item = OsString>,
     variables: impl IntoIterator<Item = (String, String)>,
-) -> Result<Invocation, ParseError> {
+) -> Result<Invocation<Config>, ParseError> {
     let CommandLine { command, arguments } = command_line(name, build, arguments)?;
     let unknown = unknown_variables::<Arguments>(variables);
     let invocation = match command.unwrap_or_default() {
@@ -177,13 +166,13 @@ fn parse_kv(
     build: &'static str,
     arguments: impl IntoIterator<Item = OsString>,
     variables: impl IntoIterator<Item = (String, String)>,
-) -> Result<KvInvocation, ParseError> {
+) -> Result<Invocation<ProcessConfig>, ParseError> {
     let KvCommandLine { command, arguments } = command_line(name, build, arguments)?;
     let unknown = unknown_variables::<KvArguments>(variables);
     let invocation = match command.unwrap_or_default() {
-        KvCommand::Serve => arguments.check(unknown).map(Box::new).map(KvInvocation::Serve),
-        KvCommand::Check => arguments.check(unknown).map(Box::new).map(KvInvocation::Check),
-        KvCommand::Describe => Ok(KvInvocation::Describe),
+        KvCommand::Serve => arguments.check(unknown).map(Invocation::Serve),
+        KvCommand::Check => arguments.check(unknown).map(Invocation::Check),
+        KvCommand::Describe => Ok(Invocation::Describe),
     };
     invocation.map_err(ParseError::Config)
 }

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use super::description::{Declarations, describe};
-use super::kv_process;
+use super::startup;
 use crate::base::clock::SharedClock;
 use crate::delivery::Registry;
 use crate::handler::kv::Kv;
@@ -46,7 +46,7 @@ impl KvService {
 
     /// Runs the process that the command line asks for, until it is told to stop. The exit codes are in `--help`.
     pub async fn main(self) -> ExitCode {
-        kv_process::main(self).await
+        startup::main(self).await
     }
 
     /// Its subscribers and buckets, as `describe` prints them.

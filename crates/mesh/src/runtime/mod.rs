@@ -2,7 +2,8 @@
 
 pub(crate) mod cli;
 pub(crate) mod description;
-pub(crate) mod kv_process;
+mod kv_backend;
 pub(crate) mod kv_service;
-pub(crate) mod process;
+mod postgres_backend;
 pub(crate) mod service;
+pub(crate) mod startup;

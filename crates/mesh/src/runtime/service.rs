@@ -11,7 +11,7 @@ use sqlx::migrate::Migrator;
 
 use super::description::{Declarations, describe};
 use super::kv_service::KvService;
-use super::process;
+use super::startup;
 use crate::admin::replay::Replayer;
 use crate::base::clock::{SharedClock, System};
 use crate::base::config::IDLE_IN_TRANSACTION;
@@ -163,7 +163,7 @@ impl Service {
 
     /// Runs the process that the command line asks for, until it is told to stop. The exit codes are in `--help`.
     pub async fn main(self) -> ExitCode {
-        process::main(self).await
+        startup::main(self).await
     }
 
     /// Its subscribers, events and flows, as `describe` prints them.
@@ -182,36 +182,6 @@ impl std::fmt::Debug for Service {
             .field("build", &self.build)
             .field("subscribers", &self.registry)
             .finish_non_exhaustive()
-    }
-}
-
-/// What can be wrong with a service before it starts.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DefinitionError {
-    #[error("two subscribers are named `{0}`; the inbox could not tell them apart")]
-    DuplicateSubscriber(&'static str),
-    #[error(
-        "subscriber `{name}` may take {timeout:?}, and the database ends a transaction that stands still for {}s: lower the \
-         timeout of its policy, and do what takes longer outside of the handler", IDLE_IN_TRANSACTION.as_secs()
-    )]
-    OutlastsTransaction { name: &'static str, timeout: Duration },
-}
-
-/// Checks that a handler which hangs is given up before the database ends its session: that is taken for an outage, which uses
-/// up no attempt, and such a handler would run for ever.
-pub(crate) fn check_timeouts(registry: &Registry) -> Result<(), DefinitionError> {
-    let slow = registry.iter().find(|subscriber| subscriber.policy().timeout > IDLE_IN_TRANSACTION);
-    slow.map_or(Ok(()), |subscriber| {
-        let (name, timeout) = (subscriber.name(), subscriber.policy().timeout);
-        Err(DefinitionError::OutlastsTransaction { name, timeout })
-    })
-}
-
-/// Checks what a service of either kind is made of.
-pub(crate) fn check<Context>(registry: &Registry<Context>) -> Result<(), DefinitionError> {
-    match registry.duplicate_name() {
-        Some(name) => Err(DefinitionError::DuplicateSubscriber(name)),
-        None => Ok(()),
     }
 }
 

@@ -3,3 +3,6 @@
 pub(crate) mod kv;
 pub(crate) mod operation;
 pub(crate) mod postgres;
+mod traits;
+
+pub(crate) use traits::{DeadLetterStore, Records};

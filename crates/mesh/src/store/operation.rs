@@ -1,12 +1,9 @@
 //! Limits and errors that both stores share for operations on dead letters.
 
+use control::operation::{Action, StartRequest};
 use uuid::Uuid;
 
-use super::postgres::dead_letter::Action;
 use crate::nats::bucket::KvError;
-
-/// How long a token is good.
-pub(crate) const TOKEN_SECONDS: u32 = 300;
 
 /// How long finished operations can be looked at.
 pub(crate) const RETENTION_DAYS: i32 = 90;
@@ -50,3 +47,14 @@ pub(crate) fn words(text: &str) -> String {
 
 /// Letters that wait behind one, by fact, that are shown.
 pub(crate) const BEHIND_MAX: i64 = 50;
+
+/// Refuses a request that would leave no record of who asked and why, or would never finish.
+pub(super) fn validate(request: &StartRequest) -> Result<(), OperationError> {
+    if request.reason.trim().is_empty() || request.who.trim().is_empty() {
+        return Err(OperationError::Incomplete("`reason` and `who` say why and for whom it is done"));
+    }
+    if request.rate_per_second == Some(0) {
+        return Err(OperationError::Incomplete("`rate_per_second` is at least 1"));
+    }
+    Ok(())
+}

@@ -7,8 +7,8 @@ use std::time::Duration;
 use crate::base::config::ProcessConfig;
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
-use crate::runtime::kv_process;
 use crate::runtime::kv_service::KvService;
+use crate::runtime::startup::{self, Process, Role};
 
 /// A running service without a database. No signals, no logs of its own.
 #[derive(Debug)]
@@ -24,10 +24,9 @@ impl RunningKv {
     /// # Errors
     /// What would end the process at its start.
     pub async fn start(service: KvService, config: ProcessConfig) -> anyhow::Result<Self> {
-        let context = ServiceContext::new(service.name, service.build, Arc::clone(&service.clock));
-        let lifecycle = Lifecycle::new();
-        let address = kv_process::start(service, &config, context, &lifecycle).await?;
-        Ok(Self { lifecycle, address, drain: config.drain })
+        let process = Process::new(&service, Role::Serve);
+        let (address, _) = startup::start(service, &config, &process).await?;
+        Ok(Self { lifecycle: process.lifecycle, address, drain: config.drain })
     }
 
     /// Looks at what `service` needs, as `<service> check` does.
@@ -35,7 +34,7 @@ impl RunningKv {
     /// # Errors
     /// What keeps it from running.
     pub async fn check(service: &KvService, config: &ProcessConfig) -> anyhow::Result<()> {
-        kv_process::check(service, config).await
+        startup::check(service, config).await
     }
 
     /// Where HTTP is served.

@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context;
 use axum::Router;
 use envelope::{Event, EventType, Metadata, RawMessage, Subject, Timestamp, decode, encode, headers};
 use sqlx::PgPool;
@@ -23,8 +24,8 @@ use crate::delivery::{Delivery, Incoming, Next, Registry, Verdict};
 use crate::handler::mesh::Mesh;
 use crate::handler::timer::{self, Progress, Timer};
 use crate::postgres::schema;
-use crate::runtime::process::{self, Role};
 use crate::runtime::service::Service;
+use crate::runtime::startup::{self, Process, Role};
 use crate::store::postgres::inbox::SqlInbox;
 use crate::{Failure, http};
 
@@ -71,14 +72,14 @@ impl Running {
     /// # Errors
     /// What keeps it from running.
     pub async fn check(service: &Service, config: &Config) -> anyhow::Result<()> {
-        process::check::run(service, config).await
+        startup::check(service, config).await
     }
 
     async fn start_as(service: Service, config: Config, role: Role) -> anyhow::Result<Self> {
-        let context = ServiceContext::new(service.name, service.build, Arc::clone(&service.clock));
-        let lifecycle = Lifecycle::new();
-        let (mesh, address) = process::start(service, &config, role, context, &lifecycle).await?;
-        Ok(Self { mesh, lifecycle, address, drain: config.process.drain })
+        let process = Process::new(&service, role);
+        let (address, mesh) = startup::start(service, &config, &process).await?;
+        let mesh = mesh.context("the service has no database")?;
+        Ok(Self { mesh, lifecycle: process.lifecycle, address, drain: config.process.drain })
     }
 
     /// Where HTTP is served.
@@ -127,7 +128,7 @@ impl Running {
 pub struct TestBed {
     mesh: Mesh,
     registry: Registry,
-    delivery: Delivery,
+    delivery: Delivery<SqlInbox>,
     replayer: Replayer<SqlInbox>,
     routes: Option<Router<Mesh>>,
     /// When the stream is taken to have stored what is delivered: a message that comes again was stored once.

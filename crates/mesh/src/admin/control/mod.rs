@@ -1,92 +1,65 @@
-//! What a running service answers over NATS: `mesh.ctl.<service>.<verb>`, in the services framework, so that
-//! `nats micro` finds it too. Tools ask here and never look into the database of a service.
-//!
-//! One request has one reply, and whatever takes long is an operation that is
-//! written down, done by whichever replica comes to it, and asked about with `operation.show`.
+//! Serves the control protocol at `mesh.ctl.<service>.<endpoint>`, through the NATS service API so that `nats micro` finds it too.
 
-mod dead;
-pub(crate) mod explain;
-pub(crate) mod kv;
-mod operation;
-pub(crate) mod outbox;
-mod reconcile;
-mod replays;
-pub(crate) mod request;
-mod route;
-mod verb;
+mod handler;
+mod outbox;
+mod request;
 
-use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_nats::Client;
-use async_nats::service::endpoint::Endpoint;
+use async_nats::service::endpoint::Endpoint as Requests;
 use async_nats::service::{Request, Service, ServiceExt, error};
 use bytes::Bytes;
+use control::Endpoint;
 use futures_util::StreamExt;
-use serde::Serialize;
-use uuid::Uuid;
-
-use super::replay::Replayer;
-use crate::base::lifecycle::{Lifecycle, Report};
-use crate::nats::fit;
-use crate::store::postgres::dead_letter::Redriver;
-use crate::store::postgres::inbox::SqlInbox;
-use crate::{Mesh, ServiceContext};
+pub(crate) use handler::Control;
 use request::Refused;
-use verb::Verb;
 
-pub(crate) use explain::Delivered;
+use crate::base::clock::jittered;
+use crate::nats::{Broker, fit};
+use crate::store::DeadLetterStore;
 
-/// Who answers, and what.
-trait Answering: Clone + Send + Sync + 'static {
-    /// What can be asked.
-    const VERBS: &'static [Verb];
+/// The pause before the endpoints are subscribed to again.
+const RESUBSCRIBE_AFTER: Duration = Duration::from_secs(2);
 
-    fn context(&self) -> &Arc<ServiceContext>;
-
-    fn lifecycle(&self) -> &Lifecycle;
-
-    fn answer(&self, verb: Verb, body: &[u8]) -> impl Future<Output = Result<Bytes, Refused>> + Send;
-
-    /// An answer and who gives it.
-    fn content(&self, content: impl Serialize) -> Result<Bytes, Refused> {
-        encode(&Answer::from(self.context(), content))
+/// Answers requests over the broker's current client, until the process stops.
+pub(crate) async fn run<S: DeadLetterStore>(control: Arc<Control<S>>, broker: Arc<Broker>) {
+    let soft = control.lifecycle.soft();
+    while !soft.is_cancelled() {
+        let connection = broker.connection();
+        tokio::select! {
+            () = serve(connection.client, Arc::clone(&control)) => {
+                let pause = tokio::time::sleep(jittered(RESUBSCRIBE_AFTER, &*control.context.clock));
+                soft.run_until_cancelled(pause).await;
+            }
+            () = broker.replaced(connection.generation) => {}
+            () = soft.cancelled() => {}
+        }
     }
 }
 
-/// What an answer of a service with a database is made from.
-#[derive(Clone)]
-struct Desk {
-    mesh: Mesh,
-    redriver: Arc<Redriver>,
-    replayer: Arc<Replayer<SqlInbox>>,
-}
-
-/// Answers until the process stops, or until the client is gone.
-pub(crate) async fn serve(client: Client, mesh: Mesh, redriver: Arc<Redriver>, replayer: Arc<Replayer<SqlInbox>>) {
-    serve_at(client, Desk { mesh, redriver, replayer }).await;
-}
-
-async fn serve_at<D: Answering>(client: Client, desk: D) {
-    let (service, endpoints) = match start(&client, desk.context(), D::VERBS).await {
-        Ok(started) => started,
+/// Answers until the process stops or the client is gone.
+async fn serve<S: DeadLetterStore>(client: Client, control: Arc<Control<S>>) {
+    let (service, endpoints) = match subscribe(&client, &control).await {
+        Ok(subscribed) => subscribed,
         Err(error) => {
             tracing::error!(error, "control requests are not answered");
             return;
         }
     };
-    let answering = endpoints.into_iter().map(|(verb, requests)| answer_all(verb, requests, &desk, &client));
+    let answering = endpoints.into_iter().map(|(endpoint, requests)| answer_all(endpoint, requests, &control, &client));
     futures_util::future::join_all(answering).await;
     if let Err(error) = service.stop().await {
         tracing::debug!(error, "the control endpoints go with the connection");
     }
 }
 
-async fn start(
+async fn subscribe<S: DeadLetterStore>(
     client: &Client,
-    context: &ServiceContext,
-    verbs: &'static [Verb],
-) -> Result<(Service, Vec<(Verb, Endpoint)>), async_nats::Error> {
+    control: &Control<S>,
+) -> Result<(Service, Vec<(Endpoint, Requests)>), async_nats::Error> {
+    let context = &control.context;
     let metadata = [("instance", context.instance.to_string()), ("build", context.build.to_owned())];
     let service = client
         .service_builder()
@@ -95,9 +68,12 @@ async fn start(
         .start(context.name, semantic(context.build))
         .await?;
     let mut endpoints = Vec::new();
-    for &verb in verbs {
-        let endpoint = service.endpoint_builder().name(verb.endpoint()).queue_group(verb.queue_group(context.instance));
-        endpoints.push((verb, endpoint.add(format!("mesh.ctl.{}.{}", context.name, verb.name())).await?));
+    for endpoint in Endpoint::ALL {
+        if control.mesh.is_some() || !endpoint.needs_outbox() {
+            let builder = service.endpoint_builder().name(endpoint.service_api_name());
+            let builder = builder.queue_group(endpoint.queue_group(context.instance));
+            endpoints.push((endpoint, builder.add(endpoint.subject(context.name)).await?));
+        }
     }
     Ok((service, endpoints))
 }
@@ -112,100 +88,29 @@ fn semantic(build: &str) -> String {
     }
 }
 
-/// One request of a verb after another: whoever asks too often waits, and holds up no other verb.
-async fn answer_all<D: Answering>(verb: Verb, mut requests: Endpoint, desk: &D, client: &Client) {
-    let lifecycle = desk.lifecycle();
+/// Answers one endpoint's requests in turn, so that a flood of them delays no other endpoint.
+async fn answer_all<S: DeadLetterStore>(
+    endpoint: Endpoint,
+    mut requests: Requests,
+    control: &Arc<Control<S>>,
+    client: &Client,
+) {
+    let lifecycle = &control.lifecycle;
     while let Some(Some(request)) = lifecycle.soft().run_until_cancelled(requests.next()).await {
-        let (desk, body) = (desk.clone(), request.message.payload.clone());
-        // A task of its own: this one is dropped with its client, and a transaction is not cut off in the middle.
-        let answered = lifecycle.spawn("control request", async move { desk.answer(verb, &body).await }).await;
+        let (control, body) = (Arc::clone(control), request.message.payload.clone());
+        // This future is dropped with its client, and a transaction must not be dropped half-way.
+        let answered = lifecycle.spawn("control request", async move { control.answer(endpoint, &body).await }).await;
         let answer = answered.unwrap_or_else(|error| Err(Refused::failed(&error)));
-        respond(&request, answer.and_then(|answer| bounded(verb, answer, client))).await;
+        respond(&request, answer.and_then(|answer| bounded(endpoint, answer, client))).await;
     }
 }
 
-/// What people read may be shortened to fit a message. What is replayed has to be exact.
-fn bounded(verb: Verb, answer: Bytes, client: &Client) -> Result<Bytes, Refused> {
-    if matches!(verb, Verb::Capture | Verb::Replay) && answer.len() > client.max_payload() {
+/// A reply for people may be shortened to fit a message. One for a replay has to be exact.
+fn bounded(endpoint: Endpoint, answer: Bytes, client: &Client) -> Result<Bytes, Refused> {
+    if matches!(endpoint, Endpoint::Capture | Endpoint::Replay) && answer.len() > client.max_payload() {
         return Err(Refused::too_large(client.max_payload()));
     }
     fit(answer, client).map_err(Refused::too_large)
-}
-
-impl Answering for Desk {
-    const VERBS: &'static [Verb] = &Verb::ALL;
-
-    fn context(&self) -> &Arc<ServiceContext> {
-        self.mesh.context()
-    }
-
-    fn lifecycle(&self) -> &Lifecycle {
-        self.mesh.lifecycle()
-    }
-
-    async fn answer(&self, verb: Verb, body: &[u8]) -> Result<Bytes, Refused> {
-        match verb {
-            Verb::Status => encode(&Status::of(&self.mesh)),
-            Verb::Outbox => self.content(crate::outbox::report::look(self.mesh.pool()).await?),
-            Verb::Explain => self.content(explain::look(self.mesh.pool(), request::read(body)?).await?),
-            Verb::Reconcile => self.content(reconcile::look(self.mesh.pool(), request::read(body)?).await?),
-            Verb::RouteProbe => self.content(route::probe(&self.mesh).await?),
-            Verb::OutboxWhy => self.content(outbox::why(self.mesh.pool(), request::read(body)?).await?),
-            Verb::OutboxPreview => self.content(outbox::preview(self.mesh.pool(), request::read(body)?).await?),
-            Verb::OutboxRetry => self.content(operation::retry(&self.mesh, request::read(body)?).await?),
-            Verb::DeadList => self.content(dead::list(self.mesh.pool(), request::read(body)?).await?),
-            Verb::DeadShow => self.content(dead::show(self.mesh.pool(), request::read(body)?).await?),
-            Verb::DeadPreview => self.content(dead::preview(self, request::read(body)?).await?),
-            Verb::DeadRedrive => self.content(operation::redrive(self, request::read(body)?).await?),
-            Verb::DeadDiscard => self.content(operation::discard(self, request::read(body)?).await?),
-            Verb::Capture => replays::capture(&self.replayer, body).await,
-            Verb::Replay => replays::step(&self.replayer, body).await,
-            Verb::OperationList => self.content(operation::list(self.mesh.pool()).await?),
-            Verb::OperationShow => self.content(operation::show(self.mesh.pool(), request::read(body)?).await?),
-            Verb::OperationStop => self.content(operation::stop(self.mesh.pool(), request::read(body)?).await?),
-        }
-    }
-}
-
-/// An answer and who gives it.
-#[derive(Debug, Serialize)]
-struct Answer<T> {
-    service: &'static str,
-    build: &'static str,
-    instance: Uuid,
-    #[serde(flatten)]
-    content: T,
-}
-
-impl<T> Answer<T> {
-    fn from(context: &ServiceContext, content: T) -> Self {
-        Self { service: context.name, build: context.build, instance: context.instance, content }
-    }
-}
-
-/// The state of one process.
-#[derive(Debug, Serialize)]
-struct Status {
-    #[serde(flatten)]
-    readiness: Report,
-    database_connections: HashMap<&'static str, u64>,
-}
-
-impl Status {
-    fn of(mesh: &Mesh) -> Answer<Self> {
-        let pool = mesh.pool();
-        let connections = [
-            ("open", u64::from(pool.size())),
-            ("idle", u64::try_from(pool.num_idle()).unwrap_or(u64::MAX)),
-            ("most", u64::from(pool.options().get_max_connections())),
-        ];
-        let readiness = mesh.context().background.add_to(mesh.lifecycle().readiness().report());
-        Answer::from(mesh.context(), Self { readiness, database_connections: connections.into() })
-    }
-}
-
-fn encode(answer: &impl Serialize) -> Result<Bytes, Refused> {
-    serde_json::to_vec(answer).map(Bytes::from).map_err(|error| Refused::failed(&error))
 }
 
 async fn respond(request: &Request, answer: Result<Bytes, Refused>) {

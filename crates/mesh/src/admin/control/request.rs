@@ -51,12 +51,6 @@ impl From<sqlx::Error> for Refused {
     }
 }
 
-impl From<KvError> for Refused {
-    fn from(error: KvError) -> Self {
-        Self::failed(&error)
-    }
-}
-
 impl From<OperationError> for Refused {
     fn from(error: OperationError) -> Self {
         let text = error.to_string();

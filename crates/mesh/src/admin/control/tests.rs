@@ -8,13 +8,17 @@ use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, PgPool};
 use testkit::{Nats, NatsOptions, TestDatabase, wait};
 use tokio::task::JoinHandle;
+use uuid::Uuid;
 
 use super::*;
 use crate::ServiceContext;
+use crate::admin::replay::Replayer;
 use crate::base::clock::System;
 use crate::base::lifecycle::{Check, Lifecycle};
 use crate::delivery::{Delivery, Registry};
+use crate::handler::mesh::Mesh;
 use crate::postgres::schema;
+use crate::store::postgres::dead_letter::Redriver;
 use crate::store::postgres::inbox::SqlInbox;
 
 #[test]
@@ -29,8 +33,8 @@ fn builds_that_are_no_versions_get_one() {
 #[test]
 fn every_replica_hears_a_status_request_and_one_an_outbox_request() {
     let (one, other) = (Uuid::from_u128(1), Uuid::from_u128(2));
-    assert_ne!(Verb::Status.queue_group(one), Verb::Status.queue_group(other));
-    assert_eq!(Verb::Outbox.queue_group(one), Verb::Outbox.queue_group(other));
+    assert_ne!(Endpoint::Status.queue_group(one), Endpoint::Status.queue_group(other));
+    assert_eq!(Endpoint::Outbox.queue_group(one), Endpoint::Outbox.queue_group(other));
 }
 
 /// One process of the service `shop`, of which nothing but control runs.
@@ -40,10 +44,11 @@ async fn replica(client: &Client, pool: &PgPool) -> (Lifecycle, Uuid, JoinHandle
     let instance = context.instance;
     let mesh = Mesh::new(pool.clone(), context, lifecycle.clone());
     let inbox = SqlInbox::new(pool.clone(), Arc::clone(mesh.context()));
-    let replayer = Arc::new(Replayer::new(inbox.clone(), mesh.context(), Registry::default(), false));
+    let replayer = Replayer::new(inbox.clone(), mesh.context(), Registry::default(), false);
     let delivery = Delivery::new(inbox, Arc::clone(mesh.context()), Duration::ZERO);
-    let redriver = Redriver::new(pool.clone(), Registry::default(), delivery);
-    let serving = lifecycle.spawn("control", serve(client.clone(), mesh, redriver, replayer));
+    let (context, store) = (Arc::clone(mesh.context()), Redriver::new(Registry::default(), delivery));
+    let control = Control { context, lifecycle: lifecycle.clone(), store, replayer, mesh: Some(mesh) };
+    let serving = lifecycle.spawn("control", serve(client.clone(), Arc::new(control)));
     (lifecycle, instance, serving)
 }
 

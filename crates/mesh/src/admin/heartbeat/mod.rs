@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::Client;
+use control::heartbeat::{Outbox, Reach};
 use envelope::Timestamp;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -21,7 +22,7 @@ use crate::base::ops::OpsEvent;
 use crate::delivery::Registry;
 use crate::nats::{Broker, fit};
 use crate::store::postgres::dead_letter::counts;
-use message::{Identity, Outbox, Reach};
+use message::Identity;
 
 /// Between heartbeats.
 const EVERY: Duration = Duration::from_secs(1);
@@ -48,21 +49,6 @@ pub(crate) struct Beat {
     /// The service's database, to count dead letters in.
     pool: Option<PgPool>,
     identity: Identity,
-}
-
-impl Identity {
-    /// Of a process that hears what is in `registry`.
-    fn new<C>(registry: &Registry<C>, started_at: Timestamp) -> Self {
-        let mut heard: Vec<String> =
-            registry.iter().map(|subscriber| format!("{} {}\n", subscriber.name(), subscriber.event_type())).collect();
-        heard.sort();
-        let hash = Sha256::digest(heard.concat());
-        Self {
-            contract: hash.iter().take(8).map(|byte| format!("{byte:02x}")).collect(),
-            subscribers: registry.iter().map(|subscriber| subscriber.name()).collect(),
-            started_at,
-        }
-    }
 }
 
 /// An event and who tells it.
@@ -126,7 +112,7 @@ impl Beat {
         } else {
             None
         };
-        let heartbeat = ops.heartbeat(&self.context, &self.identity, number, position, self.reach());
+        let heartbeat = message::heartbeat(&self.context, &self.identity, number, position, self.reach());
         if let Some(event) = heartbeat.outbox.as_ref().and_then(|outbox| stall(outbox, stalled)) {
             ops.emit(heartbeat.at, event);
         }

@@ -1,14 +1,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::heartbeat::{Outbox, Reach, Retrying};
 use uuid::Uuid;
 
-use super::message::{Identity, Outbox, Reach};
+use super::message::{Identity, heartbeat};
 use super::position::Position;
 use super::stall;
 use crate::ServiceContext;
 use crate::base::clock::{Clock, System};
-use crate::base::ops::{EVENTS_MAX, Gauges, Kept, Ops, OpsEvent, Retrying};
+use crate::base::ops::{EVENTS_MAX, Gauges, Kept, Ops, OpsEvent};
 
 fn context() -> Arc<ServiceContext> {
     ServiceContext::new("orders", "1.2.3", Arc::new(System))
@@ -16,7 +17,14 @@ fn context() -> Arc<ServiceContext> {
 
 fn waiting(sequence: u64) -> Retrying {
     let (attempt, attempts_max, next_at) = (2, 5, System.now());
-    Retrying { sequence, attempt, attempts_max, next_at, error: "deadlock".to_owned() }
+    Retrying {
+        event_id: Uuid::from_u128(sequence.into()),
+        sequence,
+        attempt,
+        attempts_max,
+        next_at,
+        error: "deadlock".to_owned(),
+    }
 }
 
 fn reach() -> (Option<Reach>, Reach) {
@@ -56,11 +64,12 @@ fn duplicates_and_skips_are_told_as_counts_and_then_forgotten() {
 
 #[test]
 fn a_heartbeat_lists_what_waits_and_counts_the_rest() {
-    let (ops, context) = (Ops::default(), context());
+    let context = context();
+    let ops = &context.ops;
     for at in (1..=25).rev() {
-        ops.retrying(Uuid::from_u128(at.into()), "charge", waiting(at));
+        ops.retrying("charge", waiting(at));
     }
-    ops.retrying(Uuid::from_u128(7), "note", waiting(7));
+    ops.retrying("note", waiting(7));
     ops.settled(Uuid::from_u128(7), "charge");
     ops.kept(vec![Kept { subscriber: "note".to_owned(), parked: 2, dead: 1 }]);
     let gauges =
@@ -71,7 +80,7 @@ fn a_heartbeat_lists_what_waits_and_counts_the_rest() {
     let subscribers = vec!["charge", "note", "quiet"];
     let identity = Identity { contract: "0011223344556677".to_owned(), subscribers, started_at: System.now() };
     let position = Position { watermark: 31, pending: 2, unacknowledged: 9, clock_offset_ms: Some(-4) };
-    let beat = serde_json::to_value(ops.heartbeat(&context, &identity, 8, Some(position), reach())).unwrap();
+    let beat = serde_json::to_value(heartbeat(&context, &identity, 8, Some(position), reach())).unwrap();
     assert_eq!((&beat["kind"], &beat["service"], &beat["number"]), (&"heartbeat".into(), &"orders".into(), &8.into()));
     assert_eq!(beat["instance"], context.instance.to_string());
     assert_eq!((&beat["in_flight"], &beat["clock_offset_ms"]), (&3.into(), &(-4).into()));
@@ -83,7 +92,7 @@ fn a_heartbeat_lists_what_waits_and_counts_the_rest() {
     assert_eq!((&charge["retrying"][0]["sequence"], &charge["retrying"][6]["sequence"]), (&1.into(), &8.into()));
     assert_eq!((&note["parked"], &note["dead"], &note["retrying_count"]), (&2.into(), &1.into(), &1.into()));
     assert_eq!((&quiet["watermark"], &quiet["dead"]), (&31.into(), &0.into()));
-    let blind = serde_json::to_value(ops.heartbeat(&context, &identity, 9, None, reach())).unwrap();
+    let blind = serde_json::to_value(heartbeat(&context, &identity, 9, None, reach())).unwrap();
     assert!(blind["handlers"][0]["watermark"].is_null() && blind["pending"].is_null(), "not known is not zero");
 }
 

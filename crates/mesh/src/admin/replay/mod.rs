@@ -18,8 +18,7 @@ use crate::base::context::ServiceContext;
 use crate::delivery::{Delivery, ErasedSubscriber, Held, Incoming, Next, Registry, RetryCause, Verdict};
 use crate::handler::replayable::{ErasedReplay, Redo};
 use crate::handler::tx::{Cause, Tx};
-
-pub(crate) use records::Records;
+use crate::store::Records;
 
 /// The pause before a delivery that could not begin is tried again.
 const PAUSE: Duration = Duration::from_millis(20);

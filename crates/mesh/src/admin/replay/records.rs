@@ -2,53 +2,19 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use control::explain::Delivered;
 use replay::protocol::Published;
 use replay::{Delivery, Ending, StoredEvent};
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use crate::admin::control::Delivered;
 use crate::delivery::Inbox;
-use crate::store::kv::{self, KvInbox};
-use crate::store::postgres::inbox::SqlInbox;
+use crate::store::Records;
 
 /// So much of an error goes into a reply, which has to hold those of many flows.
 const ERROR_CHARS_MAX: usize = 1_000;
 /// The bits of an id behind the millisecond that all events from one root share.
 const BEHIND_THE_MILLISECOND: u128 = u128::MAX >> 48;
-
-/// An inbox that can be asked about past deliveries.
-pub(crate) trait Records: Inbox {
-    /// What is known about these events.
-    fn explain(
-        &self,
-        events: &[Uuid],
-        subscribers: &HashSet<&'static str>,
-    ) -> impl Future<Output = anyhow::Result<Vec<Delivered>>> + Send;
-
-    /// The service's database, if it has one.
-    fn pool(&self) -> Option<&PgPool>;
-}
-
-impl Records for SqlInbox {
-    async fn explain(&self, events: &[Uuid], _: &HashSet<&'static str>) -> anyhow::Result<Vec<Delivered>> {
-        Ok(crate::store::postgres::explain::deliveries(&self.pool, events).await?)
-    }
-
-    fn pool(&self) -> Option<&PgPool> {
-        Some(&self.pool)
-    }
-}
-
-impl Records for KvInbox {
-    async fn explain(&self, events: &[Uuid], subscribers: &HashSet<&'static str>) -> anyhow::Result<Vec<Delivered>> {
-        Ok(kv::explain(self, events, subscribers).await?)
-    }
-
-    fn pool(&self) -> Option<&PgPool> {
-        None
-    }
-}
 
 pub(super) fn shortened(error: &str) -> String {
     error.chars().take(ERROR_CHARS_MAX).collect()

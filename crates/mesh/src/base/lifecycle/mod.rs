@@ -12,12 +12,13 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
+use control::status::{CheckReport, Report};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub(crate) use readiness::{Check, CheckReport, Readiness, Report};
+pub(crate) use readiness::{Check, Readiness};
 
 /// The tokens, tasks and readiness of one process. Clones share them.
 #[derive(Debug, Clone, Default)]

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use control::status::{CheckReport, Report};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -85,27 +86,6 @@ struct Standing {
     failing: Option<(Instant, String)>,
 }
 
-/// The answer of `/readyz`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct Report {
-    /// Whether traffic may be sent here.
-    pub(crate) ready: bool,
-    /// Every check by name.
-    pub(crate) checks: Vec<CheckReport>,
-}
-
-/// One line of a [`Report`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct CheckReport {
-    /// What was checked.
-    pub(crate) name: &'static str,
-    /// Whether it holds. One that has failed only for a moment may not stand in the way of `ready` yet.
-    pub(crate) ok: bool,
-    /// Why it does not.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) detail: Option<String>,
-}
-
 impl Readiness {
     /// The check holds as of now.
     pub(crate) fn holds(&self, check: Check) {
@@ -150,13 +130,13 @@ impl Readiness {
         let state = self.lock();
         let draining = state.draining.then(|| "the process is stopping".to_owned());
         let mut ready = draining.is_none();
-        let mut checks = vec![CheckReport { name: "lifecycle", ok: ready, detail: draining }];
+        let mut checks = vec![CheckReport { name: "lifecycle".to_owned(), ok: ready, detail: draining }];
         let applying = |(_, standing): &(Check, &Standing)| standing.applies;
         for (check, standing) in Check::ALL.into_iter().zip(&state.checks).filter(applying) {
             let failure = standing.failure(check, now);
             ready &= failure.as_ref().is_none_or(|failure| failure.excused);
             checks.push(CheckReport {
-                name: check.name(),
+                name: check.name().to_owned(),
                 ok: failure.is_none(),
                 detail: failure.map(|failure| failure.reason),
             });

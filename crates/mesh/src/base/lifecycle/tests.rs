@@ -61,7 +61,7 @@ async fn the_first_signal_stops_and_the_second_kills() {
 /// The names of the checks that fail, and whether the process is ready all the same.
 fn failing(readiness: &Readiness) -> (String, bool) {
     let report = readiness.report();
-    let failing: Vec<_> = report.checks.iter().filter(|check| !check.ok).map(|check| check.name).collect();
+    let failing: Vec<_> = report.checks.iter().filter(|check| !check.ok).map(|check| check.name.as_str()).collect();
     (failing.join(" "), report.ready)
 }
 

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use control::heartbeat::{Handler, LastError, Outbox, Retrying};
 use envelope::Timestamp;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -23,6 +24,9 @@ pub use event::OpsEvent;
 /// Events that wait to be told. One more is dropped: by then the broker has been away for long, or there are so many that
 /// none is news.
 pub(crate) const EVENTS_MAX: usize = 256;
+
+/// How many waiting retries a heartbeat lists for one subscriber.
+const LISTED_MAX: usize = 20;
 
 /// The board of one process: what its parts know that others want to see.
 ///
@@ -50,17 +54,6 @@ pub(crate) struct Board {
     pub(crate) relay_trouble: Option<(Timestamp, String)>,
 }
 
-/// A delivery that waits for another try.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Retrying {
-    pub(crate) sequence: u64,
-    /// How many executions failed; 0 when none was made.
-    pub(crate) attempt: u32,
-    pub(crate) attempts_max: u32,
-    pub(crate) next_at: Timestamp,
-    pub(crate) error: String,
-}
-
 impl Ops {
     /// Tells an event. Never waits: when too many are waiting to be told, this one is dropped and counted.
     pub fn emit(&self, at: Timestamp, event: OpsEvent) {
@@ -86,8 +79,8 @@ impl Ops {
     }
 
     /// A delivery waits for another try.
-    pub(crate) fn retrying(&self, event_id: Uuid, subscriber: &'static str, retrying: Retrying) {
-        self.lock().retrying.insert((event_id, subscriber), retrying);
+    pub(crate) fn retrying(&self, subscriber: &'static str, retrying: Retrying) {
+        self.lock().retrying.insert((retrying.event_id, subscriber), retrying);
     }
 
     /// A delivery needs no further try.
@@ -123,6 +116,47 @@ impl Ops {
     /// A publish failed.
     pub(crate) fn relay_trouble(&self, at: Timestamp, why: &str) {
         self.lock().relay_trouble = Some((at, why.to_owned()));
+    }
+
+    /// The outbox as it was last measured, for a heartbeat.
+    pub(crate) fn outbox_now(&self) -> Option<Outbox> {
+        let board = self.lock();
+        let (taken, gauges) = board.outbox?;
+        let last_error = board.relay_trouble.as_ref();
+        Some(Outbox {
+            unsent: gauges.pending,
+            oldest_seconds: gauges.oldest.as_secs_f64(),
+            failed: gauges.failed,
+            taken_seconds_ago: taken.elapsed().as_secs_f64(),
+            last_error: last_error.map(|(at, error)| LastError { at: *at, error: error.clone() }),
+        })
+    }
+
+    /// Each subscriber's retries and dead letters, for a heartbeat.
+    pub(crate) fn handlers(&self, subscribers: &[&'static str], watermark: Option<u64>) -> Vec<Handler> {
+        let board = self.lock();
+        let handler = |subscriber: &&'static str| {
+            let of_it = board.retrying.iter().filter(|((_, of), _)| of == subscriber);
+            let mut retrying: Vec<Retrying> = of_it.map(|(_, retrying)| retrying.clone()).collect();
+            let retrying_count = retrying.len() as u64;
+            retrying.sort_by_key(|retrying| retrying.sequence);
+            retrying.truncate(LISTED_MAX);
+            let kept = board.kept.iter().find(|kept| kept.subscriber == **subscriber);
+            Handler {
+                subscriber: (*subscriber).to_owned(),
+                watermark,
+                retrying,
+                retrying_count,
+                parked: kept.map_or(0, |kept| kept.parked),
+                dead: kept.map_or(0, |kept| kept.dead),
+            }
+        };
+        subscribers.iter().map(handler).collect()
+    }
+
+    /// How many keys are being handled.
+    pub(crate) fn in_flight_now(&self) -> u64 {
+        self.in_flight.load(Ordering::Relaxed)
     }
 
     /// Waits until there is an event to tell.

@@ -6,12 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::extract::{MatchedPath, Request};
 use axum::http::{StatusCode, header};
+use envelope::Metadata;
 use opentelemetry::KeyValue;
 use opentelemetry::trace::{Status, TraceContextExt};
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
-
-use crate::delivery::{Incoming, Verdict};
 
 /// Of the process, as its subscriber is.
 static IS_EXPORTED: AtomicBool = AtomicBool::new(false);
@@ -25,11 +24,10 @@ fn is_exported() -> bool {
 }
 
 /// Describes the span of a delivery. Afterwards its parent is fixed.
-pub(crate) fn process(span: &Span, service: &'static str, incoming: &Incoming) {
+pub(crate) fn process(span: &Span, service: &'static str, subject: &str, metadata: Option<&Metadata>) {
     if !is_exported() {
         return;
     }
-    let subject = &incoming.raw().subject;
     let template = format!("{}.{{bucket}}", subject.rsplit_once('.').map_or("", |(event_type, _)| event_type));
     let context = span.context();
     let span = context.span();
@@ -38,22 +36,15 @@ pub(crate) fn process(span: &Span, service: &'static str, incoming: &Incoming) {
         KeyValue::new("messaging.system", "nats"),
         KeyValue::new("messaging.operation.name", "process"),
         KeyValue::new("messaging.operation.type", "process"),
-        KeyValue::new("messaging.destination.name", subject.clone()),
+        KeyValue::new("messaging.destination.name", subject.to_owned()),
         KeyValue::new("messaging.destination.template", template),
         KeyValue::new("messaging.consumer.group.name", service),
     ]);
-    if let Ok(metadata) = incoming.metadata() {
+    if let Some(metadata) = metadata {
         span.set_attributes([
             KeyValue::new("messaging.message.id", metadata.id.to_string()),
             KeyValue::new("messaging.message.conversation_id", metadata.correlation_id.to_string()),
         ]);
-    }
-}
-
-/// Marks the span of a delivery that failed.
-pub(crate) fn processed(span: &Span, verdict: &Verdict) {
-    if matches!(verdict, Verdict::Retry(_) | Verdict::Parked(_) | Verdict::Dead(_)) {
-        failed(span, verdict.label().to_owned());
     }
 }
 
@@ -75,13 +66,14 @@ pub(crate) fn request(span: &Span, request: &Request) {
 /// Marks the span of a request that the server failed; a client's mistake is no error of it.
 pub(crate) fn responded(span: &Span, status: StatusCode) {
     if status.is_server_error() {
-        failed(span, status.as_str().to_owned());
+        failed(span, status.as_str());
     }
 }
 
-fn failed(span: &Span, error_type: String) {
+/// Marks a span as failed.
+pub(crate) fn failed(span: &Span, error_type: &str) {
     if is_exported() {
-        span.set_attribute("error.type", error_type);
+        span.set_attribute("error.type", error_type.to_owned());
         span.set_status(Status::error(""));
     }
 }

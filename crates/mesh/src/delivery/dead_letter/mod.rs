@@ -5,8 +5,6 @@ use std::time::Duration;
 use envelope::RawMessage;
 use uuid::Uuid;
 
-pub(crate) mod filter;
-pub(crate) mod payload;
 pub(crate) mod plan;
 pub(crate) mod refusal;
 pub(crate) mod signature;

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use crate::store::postgres::dead_letter::Action;
+use control::dead::Preview;
+use control::operation::{Action, TOKEN_SECONDS};
+use uuid::Uuid;
 
 /// What the plan rests on, per letter.
 #[derive(Debug, Clone)]
@@ -50,6 +52,23 @@ impl Known {
 }
 
 impl Plan {
+    /// The plan as an operator sees it. `missing` of the selected dead letters no longer exist.
+    pub(crate) fn preview(self, action: Action, token: Option<Uuid>, missing: usize, more: bool) -> Preview {
+        Preview {
+            action,
+            token,
+            valid_seconds: TOKEN_SECONDS,
+            eligible: self.members.len(),
+            included: self.included,
+            discarded: self.discarded,
+            already_settled: self.already_settled + missing,
+            too_old: self.too_old,
+            unknown_subscribers: self.unknown_subscribers,
+            blocked: self.blocked,
+            more,
+        }
+    }
+
     /// What the action takes.
     pub(crate) fn of(action: Action, rows: &[Known], subscribers: &HashSet<&str>) -> Self {
         match action {

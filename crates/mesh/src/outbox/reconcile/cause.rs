@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use control::outbox::Reconciliation;
 use time::OffsetDateTime;
 
-use super::state::State;
 use super::stored::Look;
 
 /// Why the outbox is compared with the stream.
@@ -80,7 +80,7 @@ pub(super) struct Rollback {
 }
 
 /// Whether the stream is another one, or ends earlier than it did.
-pub(super) fn rollback(state: &State, look: Look) -> Option<Rollback> {
+pub(super) fn rollback(state: &Reconciliation, look: Look) -> Option<Rollback> {
     let created_anew = state.stream_created.is_some_and(|created| created != look.created);
     let last_sequence_before = state.last_sequence?;
     (created_anew || look.last_sequence < last_sequence_before).then_some(Rollback {
@@ -92,7 +92,7 @@ pub(super) fn rollback(state: &State, look: Look) -> Option<Rollback> {
 }
 
 /// Why a comparison is due, if one is.
-pub(super) fn due(state: &State, look: Look, moment: Moment) -> Option<Cause> {
+pub(super) fn due(state: &Reconciliation, look: Look, moment: Moment) -> Option<Cause> {
     let rollback = rollback(state, look);
     let replaced = rollback.is_some_and(|rollback| rollback.created_anew);
     let idle = state.finished_at.map(|finished| state.now - finished);
@@ -102,7 +102,7 @@ pub(super) fn due(state: &State, look: Look, moment: Moment) -> Option<Cause> {
         return None;
     }
     [
-        (state.is_requested(), Cause::Request),
+        (state.requested_at.is_some(), Cause::Request),
         (!moment.has_compared, Cause::Start),
         (replaced, Cause::StreamReplaced),
         (rollback.is_some(), Cause::SequenceFell),

@@ -17,6 +17,7 @@ mod stretch;
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::outbox::Reconciliation;
 use sqlx::PgPool;
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
@@ -32,7 +33,7 @@ use crate::postgres::errors::is_outage;
 use crate::postgres::task_lease::{self, Task, TaskLease};
 use cause::{Cause, Moment, Rollback};
 use comparison::{Comparison, ComparisonError};
-use state::{Progress, State};
+use state::Progress;
 use stored::{Look, LookError};
 
 /// How often the lease is renewed, the stream is looked at and requests are seen.
@@ -135,8 +136,8 @@ impl Reconciler {
     /// Compares, when this replica is the one to do it and there is cause.
     async fn tick(&mut self) -> Result<(), TickError> {
         let state = state::load(&self.pool).await?;
-        let verified_ago = state.verified_seconds_ago().unwrap_or_else(|| self.begun.elapsed().as_secs_f64());
-        metrics::reconciled(state.checked(), verified_ago);
+        let verified_ago = state.verified_seconds_ago.unwrap_or_else(|| self.begun.elapsed().as_secs_f64());
+        metrics::reconciled(state.checked.unsigned_abs(), verified_ago);
         let Some(lease) = task_lease::hold(&self.pool, Task::Reconcile, self.context.instance).await? else {
             self.failures = 0;
             return Ok(());
@@ -188,11 +189,11 @@ impl Reconciler {
 
     /// A service that has said nothing lately has nothing to lose. That is written down as often as any other result: the age
     /// of the last one is looked at by people and alarms.
-    async fn nothing_sent(&self, state: &State) -> Result<(), TickError> {
+    async fn nothing_sent(&self, state: &Reconciliation) -> Result<(), TickError> {
         let age = state.verified_at.map(|verified| state.now - verified);
         let is_recent = age.is_some_and(|age| !age.is_negative() && age < self.settings.every);
-        if state.is_requested() || !is_recent {
-            let cause = if state.is_requested() { Cause::Request } else { Cause::Schedule };
+        if state.requested_at.is_some() || !is_recent {
+            let cause = if state.requested_at.is_some() { Cause::Request } else { Cause::Schedule };
             let now = state::begin(&self.pool, cause).await?;
             state::finish(&self.pool, Progress::default(), None, now).await?;
         }
@@ -209,7 +210,13 @@ impl Reconciler {
         }
     }
 
-    async fn compare(&mut self, cause: Cause, state: &State, look: Look, lease: TaskLease) -> Result<(), TickError> {
+    async fn compare(
+        &mut self,
+        cause: Cause,
+        state: &Reconciliation,
+        look: Look,
+        lease: TaskLease,
+    ) -> Result<(), TickError> {
         let now = state::begin(&self.pool, cause).await?;
         let kept = look.max_age.map_or(self.settings.kept, |age| age.min(self.settings.kept));
         let expired = now.checked_sub(kept.try_into().unwrap_or(time::Duration::MAX));

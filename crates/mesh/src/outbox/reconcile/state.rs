@@ -1,50 +1,12 @@
 //! What is remembered about comparisons, for all replicas and across restarts: one row.
 
+use control::outbox::Reconciliation;
 use serde::{Serialize, Serializer};
 use sqlx::PgPool;
 use time::OffsetDateTime;
 
 use super::cause::Cause;
 use super::stored::Look;
-
-/// The last comparison, and whether another one is wanted.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct State {
-    /// `never`, `waiting` for the one that was asked for, `running` or `done`.
-    pub(super) state: String,
-    /// When somebody asked for a comparison, until it begins.
-    #[serde(serialize_with = "instant")]
-    pub(super) requested_at: Option<OffsetDateTime>,
-    /// Everything that was sent before it was in the stream, or was published again.
-    #[serde(serialize_with = "instant")]
-    pub(super) verified_at: Option<OffsetDateTime>,
-    /// Its age by the clock of the database.
-    pub(super) verified_seconds_ago: Option<f64>,
-    /// When the stream that was last looked at was created.
-    #[serde(serialize_with = "instant")]
-    pub(super) stream_created: Option<OffsetDateTime>,
-    /// Its last sequence then.
-    pub(super) last_sequence: Option<i64>,
-    /// Why the last comparison was made.
-    pub(super) cause: Option<String>,
-    #[serde(serialize_with = "instant")]
-    pub(super) started_at: Option<OffsetDateTime>,
-    #[serde(serialize_with = "instant")]
-    pub(super) finished_at: Option<OffsetDateTime>,
-    /// Facts of the last comparison, so far when it is running.
-    pub(super) checked: i64,
-    /// Of them, those that the stream did not hold any more.
-    pub(super) lost: i64,
-    /// Of them, those that were put back into the outbox.
-    pub(super) republished: i64,
-    /// The same over all comparisons.
-    pub(super) republished_total: i64,
-    /// Why the last comparison could not be finished.
-    pub(super) error: Option<String>,
-    /// The clock of the database, against which all of these are to be read.
-    #[serde(skip)]
-    pub(super) now: OffsetDateTime,
-}
 
 /// How far a comparison has come.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -57,48 +19,9 @@ pub(super) struct Progress {
     pub(super) republished: u64,
 }
 
-impl State {
-    /// Before the first comparison.
-    #[cfg(test)]
-    pub(super) fn never(now: OffsetDateTime) -> Self {
-        Self {
-            state: "never".to_owned(),
-            requested_at: None,
-            verified_at: None,
-            verified_seconds_ago: None,
-            stream_created: None,
-            last_sequence: None,
-            cause: None,
-            started_at: None,
-            finished_at: None,
-            checked: 0,
-            lost: 0,
-            republished: 0,
-            republished_total: 0,
-            error: None,
-            now,
-        }
-    }
-
-    /// How long ago the outbox was last known to be in the stream as a whole, in seconds.
-    pub(crate) fn verified_seconds_ago(&self) -> Option<f64> {
-        self.verified_seconds_ago
-    }
-
-    /// Facts that the last comparison looked at.
-    pub(crate) fn checked(&self) -> u64 {
-        self.checked.unsigned_abs()
-    }
-
-    /// Somebody asked for a comparison, and none has begun since.
-    pub(super) fn is_requested(&self) -> bool {
-        self.requested_at.is_some()
-    }
-}
-
-pub(crate) async fn load(pool: &PgPool) -> sqlx::Result<State> {
+pub(crate) async fn load(pool: &PgPool) -> sqlx::Result<Reconciliation> {
     sqlx::query_as!(
-        State,
+        Reconciliation,
         r#"
         select case when requested_at is not null then 'waiting'
                     when started_at is null then 'never'
@@ -209,8 +132,4 @@ pub(super) async fn saw(pool: &PgPool, look: Look) -> sqlx::Result<()> {
 
 fn counts(progress: Progress) -> [i64; 3] {
     [progress.checked, progress.lost, progress.republished].map(|count| i64::try_from(count).unwrap_or(i64::MAX))
-}
-
-fn instant<S: Serializer>(instant: &Option<OffsetDateTime>, serializer: S) -> Result<S::Ok, S::Error> {
-    instant.map(|instant| envelope::Timestamp::from_offset(instant).to_string()).serialize(serializer)
 }

@@ -2,7 +2,7 @@ use super::*;
 
 const ADDRESSES: [&str; 4] = ["--database-url", "postgres://u@h/d", "--nats-url", "nats://h:4222"];
 
-fn parse_all(arguments: &[&str], variables: &[(&str, &str)]) -> Result<Invocation, ParseError> {
+fn parse_all(arguments: &[&str], variables: &[(&str, &str)]) -> Result<Invocation<Config>, ParseError> {
     let arguments = ["orders"].iter().chain(arguments).map(OsString::from);
     parse("orders", "1.2.3", arguments, variables.iter().map(|(name, value)| ((*name).into(), (*value).into())))
 }
@@ -64,9 +64,9 @@ fn a_service_without_a_database_has_neither_relay_nor_migration() {
         parse_kv("notifications", "1.2.3", arguments, variables)
     };
     let nats = ["--nats-url", "nats://h:4222"];
-    assert!(matches!(parse_all(&nats, &[]), Ok(KvInvocation::Serve(_))));
-    assert!(matches!(parse_all(&["check", nats[0], nats[1]], &[]), Ok(KvInvocation::Check(_))));
-    assert!(matches!(parse_all(&["describe"], &[]), Ok(KvInvocation::Describe)));
+    assert!(matches!(parse_all(&nats, &[]), Ok(Invocation::Serve(_))));
+    assert!(matches!(parse_all(&["check", nats[0], nats[1]], &[]), Ok(Invocation::Check(_))));
+    assert!(matches!(parse_all(&["describe"], &[]), Ok(Invocation::Describe)));
     for command in ["relay", "migrate"] {
         assert!(matches!(parse_all(&[command, nats[0], nats[1]], &[]), Err(ParseError::CommandLine(_))), "{command}");
     }

@@ -9,7 +9,6 @@ use serde_json::json;
 use super::{DEAD, INBOX};
 use crate::nats::bucket::{Bucket, bucket_name};
 use crate::nats::{Broker, STREAM};
-use crate::runtime::kv_service::KvService;
 
 /// What a service relies on.
 #[derive(Debug, Clone)]
@@ -31,9 +30,9 @@ pub(crate) enum DeclaredError {
 }
 
 impl Buckets {
-    pub(crate) fn of(service: &KvService) -> Self {
-        let all = [INBOX, DEAD].into_iter().chain(service.buckets.iter().copied());
-        Self { names: all.map(|bucket| bucket_name(bucket, service.name)).collect(), warned: Arc::new(Once::new()) }
+    pub(crate) fn of(service: &str, own: &[&str]) -> Self {
+        let all = [INBOX, DEAD].into_iter().chain(own.iter().copied());
+        Self { names: all.map(|bucket| bucket_name(bucket, service)).collect(), warned: Arc::new(Once::new()) }
     }
 
     /// Compares what this build relies on with what is there.

@@ -2,17 +2,19 @@
 
 use std::collections::HashSet;
 
+use control::explain::Delivered;
+use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::KvInbox;
 use super::dead_letters::Letter;
 use super::entry::{Entry, State};
-use crate::admin::control::Delivered;
 use crate::nats::bucket::{KvError, Placed};
+use crate::store::Records;
 
 /// Every delivery of the facts to these subscribers that anything is known about. One that is not here was not begun, or
 /// its first execution has not ended.
-pub(crate) async fn explain(
+async fn explain(
     inbox: &KvInbox,
     events: &[Uuid],
     subscribers: &HashSet<&'static str>,
@@ -35,6 +37,16 @@ pub(crate) async fn explain(
         .collect();
     known.sort_unstable_by(|a, b| (a.event_id, &a.subscriber).cmp(&(b.event_id, &b.subscriber)));
     Ok(known)
+}
+
+impl Records for KvInbox {
+    async fn explain(&self, events: &[Uuid], subscribers: &HashSet<&'static str>) -> anyhow::Result<Vec<Delivered>> {
+        Ok(explain(self, events, subscribers).await?)
+    }
+
+    fn pool(&self) -> Option<&PgPool> {
+        None
+    }
 }
 
 fn delivered(event_id: Uuid, subscriber: &str, entry: &Entry, letter: Option<&Placed<Letter>>) -> Option<Delivered> {

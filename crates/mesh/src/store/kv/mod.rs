@@ -20,7 +20,6 @@ pub(crate) mod inbox;
 pub(crate) mod redrive;
 mod standing;
 
-pub(crate) use explain::explain;
 pub(crate) use inbox::KvInbox;
 
 /// What was delivered.

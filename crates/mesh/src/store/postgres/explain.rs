@@ -1,9 +1,8 @@
 //! Reads what happened to given events in this service, for `meshctl flows` and captures.
 
+use control::explain::Delivered;
 use sqlx::PgPool;
 use uuid::Uuid;
-
-use crate::admin::control::explain::Delivered;
 
 /// By primary key. An attempt that is left over from before the delivery settled says nothing any more.
 pub(crate) async fn deliveries(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<Vec<Delivered>> {

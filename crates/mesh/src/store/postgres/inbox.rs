@@ -1,27 +1,29 @@
 //! Deliveries of a service with a database: the claim, the handler and its facts are one commit.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
+use control::explain::Delivered;
 use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::batch::savepoints::Care;
 use super::batch::{self, Broken};
 use super::claims::{self, Claim};
-use super::dead_letter;
+use super::dead_letter::{self, Letter};
+use super::explain;
 use crate::base::broken::{self, Break};
 use crate::base::context::ServiceContext;
 use crate::base::failpoints;
-use crate::delivery::batch::Unit;
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
-use crate::delivery::execution::Execution;
 use crate::delivery::registry::Prepared;
-use crate::delivery::{Attempts, Begun, Ended, Inbox, Next, Outage, Verdict};
+use crate::delivery::{Attempts, BatchError, Begun, Ended, Execution, Inbox, Next, Outage, Unit, Verdict};
 use crate::handler::failure::Failure;
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::Tx;
 use crate::postgres::errors::{database_error, is_outage};
+use crate::store::Records;
 
 /// The tables of the schema `mesh`.
 #[derive(Debug, Clone)]
@@ -39,6 +41,7 @@ impl SqlInbox {
 
 impl Inbox for SqlInbox {
     type Context = Tx;
+    type Letter = Letter;
 
     async fn begin(&self, next: Next, event_id: Uuid, subscriber: &'static str) -> Result<Begun, Outage> {
         // A claim of another process is a lock on a row, which its end releases.
@@ -81,7 +84,7 @@ impl Inbox for SqlInbox {
         Ok(dead_letter::keep(&self.pool, letter).await?)
     }
 
-    async fn run(self, execution: Execution, handler: Box<dyn Prepared>) -> Ended {
+    async fn run(self, execution: Execution<Letter>, handler: Box<dyn Prepared>) -> Ended {
         execution.transaction(&self, handler).await
     }
 
@@ -89,8 +92,8 @@ impl Inbox for SqlInbox {
 
     const SHARES: bool = true;
 
-    async fn run_together(self, units: Vec<Unit>) -> Result<Vec<Option<Verdict>>, Broken> {
-        batch::transaction(&self, &units).await
+    async fn run_together(self, units: Vec<Unit>) -> Result<Vec<Option<Verdict>>, BatchError> {
+        Ok(batch::transaction(&self, &units).await?)
     }
 
     async fn probe(&self) -> Result<(), Outage> {
@@ -112,7 +115,7 @@ enum Step {
     Stop(Ended),
 }
 
-impl Execution {
+impl Execution<Letter> {
     async fn transaction(self, inbox: &SqlInbox, prepared: Box<dyn Prepared>) -> Ended {
         let heard = match self.incoming.metadata() {
             Ok(metadata) => metadata,
@@ -186,5 +189,15 @@ fn from_failure(failure: Failure) -> Ended {
     match database_error(failure.error()) {
         Some(database) if is_outage(database) => Ended::Outage(failure.to_string()),
         _ => Ended::Failed(failure),
+    }
+}
+
+impl Records for SqlInbox {
+    async fn explain(&self, events: &[Uuid], _: &HashSet<&'static str>) -> anyhow::Result<Vec<Delivered>> {
+        Ok(explain::deliveries(&self.pool, events).await?)
+    }
+
+    fn pool(&self) -> Option<&PgPool> {
+        Some(&self.pool)
     }
 }

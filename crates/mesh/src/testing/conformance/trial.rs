@@ -10,7 +10,7 @@ use sqlx::PgPool;
 use super::snapshot::Snapshot;
 use super::wire::Wire;
 use super::{ConformanceError, Outcome, Rule};
-use crate::delivery::batch::Unit;
+use crate::delivery::Unit;
 use crate::delivery::{Delivery, ErasedSubscriber, Incoming, Next, Verdict};
 use crate::store::postgres::inbox::SqlInbox;
 use crate::testing::TestBed;
@@ -20,7 +20,7 @@ pub(super) struct Trial<G> {
     pub(super) bed: TestBed,
     pub(super) wire: Wire,
     pub(super) subscriber: Arc<dyn ErasedSubscriber>,
-    delivery: Delivery,
+    delivery: Delivery<SqlInbox>,
     /// What the database lives as long as.
     _kept: G,
 }

@@ -9,7 +9,6 @@ use tracing_subscriber::registry;
 
 use super::*;
 use crate::base::telemetry::{conventions, log};
-use crate::delivery::Incoming;
 
 /// A collector that hands on what is posted to it: content type and body.
 async fn collector() -> (String, mpsc::UnboundedReceiver<(String, Bytes)>) {
@@ -76,12 +75,10 @@ async fn the_span_of_a_delivery_and_that_of_a_request_follow_the_conventions() {
     let (endpoint, mut posts) = collector().await;
     let flushed = tokio::task::spawn_blocking(move || {
         let provider = provider(Some(&endpoint), resource()).unwrap();
-        let subject = "evt.orders.order_created.v1.7".to_owned();
-        let raw = envelope::RawMessage { subject, headers: Vec::new(), body: Vec::new() };
-        let incoming = Incoming::new(raw, 1, envelope::Timestamp::from_offset(time::OffsetDateTime::UNIX_EPOCH), false);
+        let subject = "evt.orders.order_created.v1.7";
         let request = axum::extract::Request::builder().header("user-agent", "curl/8").body("".into()).unwrap();
         tracing::subscriber::with_default(registry().with(log::spans(&provider)), || {
-            conventions::process(&tracing::info_span!("deliver"), "payments", &incoming);
+            conventions::process(&tracing::info_span!("deliver"), "payments", subject, None);
             let span = tracing::info_span!("http_request");
             conventions::request(&span, &request);
             conventions::responded(&span, axum::http::StatusCode::SERVICE_UNAVAILABLE);

@@ -13,14 +13,14 @@ fn look(last_sequence: i64) -> Look {
 }
 
 /// A comparison from second 100 to second 110, of a stream that ended at 50; it is second 130.
-fn compared() -> State {
-    State {
+fn compared() -> Reconciliation {
+    Reconciliation {
         stream_created: Some(CREATED),
         last_sequence: Some(50),
         started_at: Some(at(100)),
         finished_at: Some(at(110)),
         now: at(130),
-        ..State::never(at(130))
+        ..never(at(130))
     }
 }
 
@@ -41,7 +41,7 @@ fn nothing_is_due_while_nothing_has_happened() {
 #[test]
 fn each_sign_of_a_loss_is_a_cause() {
     let replaced = Look { created: at(1), ..look(60) };
-    let asked = State { requested_at: Some(at(101)), ..compared() };
+    let asked = Reconciliation { requested_at: Some(at(101)), ..compared() };
     let new_here = Moment { has_compared: false, ..QUIET };
     let reconnected = Moment { has_reconnected: true, ..QUIET };
     let cases = [
@@ -59,16 +59,16 @@ fn each_sign_of_a_loss_is_a_cause() {
 
 #[test]
 fn the_schedule_counts_from_the_end_of_the_last_comparison() {
-    let late = State { now: at(410), ..compared() };
+    let late = Reconciliation { now: at(410), ..compared() };
     assert_eq!(due(&late, look(50), QUIET), Some(Cause::Schedule));
-    let early = State { now: at(409), ..compared() };
+    let early = Reconciliation { now: at(409), ..compared() };
     assert_eq!(due(&early, look(50), QUIET), None);
     assert!(!Cause::Schedule.is_suspicious());
 }
 
 #[test]
 fn a_clock_that_was_set_back_puts_nothing_off() {
-    let before = State { now: at(-3_600), ..compared() };
+    let before = Reconciliation { now: at(-3_600), ..compared() };
     assert_eq!(due(&before, look(50), QUIET), Some(Cause::Schedule));
     let failed = Moment { pause: Some(Duration::from_secs(20)), ..QUIET };
     assert_eq!(due(&before, look(49), failed), Some(Cause::SequenceFell));
@@ -78,7 +78,7 @@ fn a_clock_that_was_set_back_puts_nothing_off() {
 fn what_was_put_back_is_looked_at_again_and_holds_no_other_cause_up() {
     let again = Moment { again_after: Some(Duration::from_secs(20)), ..QUIET };
     assert_eq!(due(&compared(), look(50), again), Some(Cause::Again));
-    let early = State { now: at(129), ..compared() };
+    let early = Reconciliation { now: at(129), ..compared() };
     assert_eq!(due(&early, look(50), again), None);
     assert_eq!(due(&early, look(49), again), Some(Cause::SequenceFell));
 }
@@ -86,10 +86,31 @@ fn what_was_put_back_is_looked_at_again_and_holds_no_other_cause_up() {
 #[test]
 fn a_comparison_that_failed_is_repeated_after_a_pause_whatever_the_cause() {
     let failed = Moment { has_compared: false, pause: Some(Duration::from_secs(21)), ..QUIET };
-    let asked = State { requested_at: Some(at(111)), ..compared() };
+    let asked = Reconciliation { requested_at: Some(at(111)), ..compared() };
     assert_eq!(due(&asked, look(49), failed), None);
-    let later = State { now: at(131), ..asked };
+    let later = Reconciliation { now: at(131), ..asked };
     assert_eq!(due(&later, look(49), failed), Some(Cause::Request));
     let scheduled = Moment { pause: Some(Duration::from_secs(20)), ..QUIET };
     assert_eq!(due(&compared(), look(50), scheduled), Some(Cause::Again));
+}
+
+/// Before the first comparison.
+fn never(now: OffsetDateTime) -> Reconciliation {
+    Reconciliation {
+        state: "never".to_owned(),
+        requested_at: None,
+        verified_at: None,
+        verified_seconds_ago: None,
+        stream_created: None,
+        last_sequence: None,
+        cause: None,
+        started_at: None,
+        finished_at: None,
+        checked: 0,
+        lost: 0,
+        republished: 0,
+        republished_total: 0,
+        error: None,
+        now,
+    }
 }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use control::dead::Candidate;
 use envelope::Timestamp;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::{Message, name_of};
-use crate::delivery::dead_letter::filter::Candidate;
 use crate::delivery::dead_letter::refusal::Failed;
 use crate::delivery::dead_letter::{DeadLetter, State};
 use crate::nats::bucket::Placed;

@@ -27,7 +27,7 @@ enum Recorded {
 
 impl KvInbox {
     /// Records what the handler did. What happened has happened, whatever was written about it meanwhile.
-    pub(super) async fn settle(&self, execution: &Execution, done: Done) -> Ended {
+    pub(super) async fn settle(&self, execution: &Execution<()>, done: Done) -> Ended {
         let key = (execution.incoming.id(), execution.name);
         let handled = done.handled;
         match self.record(execution, &done).await {
@@ -51,7 +51,7 @@ impl KvInbox {
         }
     }
 
-    async fn record(&self, execution: &Execution, done: &Done) -> Result<Recorded, KvError> {
+    async fn record(&self, execution: &Execution<()>, done: &Done) -> Result<Recorded, KvError> {
         let entry = entry_key(execution.incoming.id(), execution.name);
         // Before, so that no settlement of what is lost stands, should the process end. And after: the server may go in between.
         if done.writes.are_held(&self.broker).await? {
@@ -66,7 +66,7 @@ impl KvInbox {
             .await
     }
 
-    async fn write_settlement(&self, execution: &Execution, done: &Done, entry: &str) -> Result<Recorded, KvError> {
+    async fn write_settlement(&self, execution: &Execution<()>, done: &Done, entry: &str) -> Result<Recorded, KvError> {
         let (attempt, instance) = (execution.attempt, self.context.instance);
         let no_effect = if let Handled::NoEffect(reason) = done.handled { Some(reason) } else { None };
         let settled =

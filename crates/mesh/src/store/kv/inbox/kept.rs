@@ -140,7 +140,10 @@ impl KvInbox {
     }
 
     /// A letter's execution was claimed before it began.
-    pub(super) async fn claimed_before(&self, execution: &Execution) -> Result<Result<Found<Entry>, Ended>, KvError> {
+    pub(super) async fn claimed_before(
+        &self,
+        execution: &Execution<()>,
+    ) -> Result<Result<Found<Entry>, Ended>, KvError> {
         let key = entry_key(execution.incoming.id(), execution.name);
         let is_ours = |entry: &Entry| entry.is_redrive(execution.attempt) && entry.instance == self.context.instance;
         Ok(match self.entries.get::<Entry>(&key).await? {

@@ -132,7 +132,7 @@ impl KvInbox {
     }
 
     /// Claims the delivery, and answers the claim.
-    async fn claim(&self, execution: &Execution) -> Result<Result<Found<Entry>, Ended>, KvError> {
+    async fn claim(&self, execution: &Execution<()>) -> Result<Result<Found<Entry>, Ended>, KvError> {
         let (event_id, subscriber) = (execution.incoming.id(), execution.name);
         let key = entry_key(event_id, subscriber);
         let waits_behind = self.letters.last_of_key(subscriber, execution.incoming.key()).await?;
@@ -176,6 +176,8 @@ impl KvInbox {
 
 impl Inbox for KvInbox {
     type Context = Kv;
+    /// The claim in the inbox already says which dead letter it is.
+    type Letter = ();
 
     async fn begin(&self, next: Next, event_id: Uuid, subscriber: &'static str) -> Result<Begun, Outage> {
         if next == Next::First || self.memory().unrecorded.contains_key(&(event_id, subscriber)) {
@@ -253,7 +255,7 @@ impl Inbox for KvInbox {
         Ok(kept)
     }
 
-    async fn run(self, execution: Execution, handler: Box<dyn Prepared<Kv>>) -> Ended {
+    async fn run(self, execution: Execution<()>, handler: Box<dyn Prepared<Kv>>) -> Ended {
         let key = (execution.incoming.id(), execution.name);
         let unrecorded = self.memory().unrecorded.get(&key).cloned();
         if let Some(done) = unrecorded {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use control::operation::{Action, Progress, StartRequest};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -12,7 +13,6 @@ use super::redriver::{End, KvRedriver};
 use crate::nats::bucket::{KvError, Placed};
 use crate::store::kv::entry::Redrive;
 use crate::store::operation::OperationError;
-use crate::store::postgres::dead_letter::{Action, Order, Progress};
 
 /// How often a process says that it still works on an operation; well within the time after which another takes over.
 const RENEW: Duration = Duration::from_secs(3);
@@ -27,49 +27,14 @@ struct Work {
 }
 
 impl KvRedriver {
-    /// `dead.redrive`: answers when the operation is written down; any replica works on it.
-    pub(crate) async fn redrive(&self, order: &Order) -> Result<Progress, OperationError> {
-        order.check()?;
-        let begun = self.operations.begin(order, Action::Redrive, &self.delivery().context).await;
-        self.wake();
-        begun.map(|(operation, _)| operation.value.progress())
-    }
-
-    /// `dead.discard`: answers when all of it is done. What a process leaves undone that ends in the middle, another one
-    /// does.
-    pub(crate) async fn discard(&self, order: &Order) -> Result<Progress, OperationError> {
-        order.check()?;
-        self.memory().answering.insert(order.operation_id);
-        let done = self.discard_now(order).await;
-        self.memory().answering.remove(&order.operation_id);
-        // What waited behind them is free.
-        self.wake();
-        done
-    }
-
-    async fn discard_now(&self, order: &Order) -> Result<Progress, OperationError> {
+    /// Records a discard and runs it at once.
+    pub(super) async fn discard_now(&self, order: &StartRequest) -> Result<Progress, OperationError> {
         let (operation, is_new) = self.operations.begin(order, Action::Discard, &self.delivery().context).await?;
         if !is_new {
             return Ok(operation.value.progress());
         }
         let done = self.work_on(operation, &CancellationToken::new()).await?;
         Ok(done.progress())
-    }
-
-    /// How far an operation is.
-    pub(crate) async fn progress(&self, operation_id: Uuid) -> Result<Progress, OperationError> {
-        let found = self.operations.find(operation_id).await?.ok_or(OperationError::Unknown(operation_id))?;
-        Ok(found.value.progress())
-    }
-
-    /// The last operations, the newest first.
-    pub(crate) async fn operations(&self) -> Result<Vec<crate::store::postgres::dead_letter::Listed>, OperationError> {
-        Ok(self.operations.list().await?)
-    }
-
-    /// Ends a running operation where it is.
-    pub(crate) async fn stop(&self, operation_id: Uuid, who: &str) -> Result<Progress, OperationError> {
-        Ok(self.operations.stop(operation_id, who, &self.delivery().context).await?.progress())
     }
 
     /// Works on an operation to its end, to ours, or until another process has it; how it stands then.

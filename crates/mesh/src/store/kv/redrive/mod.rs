@@ -19,6 +19,6 @@ mod read;
 mod redriver;
 mod release;
 mod runner;
+mod store;
 
-pub(crate) use read::{list, show};
 pub(crate) use redriver::KvRedriver;

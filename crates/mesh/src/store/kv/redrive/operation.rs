@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use control::operation::{Action, Overview, Progress, StartRequest, Trouble};
 use envelope::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -10,7 +11,6 @@ use crate::delivery::dead_letter::refusal::FAILURES_IN_ROW_MAX;
 use crate::nats::bucket::Placed;
 use crate::store::kv::dead_letters::Letter;
 use crate::store::operation::{TROUBLES_MAX, words};
-use crate::store::postgres::dead_letter::{Action, Listed, Order, Progress, Trouble};
 
 /// What is done to the members of a set, in the members of the table `mesh.operation`. The set is beside it, in the preview
 /// whose token it is.
@@ -90,7 +90,7 @@ impl From<&Placed<Letter>> for Member {
 }
 
 impl Operation {
-    pub(super) fn new(order: &Order, action: Action, total: usize, now: Timestamp, owner: Option<Uuid>) -> Self {
+    pub(super) fn new(order: &StartRequest, action: Action, total: usize, now: Timestamp, owner: Option<Uuid>) -> Self {
         Self {
             operation_id: order.operation_id,
             token: order.token,
@@ -113,7 +113,7 @@ impl Operation {
     }
 
     /// Whether this is what is asked for again.
-    pub(super) fn is(&self, order: &Order, action: Action) -> bool {
+    pub(super) fn is(&self, order: &StartRequest, action: Action) -> bool {
         self.token == order.token && self.action == action
     }
 
@@ -167,8 +167,8 @@ impl Operation {
         }
     }
 
-    pub(super) fn progress(&self) -> Progress {
-        Progress {
+    pub(super) fn overview(&self) -> Overview {
+        Overview {
             operation_id: self.operation_id,
             action: self.action.as_str().to_owned(),
             state: self.state.as_str().to_owned(),
@@ -177,19 +177,17 @@ impl Operation {
             requested_by: self.requested_by.clone(),
             requested_at: self.requested_at.as_offset(),
             finished_at: self.finished_at.map(|at| at.as_offset()),
+        }
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        Progress {
+            overview: self.overview(),
             rate_per_second: i32::from(self.rate_per_second),
             total: i64::try_from(self.total).unwrap_or(i64::MAX),
             outcomes: self.outcomes.clone(),
             troubles: self.troubles.clone(),
-            is_new: false,
         }
-    }
-
-    pub(super) fn listed(&self) -> Listed {
-        let Progress {
-            operation_id, action, state, stop_reason, reason, requested_by, requested_at, finished_at, ..
-        } = self.progress();
-        Listed { operation_id, action, state, stop_reason, reason, requested_by, requested_at, finished_at }
     }
 }
 
@@ -228,7 +226,7 @@ mod tests {
     use super::*;
 
     fn operation(total: usize) -> Operation {
-        let order = Order {
+        let order = StartRequest {
             token: Uuid::from_u128(1),
             operation_id: Uuid::from_u128(2),
             reason: "mended".to_owned(),
@@ -260,7 +258,7 @@ mod tests {
             operation.conclude(&member(), &outcome, now());
         }
         let progress = operation.progress();
-        assert_eq!((progress.state.as_str(), progress.total, progress.troubles.len()), ("finished", 3, 1));
+        assert_eq!((progress.overview.state.as_str(), progress.total, progress.troubles.len()), ("finished", 3, 1));
         let outcomes: Vec<_> = progress.outcomes.into_iter().collect();
         assert_eq!(outcomes, [("failed", 1), ("redriven", 1), ("settled", 1)].map(|(code, n)| (code.to_owned(), n)));
         assert_eq!(progress.troubles[0].detail.as_deref(), Some("no paper"));
@@ -279,7 +277,7 @@ mod tests {
             assert!(operation.is_running(), "what went through has begun the count anew");
         }
         operation.conclude(&member(), &failed("a"), now());
-        assert_eq!(operation.progress().stop_reason.as_deref(), Some("5 failures in a row: a"));
+        assert_eq!(operation.overview().stop_reason.as_deref(), Some("5 failures in a row: a"));
         // Its last member ends what is stopped already.
         operation.done = 19;
         operation.conclude(&member(), &Outcome::Settled, now());

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
+use control::operation::{Action, Overview, StartRequest, TOKEN_SECONDS};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::operation::{Member, Operation, State};
 use crate::base::context::ServiceContext;
 use crate::nats::bucket::{Bucket, Found, KvError, Lifetime, Placed};
-use crate::store::operation::{LISTED_MAX, OperationError, RETENTION_DAYS, TOKEN_SECONDS, words};
-use crate::store::postgres::dead_letter::{Action, Listed, Order};
+use crate::store::operation::{LISTED_MAX, OperationError, RETENTION_DAYS, words};
 
 /// Writes that are tried again because somebody else wrote first.
 const RACES_MAX: u32 = 5;
@@ -21,7 +21,7 @@ pub(super) struct Operations(Bucket);
 
 /// A set that was shown.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Shown {
+struct Details {
     action: Action,
     /// In the order of the work.
     members: Vec<Member>,
@@ -36,7 +36,7 @@ impl Operations {
 
     /// Remembers a set for a while, under a token.
     pub(super) async fn remember(&self, token: Uuid, action: Action, members: Vec<Member>) -> Result<(), KvError> {
-        let shown = Shown { action, members, used_by: None };
+        let shown = Details { action, members, used_by: None };
         let lives = Lifetime::For(Duration::from_secs(u64::from(TOKEN_SECONDS)));
         self.0.create(&preview_key(token), &shown, lives).await.map(drop)
     }
@@ -48,7 +48,7 @@ impl Operations {
     /// [`OperationError`]; nothing has been done then.
     pub(super) async fn begin(
         &self,
-        order: &Order,
+        order: &StartRequest,
         action: Action,
         context: &ServiceContext,
     ) -> Result<(Placed<Operation>, bool), OperationError> {
@@ -56,7 +56,7 @@ impl Operations {
             return same(known, order, action);
         }
         let key = preview_key(order.token);
-        let shown = self.0.get::<Shown>(&key).await?.filter(|shown| shown.value.action == action);
+        let shown = self.0.get::<Details>(&key).await?.filter(|shown| shown.value.action == action);
         let Some(Found { value: shown, revision }) = shown else { return Err(OperationError::UnknownToken(action)) };
         // An operation of the same id that was not written down had its process end in between.
         if shown.used_by.is_some_and(|id| id != order.operation_id) {
@@ -66,7 +66,7 @@ impl Operations {
             return Err(OperationError::Changed);
         }
         let total = shown.members.len();
-        let used = Shown { used_by: Some(order.operation_id), ..shown };
+        let used = Details { used_by: Some(order.operation_id), ..shown };
         match self.0.update(&key, &used, revision, retained()).await {
             Err(KvError::Conflict { .. }) => return Err(OperationError::UnknownToken(action)),
             used => used?,
@@ -110,16 +110,16 @@ impl Operations {
 
     /// The members of an operation; none when its set is forgotten.
     pub(super) async fn members(&self, operation: &Operation) -> Result<Vec<Member>, KvError> {
-        let shown = self.0.get::<Shown>(&preview_key(operation.token)).await?;
+        let shown = self.0.get::<Details>(&preview_key(operation.token)).await?;
         Ok(shown.map(|shown| shown.value.members).unwrap_or_default())
     }
 
     /// The last operations, the newest first.
-    pub(super) async fn list(&self) -> Result<Vec<Listed>, KvError> {
+    pub(super) async fn list(&self) -> Result<Vec<Overview>, KvError> {
         let mut operations = self.0.read_all::<Operation>("operation.*").await?;
         operations.sort_unstable_by_key(|operation| std::cmp::Reverse(operation.value.requested_at));
         let most = usize::try_from(LISTED_MAX).unwrap_or(usize::MAX);
-        Ok(operations.iter().take(most).map(|operation| operation.value.listed()).collect())
+        Ok(operations.iter().take(most).map(|operation| operation.value.overview()).collect())
     }
 
     /// The ids of all operations.
@@ -177,7 +177,11 @@ impl Operations {
 }
 
 /// The operation that goes by this id has to be this one.
-fn same(known: Placed<Operation>, order: &Order, action: Action) -> Result<(Placed<Operation>, bool), OperationError> {
+fn same(
+    known: Placed<Operation>,
+    order: &StartRequest,
+    action: Action,
+) -> Result<(Placed<Operation>, bool), OperationError> {
     if known.value.is(order, action) { Ok((known, false)) } else { Err(OperationError::Taken(order.operation_id)) }
 }
 

@@ -2,21 +2,22 @@
 
 use std::collections::{HashMap, HashSet};
 
+use control::dead::{Filter, Preview};
+use control::operation::Action;
+
 use super::operation::Member;
 use super::redriver::KvRedriver;
-use crate::delivery::dead_letter::filter::Filter;
 use crate::delivery::dead_letter::plan::{Known, Plan};
 use crate::nats::bucket::{KvError, Placed};
 use crate::store::kv::dead_letters::Letter;
 use crate::store::kv::entry::{Entry, State};
-use crate::store::postgres::dead_letter::{Action, Preview};
 
 /// Letters that one operation takes at most: its set is one entry of the bucket.
 const MEMBERS_MAX: usize = 1_000;
 
 impl KvRedriver {
     /// Finds what agrees with `filter`, adds what has to go with it, and remembers the set under a token.
-    pub(crate) async fn preview(&self, action: Action, filter: &Filter) -> Result<Preview, KvError> {
+    pub(super) async fn plan(&self, action: Action, filter: &Filter) -> Result<Preview, KvError> {
         let mut letters = self.letters().all().await?;
         let is_picked = |letter: &Placed<Letter>| filter.takes(&letter.candidate());
         let surplus = letters.iter().enumerate().filter(|(_, letter)| is_picked(letter)).nth(MEMBERS_MAX);
@@ -44,7 +45,7 @@ impl KvRedriver {
             self.operations.remember(token, action, members).await?;
             Some(token)
         };
-        Ok(Preview::of(action, plan, token, missing, more))
+        Ok(plan.preview(action, token, missing, more))
     }
 
     /// The letters that were picked and all others of their keys that wait, in the order of the stream.

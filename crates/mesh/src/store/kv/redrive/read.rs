@@ -1,16 +1,14 @@
 //! Letters as an operator looks at them.
 
+use control::dead::{Details, Filter, Page, Payload, Summary};
 use envelope::RawMessage;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
-use crate::delivery::dead_letter::filter::Filter;
-use crate::delivery::dead_letter::payload::Payload;
 use crate::nats::bucket::{KvError, Placed};
 use crate::store::kv::KvInbox;
 use crate::store::kv::dead_letters::Letter;
 use crate::store::operation::BEHIND_MAX;
-use crate::store::postgres::dead_letter::{Page, Shown, Summary};
 
 /// Reads a page, the last kept first; `cursor` is the id of the last letter of the page before.
 pub(crate) async fn list(inbox: &KvInbox, filter: &Filter, cursor: Option<i64>, limit: u16) -> Result<Page, KvError> {
@@ -24,7 +22,7 @@ pub(crate) async fn list(inbox: &KvInbox, filter: &Filter, cursor: Option<i64>, 
 }
 
 /// Reads one letter; nothing when there is none of that id.
-pub(crate) async fn show(inbox: &KvInbox, id: i64) -> Result<Option<Shown>, KvError> {
+pub(crate) async fn show(inbox: &KvInbox, id: i64) -> Result<Option<Details>, KvError> {
     let letters = inbox.letters().all().await?;
     let Some(letter) = letters.iter().find(|letter| letter.id() == id) else { return Ok(None) };
     let Letter { event_id, subscriber, message, history, build, .. } = &letter.value;
@@ -41,7 +39,7 @@ pub(crate) async fn show(inbox: &KvInbox, id: i64) -> Result<Option<Shown>, KvEr
     let before = of_key.iter().rfind(|other| other.order() < letter.order());
     let behind = of_key.iter().filter(|other| other.order() > letter.order() && !letter.value.is_discarded());
     let behind: Vec<_> = behind.map(|other| other.value.event_id).collect();
-    Ok(Some(Shown {
+    Ok(Some(Details {
         summary: summary(letter),
         history: json!(history),
         subject: raw.subject,

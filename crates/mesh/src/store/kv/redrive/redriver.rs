@@ -88,7 +88,7 @@ impl Run<'_> {
 const REMEMBERED: Duration = Duration::from_secs(24 * 3_600);
 
 impl KvRedriver {
-    pub(crate) fn new(registry: Registry<Kv>, delivery: Delivery<KvInbox>) -> Arc<Self> {
+    pub(super) fn over(registry: Registry<Kv>, delivery: Delivery<KvInbox>) -> Arc<Self> {
         let operations = Operations::new(delivery.inbox.letters().bucket().clone());
         Arc::new(Self {
             registry,
@@ -219,8 +219,7 @@ impl KvRedriver {
         if is_spent(&held.value.reason, *attempt, subscriber.policy()) && !is_unrecorded {
             return self.failed(run, read_as, Refusal::Failed(anyhow!(SPENT).into())).await;
         }
-        let letter = dead_letter::Letter::alone(held.id());
-        match self.delivery.redeliver(subscriber, incoming, *attempt, letter).await {
+        match self.delivery.redeliver(subscriber, incoming, *attempt, ()).await {
             Ended::Settled(verdict) => self.settled(run, read_as, &verdict).await,
             Ended::Behind(event) => Ok(waits(event)),
             Ended::Elsewhere => Ok(End::Again),

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::operation::Action;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -14,7 +15,6 @@ use super::redriver::{End, KvRedriver, Memory};
 use crate::nats::bucket::{KvError, Placed};
 use crate::store::kv::dead_letters::Letter;
 use crate::store::kv::entry::Redrive;
-use crate::store::postgres::dead_letter::Action;
 
 /// Keys that go on side by side.
 const AT_ONCE: usize = 8;

@@ -15,20 +15,13 @@ use tracing::Instrument;
 use super::claims::{self, Claimant};
 use super::inbox::SqlInbox;
 use crate::base::failpoints;
-use crate::delivery::Verdict;
-use crate::delivery::batch::{SHARED_MAX, Unit};
+use crate::delivery::batch::SHARED_MAX;
+use crate::delivery::{BatchError, Unit, Verdict};
 use crate::handler::failure::Failure;
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::{Origin, Tx};
 use crate::postgres::errors::{database_error, is_locked, is_outage};
 use parts::{Handler, Part, parts};
-
-impl Unit {
-    fn claimant(&self) -> Claimant<'_> {
-        let (subscriber, key) = (self.subscriber.name(), self.incoming.key());
-        Claimant { event_id: self.incoming.id(), subscriber, key, content: self.incoming.content() }
-    }
-}
 
 /// How a part ended that did not end the transaction.
 pub(crate) enum Ran {
@@ -110,7 +103,7 @@ async fn in_transaction(
     undo: Undo,
     inbox: &SqlInbox,
 ) -> Result<Vec<Option<Verdict>>, Broken> {
-    let claimants: Vec<Claimant<'_>> = units.iter().map(Unit::claimant).collect();
+    let claimants: Vec<Claimant<'_>> = units.iter().map(claimant).collect();
     let claimed = claims::claim_all(tx, &claimants).await?;
     failpoints::hit("consume.after_inbox_insert");
     let handled = run_all(tx, units, &claimed, undo).await?;
@@ -208,5 +201,19 @@ async fn keep(
         Ok(()) => Ok(handled),
         Err(error) if is_outage(&error) => Err(error),
         Err(error) => Ok(Err(error.into())),
+    }
+}
+
+fn claimant(unit: &Unit) -> Claimant<'_> {
+    let (subscriber, key) = (unit.subscriber.name(), unit.incoming.key());
+    Claimant { event_id: unit.incoming.id(), subscriber, key, content: unit.incoming.content() }
+}
+
+impl From<Broken> for BatchError {
+    fn from(broken: Broken) -> Self {
+        match broken {
+            Broken::Database(error) if is_outage(&error) => Self::Outage(error.to_string()),
+            other => Self::Failed(other.to_string()),
+        }
     }
 }

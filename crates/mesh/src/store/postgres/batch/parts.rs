@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::delivery::Incoming;
-use crate::delivery::batch::Unit;
+use crate::delivery::Unit;
 use crate::delivery::registry::{Prepared, PreparedBatch};
 
 /// One call of a handler.

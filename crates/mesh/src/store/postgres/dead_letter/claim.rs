@@ -32,11 +32,6 @@ struct Locked {
 }
 
 impl Letter {
-    /// A letter that is run for itself, whoever counts it.
-    pub(crate) const fn alone(id: i64) -> Self {
-        Self { id, item: None }
-    }
-
     /// Takes the letter and its row in the inbox away and claims the delivery in their place, all if this transaction commits.
     ///
     /// # Errors

@@ -13,17 +13,19 @@ mod record;
 pub(crate) mod redrive;
 mod release;
 mod runner;
+mod store;
 
+use control::dead::{Details, Page, Preview, Summary};
+use control::operation::{Action, Overview, Progress, StartRequest, Trouble};
 use sqlx::PgPool;
 
 use crate::base::broken::{self, Break};
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
+
 pub(crate) use claim::Letter;
 
-pub(crate) use operation::{Action, Listed, Order, Progress, Trouble, insert_preview, stop};
-pub(crate) use preview::{Preview, preview};
-pub(crate) use read::{Page, Shown, Summary, list, show};
+pub(crate) use operation::{insert_preview, submit};
 pub(crate) use redrive::Redriver;
 
 /// Keeps a delivery, and claims it in the inbox by the same statement: a delivery is either settled or kept, never both.

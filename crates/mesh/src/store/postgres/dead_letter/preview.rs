@@ -2,42 +2,18 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use control::dead::{Filter, Preview};
+use control::operation::Action;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use super::operation::{Action, insert_preview};
-use crate::delivery::dead_letter::filter::Filter;
+use super::operation::insert_preview;
 use crate::delivery::dead_letter::plan::{Known, Plan};
 
 /// Letters that one operation takes at most.
 const PICKED_MAX: i64 = 10_000;
-
-/// What would be done to what.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct Preview {
-    action: Action,
-    /// Good for this set for the time given; null when there is nothing to do.
-    token: Option<Uuid>,
-    valid_seconds: u32,
-    /// The size of the set.
-    eligible: usize,
-    /// Of the set: not asked for, but before or behind a letter of the set in its key.
-    included: usize,
-    /// Of the set: discarded earlier, so that this undoes it.
-    discarded: usize,
-    /// Asked for and settled already: nothing is left to do.
-    already_settled: usize,
-    /// Asked for and older than what the inbox remembers: refused, since nothing would tell a repeat from the first.
-    too_old: usize,
-    /// Asked for and of a subscriber that this build does not have: refused.
-    unknown_subscribers: BTreeMap<String, usize>,
-    /// Asked for and behind a letter of their key that is refused.
-    blocked: usize,
-    /// More letters agree with what was asked for than one operation takes.
-    more: bool,
-}
 
 /// Finds what agrees with `filter`, adds what has to go with it, and remembers the set under a token.
 pub(crate) async fn preview(
@@ -58,26 +34,7 @@ pub(crate) async fn preview(
         [] => None,
         members => Some(insert_preview(pool, action, members, &digest(&rows, members)).await?),
     };
-    Ok(Preview::of(action, plan, token, missing, more))
-}
-
-impl Preview {
-    /// What a plan comes to; `missing` of what was asked for is not there any more.
-    pub(crate) fn of(action: Action, plan: Plan, token: Option<Uuid>, missing: usize, more: bool) -> Self {
-        Self {
-            action,
-            token,
-            valid_seconds: crate::store::operation::TOKEN_SECONDS,
-            eligible: plan.members.len(),
-            included: plan.included,
-            discarded: plan.discarded,
-            already_settled: plan.already_settled + missing,
-            too_old: plan.too_old,
-            unknown_subscribers: plan.unknown_subscribers,
-            blocked: plan.blocked,
-            more,
-        }
-    }
+    Ok(plan.preview(action, token, missing, more))
 }
 
 /// The letters that agree with `filter`, and all others of their keys that wait, in the order of the stream.

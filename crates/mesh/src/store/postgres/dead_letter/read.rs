@@ -1,5 +1,6 @@
 //! Letters as an operator looks at them.
 
+use control::dead::{Details, Filter, Page, Payload, Summary};
 use serde::Serialize;
 use serde_json::Value;
 use sqlx::PgPool;
@@ -7,66 +8,7 @@ use time::OffsetDateTime;
 use time::serde::rfc3339;
 use uuid::Uuid;
 
-use crate::delivery::dead_letter::filter::Filter;
-use crate::delivery::dead_letter::payload::Payload;
 use crate::store::operation::BEHIND_MAX;
-
-/// One page of a list, the last kept first.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct Page {
-    pub(crate) letters: Vec<Summary>,
-    /// What to give as `cursor` for the next page; null on the last one.
-    pub(crate) next_cursor: Option<i64>,
-}
-
-/// A letter without its bytes.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct Summary {
-    pub(crate) id: i64,
-    pub(crate) subscriber: String,
-    pub(crate) event_id: Uuid,
-    pub(crate) event_type: String,
-    pub(crate) key: String,
-    pub(crate) flow_id: Option<Uuid>,
-    pub(crate) state: String,
-    pub(crate) reason: String,
-    pub(crate) detail: String,
-    pub(crate) attempts: i32,
-    /// The fact behind which it was kept.
-    pub(crate) behind_event: Option<Uuid>,
-    pub(crate) stream_sequence: i64,
-    #[serde(with = "rfc3339")]
-    pub(crate) kept_at: OffsetDateTime,
-    #[serde(with = "rfc3339::option")]
-    pub(crate) retry_at: Option<OffsetDateTime>,
-    #[serde(with = "rfc3339::option")]
-    pub(crate) discarded_at: Option<OffsetDateTime>,
-    pub(crate) discarded_by: Option<String>,
-    pub(crate) discard_reason: Option<String>,
-}
-
-/// A letter with everything about it.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct Shown {
-    #[serde(flatten)]
-    pub(crate) summary: Summary,
-    /// Each attempt with its time, error and build.
-    pub(crate) history: Value,
-    pub(crate) subject: String,
-    /// Pairs of name and value, as received.
-    pub(crate) headers: Value,
-    #[serde(flatten)]
-    pub(crate) payload: Payload,
-    /// The build that gave the delivery up.
-    pub(crate) build: String,
-    /// An earlier letter of the key has to go first.
-    pub(crate) waits_for: Option<Uuid>,
-    /// Letters that wait behind this one, and the first of them by fact.
-    pub(crate) behind_count: i64,
-    pub(crate) behind: Vec<Uuid>,
-    /// The inbox still tells a repeat from the first: without that it is not redriven.
-    pub(crate) can_be_redriven: bool,
-}
 
 /// Reads a page; `cursor` is the id of the last letter of the page before.
 pub(crate) async fn list(pool: &PgPool, filter: &Filter, cursor: Option<i64>, limit: u16) -> sqlx::Result<Page> {
@@ -104,7 +46,7 @@ pub(crate) async fn list(pool: &PgPool, filter: &Filter, cursor: Option<i64>, li
 }
 
 /// Reads one letter; nothing when there is none of that id.
-pub(crate) async fn show(pool: &PgPool, id: i64) -> sqlx::Result<Option<Shown>> {
+pub(crate) async fn show(pool: &PgPool, id: i64) -> sqlx::Result<Option<Details>> {
     let row = sqlx::query!(
         r#"
         select d.id, d.subscriber, d.event_id, d.event_type, d.partition_key, d.correlation_id, d.state, d.reason, d.detail,
@@ -125,7 +67,7 @@ pub(crate) async fn show(pool: &PgPool, id: i64) -> sqlx::Result<Option<Shown>> 
     .await?;
     let Some(row) = row else { return Ok(None) };
     let behind = behind(pool, id).await?;
-    Ok(Some(Shown {
+    Ok(Some(Details {
         summary: Summary {
             id: row.id,
             subscriber: row.subscriber,

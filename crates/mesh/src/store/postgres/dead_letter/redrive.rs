@@ -21,6 +21,7 @@ use crate::delivery::{
 };
 use crate::handler::failure::Failure;
 use crate::handler::subscriber::Policy;
+use crate::store::postgres::inbox::SqlInbox;
 
 #[cfg(feature = "broken")]
 use crate::base::broken::{self, Break};
@@ -29,7 +30,7 @@ use crate::base::broken::{self, Break};
 pub(crate) struct Redriver {
     pub(super) pool: PgPool,
     registry: Registry,
-    delivery: Delivery,
+    delivery: Delivery<SqlInbox>,
     /// Raised when an operation has been written down.
     pub(super) operations: Notify,
     /// Raised when a letter has gone out of the way of others.
@@ -52,7 +53,7 @@ pub(super) enum End {
 }
 
 impl Redriver {
-    pub(crate) fn new(pool: PgPool, registry: Registry, delivery: Delivery) -> Arc<Self> {
+    pub(super) fn over(pool: PgPool, registry: Registry, delivery: Delivery<SqlInbox>) -> Arc<Self> {
         Arc::new(Self {
             pool,
             registry,
@@ -90,7 +91,7 @@ impl Redriver {
         2.0 * waits.max().unwrap_or_default().as_secs_f64()
     }
 
-    pub(super) fn delivery(&self) -> &Delivery {
+    pub(super) fn delivery(&self) -> &Delivery<SqlInbox> {
         &self.delivery
     }
 

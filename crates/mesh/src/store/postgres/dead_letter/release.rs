@@ -189,7 +189,7 @@ mod tests {
         let context = ServiceContext::new("orders", "test", Arc::new(crate::base::clock::System));
         let inbox = SqlInbox::new(database.pool().clone(), Arc::clone(&context));
         let delivery = Delivery::new(inbox, context, Duration::ZERO);
-        let redriver = Redriver::new(database.pool().clone(), Registry::default(), delivery);
+        let redriver = Redriver::over(database.pool().clone(), Registry::default(), delivery);
         let free = redriver.free(&["slow".to_owned()]).await.unwrap();
         let keys: Vec<&str> = free.iter().map(|first| first.key.as_str()).collect();
         assert_eq!((keys.len(), &keys[..3]), (100, &["key 101", "key 1", "key 2"][..]));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use control::operation::{Overview, Progress, Trouble};
 use serde::{Deserialize, Serialize};
 use sqlx::PgPool;
 use time::OffsetDateTime;
@@ -10,75 +11,20 @@ use uuid::Uuid;
 
 use crate::store::operation::{LISTED_MAX, OperationError, TROUBLES_MAX};
 
-/// An operation and what became of its members.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct Progress {
-    pub(crate) operation_id: Uuid,
-    pub(crate) action: String,
-    /// `running`, `finished`, or `stopped` before its end.
-    pub(crate) state: String,
-    pub(crate) stop_reason: Option<String>,
-    pub(crate) reason: String,
-    pub(crate) requested_by: String,
-    #[serde(with = "rfc3339")]
-    pub(crate) requested_at: OffsetDateTime,
-    #[serde(with = "rfc3339::option")]
-    pub(crate) finished_at: Option<OffsetDateTime>,
-    pub(crate) rate_per_second: i32,
-    /// All members.
-    pub(crate) total: i64,
-    /// Members by outcome; those that are not done have none.
-    pub(crate) outcomes: BTreeMap<String, i64>,
-    /// The first members that did not go through.
-    pub(crate) troubles: Vec<Trouble>,
-    /// This answer is to the request that began it.
-    #[serde(skip)]
-    pub(crate) is_new: bool,
-}
-
-/// A member that did not go through.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Trouble {
-    pub(crate) member: i64,
-    pub(crate) event_id: Uuid,
-    pub(crate) subscriber: Option<String>,
-    pub(crate) outcome: String,
-    pub(crate) detail: Option<String>,
-}
-
-/// An operation without its members.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct Listed {
-    pub(crate) operation_id: Uuid,
-    pub(crate) action: String,
-    pub(crate) state: String,
-    pub(crate) stop_reason: Option<String>,
-    pub(crate) reason: String,
-    pub(crate) requested_by: String,
-    #[serde(with = "rfc3339")]
-    pub(crate) requested_at: OffsetDateTime,
-    #[serde(with = "rfc3339::option")]
-    pub(crate) finished_at: Option<OffsetDateTime>,
-}
-
-impl Progress {
-    /// Reads it.
-    ///
-    /// # Errors
-    /// When there is none of that id, or the database fails.
-    pub(crate) async fn of(pool: &PgPool, operation_id: Uuid) -> Result<Self, OperationError> {
-        let row = sqlx::query!(
-            r#"
+pub(crate) async fn progress(pool: &PgPool, operation_id: Uuid) -> Result<Progress, OperationError> {
+    let row = sqlx::query!(
+        r#"
             select action, state, stop_reason, reason, requested_by, requested_at, finished_at, rate_per_second
             from mesh.operation where operation_id = $1
             "#,
-            operation_id,
-        )
-        .fetch_optional(pool)
-        .await?
-        .ok_or(OperationError::Unknown(operation_id))?;
-        let counts = counts(pool, operation_id).await?;
-        Ok(Self {
+        operation_id,
+    )
+    .fetch_optional(pool)
+    .await?
+    .ok_or(OperationError::Unknown(operation_id))?;
+    let counts = counts(pool, operation_id).await?;
+    Ok(Progress {
+        overview: Overview {
             operation_id,
             action: row.action,
             state: row.state,
@@ -87,44 +33,26 @@ impl Progress {
             requested_by: row.requested_by,
             requested_at: row.requested_at,
             finished_at: row.finished_at,
-            rate_per_second: row.rate_per_second,
-            total: counts.iter().map(|(_, count)| count).sum(),
-            outcomes: counts.into_iter().filter_map(|(outcome, count)| Some((outcome?, count))).collect(),
-            troubles: troubles(pool, operation_id).await?,
-            is_new: false,
-        })
-    }
+        },
+        rate_per_second: row.rate_per_second,
+        total: counts.iter().map(|(_, count)| count).sum(),
+        outcomes: counts.into_iter().filter_map(|(outcome, count)| Some((outcome?, count))).collect(),
+        troubles: troubles(pool, operation_id).await?,
+    })
+}
 
-    /// Whether the request that is answered with this began it, or asked for it again.
-    pub(crate) fn is_new(&self) -> bool {
-        self.is_new
-    }
-
-    pub(crate) fn begun_now(self, is_new: bool) -> Self {
-        Self { is_new, ..self }
-    }
-
-    /// All members.
-    pub(crate) fn total(&self) -> u64 {
-        self.total.unsigned_abs()
-    }
-
-    /// The last operations, the newest first.
-    ///
-    /// # Errors
-    /// When the database fails.
-    pub(crate) async fn list(pool: &PgPool) -> sqlx::Result<Vec<Listed>> {
-        sqlx::query_as!(
-            Listed,
-            r#"
+/// The latest operations, newest first.
+pub(crate) async fn latest(pool: &PgPool) -> sqlx::Result<Vec<Overview>> {
+    sqlx::query_as!(
+        Overview,
+        r#"
             select operation_id, action, state, stop_reason, reason, requested_by, requested_at, finished_at
             from mesh.operation order by requested_at desc limit $1
             "#,
-            LISTED_MAX,
-        )
-        .fetch_all(pool)
-        .await
-    }
+        LISTED_MAX,
+    )
+    .fetch_all(pool)
+    .await
 }
 
 /// By outcome; none for what is not done.

@@ -1,41 +1,43 @@
 //! The beginning of an operation: the token against the set as it is now, then the record, then the work.
 
+use control::operation::{Action, Progress, StartRequest};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use super::{Action, Order, Progress};
+use super::status::progress;
 use crate::outbox::retry;
-use crate::store::operation::{OperationError, RETENTION_DAYS, words};
+use crate::store::operation::{OperationError, RETENTION_DAYS, validate, words};
 use crate::store::postgres::dead_letter::preview::digest_now;
-
-/// Members per second, unless something else is asked for.
-const RATE: u16 = 20;
 
 /// Namespace of the advisory lock that serialises the beginnings of operations.
 const LOCK: &str = "mesh/operation";
 
-impl Order {
-    /// Writes the operation down and, but for a redrive, does it in the same transaction. Asked for again it is told how far
-    /// the first one is.
-    ///
-    /// Must run in a task that nothing cancels.
-    ///
-    /// # Errors
-    /// [`OperationError`]; nothing has been done then.
-    pub(crate) async fn submit(&self, pool: &PgPool, action: Action) -> Result<Progress, OperationError> {
-        self.check()?;
-        let mut tx = pool.begin_with(crate::handler::tx::BEGIN).await?;
-        let is_new = match self.in_transaction(&mut tx, action).await {
-            Ok(is_new) => is_new,
-            Err(error) => {
-                tx.rollback().await?;
-                return Err(error);
-            }
-        };
-        tx.commit().await?;
-        Ok(Progress::of(pool, self.operation_id).await?.begun_now(is_new))
-    }
+/// Records the operation and, unless it is a redrive, runs it in the same transaction. Returns its progress, and whether this
+/// request started it.
+///
+/// Must run in a task that nothing cancels.
+pub(crate) async fn submit(
+    pool: &PgPool,
+    request: &StartRequest,
+    action: Action,
+) -> Result<(Progress, bool), OperationError> {
+    validate(request)?;
+    let mut tx = pool.begin_with(crate::handler::tx::BEGIN).await?;
+    let is_new = match Submission(request).in_transaction(&mut tx, action).await {
+        Ok(is_new) => is_new,
+        Err(error) => {
+            tx.rollback().await?;
+            return Err(error);
+        }
+    };
+    tx.commit().await?;
+    Ok((progress(pool, request.operation_id).await?, is_new))
+}
 
+/// The statements that start an operation.
+struct Submission<'a>(&'a StartRequest);
+
+impl Submission<'_> {
     async fn in_transaction(&self, connection: &mut PgConnection, action: Action) -> Result<bool, OperationError> {
         // One at a time: a discard has to see every redrive that found its letters undiscarded.
         sqlx::query!("select from pg_advisory_xact_lock(hashtextextended($1, 0))", LOCK)
@@ -48,25 +50,6 @@ impl Order {
             self.compare(connection, action).await?;
         }
         Ok(is_new)
-    }
-
-    /// Whether it says everything that has to be said.
-    ///
-    /// # Errors
-    /// [`OperationError::Incomplete`].
-    pub(crate) fn check(&self) -> Result<(), OperationError> {
-        if self.reason.trim().is_empty() || self.who.trim().is_empty() {
-            return Err(OperationError::Incomplete("`reason` and `who` say why and for whom it is done"));
-        }
-        if self.rate_per_second == Some(0) {
-            return Err(OperationError::Incomplete("`rate_per_second` is at least 1"));
-        }
-        Ok(())
-    }
-
-    /// Members per second.
-    pub(crate) fn rate(&self) -> u16 {
-        self.rate_per_second.unwrap_or(RATE)
     }
 
     /// Returns false when there is an operation of that id.
@@ -83,12 +66,12 @@ impl Order {
                     case when $7 then now() end)
             on conflict do nothing
             "#,
-            self.operation_id,
-            self.token,
+            self.0.operation_id,
+            self.0.token,
             action.as_str(),
-            words(&self.reason),
-            words(&self.who),
-            i32::from(self.rate()),
+            words(&self.0.reason),
+            words(&self.0.who),
+            i32::from(self.0.rate()),
             is_done_at_once,
             RETENTION_DAYS,
         )
@@ -103,13 +86,13 @@ impl Order {
             r#"
             select token = $2 and action = $3 as "same!" from mesh.operation where operation_id = $1
             "#,
-            self.operation_id,
-            self.token,
+            self.0.operation_id,
+            self.0.token,
             action.as_str(),
         )
         .fetch_one(connection)
         .await?;
-        if same { Ok(()) } else { Err(OperationError::Taken(self.operation_id)) }
+        if same { Ok(()) } else { Err(OperationError::Taken(self.0.operation_id)) }
     }
 
     async fn act(&self, connection: &mut PgConnection, action: Action) -> Result<(), OperationError> {
@@ -126,11 +109,11 @@ impl Order {
             }
         }
         tracing::info!(
-            operation = %self.operation_id,
+            operation = %self.0.operation_id,
             action = action.as_str(),
             members = members.len(),
-            reason = words(&self.reason),
-            who = words(&self.who),
+            reason = words(&self.0.reason),
+            who = words(&self.0.who),
             "an operation was asked for"
         );
         Ok(())
@@ -143,7 +126,7 @@ impl Order {
             delete from mesh.operation_preview where token = $1 and action = $2
             returning members, digest, expires_at < clock_timestamp() as "expired!"
             "#,
-            self.token,
+            self.0.token,
             action.as_str(),
         )
         .fetch_optional(&mut *connection)
@@ -175,7 +158,7 @@ impl Order {
             from unnest($2::bigint[]) with ordinality as m (id, position)
             join mesh.dead_letter d on d.id = m.id
             "#,
-            self.operation_id,
+            self.0.operation_id,
             members,
             outcome,
         )
@@ -192,7 +175,7 @@ impl Order {
             from unnest($2::bigint[]) with ordinality as m (seq, position)
             join mesh.outbox_dead d on d.seq = m.seq
             "#,
-            self.operation_id,
+            self.0.operation_id,
             members,
         )
         .execute(connection)
@@ -214,8 +197,8 @@ impl Order {
             where id = any ($1)
             "#,
             members,
-            words(&self.who),
-            words(&self.reason),
+            words(&self.0.who),
+            words(&self.0.reason),
         )
         .execute(connection)
         .await?;

@@ -19,7 +19,7 @@ async fn what_went_on_by_itself_and_does_not_any_more_is_not_run() {
     .unwrap();
     let mut run = Vec::new();
     for id in ids {
-        let begun = Letter::alone(id).begin(database.pool(), &["s".to_owned()], false, 60.0).await.unwrap();
+        let begun = Letter { id, item: None }.begin(database.pool(), &["s".to_owned()], false, 60.0).await.unwrap();
         run.push(matches!(begun, Begun::Kept(_)));
     }
     // Later than any wait is a time that was written before the clock of the database was set back.

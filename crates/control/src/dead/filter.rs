@@ -1,44 +1,62 @@
-//! Which letters are meant.
+//! Selects dead letters.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Letters that agree with everything that is given. Without a state: those that wait, whoever discarded the others; letters
-/// named by id are meant in any state.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+/// Selects the dead letters that match every given field. Discarded ones match only when `state` or `ids` asks for them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(crate) struct Filter {
-    /// These and no others.
-    pub(crate) ids: Option<Vec<i64>>,
-    /// The subscriber that did not settle the fact.
-    pub(crate) subscriber: Option<String>,
-    /// The code of the reason: `rejected`, `attempts_exhausted`, `behind`, `newer_version`, `bad_body` ...
-    pub(crate) reason: Option<String>,
-    /// In which state.
-    pub(crate) state: Option<StateFilter>,
-    /// The type of the fact, with its major: `orders.order_created.v1`.
-    pub(crate) event_type: Option<String>,
-    /// The key of the fact.
-    pub(crate) key: Option<String>,
-    /// The flow of the fact.
-    pub(crate) flow: Option<Uuid>,
-    /// The fact.
-    pub(crate) event_id: Option<Uuid>,
+pub struct Filter {
+    /// These dead letters only.
+    pub ids: Option<Vec<i64>>,
+    /// The subscriber that did not settle the event.
+    pub subscriber: Option<String>,
+    /// The code of the reason, such as `rejected`, `attempts_exhausted` or `behind`.
+    pub reason: Option<String>,
+    /// The state.
+    pub state: Option<StateFilter>,
+    /// The event's type with its major version, such as `orders.order_created.v1`.
+    pub event_type: Option<String>,
+    /// The event's key.
+    pub key: Option<String>,
+    /// The event's flow.
+    pub flow: Option<Uuid>,
+    /// The event.
+    pub event_id: Option<Uuid>,
 }
 
-/// States that a question may be about.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+/// The states that a [`Filter`] can ask for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum StateFilter {
+pub enum StateFilter {
+    /// Waiting for something to change.
     Parked,
+    /// Rejected, or out of retries.
     Dead,
+    /// Given up by an operator.
     Discarded,
+    /// Any of these.
     All,
 }
 
+/// The fields of a dead letter that a [`Filter`] compares with its own.
+#[derive(Debug, Clone, Copy)]
+#[expect(missing_docs, reason = "each is documented in `Filter`")]
+pub struct Candidate<'a> {
+    pub id: i64,
+    pub subscriber: &'a str,
+    pub reason: &'a str,
+    pub state: &'a str,
+    pub event_type: &'a str,
+    pub key: &'a str,
+    pub flow: Option<Uuid>,
+    pub event_id: Uuid,
+}
+
 impl Filter {
-    /// The states as the table knows them.
-    pub(crate) fn states(&self) -> Vec<String> {
+    /// The names of the states that match.
+    #[must_use]
+    pub fn states(&self) -> Vec<String> {
         let states: &[&str] = match (self.state, &self.ids) {
             (Some(StateFilter::Parked), _) => &["parked"],
             (Some(StateFilter::Dead), _) => &["dead"],
@@ -48,24 +66,10 @@ impl Filter {
         };
         states.iter().map(|state| (*state).to_owned()).collect()
     }
-}
 
-/// What a filter looks at.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Candidate<'a> {
-    pub(crate) id: i64,
-    pub(crate) subscriber: &'a str,
-    pub(crate) reason: &'a str,
-    pub(crate) state: &'a str,
-    pub(crate) event_type: &'a str,
-    pub(crate) key: &'a str,
-    pub(crate) flow: Option<Uuid>,
-    pub(crate) event_id: Uuid,
-}
-
-impl Filter {
-    /// Whether a letter agrees: the same as the conditions of the queries, for a memory that knows none.
-    pub(crate) fn takes(&self, letter: &Candidate<'_>) -> bool {
+    /// Whether a dead letter matches. The PostgreSQL store has the same conditions in its queries.
+    #[must_use]
+    pub fn takes(&self, letter: &Candidate<'_>) -> bool {
         let agrees = |wanted: &Option<String>, is: &str| wanted.as_deref().is_none_or(|wanted| wanted == is);
         self.ids.as_ref().is_none_or(|ids| ids.contains(&letter.id))
             && agrees(&self.subscriber, letter.subscriber)

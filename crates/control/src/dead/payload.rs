@@ -1,25 +1,28 @@
-//! The bytes of a letter as an answer has room for them.
+//! The body of a dead letter, cut to fit a reply.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-/// So much of it is shown. It stands in the answer twice, and a text that is all escapes takes six times its size there: both
-/// stay below the mebibyte that a server lets pass.
+/// The body appears twice in a reply, and escaping can make the text six times as long. Both still fit into 1 MiB.
 const SHOWN_BYTES_MAX: usize = 128 * 1024;
 
 /// The beginning of a payload, and how long it is.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct Payload {
-    /// The size of the whole, which the letter keeps.
-    payload_bytes: usize,
-    payload_base64: String,
-    /// The same as text, when the whole is text.
-    payload_text: Option<String>,
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Payload {
+    /// The size of the whole body.
+    #[serde(default)]
+    pub payload_bytes: usize,
+    /// Its first 128 KiB.
+    pub payload_base64: String,
+    /// The same as text, if the whole body is UTF-8.
+    pub payload_text: Option<String>,
 }
 
 impl Payload {
-    pub(crate) fn of(payload: Vec<u8>) -> Self {
+    /// Cuts `payload` to size.
+    #[must_use]
+    pub fn of(payload: Vec<u8>) -> Self {
         let payload_bytes = payload.len();
         match String::from_utf8(payload) {
             Ok(mut text) => {

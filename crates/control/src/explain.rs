@@ -1,0 +1,66 @@
+//! The endpoint `explain`: what a tool needs from a service to say why a flow is stuck.
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// The most events and keys in one request.
+pub const ASKED_MAX: usize = 500;
+
+/// Asks what became of some events, and what is unpublished for some keys.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct ExplainRequest {
+    /// Events that the service may have consumed.
+    pub events: Vec<Uuid>,
+    /// Keys for which it may have events in its outbox.
+    pub keys: Vec<String>,
+}
+
+/// The reply.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Explained {
+    /// Every known delivery of the events. One that is missing has not begun.
+    pub deliveries: Vec<Delivered>,
+    /// Events of the keys that are committed and not yet in the stream.
+    pub unpublished: Vec<Unpublished>,
+}
+
+/// The state of one event for one subscriber.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delivered {
+    /// The event.
+    pub event_id: Uuid,
+    /// The subscriber.
+    pub subscriber: String,
+    /// `handled`, `no_effect`, `retrying`, `parked`, `dead` or `discarded`.
+    pub state: String,
+    /// Why, as a code; null for `handled` and `retrying`.
+    pub reason: Option<String>,
+    /// The last failure.
+    pub error: Option<String>,
+    /// How often the handler ran without settling it.
+    pub attempts: Option<i32>,
+    /// The dead-lettered event that it waits behind.
+    pub behind: Option<Uuid>,
+}
+
+/// An event in the outbox.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Unpublished {
+    /// The event.
+    #[serde(default)]
+    pub event_id: Uuid,
+    /// Its type.
+    pub event_type: String,
+    /// Its key.
+    pub key: String,
+    /// Whether the relay has exhausted its retries.
+    pub dead: bool,
+    /// Failed attempts to publish it.
+    #[serde(default)]
+    pub attempts: i32,
+    /// The last failure.
+    pub error: Option<String>,
+    /// The time since its commit.
+    pub waiting_seconds: f64,
+}

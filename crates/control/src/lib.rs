@@ -1,0 +1,35 @@
+//! The control protocol: what tools ask a running service over NATS, and what it replies and reports.
+//!
+//! Tools never read a service's database. They send JSON to an [`Endpoint`], and get one [`Reply`]. Work that takes long is an
+//! [`operation`]: the service records it, any replica runs it, and the tool polls its progress.
+//!
+//! A request with an unknown field is refused, so that a misspelt filter cannot select everything. A reply may have unknown
+//! fields, so that a tool can read a newer service.
+
+pub mod dead;
+mod endpoint;
+pub mod explain;
+pub mod heartbeat;
+pub mod operation;
+pub mod outbox;
+pub mod status;
+
+pub use endpoint::Endpoint;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// A reply, with the process that sent it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Reply<T> {
+    /// The name of the service.
+    pub service: String,
+    /// Its version.
+    #[serde(default)]
+    pub build: String,
+    /// The replica.
+    #[serde(default)]
+    pub instance: Uuid,
+    /// The endpoint's own fields.
+    #[serde(flatten)]
+    pub content: T,
+}

@@ -1,0 +1,143 @@
+//! Operations: `dead.redrive`, `dead.discard` and `outbox.retry` start one, and `operation.list`, `operation.show` and
+//! `operation.stop` follow it. Its members are dead letters, or outbox rows for a retry.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+use time::serde::rfc3339;
+use uuid::Uuid;
+
+/// How long the token of a preview is valid.
+pub const TOKEN_SECONDS: u32 = 300;
+
+/// What an operation does to its members.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    /// Runs the handlers of dead letters again.
+    Redrive,
+    /// Gives dead letters up, which releases their keys.
+    Discard,
+    /// Puts events whose publishing failed for good back into the outbox.
+    Retry,
+}
+
+impl Action {
+    /// Its name in JSON and in the tables.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Redrive => "redrive",
+            Self::Discard => "discard",
+            Self::Retry => "retry",
+        }
+    }
+}
+
+/// Starts an operation. The reply is its [`Progress`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StartRequest {
+    /// From a preview of the same action.
+    pub token: Uuid,
+    /// Chosen by the caller, so that a repeated request starts nothing new.
+    pub operation_id: Uuid,
+    /// Why, for the record.
+    pub reason: String,
+    /// Who asks, for the record.
+    pub who: String,
+    /// See [`StartRequest::rate`].
+    pub rate_per_second: Option<u16>,
+}
+
+impl StartRequest {
+    /// Members per second; 20 by default.
+    #[must_use]
+    pub fn rate(&self) -> u16 {
+        self.rate_per_second.unwrap_or(20)
+    }
+}
+
+/// Asks for the [`Progress`] of an operation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ShowRequest {
+    /// The operation.
+    pub operation_id: Uuid,
+}
+
+/// Stops an operation; members that are done stay done. The reply is its [`Progress`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StopRequest {
+    /// The operation.
+    pub operation_id: Uuid,
+    /// Who asks, for the record.
+    pub who: String,
+}
+
+/// The reply of `operation.list`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Operations {
+    /// The latest operations, newest first.
+    pub operations: Vec<Overview>,
+}
+
+/// An operation without its members.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overview {
+    /// Its id.
+    pub operation_id: Uuid,
+    /// The name of its [`Action`].
+    pub action: String,
+    /// `running`, `finished` or `stopped`.
+    pub state: String,
+    /// Why it stopped early.
+    pub stop_reason: Option<String>,
+    /// Why it was requested.
+    pub reason: String,
+    /// Who requested it.
+    pub requested_by: String,
+    /// When they did.
+    #[serde(with = "rfc3339")]
+    pub requested_at: OffsetDateTime,
+    /// When it finished or stopped.
+    #[serde(default, with = "rfc3339::option")]
+    pub finished_at: Option<OffsetDateTime>,
+}
+
+/// An operation with the outcomes of its members.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// What a list shows.
+    #[serde(flatten)]
+    pub overview: Overview,
+    /// Members per second.
+    #[serde(default)]
+    pub rate_per_second: i32,
+    /// The number of members.
+    #[serde(default)]
+    pub total: i64,
+    /// How many members have each outcome; unfinished ones have none.
+    #[serde(default)]
+    pub outcomes: BTreeMap<String, i64>,
+    /// The first members that did not succeed.
+    #[serde(default)]
+    pub troubles: Vec<Trouble>,
+}
+
+/// A member that did not succeed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trouble {
+    /// The id of the dead letter, or the sequence of the outbox row.
+    pub member: i64,
+    /// Its event.
+    pub event_id: Uuid,
+    /// The subscriber of a dead letter.
+    pub subscriber: Option<String>,
+    /// `failed`, `waits` or `refused`.
+    pub outcome: String,
+    /// Why.
+    pub detail: Option<String>,
+}

@@ -1,0 +1,131 @@
+//! Turns one control request into its reply, for a service with either store.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use control::dead::{self, Details, LIMIT_MAX, ListRequest, Page, Preview, PreviewRequest};
+use control::explain::{ASKED_MAX, ExplainRequest, Explained};
+use control::operation::{self, Action, Operations, StopRequest};
+use control::status::Status;
+use control::{Endpoint, Reply};
+use replay::protocol::{CaptureRequest, FLOWS_MAX};
+use serde::Serialize;
+
+use super::outbox;
+use super::request::{Refused, read};
+use crate::admin::replay::Replayer;
+use crate::base::context::ServiceContext;
+use crate::base::lifecycle::Lifecycle;
+use crate::handler::mesh::Mesh;
+use crate::outbox::report;
+use crate::store::DeadLetterStore;
+
+/// The size of a page of dead letters, unless the request gives one.
+const LIMIT: u16 = 50;
+
+/// What replies are made from.
+pub(crate) struct Control<S: DeadLetterStore> {
+    pub(crate) context: Arc<ServiceContext>,
+    pub(crate) lifecycle: Lifecycle,
+    pub(crate) store: Arc<S>,
+    pub(crate) replayer: Replayer<S::Inbox>,
+    /// None without a database. Such a service has no outbox.
+    pub(crate) mesh: Option<Mesh>,
+}
+
+impl<S: DeadLetterStore> Control<S> {
+    pub(super) async fn answer(&self, endpoint: Endpoint, body: &[u8]) -> Result<Bytes, Refused> {
+        let mesh = || self.mesh.as_ref().ok_or_else(|| Refused::NotFound("this service has no outbox".to_owned()));
+        match endpoint {
+            Endpoint::Status => self.reply(self.status()),
+            Endpoint::Explain => self.reply(self.explain(read(body)?).await?),
+            Endpoint::Outbox => self.reply(report::look(mesh()?.pool()).await?),
+            Endpoint::Reconcile => self.reply(outbox::reconcile(mesh()?.pool(), read(body)?).await?),
+            Endpoint::RouteProbe => self.reply(outbox::probe(mesh()?).await?),
+            Endpoint::OutboxWhy => self.reply(outbox::why(mesh()?.pool(), read(body)?).await?),
+            Endpoint::OutboxPreview => self.reply(outbox::preview(mesh()?.pool(), read(body)?).await?),
+            Endpoint::OutboxRetry => self.reply(outbox::retry(mesh()?, read(body)?).await?),
+            Endpoint::DeadList => self.reply(self.list(read(body)?).await?),
+            Endpoint::DeadShow => self.reply(self.show(read(body)?).await?),
+            Endpoint::DeadPreview => self.reply(self.preview(read(body)?).await?),
+            Endpoint::DeadRedrive => self.reply(self.store.redrive(&read(body)?).await?),
+            Endpoint::DeadDiscard => self.reply(self.store.discard(&read(body)?).await?),
+            Endpoint::OperationList => {
+                let operations = self.store.operations().await.map_err(|error| Refused::failed(&error))?;
+                self.reply(Operations { operations })
+            }
+            Endpoint::OperationShow => {
+                let operation::ShowRequest { operation_id } = read(body)?;
+                self.reply(self.store.progress(operation_id).await?)
+            }
+            Endpoint::OperationStop => {
+                let StopRequest { operation_id, who } = read(body)?;
+                self.reply(self.store.stop(operation_id, &who).await?)
+            }
+            Endpoint::Capture => self.capture(read(body)?).await,
+            Endpoint::Replay if self.replayer.in_sandbox => encode(&self.replayer.step_and_publish(read(body)?).await),
+            Endpoint::Replay => Err(Refused::NotFound("this process is not in a sandbox".to_owned())),
+        }
+    }
+
+    fn reply(&self, content: impl Serialize) -> Result<Bytes, Refused> {
+        let ServiceContext { name, build, instance, .. } = *self.context;
+        encode(&Reply { service: name.to_owned(), build: build.to_owned(), instance, content })
+    }
+
+    fn status(&self) -> Status {
+        let database_connections = self.mesh.as_ref().map(Mesh::pool).map(|pool| {
+            let counts = [
+                ("open", u64::from(pool.size())),
+                ("idle", u64::try_from(pool.num_idle()).unwrap_or(u64::MAX)),
+                ("most", u64::from(pool.options().get_max_connections())),
+            ];
+            counts.map(|(name, count)| (name.to_owned(), count)).into()
+        });
+        Status { readiness: self.context.background.add_to(self.lifecycle.readiness().report()), database_connections }
+    }
+
+    async fn explain(&self, ExplainRequest { events, keys }: ExplainRequest) -> Result<Explained, Refused> {
+        if events.len() + keys.len() > ASKED_MAX {
+            return Err(Refused::Bad(format!("at most {ASKED_MAX} events and keys in one request")));
+        }
+        let deliveries = self.store.deliveries(&events).await.map_err(|error| Refused::failed(&*error))?;
+        let unpublished = match &self.mesh {
+            Some(mesh) => report::unpublished(mesh.pool(), &keys).await?,
+            None => Vec::new(),
+        };
+        Ok(Explained { deliveries, unpublished })
+    }
+
+    async fn list(&self, request: ListRequest) -> Result<Page, Refused> {
+        let limit = request.limit.unwrap_or(LIMIT);
+        if !(1..=LIMIT_MAX).contains(&limit) {
+            return Err(Refused::Bad(format!("`limit` is 1 to {LIMIT_MAX}")));
+        }
+        self.store.list(&request.filter, request.cursor, limit).await.map_err(|error| Refused::failed(&error))
+    }
+
+    async fn show(&self, dead::ShowRequest { id }: dead::ShowRequest) -> Result<Details, Refused> {
+        let found = self.store.show(id).await.map_err(|error| Refused::failed(&error))?;
+        found.ok_or_else(|| Refused::NotFound(format!("there is no dead letter {id}: it may be settled by now")))
+    }
+
+    async fn preview(&self, PreviewRequest { action, filter }: PreviewRequest) -> Result<Preview, Refused> {
+        if action == Action::Retry {
+            let why = "dead letters are redriven or discarded; `outbox.preview` is for retries";
+            return Err(Refused::Bad(why.to_owned()));
+        }
+        self.store.preview(action, &filter).await.map_err(|error| Refused::failed(&error))
+    }
+
+    async fn capture(&self, request: CaptureRequest) -> Result<Bytes, Refused> {
+        if request.flows.len() > FLOWS_MAX {
+            return Err(Refused::Bad(format!("at most {FLOWS_MAX} flows in one request")));
+        }
+        encode(&self.replayer.capture(request).await.map_err(|error| Refused::failed(&*error))?)
+    }
+}
+
+fn encode(reply: &impl Serialize) -> Result<Bytes, Refused> {
+    serde_json::to_vec(reply).map(Bytes::from).map_err(|error| Refused::failed(&error))
+}

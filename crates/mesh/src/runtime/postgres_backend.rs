@@ -1,0 +1,137 @@
+//! The start-up steps of a service with a database: pools, schema, relay, maintenance and timers.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use super::cli::{self, Invocation};
+use super::service::Service;
+use super::startup::{Backend, DefinitionError, Parts, Process, Role};
+use crate::admin::replay::sandbox;
+use crate::base::config::{Config, DatabaseUrl, IDLE_IN_TRANSACTION, ProcessConfig, RelayMode};
+use crate::base::context::ServiceContext;
+use crate::base::errors::Refused;
+use crate::delivery::Registry;
+use crate::handler::mesh::Mesh;
+use crate::maintenance::janitor::{self, Janitor};
+use crate::maintenance::{upkeep, vacuum};
+use crate::nats::Broker;
+use crate::outbox::reconcile::{self, Reconciler};
+use crate::outbox::relay::Relay;
+use crate::outbox::wake;
+use crate::postgres::pools::{self, Pools};
+use crate::postgres::{schema, stranded};
+use crate::store::postgres::dead_letter::Redriver;
+use crate::store::postgres::inbox::SqlInbox;
+
+impl Backend for Service {
+    type Config = Config;
+    type Store = Redriver;
+    type Connections = Pools;
+
+    const CHECKED: &'static str = "the database, its tables, NATS and the consumer";
+
+    fn parse(&self) -> Result<Invocation<Config>, ExitCode> {
+        cli::parse_process(self.name, self.build)
+    }
+
+    fn process_config(config: &Config) -> &ProcessConfig {
+        &config.process
+    }
+
+    fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn context(&self) -> Arc<ServiceContext> {
+        ServiceContext::new(self.name, self.build, Arc::clone(&self.clock))
+    }
+
+    fn describe(&self) -> serde_json::Value {
+        self.description()
+    }
+
+    async fn migrate(&self, url: &DatabaseUrl) -> anyhow::Result<()> {
+        let options = url.connect_options(&format!("{} migrate", self.name));
+        schema::migrate_service(&options, self.name, &self.migrations).await?;
+        println!("{}: the schema is up to date", self.name);
+        Ok(())
+    }
+
+    /// A hanging handler has to time out before the database ends its session. That would count as an outage, which uses no
+    /// attempt, so the handler would be retried for ever.
+    fn validate(&self) -> anyhow::Result<()> {
+        let slow = self.registry.iter().find(|subscriber| subscriber.policy().timeout > IDLE_IN_TRANSACTION);
+        slow.map_or(Ok(()), |slow| {
+            Err(DefinitionError::OutlastsTransaction { name: slow.name(), timeout: slow.policy().timeout }.into())
+        })
+    }
+
+    async fn connect(&self, config: &Config, Process { role, context, lifecycle }: &Process) -> anyhow::Result<Pools> {
+        let pools = Pools::connect(config, context).await?;
+        pools::patiently(context, || pools.check_schema(self.name, &self.migrations, lifecycle)).await?;
+        if relays(*role, config) {
+            pools.check_relay(context).await?;
+        }
+        if *role == Role::Sandbox {
+            sandbox::free_leases(&pools.work).await?;
+        }
+        Ok(pools)
+    }
+
+    async fn verify(&self, config: &Config, _: &Process, broker: &Broker, _strict: bool) -> anyhow::Result<()> {
+        janitor::check(config.retention, broker).await.map_err(|error| Refused(error.to_string()).into())
+    }
+
+    fn spawn(self, config: &Config, pools: Pools, process: &Process, broker: &Arc<Broker>) -> Parts<Redriver> {
+        let Process { role, context, lifecycle } = process;
+        let (mesh, soft) = (Mesh::new(pools.work.clone(), Arc::clone(context), lifecycle.clone()), lifecycle.soft());
+        if relays(*role, config) {
+            let relay = Relay::new(pools.relay.clone(), Arc::clone(context), Arc::clone(broker), soft.clone());
+            lifecycle.spawn_essential("relay", relay.run());
+        }
+        lifecycle.spawn_essential("wake", wake::run(Arc::clone(broker), Arc::clone(context), soft.clone()));
+        if *role != Role::Sandbox {
+            spawn_maintenance(config, &mesh, broker);
+        }
+        lifecycle.spawn_essential("outages", pools.outages(config, context).watch(soft.clone()));
+        let tables = schema::Tables::of(self.name, &self.migrations);
+        lifecycle.spawn_essential("upkeep", upkeep::run(mesh.clone(), Arc::clone(broker), tables));
+        let replayer = self.replayer(&mesh, *role == Role::Sandbox);
+        if *role == Role::Serve {
+            self.timers.into_iter().for_each(|start| start(&mesh));
+        }
+        let routes = if *role == Role::Relay { axum::Router::new() } else { self.routes };
+        Parts {
+            inbox: SqlInbox::new(pools.work, Arc::clone(context)),
+            replayer,
+            routes: routes.with_state(mesh.clone()),
+            openapi: self.openapi.filter(|_| *role == Role::Serve),
+            mesh: Some(mesh),
+        }
+    }
+}
+
+/// Whether the process publishes committed events.
+fn relays(role: Role, config: &Config) -> bool {
+    role != Role::Serve || config.relay == RelayMode::Inside
+}
+
+/// Starts the reconciler and the janitor, which one replica runs for all. Also starts the watches for what keeps PostgreSQL from
+/// removing dead rows, and for transactions that a step of its clock has stranded.
+fn spawn_maintenance(config: &Config, mesh: &Mesh, broker: &Arc<Broker>) {
+    let (lifecycle, retention) = (mesh.lifecycle(), config.retention);
+    let parts = || (mesh.pool().clone(), Arc::clone(mesh.context()), Arc::clone(broker), lifecycle.soft().clone());
+    let (pool, context, connection, soft) = parts();
+    let settings = reconcile::Settings { every: retention.reconcile_every, kept: retention.outbox_sent };
+    lifecycle.spawn_essential("reconcile", Reconciler::new(pool, context, connection, soft, settings).run());
+    let (pool, context, connection, soft) = parts();
+    lifecycle.spawn_essential("janitor", Janitor::new(pool, context, connection, soft, retention).run());
+    let (pool, context, _, soft) = parts();
+    lifecycle.spawn_essential("vacuum", vacuum::watch(pool, context, soft));
+    let (pool, context, _, soft) = parts();
+    lifecycle.spawn_essential("stranded", stranded::watch(pool, context, soft));
+}

@@ -1,0 +1,285 @@
+//! Starts the process of a service. Everything is configured, connected and checked before anything is spawned.
+//!
+//! The sequence is the same with and without a database; a [`Backend`] supplies the steps that differ.
+
+use std::net::SocketAddr;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use axum::Router;
+use tokio::net::TcpListener;
+
+use super::cli::{self, Invocation};
+use crate::admin::control::{self, Control};
+use crate::admin::heartbeat::{self, Beat};
+use crate::admin::replay::{Replayer, sandbox};
+use crate::base::config::{DatabaseUrl, IDLE_IN_TRANSACTION, ProcessConfig};
+use crate::base::context::ServiceContext;
+use crate::base::errors::{Refused, describe};
+use crate::base::lifecycle::{Check, Lifecycle};
+use crate::base::metrics::{self, Exposition};
+use crate::base::telemetry::Telemetry;
+use crate::consumer::{self, Consumer, DurableError};
+use crate::delivery::{Delivery, Inbox, Registry};
+use crate::handler::mesh::Mesh;
+use crate::http;
+use crate::nats::{Broker, BrokerOptions};
+use crate::store::DeadLetterStore;
+
+/// How long a start waits for NATS before it continues without. Events wait in the outbox meanwhile.
+pub(super) const BROKER_PATIENCE: Duration = Duration::from_secs(4);
+
+/// What a process is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Serve,
+    /// Only publishes from the outbox.
+    Relay,
+    /// Serves, but consumes nothing and runs no timer or maintenance: a replay tells it each step.
+    Sandbox,
+}
+
+/// What the handlers of a store's service work in.
+type HandlerContext<S> = <<S as DeadLetterStore>::Inbox as Inbox>::Context;
+
+/// The steps of a start that depend on where a service keeps its inbox.
+pub(crate) trait Backend: Sized {
+    type Config;
+    type Store: DeadLetterStore;
+    /// What [`Backend::connect`] opens.
+    type Connections;
+
+    /// What `check` has verified, for its message.
+    const CHECKED: &'static str;
+
+    /// Reads the command line and the environment. The error is the exit code; its reason has been printed.
+    fn parse(&self) -> Result<Invocation<Self::Config>, ExitCode>;
+
+    fn name(&self) -> &'static str;
+
+    fn process_config(config: &Self::Config) -> &ProcessConfig;
+
+    /// The context of a new process.
+    fn context(&self) -> Arc<ServiceContext>;
+
+    fn registry(&self) -> &Registry<HandlerContext<Self::Store>>;
+
+    fn describe(&self) -> serde_json::Value;
+
+    async fn migrate(&self, _: &DatabaseUrl) -> anyhow::Result<()> {
+        anyhow::bail!("the service has no database")
+    }
+
+    /// Refuses subscribers that this backend cannot run.
+    fn validate(&self) -> anyhow::Result<()> {
+        Ok(())
+    }
+
+    /// Connects to what it needs beside NATS, and checks it.
+    async fn connect(&self, config: &Self::Config, process: &Process) -> anyhow::Result<Self::Connections>;
+
+    /// Checks what it needs from NATS. A start continues when NATS does not answer; a `strict` check does not.
+    async fn verify(
+        &self,
+        config: &Self::Config,
+        process: &Process,
+        broker: &Broker,
+        strict: bool,
+    ) -> anyhow::Result<()>;
+
+    /// Spawns its own tasks, and returns what the shared ones need.
+    fn spawn(
+        self,
+        config: &Self::Config,
+        connections: Self::Connections,
+        process: &Process,
+        broker: &Arc<Broker>,
+    ) -> Parts<Self::Store>;
+}
+
+/// The process that is being started.
+pub(crate) struct Process {
+    pub(crate) role: Role,
+    pub(crate) context: Arc<ServiceContext>,
+    pub(crate) lifecycle: Lifecycle,
+}
+
+impl Process {
+    pub(crate) fn new(service: &impl Backend, role: Role) -> Self {
+        Self { role, context: service.context(), lifecycle: Lifecycle::new() }
+    }
+}
+
+/// A backend's contribution to the tasks that every process has.
+pub(crate) struct Parts<S: DeadLetterStore> {
+    pub(super) inbox: S::Inbox,
+    pub(super) replayer: Replayer<S::Inbox>,
+    pub(super) mesh: Option<Mesh>,
+    pub(super) routes: Router,
+    pub(super) openapi: Option<serde_json::Value>,
+}
+
+/// Runs the subcommand that the command line names.
+pub(super) async fn main<B: Backend>(service: B) -> ExitCode {
+    let invocation = match service.parse() {
+        Ok(invocation) => invocation,
+        Err(code) => return code,
+    };
+    let name = service.name();
+    let outcome = match invocation {
+        Invocation::Describe => {
+            println!("{:#}", service.describe());
+            Ok(())
+        }
+        Invocation::Migrate(url) => service.migrate(&url).await,
+        Invocation::Check(config) => check(&service, &config).await,
+        Invocation::Serve(config) => match sandbox::is_asked_for(B::process_config(&config)) {
+            Ok(true) => run(service, &config, Role::Sandbox).await,
+            Ok(false) => run(service, &config, Role::Serve).await,
+            Err(refused) => Err(refused.into()),
+        },
+        Invocation::Relay(config) => run(service, &config, Role::Relay).await,
+    };
+    cli::finish(name, outcome)
+}
+
+/// Runs the process until it is told to stop. Logs exist, and are flushed, whether or not the start succeeds.
+async fn run<B: Backend>(service: B, config: &B::Config, role: Role) -> anyhow::Result<()> {
+    let process = Process::new(&service, role);
+    let logs = &B::process_config(config).telemetry;
+    let telemetry = Telemetry::init(&process.context, logs.format, &logs.filter, logs.otlp_endpoint.as_deref())?;
+    let outcome = until_stopped(service, config, &process).await;
+    if let Err(error) = &outcome {
+        tracing::error!(error = describe(&**error), "ending");
+    }
+    telemetry.shut_down();
+    outcome
+}
+
+async fn until_stopped<B: Backend>(service: B, config: &B::Config, process: &Process) -> anyhow::Result<()> {
+    let lifecycle = &process.lifecycle;
+    lifecycle.listen_for_signals().context("listen for signals")?;
+    start(service, config, process).await?;
+    lifecycle.soft().cancelled().await;
+    lifecycle.drain(B::process_config(config).drain).await?;
+    if let Some(task) = lifecycle.failed() {
+        anyhow::bail!("`{task}` ended by itself");
+    }
+    tracing::info!("stopped");
+    Ok(())
+}
+
+/// Connects and checks everything, then spawns it. Returns the HTTP address, and what the routes of a service with a database
+/// share.
+pub(crate) async fn start<B: Backend>(
+    service: B,
+    config: &B::Config,
+    process: &Process,
+) -> anyhow::Result<(SocketAddr, Option<Mesh>)> {
+    let (Process { role, context, .. }, shared) = (process, B::process_config(config));
+    if let Some(name) = service.registry().duplicate_name() {
+        return Err(DefinitionError::DuplicateSubscriber(name).into());
+    }
+    service.validate()?;
+    let exposition = metrics::install()?;
+    metrics::build_info(context.name, context.build, context.instance.to_string());
+    service.registry().declare_metrics();
+    let connections = service.connect(config, process).await?;
+    let broker = Broker::connect(BrokerOptions::of(shared), Arc::clone(context)).await?;
+    if *role != Role::Relay {
+        check_consumer(process, service.registry(), &broker).await?;
+    }
+    service.verify(config, process, &broker, false).await?;
+    let listener = TcpListener::bind(shared.listen).await.with_context(|| format!("listen on {}", shared.listen))?;
+    let address = listener.local_addr().context("the address that was bound")?;
+    tracing::info!(service = context.name, build = context.build, instance = %context.instance, %address, ?role, "starting");
+    let registry = service.registry().clone();
+    let parts = service.spawn(config, connections, process, &broker);
+    let mesh = parts.mesh.clone();
+    spawn(parts, registry, shared, process, &broker, (listener, exposition));
+    Ok((address, mesh))
+}
+
+/// Spawns the tasks that every process of its role has. Each ends at the lifecycle's soft token.
+fn spawn<S: DeadLetterStore>(
+    Parts { inbox, replayer, mesh, routes, openapi }: Parts<S>,
+    registry: Registry<HandlerContext<S>>,
+    config: &ProcessConfig,
+    Process { role, context, lifecycle }: &Process,
+    broker: &Arc<Broker>,
+    (listener, exposition): (TcpListener, Exposition),
+) {
+    let soft = lifecycle.soft();
+    let consumed = if *role == Role::Serve { registry.clone() } else { Registry::default() };
+    let pool = mesh.as_ref().map(|mesh| mesh.pool().clone());
+    lifecycle.spawn_essential("ops", heartbeat::run(Beat::new(context, lifecycle, broker, pool, &consumed)));
+    let router = http::router(lifecycle.readiness(), routes, openapi, exposition);
+    lifecycle.spawn_essential("http", http::serve(listener, router, lifecycle.clone()));
+    if consumed.is_empty() {
+        lifecycle.readiness().holds(Check::Consumer);
+    }
+    if *role == Role::Relay {
+        return;
+    }
+    let delivery = Delivery::new(inbox, Arc::clone(context), config.newer_version_wait).until(soft);
+    let store = S::new(registry, delivery.clone());
+    lifecycle.spawn_essential("operations", Arc::clone(&store).run_operations(soft.clone()));
+    lifecycle.spawn_essential("releases", Arc::clone(&store).run_releases(soft.clone()));
+    let handler = Control { context: Arc::clone(context), lifecycle: lifecycle.clone(), store, replayer, mesh };
+    lifecycle.spawn_essential("control", control::run(Arc::new(handler), Arc::clone(broker)));
+    if !consumed.is_empty() {
+        let (readiness, concurrency) = (lifecycle.readiness().clone(), config.concurrency as usize);
+        let consumer = Consumer::new(context.name, Arc::clone(broker), consumed, delivery, readiness, concurrency);
+        lifecycle.spawn_essential("consumer", consumer.run(soft.clone()));
+    }
+}
+
+/// A durable consumer that is missing or has drifted ends the start at once. A broker that does not answer does not.
+async fn check_consumer<C>(process: &Process, registry: &Registry<C>, broker: &Broker) -> anyhow::Result<()> {
+    if tokio::time::timeout(BROKER_PATIENCE, broker.events().connected()).await.is_err() {
+        tracing::warn!("NATS cannot be reached yet; going on without it");
+        return Ok(());
+    }
+    if process.role == Role::Sandbox || registry.is_empty() {
+        return Ok(());
+    }
+    match consumer::verify(&broker.connection(), process.context.name, registry).await {
+        Ok(_) => Ok(()),
+        Err(error @ (DurableError::Missing { .. } | DurableError::Drifted { .. })) => {
+            Err(Refused(error.to_string()).into())
+        }
+        Err(error) => {
+            tracing::warn!(%error, "the durable consumer cannot be checked yet");
+            Ok(())
+        }
+    }
+}
+
+/// The subcommand `check`: verifies what `serve` needs and changes nothing. Unlike a start, it fails without NATS.
+pub(crate) async fn check<B: Backend>(service: &B, config: &B::Config) -> anyhow::Result<()> {
+    let process = Process::new(service, Role::Serve);
+    let _connections = service.connect(config, &process).await?;
+    let options = BrokerOptions::of(B::process_config(config));
+    let broker = Broker::connect_now(options, Arc::clone(&process.context)).await?;
+    if !service.registry().is_empty() {
+        let verified = consumer::verify(&broker.connection(), service.name(), service.registry()).await;
+        verified.map_err(|error| Refused(error.to_string()))?;
+    }
+    service.verify(config, &process, &broker, true).await?;
+    println!("{}: {} are as this build needs them", service.name(), B::CHECKED);
+    Ok(())
+}
+
+/// What can be wrong with a service before it starts.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DefinitionError {
+    #[error("two subscribers are named `{0}`; the inbox could not tell them apart")]
+    DuplicateSubscriber(&'static str),
+    #[error(
+        "subscriber `{name}` may take {timeout:?}, and the database ends a transaction that stands still for {}s: lower the \
+         timeout of its policy, and do what takes longer outside of the handler", IDLE_IN_TRANSACTION.as_secs()
+    )]
+    OutlastsTransaction { name: &'static str, timeout: Duration },
+}

@@ -1,0 +1,72 @@
+//! What the control endpoints and the start-up need from a store, whichever backend it has.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use control::dead::{Details, Filter, Page, Preview};
+use control::explain::Delivered;
+use control::operation::{Action, Overview, Progress, StartRequest};
+use sqlx::PgPool;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use super::operation::OperationError;
+use crate::delivery::{Delivery, Inbox, Registry};
+
+/// An inbox that can be asked about past deliveries.
+pub(crate) trait Records: Inbox {
+    /// Every known delivery of these events. One that is missing has not begun.
+    fn explain(
+        &self,
+        events: &[Uuid],
+        subscribers: &HashSet<&'static str>,
+    ) -> impl Future<Output = anyhow::Result<Vec<Delivered>>> + Send;
+
+    /// The service's database, if it has one.
+    fn pool(&self) -> Option<&PgPool>;
+}
+
+/// A service's dead letters: reads them, and runs the operations that redrive or discard them.
+pub(crate) trait DeadLetterStore: Send + Sync + 'static {
+    type Inbox: Records;
+    type Error: std::error::Error + Send + 'static;
+
+    /// A redrive runs the handlers in `registry` through `delivery`, which the consumer shares.
+    fn new(registry: Registry<<Self::Inbox as Inbox>::Context>, delivery: Delivery<Self::Inbox>) -> Arc<Self>;
+
+    /// Works on recorded operations until `soft` is cancelled.
+    fn run_operations(self: Arc<Self>, soft: CancellationToken) -> impl Future<Output = ()> + Send;
+
+    /// Retries parked deliveries whose wait is over, until `soft` is cancelled.
+    fn run_releases(self: Arc<Self>, soft: CancellationToken) -> impl Future<Output = ()> + Send;
+
+    /// Every known delivery of these events to the service's subscribers.
+    fn deliveries(&self, events: &[Uuid]) -> impl Future<Output = anyhow::Result<Vec<Delivered>>> + Send;
+
+    /// One page; `cursor` is the id of the last dead letter on the previous one.
+    fn list(
+        &self,
+        filter: &Filter,
+        cursor: Option<i64>,
+        limit: u16,
+    ) -> impl Future<Output = Result<Page, Self::Error>> + Send;
+
+    fn show(&self, id: i64) -> impl Future<Output = Result<Option<Details>, Self::Error>> + Send;
+
+    /// Finds the set that `action` would take, and remembers it under a token.
+    fn preview(&self, action: Action, filter: &Filter) -> impl Future<Output = Result<Preview, Self::Error>> + Send;
+
+    /// Returns once the operation is recorded; any replica works on it.
+    fn redrive(&self, request: &StartRequest) -> impl Future<Output = Result<Progress, OperationError>> + Send;
+
+    /// Returns once every member is discarded.
+    fn discard(&self, request: &StartRequest) -> impl Future<Output = Result<Progress, OperationError>> + Send;
+
+    /// The latest operations, newest first.
+    fn operations(&self) -> impl Future<Output = Result<Vec<Overview>, Self::Error>> + Send;
+
+    fn progress(&self, operation_id: Uuid) -> impl Future<Output = Result<Progress, OperationError>> + Send;
+
+    /// Stops a running operation where it is.
+    fn stop(&self, operation_id: Uuid, who: &str) -> impl Future<Output = Result<Progress, OperationError>> + Send;
+}
