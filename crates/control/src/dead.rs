@@ -65,6 +65,7 @@ pub struct Summary {
     /// The earlier event of the key that it was parked behind.
     pub behind_event: Option<Uuid>,
     /// The event's stream sequence.
+    #[serde(default)]
     pub stream_sequence: i64,
     /// When it was dead-lettered.
     #[serde(with = "rfc3339")]

@@ -146,6 +146,9 @@ pub enum Place {
     Dead,
     /// The stream has acknowledged it.
     Sent,
+    /// A place that a newer service knows.
+    #[serde(other)]
+    Unknown,
 }
 
 /// What an event waits for.
@@ -166,6 +169,9 @@ pub enum Cause {
     BackingOff,
     /// Nothing: it is the next of its key.
     Next,
+    /// A cause that a newer service knows.
+    #[serde(other)]
+    Unknown,
 }
 
 /// Asks `outbox.preview` for the events that match every given field.
@@ -188,6 +194,7 @@ pub struct RetryPreview {
     /// Starts the operation on exactly this set; null when the set is empty.
     pub token: Option<Uuid>,
     /// How long the token is valid.
+    #[serde(default)]
     pub valid_seconds: u32,
     /// The size of the set.
     pub eligible: usize,

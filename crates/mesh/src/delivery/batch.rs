@@ -6,11 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use envelope::HOPS_MAX;
-use tracing::Span;
 
 use super::execution::abort_late;
 use super::{BatchError, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Unit, Verdict};
-use crate::handler::tx::Tx;
 
 /// Most savepoints of one transaction. A backend remembers 64 subtransactions where every snapshot of the server can see
 /// them; with more, each look at a row has to search for them.

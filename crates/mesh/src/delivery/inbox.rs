@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::content::Content;
 use super::dead_letter::DeadLetter;
 use super::registry::Prepared;
+use super::verdict::Outage;
 use super::{Attempts, ErasedSubscriber, Incoming, Next, Verdict};
 use crate::handler::failure::Failure;
 use crate::handler::tx::Tx;
@@ -108,11 +109,6 @@ pub(crate) enum Begun {
     /// Another process may be executing the handler for this delivery.
     Elsewhere,
 }
-
-/// The memory could not be reached, so nothing can be said about the delivery; in its own words.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct Outage(pub(crate) String);
 
 /// How an execution ended.
 #[derive(Debug)]

@@ -9,7 +9,6 @@ pub(crate) mod execution;
 mod held;
 mod inbox;
 mod incoming;
-mod newer;
 mod order;
 mod outcome;
 mod poison;
@@ -33,14 +32,15 @@ use execution::execute;
 use order::KeyOrder;
 use outcome::Outcome;
 use poison::{Admission, Suspects};
-use running::Executions;
+use running::{Executions, RUNNING_DELAY};
 
 pub(crate) use attempts::{Attempts, Next};
 pub(crate) use held::Held;
-pub(crate) use inbox::{BatchError, Begun, Ended, Execution, Inbox, Outage, Unit};
+pub(crate) use inbox::{BatchError, Begun, Ended, Execution, Inbox, Unit};
 pub(crate) use incoming::Incoming;
 pub(crate) use poison::Turn;
 pub(crate) use registry::{ErasedSubscriber, Prepared, Registry};
+pub(crate) use verdict::Outage;
 pub use verdict::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
 
 /// The wait after something went away that deliveries need; the consumer probes it before it goes on.
@@ -288,5 +288,61 @@ impl<I: Inbox> Delivery<I> {
         tracing::warn!(%why, "what a delivery needs did not answer");
         let after = jittered(OUTAGE_DELAY, &*self.context.clock);
         Verdict::Retry(Retry { after, cause: RetryCause::Outage })
+    }
+}
+
+impl<I: Inbox> Delivery<I> {
+    /// The same, for a process that stops with `soft`.
+    pub(crate) fn until(self, soft: &CancellationToken) -> Self {
+        Self { soft: soft.clone(), ..self }
+    }
+
+    /// Whether an execution of the delivery has begun in this process and not ended.
+    pub(crate) fn is_running(&self, incoming: &Incoming, subscriber: &'static str) -> bool {
+        self.running.contains(incoming.id(), subscriber)
+    }
+
+    /// The verdict of a delivery that another execution is in the way of.
+    pub(super) fn running_already(&self) -> Verdict {
+        let after = jittered(RUNNING_DELAY, &*self.context.clock);
+        Verdict::Retry(Retry { after, cause: RetryCause::Running })
+    }
+
+    /// Waits until no execution of the delivery runs in this process any more: one that took too long goes on for up to a minute.
+    /// False when the process stops before.
+    pub(crate) async fn until_ended(&self, incoming: &Incoming, subscriber: &'static str) -> bool {
+        self.soft.run_until_cancelled(self.running.ended(incoming.id(), subscriber)).await.is_some()
+    }
+}
+
+/// The wait before a message of an unknown version is looked at again.
+const NEWER_VERSION_DELAY: Duration = Duration::from_secs(5);
+
+impl<I: Inbox> Delivery<I> {
+    /// A version that this build does not know shows in the headers alone: it is put off without counting anything, and
+    /// parked when no build that knows it has come within the window, or too many wait here already. What was handled already as its older twin is a repeat,
+    /// and nothing has to wait behind it.
+    pub(super) async fn newer_version(
+        &self,
+        subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
+        incoming: &Incoming,
+    ) -> Option<Verdict> {
+        let (got, known) = (incoming.metadata().ok()?.event_type.major, subscriber.event_type().major);
+        if got <= known {
+            return None;
+        }
+        match self.inbox.is_concluded(incoming.id(), subscriber.name()).await {
+            Ok(true) => return Some(Verdict::Duplicate),
+            Ok(false) => {}
+            Err(error) => return Some(self.unavailable(&error)),
+        }
+        if incoming.waited() < self.newer_version_wait && !self.held.are_too_many() {
+            let after = jittered(NEWER_VERSION_DELAY, &*self.context.clock);
+            reporting::newer_version(&self.context, &**subscriber, incoming, after);
+            return Some(Verdict::Retry(Retry { after, cause: RetryCause::NewerVersion }));
+        }
+        let error = DecodeError::NewerMajor { got, known };
+        let outcome = Outcome::Parked(ParkReason::NewerVersion, error.to_string());
+        Some(self.keep(subscriber.name(), incoming, 0, &outcome).await)
     }
 }

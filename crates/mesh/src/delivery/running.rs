@@ -5,14 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::{Delivery, Inbox, Incoming, Retry, RetryCause, Verdict};
-use crate::base::clock::jittered;
-
 /// The wait before it is looked again whether an execution that is in the way has ended.
-const RUNNING_DELAY: Duration = Duration::from_secs(2);
+pub(crate) const RUNNING_DELAY: Duration = Duration::from_secs(2);
 
 /// A delivery by its fact and its subscriber.
 type Key = (Uuid, &'static str);
@@ -59,30 +55,6 @@ impl Executions {
     fn lock(&self) -> MutexGuard<'_, HashSet<Key>> {
         // The set is whole between any two statements, so a panic elsewhere does not spoil it.
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl<I: Inbox> Delivery<I> {
-    /// The same, for a process that stops with `soft`.
-    pub(crate) fn until(self, soft: &CancellationToken) -> Self {
-        Self { soft: soft.clone(), ..self }
-    }
-
-    /// Whether an execution of the delivery has begun in this process and not ended.
-    pub(crate) fn is_running(&self, incoming: &Incoming, subscriber: &'static str) -> bool {
-        self.running.contains(incoming.id(), subscriber)
-    }
-
-    /// The verdict of a delivery that another execution is in the way of.
-    pub(super) fn running_already(&self) -> Verdict {
-        let after = jittered(RUNNING_DELAY, &*self.context.clock);
-        Verdict::Retry(Retry { after, cause: RetryCause::Running })
-    }
-
-    /// Waits until no execution of the delivery runs in this process any more: one that took too long goes on for up to a minute.
-    /// False when the process stops before.
-    pub(crate) async fn until_ended(&self, incoming: &Incoming, subscriber: &'static str) -> bool {
-        self.soft.run_until_cancelled(self.running.ended(incoming.id(), subscriber)).await.is_some()
     }
 }
 

@@ -1,5 +1,6 @@
 //! What became of one delivery to one subscriber, as data.
 
+use std::fmt::Debug;
 use std::time::Duration;
 
 use uuid::Uuid;
@@ -165,3 +166,8 @@ impl DeadReason {
         }
     }
 }
+
+/// The memory could not be reached, so nothing can be said about the delivery; in its own words.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Outage(pub(crate) String);

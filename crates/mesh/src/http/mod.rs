@@ -22,12 +22,13 @@ pub use body::NoBody;
 pub use cursor::{Cursor, Limit, Page};
 #[cfg(feature = "openapi")]
 pub use openapi::openapi;
-pub use operation::{Operation, post, put};
+pub use operation::Operation;
 pub use path::Path;
 pub use problem::{FieldError, Problem};
 pub use query::Query;
 pub use reply::Reply;
 pub(crate) use server::{router, serve};
+pub use transaction::{post, put};
 
 /// Largest request body, in bytes.
 pub const BODY_BYTES_MAX: usize = 256 * 1024;

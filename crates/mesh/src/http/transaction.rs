@@ -4,16 +4,19 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::extract::{RawPathParams, Request, State};
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
+use axum::routing::{MethodFilter, MethodRouter, on};
 use futures_util::FutureExt;
+use tracing::Instrument;
 use uuid::Uuid;
 
-use super::Problem;
-use super::idempotency::{self, Claim, Found};
-use super::operation::{Call, Operation};
+use super::idempotency::{self, Claim, Found, Key, fingerprint};
+use super::operation::Operation;
 use super::problem::Race;
 use super::reply::Rendered;
+use super::{Path, Problem, body};
 use crate::base::{clock, failpoints, metrics};
 use crate::postgres::errors::is_outage;
 use crate::{Mesh, Tx};
@@ -125,4 +128,53 @@ fn lost_for_good(problem: Problem) -> Problem {
         Some(Race::Serialization) => Problem::unavailable("too many requests change the same resource at once"),
         Some(Race::UnknownCommit) | None => problem,
     }
+}
+
+/// A route that runs `operation` on `POST`.
+pub fn post<O: Operation>(operation: O) -> MethodRouter<Mesh> {
+    route(MethodFilter::POST, operation)
+}
+
+/// A route that runs `operation` on `PUT`.
+pub fn put<O: Operation>(operation: O) -> MethodRouter<Mesh> {
+    route(MethodFilter::PUT, operation)
+}
+
+pub(crate) fn route<O: Operation>(method: MethodFilter, operation: O) -> MethodRouter<Mesh> {
+    let operation = Arc::new(operation);
+    on(method, move |State(mesh): State<Mesh>, Path(path): Path<O::Path>, raw: RawPathParams, request: Request| {
+        accept(Arc::clone(&operation), mesh, path, raw, request)
+    })
+}
+
+/// A validated request.
+#[derive(Debug)]
+pub(super) struct Call<O: Operation> {
+    pub(super) path: O::Path,
+    pub(super) body: O::Body,
+    /// The idempotency key with what it was used for; none when the client sent none.
+    pub(super) claim: Option<Claim>,
+}
+
+async fn accept<O: Operation>(
+    operation: Arc<O>,
+    mesh: Mesh,
+    path: O::Path,
+    raw: RawPathParams,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (parts, body) = request.into_parts();
+    let bytes = body::read(body).await?;
+    let key = Key::from_headers(&parts.headers)?;
+    let body = body::parse::<O::Body>(&parts.headers, &bytes)?;
+    let claim = key.map(|key| Claim {
+        operation: O::NAME,
+        key,
+        fingerprint: fingerprint(parts.method.as_str(), O::NAME, &raw, &body.canonical),
+    });
+    let call = Call { path, body: body.value, claim };
+    // The server drops a handler when its client disconnects. A transaction must not be dropped half-way, least of all
+    // during BEGIN or COMMIT, so it has a task of its own, which a drain waits for.
+    let settled = mesh.tasks().spawn(settle(operation, mesh.clone(), call).in_current_span());
+    settled.await.unwrap_or_else(|error| Err(Problem::internal(error)))
 }

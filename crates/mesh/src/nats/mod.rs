@@ -10,7 +10,6 @@ mod events;
 mod fit;
 mod marked_tls;
 pub(crate) mod method;
-mod round_trip;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_nats::jetstream::context::ContextBuilder;
-use async_nats::{Client, ConnectOptions, ServerAddr, jetstream};
+use async_nats::{Client, ConnectOptions, RequestErrorKind, ServerAddr, jetstream};
 use nats_rules::Api;
 use tokio::sync::{Mutex, watch};
 
@@ -31,7 +30,6 @@ pub(crate) use answer::{passes, server_error};
 pub(crate) use credentials::CredentialsError;
 pub(crate) use events::{BrokerEvents, Since};
 pub(crate) use fit::fit;
-pub(crate) use round_trip::answers;
 
 /// The one stream that carries all facts.
 pub const STREAM: &str = "EVT";
@@ -272,6 +270,43 @@ async fn open(
 fn reconnect_delay(attempts: usize, clock: &SharedClock) -> Duration {
     let backoff = crate::Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(1) };
     crate::base::clock::jittered(backoff.delay(u32::try_from(attempts).unwrap_or(u32::MAX)), &**clock)
+}
+
+impl Broker {
+    /// Whether a round trip to the server succeeds within two seconds. `connection_state()` would not tell: it stays
+    /// `Connected` when the connection task is dead. Nor would `Client::flush`, which returns once the socket has the bytes.
+    pub(crate) async fn is_alive(&self) -> bool {
+        let Connection { client, api, .. } = self.connection();
+        let question = question(&api);
+        if !self.events.is_connected() {
+            return false;
+        }
+        // A service that neither publishes nor consumes may not ask. It is left to the client's pings, not refused every time.
+        if self.events.refusal(0, &question).is_some() {
+            return matches!(tokio::time::timeout(PATIENCE, client.flush()).await, Ok(Ok(())));
+        }
+        tokio::select! {
+            has_answered = answers(&client, &api) => has_answered,
+            _ = self.events.refused(0, &question) => true,
+        }
+    }
+}
+
+fn question(api: &Api) -> String {
+    api.route(format!("$JS.API.STREAM.INFO.{STREAM}"))
+}
+
+/// Whether the server answers within two seconds, and so has read everything that the client was given before.
+///
+/// The client has no ping of its own to offer, so this asks about the stream. Any answer will do, also an error or
+/// that nobody listens.
+pub(crate) async fn answers(client: &Client, api: &Api) -> bool {
+    let asked = client.request(question(api), "".into());
+    match tokio::time::timeout(PATIENCE, asked).await {
+        Ok(Ok(_)) => true,
+        Ok(Err(error)) => error.kind() == RequestErrorKind::NoResponders,
+        Err(_) => false,
+    }
 }
 
 #[cfg(test)]

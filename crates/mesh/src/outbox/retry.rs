@@ -1,7 +1,6 @@
 //! Rows that the relay gave up, back into the outbox: in their old places, before the later rows of their keys.
 
 use control::outbox::RetryFilter;
-use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;

@@ -1,7 +1,6 @@
 //! Where a fact is on its way to the stream, and what holds it up.
 
 use control::outbox::{Cause, Event, Explanation, Lease, Place, WhyRequest};
-use serde::{Deserialize, Serialize};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 

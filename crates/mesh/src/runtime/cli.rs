@@ -27,6 +27,7 @@ pub(crate) enum Exit {
 
 /// What the process was told to do.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a process makes one")]
 pub(crate) enum Invocation<C> {
     /// Run everything.
     Serve(C),

@@ -20,8 +20,8 @@ use crate::outbox::relay::Relay;
 use crate::outbox::wake;
 use crate::postgres::pools::{self, Pools};
 use crate::postgres::{schema, stranded};
+use crate::store::postgres::SqlInbox;
 use crate::store::postgres::dead_letter::Redriver;
-use crate::store::postgres::inbox::SqlInbox;
 
 impl Backend for Service {
     type Config = Config;

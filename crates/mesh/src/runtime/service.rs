@@ -14,14 +14,13 @@ use super::kv_service::KvService;
 use super::startup;
 use crate::admin::replay::Replayer;
 use crate::base::clock::{SharedClock, System};
-use crate::base::config::IDLE_IN_TRANSACTION;
 use crate::delivery::Registry;
 use crate::handler::mesh::Mesh;
 use crate::handler::replayable::{ErasedReplay, Replay};
 use crate::handler::subscriber::{BatchSubscriber, Subscriber};
 use crate::handler::timer::{self, Timer};
 use crate::http::{self, Operation};
-use crate::store::postgres::inbox::SqlInbox;
+use crate::store::postgres::SqlInbox;
 
 /// Starts a timer once the process runs.
 pub(crate) type TimerStart = Box<dyn FnOnce(&Mesh) + Send>;

@@ -1,11 +1,9 @@
 //! A whole service without a database inside the process of a test.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::config::ProcessConfig;
-use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
 use crate::runtime::kv_service::KvService;
 use crate::runtime::startup::{self, Process, Role};

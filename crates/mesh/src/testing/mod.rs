@@ -26,7 +26,7 @@ use crate::handler::timer::{self, Progress, Timer};
 use crate::postgres::schema;
 use crate::runtime::service::Service;
 use crate::runtime::startup::{self, Process, Role};
-use crate::store::postgres::inbox::SqlInbox;
+use crate::store::postgres::SqlInbox;
 use crate::{Failure, http};
 
 pub use conformance::{ConformanceError, Declared, Rule, conformance};

@@ -2,7 +2,6 @@
 
 use serde::de::DeserializeOwned;
 
-use crate::nats::bucket::KvError;
 use crate::store::operation::OperationError;
 
 const LINE_CHARS_MAX: usize = 1_000;

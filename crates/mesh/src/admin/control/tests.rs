@@ -18,8 +18,8 @@ use crate::base::lifecycle::{Check, Lifecycle};
 use crate::delivery::{Delivery, Registry};
 use crate::handler::mesh::Mesh;
 use crate::postgres::schema;
+use crate::store::postgres::SqlInbox;
 use crate::store::postgres::dead_letter::Redriver;
-use crate::store::postgres::inbox::SqlInbox;
 
 #[test]
 fn builds_that_are_no_versions_get_one() {

@@ -10,7 +10,6 @@ use async_nats::Client;
 use control::heartbeat::{Outbox, Reach};
 use envelope::Timestamp;
 use serde::Serialize;
-use sha2::{Digest, Sha256};
 use sqlx::PgPool;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval};

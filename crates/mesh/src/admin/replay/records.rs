@@ -1,6 +1,6 @@
 //! What inbox and outbox remember of a flow.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 
 use control::explain::Delivered;
 use replay::protocol::Published;
@@ -8,7 +8,6 @@ use replay::{Delivery, Ending, StoredEvent};
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use crate::delivery::Inbox;
 use crate::store::Records;
 
 /// So much of an error goes into a reply, which has to hold those of many flows.

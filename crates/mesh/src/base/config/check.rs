@@ -6,7 +6,7 @@ use std::str::FromStr;
 use async_nats::ServerAddr;
 use tracing_subscriber::EnvFilter;
 
-use super::findings::Findings;
+use super::findings::{ConfigError, Findings, given};
 use super::log_format::LogFormat;
 use super::{
     Arguments, CONCURRENCY, CONCURRENCY_MAX, CONNECTIONS_RESERVED, Config, DATABASE_CONNECTIONS_MAX, DRAIN,
@@ -15,30 +15,9 @@ use super::{
 };
 use crate::base::failpoints::Faults;
 
-/// One variable or flag that cannot be used.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConfigError {
-    /// The variable; its flag has the same name in lower case without the prefix.
-    pub variable: String,
-    /// What was given, unless it may hold a secret or nothing was given.
-    pub value: Option<String>,
-    /// What is wrong with it.
-    pub problem: String,
-}
-
 /// Everything that is wrong with a configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct ConfigErrors(pub Vec<ConfigError>);
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.variable)?;
-        if let Some(value) = &self.value {
-            write!(f, "={value:?}")?;
-        }
-        write!(f, ": {}", self.problem)
-    }
-}
 
 impl fmt::Display for ConfigErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -198,11 +177,6 @@ impl ProcessArguments {
     fn faults(&self, _found: &mut Findings) -> Faults {
         Faults::default()
     }
-}
-
-/// What was given, with an empty variable meaning "not given".
-pub(super) fn given(value: Option<&str>) -> Option<&str> {
-    value.filter(|value| !value.is_empty())
 }
 
 pub(crate) fn is_plain_http(endpoint: &str) -> bool {

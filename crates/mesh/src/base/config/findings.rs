@@ -1,13 +1,13 @@
 //! Values out of text, with every mistake on the way.
 
+use std::fmt;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::check::given;
 use super::database_url::of_the_process;
-use super::{ConfigError, DatabaseUrl, without_secret};
+use super::{DatabaseUrl, without_secret};
 
 /// The mistakes so far. Each reader answers a usable value, so that the search goes on.
 pub(super) struct Findings(pub(super) Vec<ConfigError>);
@@ -80,4 +80,30 @@ impl Findings {
         let default = u32::try_from(default.as_secs()).unwrap_or(u32::MAX);
         Duration::from_secs(self.count(variable, value, range, default).into())
     }
+}
+
+/// One variable or flag that cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConfigError {
+    /// The variable; its flag has the same name in lower case without the prefix.
+    pub variable: String,
+    /// What was given, unless it may hold a secret or nothing was given.
+    pub value: Option<String>,
+    /// What is wrong with it.
+    pub problem: String,
+}
+
+impl fmt::Display for ConfigError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.variable)?;
+        if let Some(value) = &self.value {
+            write!(f, "={value:?}")?;
+        }
+        write!(f, ": {}", self.problem)
+    }
+}
+
+/// What was given, with an empty variable meaning "not given".
+pub(super) fn given(value: Option<&str>) -> Option<&str> {
+    value.filter(|value| !value.is_empty())
 }

@@ -20,11 +20,12 @@ use super::failpoints::Faults;
 use log_format::LogFormat;
 
 pub(crate) use address::{may_hold_secret, usage_without_secret, without_secret};
+pub use check::ConfigErrors;
 pub(crate) use check::is_plain_http;
-pub use check::{ConfigError, ConfigErrors};
 pub use database_url::DatabaseUrl;
 pub(crate) use database_url::IDLE_IN_TRANSACTION;
 pub use environment::{unknown_settings, unknown_variables};
+pub use findings::ConfigError;
 pub use nats_tls::{NatsTls, NatsTlsArguments};
 pub use retention::{Retention, RetentionArguments};
 

@@ -2,8 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::check::given;
-use super::findings::Findings;
+use super::findings::{Findings, given};
 
 /// The flags and variables, unchecked.
 #[derive(Clone, Default, clap::Args)]

@@ -4,7 +4,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use control::status::{CheckReport, Report};
-use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::base::metrics;

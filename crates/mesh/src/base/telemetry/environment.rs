@@ -6,7 +6,6 @@ use opentelemetry::KeyValue;
 use opentelemetry_sdk::Resource;
 use percent_encoding::percent_decode_str;
 
-use super::otlp::traces_url;
 use crate::base::context::ServiceContext;
 
 /// Looks up a variable; an empty one is not set.
@@ -54,6 +53,15 @@ pub(crate) fn resource(context: &ServiceContext, variable: Environment<'_>) -> R
         .with_attributes(variable("OTEL_SERVICE_NAME").map(|name| KeyValue::new("service.name", name)))
         .build()
 }
+
+/// The address for traces: a collector's base address gets the path of the specification, a full one is kept.
+pub(super) fn traces_url(endpoint: &str) -> String {
+    let base = endpoint.trim_end_matches('/');
+    if base.ends_with(TRACES_PATH) { base.to_owned() } else { format!("{base}{TRACES_PATH}") }
+}
+
+/// Where traces are posted below a collector's base address.
+const TRACES_PATH: &str = "/v1/traces";
 
 #[cfg(test)]
 mod tests {

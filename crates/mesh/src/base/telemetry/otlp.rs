@@ -14,9 +14,6 @@ use super::environment::of_the_process;
 /// How long one export may take before its spans are dropped.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where traces are posted below a collector's base address.
-const TRACES_PATH: &str = "/v1/traces";
-
 /// Why spans cannot be exported.
 #[derive(Debug, thiserror::Error)]
 pub enum OtlpError {
@@ -82,12 +79,6 @@ impl SpanExporter for OwnRuntime {
     fn set_resource(&mut self, resource: &Resource) {
         self.exporter.set_resource(resource);
     }
-}
-
-/// The address for traces: a collector's base address gets the path of the specification, a full one is kept.
-pub(super) fn traces_url(endpoint: &str) -> String {
-    let base = endpoint.trim_end_matches('/');
-    if base.ends_with(TRACES_PATH) { base.to_owned() } else { format!("{base}{TRACES_PATH}") }
 }
 
 #[cfg(test)]

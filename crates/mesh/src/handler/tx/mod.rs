@@ -2,14 +2,12 @@
 
 mod begin;
 mod origin;
-mod part;
-mod route;
 
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use envelope::{Event, EventType, Metadata, Timestamp, TraceContext, ids};
+use envelope::{Event, EventType, Metadata, SubjectError, Timestamp, TraceContext, ids};
 use sqlx::{PgConnection, PgPool, Postgres, Transaction};
 use uuid::Uuid;
 
@@ -276,6 +274,85 @@ impl Deref for Tx {
 impl DerefMut for Tx {
     fn deref_mut(&mut self) -> &mut PgConnection {
         &mut self.inner
+    }
+}
+
+/// The name of the fact, in the domain of each service.
+const ROUTE_PROBED: &str = "route_probed";
+
+impl Tx {
+    /// Stages an event that nobody subscribes to, as the root of its own flow. It takes the same way as any other, and so tests it.
+    pub(crate) fn probe_route(&mut self, id: Uuid) -> Result<(), PublishError> {
+        let metadata = Metadata {
+            id,
+            source: format!("urn:mesh:{}", self.context.name),
+            event_type: EventType::new(self.context.name, ROUTE_PROBED, 1).map_err(SubjectError::from)?,
+            // The row gives the real values, see `outbox`.
+            time: Timestamp::from_offset(time::OffsetDateTime::UNIX_EPOCH),
+            key: id.to_string(),
+            revision: 1,
+            correlation_id: id,
+            causation_id: None,
+            sequence: 0,
+            emitter: format!("{}@{}", self.emitter, self.context.build),
+            hops: 0,
+            trace: self.trace.clone(),
+            occurrence_id: None,
+            extensions: Vec::new(),
+        };
+        self.keep(vec![StagedFact::new(&metadata, b"{}".to_vec())?], None);
+        Ok(())
+    }
+}
+
+/// How long a part waits for a row that another transaction holds. Two shared transactions that lock the same rows in
+/// different orders would otherwise wait for the deadlock detector, with all that they hold; a part that gives up here
+/// runs alone instead, and then waits as long as it takes.
+const BEGIN_BATCH: &str = concat!(begin_read_committed!(), "; set local lock_timeout = '100ms'; ", limit_statements!());
+
+impl Tx {
+    /// Begins a transaction for several handlings. What it does before [`Tx::begin_parts`] belongs to all of them.
+    pub(crate) async fn begin_shared(pool: &PgPool, context: &Arc<ServiceContext>) -> sqlx::Result<Self> {
+        Ok(Self::around(begun(pool.begin_with(BEGIN_BATCH)).await?, context, "", Origin::Batch))
+    }
+
+    /// Begins the first part.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub(crate) async fn begin_parts(&mut self) -> sqlx::Result<()> {
+        sqlx::raw_sql("savepoint part").execute(&mut *self.inner).await?;
+        Ok(())
+    }
+
+    /// Turns the open part to a handling of `name`.
+    pub(crate) fn turn_to(&mut self, name: &str, origin: Origin) {
+        self.emitter = format!("{}/{name}", self.context.name);
+        self.origin = origin;
+        self.trace = crate::base::telemetry::trace::current_context();
+        self.staged_before = self.staged.len();
+        self.told.clear();
+    }
+
+    /// Keeps what the open part did and begins the next one.
+    ///
+    /// # Errors
+    /// When the database fails, and when a statement of the part failed and its error was swallowed: then the part has to
+    /// be taken back.
+    pub(crate) async fn keep_part(&mut self) -> sqlx::Result<()> {
+        sqlx::raw_sql("release savepoint part; savepoint part").execute(&mut *self.inner).await?;
+        Ok(())
+    }
+
+    /// Takes back what the open part did and begins it anew.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub(crate) async fn take_back_part(&mut self) -> sqlx::Result<()> {
+        self.staged.truncate(self.staged_before);
+        self.told.clear();
+        sqlx::raw_sql("rollback to savepoint part").execute(&mut *self.inner).await?;
+        Ok(())
     }
 }
 

@@ -1,7 +1,6 @@
 //! What is remembered about comparisons, for all replicas and across restarts: one row.
 
 use control::outbox::Reconciliation;
-use serde::{Serialize, Serializer};
 use sqlx::PgPool;
 use time::OffsetDateTime;
 

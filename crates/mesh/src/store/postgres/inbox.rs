@@ -1,19 +1,16 @@
 //! Deliveries of a service with a database: the claim, the handler and its facts are one commit.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
 use control::explain::Delivered;
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use super::batch::savepoints::Care;
-use super::batch::{self, Broken};
+use super::batch::{self};
 use super::claims::{self, Claim};
 use super::dead_letter::{self, Letter};
-use super::explain;
+use super::{SqlInbox, explain};
 use crate::base::broken::{self, Break};
-use crate::base::context::ServiceContext;
 use crate::base::failpoints;
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
@@ -24,20 +21,6 @@ use crate::handler::subscriber::Handled;
 use crate::handler::tx::Tx;
 use crate::postgres::errors::{database_error, is_outage};
 use crate::store::Records;
-
-/// The tables of the schema `mesh`.
-#[derive(Debug, Clone)]
-pub(crate) struct SqlInbox {
-    pub(crate) pool: PgPool,
-    pub(crate) context: Arc<ServiceContext>,
-    pub(super) care: Arc<Care>,
-}
-
-impl SqlInbox {
-    pub(crate) fn new(pool: PgPool, context: Arc<ServiceContext>) -> Self {
-        Self { pool, context, care: Arc::default() }
-    }
-}
 
 impl Inbox for SqlInbox {
     type Context = Tx;

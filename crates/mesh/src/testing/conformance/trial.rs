@@ -10,9 +10,8 @@ use sqlx::PgPool;
 use super::snapshot::Snapshot;
 use super::wire::Wire;
 use super::{ConformanceError, Outcome, Rule};
-use crate::delivery::Unit;
-use crate::delivery::{Delivery, ErasedSubscriber, Incoming, Next, Verdict};
-use crate::store::postgres::inbox::SqlInbox;
+use crate::delivery::{Delivery, ErasedSubscriber, Incoming, Next, Unit, Verdict};
+use crate::store::postgres::SqlInbox;
 use crate::testing::TestBed;
 
 /// A database, the service on it, and the wire between them.

@@ -8,6 +8,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry;
 
 use super::*;
+use crate::base::telemetry::environment::traces_url;
 use crate::base::telemetry::{conventions, log};
 
 /// A collector that hands on what is posted to it: content type and body.

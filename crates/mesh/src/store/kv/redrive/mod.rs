@@ -9,16 +9,10 @@
 //! An operation takes its members one by one. What goes on by itself does so for several keys at a time.
 
 mod act;
-mod at_work;
-mod discard;
-mod failed;
 mod operation;
 mod operations;
-mod preview;
 mod read;
 mod redriver;
 mod release;
-mod runner;
-mod store;
 
 pub(crate) use redriver::KvRedriver;

@@ -1,31 +1,40 @@
 //! One letter, run again: the failed handler and no other, with the original bytes, through the decoding, the claim and the
 //! settlement of every delivery.
+//!
+//! Dead letters of different keys run concurrently, so that a slow one delays no other. Those of one key run in turn.
+//!
+//! A discard and a redrive write to different buckets, and still only one of them ends a dead letter. Each writes first and then
+//! reads: a redrive claims the delivery and reads the dead letter again, a discard marks the dead letter and reads the claim. At
+//! least one sees the other. If the redrive does, it gives way; otherwise the discard waits for it.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::anyhow;
+use envelope::{RawMessage, Timestamp};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::discard::discarded_meanwhile;
-use super::operation::Outcome;
+use super::operation::{Member, Operation, Outcome};
 use super::operations::Operations;
+use crate::base::clock::jittered;
 use crate::base::ops::OpsEvent;
 use crate::base::{failpoints, metrics};
-use crate::delivery::dead_letter::refusal::{Refusal, SPENT, is_spent};
-use crate::delivery::{Attempts, Delivery, Ended, ErasedSubscriber, Incoming, ParkReason, Registry, Verdict};
+use crate::delivery::dead_letter::refusal::{Failed, Refusal, SPENT, is_spent};
+use crate::delivery::dead_letter::signature::signature;
+use crate::delivery::{
+    Attempts, DeadReason, Delivery, Ended, ErasedSubscriber, Incoming, ParkReason, Registry, Verdict,
+};
 use crate::handler::failure::Failure;
 use crate::handler::kv::Kv;
 use crate::nats::bucket::{KvError, Placed};
 use crate::store::kv::KvInbox;
-use crate::store::kv::dead_letters::{Letter, Letters, place_of_key};
-use crate::store::kv::entry::{Redrive, Requeue, State};
+use crate::store::kv::dead_letters::{Discarded, Letter, Letters, place_of_key};
+use crate::store::kv::entry::{FailedAttempt, Redrive, Requeue, State};
 use crate::store::kv::inbox::Requeued;
 use crate::store::kv::standing::Standing;
-use crate::store::postgres::dead_letter;
 
 /// Runs letters again: those of operations, and those that waited behind one that is out of the way.
 pub(crate) struct KvRedriver {
@@ -291,4 +300,179 @@ impl KvRedriver {
 
 fn waits(event: Uuid) -> End {
     End::Outcome(Outcome::Waits(format!("{event} of the same key is still kept")))
+}
+
+/// A key of which a letter is at work here, until this is dropped. So what this process has claimed and does not run is what an
+/// outage left.
+pub(super) struct AtWork<'a> {
+    redriver: &'a KvRedriver,
+    key: String,
+}
+
+impl KvRedriver {
+    /// Whether a letter of this subscriber and key is at work here.
+    pub(super) fn is_at_work(&self, key: &str) -> bool {
+        self.memory().at_work.contains(key)
+    }
+
+    /// Begins with a letter of this subscriber and key; none while another one is at work here.
+    pub(super) fn enter(&self, key: String) -> Option<AtWork<'_>> {
+        let is_free = self.memory().at_work.insert(key.clone());
+        is_free.then(|| AtWork { redriver: self, key })
+    }
+}
+
+impl Drop for AtWork<'_> {
+    fn drop(&mut self) {
+        self.redriver.memory().at_work.remove(&self.key);
+    }
+}
+
+impl Member {
+    /// Whether the letter was discarded after it was shown. A redrive of one that was shown as discarded is meant to undo that.
+    pub(super) fn was_discarded_since(&self, letter: &Placed<Letter>) -> bool {
+        letter.value.is_discarded() && letter.key != self.place
+    }
+}
+
+pub(super) fn discarded_meanwhile() -> End {
+    refused("discarded meanwhile")
+}
+
+fn refused(why: &str) -> End {
+    End::Outcome(Outcome::Refused(why.to_owned()))
+}
+
+impl KvRedriver {
+    /// Discards a letter that still is what was shown.
+    pub(super) async fn discard_one(&self, member: &Member, operation: &Operation) -> Result<End, KvError> {
+        let Some(letter) = self.letters().find(&member.name).await? else { return Ok(End::Outcome(Outcome::Settled)) };
+        let (_, read_as) = self.incoming(&letter).await?;
+        if !letter.value.is_discarded() {
+            if letter.revision != member.revision {
+                return Ok(refused("it changed after it was shown"));
+            }
+            if self.is_running(&letter.value, read_as).await? {
+                return Ok(refused("its handler is running"));
+            }
+            let (by, reason) = (operation.requested_by.clone(), operation.reason.clone());
+            match self.letters().rewrite(&letter, &letter.discarded(Discarded { at: self.now(), by, reason })).await {
+                Err(KvError::Conflict { .. }) => return Ok(refused("it changed after it was shown")),
+                written => written?,
+            }
+        }
+        // Also after a process that ended before it took the letter from its old place.
+        self.letters().forget_waiting(&member.name).await?;
+        if self.is_running(&letter.value, read_as).await? {
+            return Ok(End::Again);
+        }
+        if self.inbox().state(read_as, &letter.value.subscriber).await? == Some(State::Settled) {
+            self.letters().remove(&member.name).await?;
+            return Ok(End::Outcome(Outcome::Settled));
+        }
+        metrics::discarded(1);
+        Ok(End::Outcome(Outcome::Discarded))
+    }
+
+    async fn is_running(&self, letter: &Letter, read_as: Uuid) -> Result<bool, KvError> {
+        let Some(&subscriber) = self.subscribers().get(letter.subscriber.as_str()) else { return Ok(false) };
+        let is_running_here = self.is_at_work(&place_of_key(subscriber, &letter.partition_key));
+        self.inbox().is_being_redriven(read_as, subscriber, is_running_here).await
+    }
+
+    /// Gives the claim back when the letter was discarded before it was written.
+    pub(super) async fn yields_to_discard(&self, run: &Run<'_>, read_as: Uuid) -> Result<bool, KvError> {
+        let name = run.subscriber.name();
+        if run.held.value.is_discarded() || self.inbox().is_unrecorded(read_as, name) {
+            return Ok(false);
+        }
+        let now = self.letters().find(&run.held.value.name()).await?;
+        let is_discarded = now.is_some_and(|letter| letter.value.is_discarded());
+        if is_discarded {
+            self.inbox().keep_on(name, read_as, run.attempt, run.attempt.saturating_sub(1)).await?;
+        }
+        Ok(is_discarded)
+    }
+
+    /// The message of a letter, and the id under which this build claims it.
+    pub(super) async fn incoming(&self, held: &Placed<Letter>) -> Result<(Arc<Incoming>, Uuid), KvError> {
+        let Letter { event_id, subscriber, message, stream_sequence, .. } = &held.value;
+        let raw = self.letters().raw(*event_id, subscriber, message).await?.unwrap_or_else(|spoilt| {
+            tracing::error!(%spoilt, letter = held.id(), "the message of a dead letter cannot be put together");
+            RawMessage { subject: String::new(), headers: Vec::new(), body: Vec::new() }
+        });
+        let incoming = Incoming::new(raw, *stream_sequence, Timestamp::from_offset(held.kept_at()), true);
+        // Without an envelope it has the id of its bytes, which went by the time at which they were stored.
+        let read_as = if incoming.metadata().is_ok() { incoming.id() } else { *event_id };
+        Ok((Arc::new(incoming), read_as))
+    }
+}
+
+/// Writes that are tried again because somebody else wrote first.
+const RACES_MAX: u32 = 5;
+
+impl KvRedriver {
+    /// Nothing can be said about the letter: it is looked at again, and no attempt is used up. A claim under which nothing
+    /// happened is given back; one whose effect could not be recorded stays until it can.
+    pub(super) async fn outage(&self, run: &Run<'_>, read_as: Uuid, why: &str) -> Result<End, KvError> {
+        tracing::warn!(why, letter = run.held.id(), "what a redrive needs did not answer");
+        let name = run.subscriber.name();
+        if !self.inbox().is_unrecorded(read_as, name) {
+            self.inbox().keep_on(name, read_as, run.attempt, run.attempt.saturating_sub(1)).await?;
+        }
+        Ok(End::Again)
+    }
+
+    pub(super) async fn failed(&self, run: &Run<'_>, read_as: Uuid, refusal: Refusal) -> Result<End, KvError> {
+        let (letter, name, policy) = (&run.held.value, run.subscriber.name(), run.subscriber.policy());
+        let mut failed = refusal.as_kept(name, &letter.reason, run.attempt, policy);
+        failed.retry_after = failed.retry_after.map(|after| jittered(after, &*self.delivery().context.clock));
+        self.keep_failure(run, read_as, failed).await
+    }
+
+    /// Writes down that the process that ran the letter has ended in the middle. Whether its effect happened is not known.
+    pub(super) async fn cut_off(&self, run: &Run<'_>, read_as: Uuid) -> Result<End, KvError> {
+        let error = "the process ended in the middle of it".to_owned();
+        let (signature, reason) = (signature("-", &error), DeadReason::AttemptsExhausted.code());
+        let failed = Failed { state: "dead", reason, detail: error, retry_after: None, signature };
+        self.keep_failure(run, read_as, failed).await
+    }
+
+    async fn keep_failure(&self, run: &Run<'_>, read_as: Uuid, failed: Failed) -> Result<End, KvError> {
+        let (letter, name, context) = (&run.held.value, run.subscriber.name(), &self.delivery().context);
+        tracing::warn!(
+            letter = run.held.id(),
+            subscriber = name,
+            event = %letter.event_id,
+            attempt = run.attempt,
+            reason = failed.reason,
+            error = failed.detail,
+            "a dead letter failed again"
+        );
+        metrics::redrive_failed(name);
+        let operation = run.operation();
+        let failure = FailedAttempt {
+            attempt: run.attempt,
+            at: context.clock.now(),
+            error: failed.detail.clone(),
+            build: Some(context.build.to_owned()),
+            operation,
+        };
+        self.write_failure(&letter.name(), &failure, &failed).await?;
+        self.inbox().keep_on(name, read_as, run.attempt, run.attempt).await?;
+        self.tell(OpsEvent::redrive_failed(name, letter.event_id, operation, &failed.detail));
+        Ok(End::Outcome(Outcome::Failed { detail: failed.detail, signature: failed.signature }))
+    }
+
+    /// It may have been discarded meanwhile.
+    async fn write_failure(&self, name: &str, failure: &FailedAttempt, failed: &Failed) -> Result<(), KvError> {
+        let mut races = 0;
+        while let Some(held) = self.letters().find(name).await? {
+            match self.letters().rewrite(&held, &held.failed(failure.clone(), failed)).await {
+                Err(KvError::Conflict { .. }) if races < RACES_MAX => races += 1,
+                written => return written,
+            }
+        }
+        Ok(())
+    }
 }

@@ -12,8 +12,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::Instrument;
 
+use super::SqlInbox;
 use super::claims::{self, Claimant};
-use super::inbox::SqlInbox;
 use crate::base::failpoints;
 use crate::delivery::batch::SHARED_MAX;
 use crate::delivery::{BatchError, Unit, Verdict};

@@ -12,11 +12,7 @@ pub(crate) mod read;
 mod record;
 pub(crate) mod redrive;
 mod release;
-mod runner;
-mod store;
 
-use control::dead::{Details, Page, Preview, Summary};
-use control::operation::{Action, Overview, Progress, StartRequest, Trouble};
 use sqlx::PgPool;
 
 use crate::base::broken::{self, Break};
@@ -25,7 +21,8 @@ use crate::delivery::dead_letter::DeadLetter;
 
 pub(crate) use claim::Letter;
 
-pub(crate) use operation::{insert_preview, submit};
+pub(crate) use operation::submit;
+pub(crate) use preview::insert_preview;
 pub(crate) use redrive::Redriver;
 
 /// Keeps a delivery, and claims it in the inbox by the same statement: a delivery is either settled or kept, never both.

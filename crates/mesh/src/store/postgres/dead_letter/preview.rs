@@ -1,15 +1,13 @@
 //! What an operation would do, before it does it: the exact set, and a token that is good for that set only.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
 use control::dead::{Filter, Preview};
-use control::operation::Action;
-use serde::Serialize;
+use control::operation::{Action, TOKEN_SECONDS};
 use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use super::operation::insert_preview;
 use crate::delivery::dead_letter::plan::{Known, Plan};
 
 /// Letters that one operation takes at most.
@@ -109,4 +107,29 @@ pub(crate) async fn digest_now(connection: &mut PgConnection, members: &[i64], l
     let mut lines: Vec<String> = rows.iter().map(|row| line(row.id, &row.state, &row.reason, row.attempts)).collect();
     lines.sort_unstable();
     Ok(Sha256::digest(lines.concat()).to_vec())
+}
+
+/// Remembers a set; the members are in the order of the work. Forgets the sets of tokens that have expired.
+pub(crate) async fn insert_preview(
+    pool: &PgPool,
+    action: Action,
+    members: &[i64],
+    digest: &[u8],
+) -> sqlx::Result<Uuid> {
+    sqlx::query_scalar!(
+        r#"
+        with forgotten as (
+            delete from mesh.operation_preview where expires_at < clock_timestamp() - interval '1 hour'
+        )
+        insert into mesh.operation_preview (token, action, members, digest, expires_at)
+        values (gen_random_uuid(), $1, $2, $3, clock_timestamp() + make_interval(secs => $4))
+        returning token
+        "#,
+        action.as_str(),
+        members,
+        digest,
+        f64::from(TOKEN_SECONDS),
+    )
+    .fetch_one(pool)
+    .await
 }

@@ -1,11 +1,8 @@
 //! Letters as an operator looks at them.
 
 use control::dead::{Details, Filter, Page, Payload, Summary};
-use serde::Serialize;
 use serde_json::Value;
 use sqlx::PgPool;
-use time::OffsetDateTime;
-use time::serde::rfc3339;
 use uuid::Uuid;
 
 use crate::store::operation::BEHIND_MAX;

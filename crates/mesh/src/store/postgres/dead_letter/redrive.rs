@@ -2,15 +2,25 @@
 //! the commit of every delivery.
 
 use std::collections::HashSet;
+use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use anyhow::anyhow;
+use control::dead::{Details, Filter, Page, Preview};
+use control::explain::Delivered;
+use control::operation::{Action, Overview, Progress, StartRequest};
 use envelope::{RawMessage, Timestamp};
 use sqlx::PgPool;
 use tokio::sync::Notify;
+use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 use super::claim::Letter;
+use super::operation::{self, Leased, Next};
 use super::record::{Begun, Kept};
+use super::{preview, read};
 use crate::base::clock::jittered;
 use crate::base::metrics;
 use crate::base::ops::OpsEvent;
@@ -21,7 +31,9 @@ use crate::delivery::{
 };
 use crate::handler::failure::Failure;
 use crate::handler::subscriber::Policy;
-use crate::store::postgres::inbox::SqlInbox;
+use crate::store::operation::OperationError;
+use crate::store::postgres::SqlInbox;
+use crate::store::{DeadLetterStore, Records};
 
 #[cfg(feature = "broken")]
 use crate::base::broken::{self, Break};
@@ -268,4 +280,144 @@ fn report(letter: Letter, kept: &Kept, subscriber: &'static str, verdict: &Verdi
         attempt = kept.attempts,
         "redriven"
     );
+}
+
+impl DeadLetterStore for Redriver {
+    type Inbox = SqlInbox;
+    type Error = sqlx::Error;
+
+    fn new(registry: Registry, delivery: Delivery<SqlInbox>) -> Arc<Self> {
+        Self::over(delivery.inbox.pool.clone(), registry, delivery)
+    }
+
+    async fn run_operations(self: Arc<Self>, soft: CancellationToken) {
+        self.follow_operations(soft).await;
+    }
+
+    async fn run_releases(self: Arc<Self>, soft: CancellationToken) {
+        self.follow_releases(soft).await;
+    }
+
+    async fn deliveries(&self, events: &[Uuid]) -> anyhow::Result<Vec<Delivered>> {
+        self.delivery().inbox.explain(events, &self.subscribers()).await
+    }
+
+    async fn list(&self, filter: &Filter, cursor: Option<i64>, limit: u16) -> sqlx::Result<Page> {
+        read::list(&self.pool, filter, cursor, limit).await
+    }
+
+    async fn show(&self, id: i64) -> sqlx::Result<Option<Details>> {
+        read::show(&self.pool, id).await
+    }
+
+    async fn preview(&self, action: Action, filter: &Filter) -> sqlx::Result<Preview> {
+        preview::preview(&self.pool, action, filter, &self.subscribers()).await
+    }
+
+    async fn redrive(&self, request: &StartRequest) -> Result<Progress, OperationError> {
+        let (progress, _) = operation::submit(&self.pool, request, Action::Redrive).await?;
+        self.wake();
+        Ok(progress)
+    }
+
+    async fn discard(&self, request: &StartRequest) -> Result<Progress, OperationError> {
+        let (progress, is_new) = operation::submit(&self.pool, request, Action::Discard).await?;
+        if is_new {
+            metrics::discarded(progress.total.unsigned_abs());
+        }
+        // The deliveries that were parked behind them can run now.
+        self.wake();
+        Ok(progress)
+    }
+
+    async fn operations(&self) -> sqlx::Result<Vec<Overview>> {
+        operation::latest(&self.pool).await
+    }
+
+    async fn progress(&self, operation_id: Uuid) -> Result<Progress, OperationError> {
+        operation::progress(&self.pool, operation_id).await
+    }
+
+    async fn stop(&self, operation_id: Uuid, who: &str) -> Result<Progress, OperationError> {
+        if operation::stop(&self.pool, operation_id, who).await? {
+            tracing::info!(operation = %operation_id, who, "an operation was stopped");
+        }
+        self.progress(operation_id).await
+    }
+}
+
+/// How often it is looked whether there is something to do: other replicas take requests, too.
+const POLL: Duration = Duration::from_secs(1);
+
+/// The wait before a letter that somebody else has in work is looked at again, or a database that did not answer.
+const AGAIN: Duration = Duration::from_millis(500);
+
+impl Redriver {
+    /// Works on operations until `soft`.
+    pub(crate) async fn follow_operations(self: Arc<Self>, soft: CancellationToken) {
+        // The letter whose execution counts and has no end, because of an outage and not of a crash.
+        let mut counted = None;
+        while !soft.is_cancelled() {
+            if !self.tried("operations", self.work_on_one(&soft, &mut counted)).await {
+                self.rest(&self.operations, &soft).await;
+            }
+        }
+    }
+
+    /// What there was to do. An error is nothing: the next look comes after the rest.
+    pub(super) async fn tried<T: Default>(&self, task: &'static str, work: impl Future<Output = sqlx::Result<T>>) -> T {
+        self.delivery().context.background.record(task, work.await).unwrap_or_default()
+    }
+
+    pub(super) async fn rest(&self, woken: &Notify, soft: &CancellationToken) {
+        tokio::select! {
+            () = tokio::time::sleep(jittered(POLL, &*self.delivery().context.clock)) => {}
+            () = woken.notified() => {}
+            () = soft.cancelled() => {}
+        }
+    }
+
+    /// Takes an operation and works on it to its end, to ours, or until another replica has it. Returns whether there was
+    /// one.
+    async fn work_on_one(&self, soft: &CancellationToken, counted: &mut Option<(i64, bool)>) -> sqlx::Result<bool> {
+        let owner = self.delivery().context.instance;
+        let Some(leased) = Leased::take(&self.pool, owner).await? else { return Ok(false) };
+        let mut pace = pace(leased.rate_per_second);
+        while leased.renew(&self.pool, owner).await? {
+            let Some(next) = leased.next(&self.pool).await? else {
+                leased.finish(&self.pool).await?;
+                break;
+            };
+            if soft.run_until_cancelled(pace.tick()).await.is_none() {
+                leased.resign(&self.pool, owner).await?;
+                break;
+            }
+            *counted = self.work_on(next, *counted).await;
+            if counted.is_some() {
+                soft.run_until_cancelled(tokio::time::sleep(AGAIN)).await;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Runs one member. Returns its letter when it has to be looked at again, with whether it counts already.
+    async fn work_on(&self, next: Next, counted: Option<(i64, bool)>) -> Option<(i64, bool)> {
+        let letter = Letter { id: next.letter, item: Some(next.item) };
+        let is_ours = counted.filter(|(id, _)| *id == next.letter);
+        let ended = match is_ours {
+            None if next.is_begun => self.cut_off(letter).await,
+            _ => self.run_letter(letter, is_ours.is_some_and(|(_, counted)| counted)).await,
+        };
+        match self.delivery().context.background.record("operations", ended) {
+            Some(End::Settled | End::Failed | End::Stays) => None,
+            Some(End::Again { counted }) => Some((next.letter, counted)),
+            None => Some((next.letter, is_ours.is_some_and(|(_, counted)| counted))),
+        }
+    }
+}
+
+fn pace(per_second: u32) -> Interval {
+    let mut pace = interval(Duration::from_secs(1) / per_second.max(1));
+    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    pace
 }

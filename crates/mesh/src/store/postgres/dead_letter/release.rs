@@ -169,7 +169,7 @@ mod tests {
     use crate::base::context::ServiceContext;
     use crate::delivery::{Delivery, Registry};
     use crate::postgres::schema;
-    use crate::store::postgres::inbox::SqlInbox;
+    use crate::store::postgres::SqlInbox;
 
     #[tokio::test]
     async fn whose_time_came_first_is_looked_at_first_and_no_key_out_of_its_order() {

@@ -1,12 +1,7 @@
 //! How far an operation is.
 
-use std::collections::BTreeMap;
-
 use control::operation::{Overview, Progress, Trouble};
-use serde::{Deserialize, Serialize};
 use sqlx::PgPool;
-use time::OffsetDateTime;
-use time::serde::rfc3339;
 use uuid::Uuid;
 
 use crate::store::operation::{LISTED_MAX, OperationError, TROUBLES_MAX};

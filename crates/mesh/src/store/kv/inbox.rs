@@ -1,8 +1,5 @@
 //! Deliveries of a service without a database: a claim, the handler, a settlement.
 
-mod effect;
-mod kept;
-
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -10,7 +7,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::dead_letters::Letters;
-use super::entry::{self, Begin, Claim, Entry, FailedAttempt, State};
+use super::entry::{self, Begin, Claim, Entry, FailedAttempt, Redrive, Requeue, State};
 use super::standing::Standing;
 use super::{DEAD, INBOX};
 use crate::base::context::ServiceContext;
@@ -19,11 +16,10 @@ use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
 use crate::delivery::{Attempts, Begun, Ended, Execution, Inbox, Next, Outage, Prepared, Verdict};
 use crate::handler::kv::Kv;
+use crate::handler::subscriber::Handled;
 use crate::nats::Broker;
+use crate::nats::bucket::writes::Writes;
 use crate::nats::bucket::{Bucket, Found, KvError, Lifetime, bucket_name};
-use effect::Done;
-
-pub(super) use kept::Requeued;
 
 /// Writes that are tried again because somebody else wrote first. More than one such meeting is rare.
 const RACES_MAX: u32 = 5;
@@ -297,4 +293,225 @@ impl From<KvError> for Outage {
 
 fn entry_key(event_id: Uuid, subscriber: &str) -> String {
     format!("{subscriber}.{event_id}")
+}
+
+/// A delivery that is to be run again.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::store::kv) struct Requeued {
+    pub(in crate::store::kv) subscriber: &'static str,
+    /// By which it was kept.
+    pub(in crate::store::kv) event_id: Uuid,
+    /// By which this build reads it.
+    pub(in crate::store::kv) read_as: Uuid,
+    /// Executions that its letter knows of.
+    pub(in crate::store::kv) counted: u32,
+    pub(in crate::store::kv) redrive: Redrive,
+}
+
+impl KvInbox {
+    /// Claims the delivery, unless it is settled, or somebody else has it, or `admits` puts off the execution of this number.
+    pub(in crate::store::kv) async fn requeue(
+        &self,
+        delivery: Requeued,
+        mut admits: impl FnMut(u32) -> bool,
+    ) -> Result<Requeue, KvError> {
+        let Requeued { subscriber, event_id, read_as, counted, redrive } = delivery;
+        let decide = if read_as == event_id { entry::requeue } else { entry::requeue_renamed };
+        if read_as != event_id {
+            match self.state(event_id, subscriber).await? {
+                None => return Ok(Requeue::Forgotten),
+                Some(State::Settled) => return Ok(Requeue::Settled),
+                Some(_) => {}
+            }
+        }
+        let key = entry_key(read_as, subscriber);
+        for _ in 0..RACES_MAX {
+            let found = self.entries.get::<Entry>(&key).await?;
+            let lapsed = self.lapsed((read_as, subscriber), found.as_ref());
+            let value = found.as_ref().map(|found| &found.value);
+            match decide(value, counted, self.context.instance, redrive, lapsed) {
+                Requeue::Write(entry) => {
+                    if !admits(entry.attempt) {
+                        return Ok(Requeue::Elsewhere);
+                    }
+                    match self.write(&key, &entry, found.map_or(0, |found| found.revision)).await {
+                        Ok(_) => return Ok(Requeue::Write(entry)),
+                        Err(KvError::Conflict { .. }) => {}
+                        Err(error) => return Err(error),
+                    }
+                }
+                // This process does not take the letter away before it knows that the server has what the handler wrote.
+                Requeue::Settled if self.is_unrecorded(read_as, subscriber) => return Ok(Requeue::Ours(counted + 1)),
+                met => return Ok(met),
+            }
+        }
+        Ok(Requeue::Elsewhere)
+    }
+
+    /// Marks a delivery as one of which there is a letter. False when it is settled.
+    pub(super) async fn mark_kept(&self, key: &str, attempt: u32) -> Result<bool, KvError> {
+        let instance = self.context.instance;
+        self.change(key, |found| match found {
+            Some(entry) if entry.is_concluded() => (None, entry.state != State::Settled),
+            _ => (Some(Entry::kept(attempt, instance)), true),
+        })
+        .await
+    }
+
+    /// Whether a handler may be running for a letter of this delivery. `is_running_here` speaks for this process.
+    pub(in crate::store::kv) async fn is_being_redriven(
+        &self,
+        event_id: Uuid,
+        subscriber: &'static str,
+        is_running_here: bool,
+    ) -> Result<bool, KvError> {
+        let found = self.entries.get::<Entry>(&entry_key(event_id, subscriber)).await?;
+        let lapsed = self.lapsed((event_id, subscriber), found.as_ref());
+        let claim = found.map(|found| found.value).filter(|entry| entry.is_redrive(entry.attempt));
+        let is_ours_live = is_running_here || self.is_unrecorded(event_id, subscriber);
+        Ok(claim.is_some_and(|claim| if self.is_foreign_claim(&claim) { !lapsed } else { is_ours_live }))
+    }
+
+    /// Ends the claim of execution number `attempt` of a letter: the delivery is kept on, after `counted` executions.
+    pub(in crate::store::kv) async fn keep_on(
+        &self,
+        subscriber: &str,
+        read_as: Uuid,
+        attempt: u32,
+        counted: u32,
+    ) -> Result<(), KvError> {
+        let instance = self.context.instance;
+        self.change(&entry_key(read_as, subscriber), |found| match found {
+            Some(entry) if entry.is_redrive(attempt) => (Some(Entry::kept(counted, instance)), ()),
+            _ => (None, ()),
+        })
+        .await
+    }
+
+    /// Settles a delivery that was kept under another id than the one by which it was read and settled.
+    pub(in crate::store::kv) async fn settle_as_well(&self, subscriber: &str, event_id: Uuid) -> Result<(), KvError> {
+        let instance = self.context.instance;
+        self.change(&entry_key(event_id, subscriber), |found| match found {
+            Some(entry) if entry.state != State::Settled => (Some(Entry::settled(entry.attempt, instance, None)), ()),
+            _ => (None, ()),
+        })
+        .await
+    }
+
+    /// How far a delivery is; nothing when it was not begun, or is forgotten.
+    pub(in crate::store::kv) async fn state(&self, event_id: Uuid, subscriber: &str) -> Result<Option<State>, KvError> {
+        Ok(self.entry(event_id, subscriber).await?.map(|entry| entry.state))
+    }
+
+    /// What is known about a delivery.
+    pub(in crate::store::kv) async fn entry(&self, event_id: Uuid, subscriber: &str) -> Result<Option<Entry>, KvError> {
+        let found = self.entries.get::<Entry>(&entry_key(event_id, subscriber)).await?;
+        Ok(found.map(|found| found.value))
+    }
+
+    /// The same about many; those that nothing is known about are left out.
+    pub(in crate::store::kv) async fn entries(
+        &self,
+        deliveries: Vec<(Uuid, String)>,
+    ) -> Result<HashMap<(Uuid, String), Entry>, KvError> {
+        let keys: HashMap<String, (Uuid, String)> =
+            deliveries.into_iter().map(|delivery| (entry_key(delivery.0, &delivery.1), delivery)).collect();
+        let found = self.entries.read_each::<Entry>(keys.keys().cloned().collect()).await?;
+        Ok(found.into_iter().filter_map(|entry| Some((keys.get(&entry.key)?.clone(), entry.value))).collect())
+    }
+
+    /// Whether its effect has happened and could not be recorded yet.
+    pub(in crate::store::kv) fn is_unrecorded(&self, event_id: Uuid, subscriber: &'static str) -> bool {
+        self.memory().unrecorded.contains_key(&(event_id, subscriber))
+    }
+
+    /// A letter's execution was claimed before it began.
+    pub(super) async fn claimed_before(
+        &self,
+        execution: &Execution<()>,
+    ) -> Result<Result<Found<Entry>, Ended>, KvError> {
+        let key = entry_key(execution.incoming.id(), execution.name);
+        let is_ours = |entry: &Entry| entry.is_redrive(execution.attempt) && entry.instance == self.context.instance;
+        Ok(match self.entries.get::<Entry>(&key).await? {
+            Some(Found { value, revision }) if is_ours(&value) => {
+                self.stake(&key, value, revision).await?.ok_or(Ended::Elsewhere)
+            }
+            Some(found) if found.value.state == State::Settled => Err(Ended::Settled(Verdict::Duplicate)),
+            _ => Err(Ended::Elsewhere),
+        })
+    }
+}
+
+/// What a handler did.
+#[derive(Debug, Clone)]
+pub(super) struct Done {
+    pub(super) handled: Handled,
+    pub(super) writes: Writes,
+    /// Its claim, as it was written just before.
+    pub(super) claim: Found<Entry>,
+}
+
+/// What became of the record of an effect.
+enum Recorded {
+    Settled,
+    /// There is a dead letter, which is a record of its own.
+    Kept,
+    /// The server may have come back with an older store, and the handler has to run again.
+    Lost,
+}
+
+impl KvInbox {
+    /// Records what the handler did. What happened has happened, whatever was written about it meanwhile.
+    pub(super) async fn settle(&self, execution: &Execution<()>, done: Done) -> Ended {
+        let key = (execution.incoming.id(), execution.name);
+        let handled = done.handled;
+        match self.record(execution, &done).await {
+            Ok(recorded) => {
+                self.memory().unrecorded.remove(&key);
+                match recorded {
+                    Recorded::Settled => Ended::Settled(handled.into()),
+                    Recorded::Kept => {
+                        tracing::warn!(subscriber = key.1, event = %key.0, "handled after it was kept as a dead letter");
+                        Ended::Settled(Verdict::Duplicate)
+                    }
+                    Recorded::Lost => {
+                        Ended::Outage("the server may have come back without what the handler wrote".to_owned())
+                    }
+                }
+            }
+            Err(error) => {
+                self.memory().unrecorded.insert(key, done);
+                Ended::Outage(error.to_string())
+            }
+        }
+    }
+
+    async fn record(&self, execution: &Execution<()>, done: &Done) -> Result<Recorded, KvError> {
+        let entry = entry_key(execution.incoming.id(), execution.name);
+        // Before, so that no settlement of what is lost stands, should the process end. And after: the server may go in between.
+        if done.writes.are_held(&self.broker).await? {
+            match self.write_settlement(execution, done, &entry).await? {
+                Recorded::Settled if !done.writes.are_held(&self.broker).await? => {}
+                recorded => return Ok(recorded),
+            }
+        }
+        // Also the settlement of an earlier try, which had no answer. That of another replica is of an execution of its own.
+        let is_ours = |entry: &Entry| entry.state == State::Settled && entry.instance == self.context.instance;
+        self.change(&entry, |found| (found.is_some_and(is_ours).then(|| done.claim.value.clone()), Recorded::Lost))
+            .await
+    }
+
+    async fn write_settlement(&self, execution: &Execution<()>, done: &Done, entry: &str) -> Result<Recorded, KvError> {
+        let (attempt, instance) = (execution.attempt, self.context.instance);
+        let no_effect = if let Handled::NoEffect(reason) = done.handled { Some(reason) } else { None };
+        let settled =
+            Entry { content: Some(execution.incoming.content()), ..Entry::settled(attempt, instance, no_effect) };
+        self.change_from(Some(done.claim.clone()), entry, |found| match found {
+            Some(entry) if entry.state == State::Settled => (None, Recorded::Settled),
+            // There is a letter of it now, which stays until it is run again. What ran for the letter is its end.
+            Some(entry) if entry.is_concluded() && execution.letter.is_none() => (None, Recorded::Kept),
+            _ => (Some(settled.clone().over(found)), Recorded::Settled),
+        })
+        .await
+    }
 }
