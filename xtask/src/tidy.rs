@@ -3,6 +3,8 @@
 mod arrows;
 mod budget;
 mod documents;
+mod guarded;
+mod layers;
 mod manifest;
 mod metadata;
 mod rust;
@@ -67,6 +69,8 @@ fn check(tree: &Tree, graph: &Graph) -> anyhow::Result<Vec<Finding>> {
     let mut findings = arrows::check(graph);
     findings.extend(manifest::check(tree, graph));
     findings.extend(rust::check(tree));
+    findings.extend(layers::check(tree));
+    findings.extend(guarded::check(tree));
     findings.extend(budget::check(tree, &Ratchet::read(tree)?));
     findings.extend(words::check(tree));
     findings.extend(sql::check(tree));

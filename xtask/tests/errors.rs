@@ -21,7 +21,7 @@ const SHOWN: [(&str, &str); 11] = [
     ("crates/mesh/src/outbox/reconcile/stored.rs", "LookError"),
     ("crates/mesh/src/outbox/relay/row.rs", "RowError"),
     ("crates/mesh/src/postgres/schema/mod.rs", "SchemaError"),
-    ("crates/mesh/src/runtime/service.rs", "DefinitionError"),
+    ("crates/mesh/src/runtime/startup.rs", "DefinitionError"),
     ("crates/mesh/src/base/telemetry/log.rs", "TelemetryError"),
     ("crates/mesh/src/base/metrics/exposition.rs", "InstallError"),
     ("crates/mesh/src/base/telemetry/otlp.rs", "OtlpError"),
@@ -34,17 +34,13 @@ const ELSEWHERE: [(&str, &str, &str); 21] = [
         "AckConnectionError",
         "a cause, on the page with the pull that it keeps from beginning",
     ),
-    ("crates/mesh/src/runtime/cli.rs", "Refused", "carries the text of another error"),
+    ("crates/mesh/src/base/errors.rs", "Refused", "carries the text of another error"),
     ("crates/mesh/src/base/config/check.rs", "ConfigErrors", "its problems are rows of the page"),
     ("crates/mesh/src/consumer/message.rs", "NoMetadata", "kept as `unroutable`, with this as detail"),
     ("crates/mesh/src/admin/control/request.rs", "Refused", "the answer to a tool, which prints it"),
-    (
-        "crates/mesh/src/store/postgres/dead_letter/operation/mod.rs",
-        "OperationError",
-        "the answer to a tool, which prints it",
-    ),
+    ("crates/mesh/src/store/operation.rs", "OperationError", "the answer to a tool, which prints it"),
     ("crates/mesh/src/store/postgres/batch/mod.rs", "Broken", "told at debug: the deliveries run alone"),
-    ("crates/mesh/src/delivery/inbox.rs", "Outage", "carries the text of another error"),
+    ("crates/mesh/src/delivery/verdict.rs", "Outage", "carries the text of another error"),
     ("crates/mesh/src/base/failpoints/armed.rs", "FaultError", "of builds for tests"),
     ("crates/mesh/src/maintenance/janitor/mod.rs", "RoundError", "passes by itself, counted in `janitor_failed_total`"),
     ("crates/mesh/src/nats/bucket/mod.rs", "KvError", "the error of a handler: an attempt, or an outage"),
@@ -68,9 +64,9 @@ const LINES: [(&str, &str); 10] = [
         "crates/mesh/src/maintenance/janitor/horizon.rs",
         "MESH_INBOX_RETENTION_DAYS=… is shorter than a fact may come again:",
     ),
-    ("crates/mesh/src/runtime/process/mod.rs", "NATS cannot be reached yet; going on without it"),
-    ("crates/mesh/src/runtime/process/mod.rs", "listen on …"),
-    ("crates/mesh/src/runtime/process/mod.rs", "`…` ended by itself"),
+    ("crates/mesh/src/runtime/startup.rs", "NATS cannot be reached yet; going on without it"),
+    ("crates/mesh/src/runtime/startup.rs", "listen on …"),
+    ("crates/mesh/src/runtime/startup.rs", "`…` ended by itself"),
     ("crates/mesh/src/postgres/pools.rs", "reach the database …"),
     (
         "crates/mesh/src/postgres/pools.rs",
@@ -147,7 +143,7 @@ fn every_operational_event_has_its_row() {
 fn the_problems_of_a_configuration_are_told() {
     let mut problems: BTreeSet<String> = ["check", "findings", "environment"]
         .into_iter()
-        .flat_map(|module| literals(&source(&format!("crates/mesh/src/config/{module}.rs"))))
+        .flat_map(|module| literals(&source(&format!("crates/mesh/src/base/config/{module}.rs"))))
         .map(|text| shown(&text))
         .filter(|text| {
             ["unknown variable", "is required", "must not", "the file", "expected"]

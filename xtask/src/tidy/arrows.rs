@@ -5,7 +5,7 @@ use super::{Finding, metadata::Package};
 
 /// Which packages of ours a package may use, by its folder. What is not listed here is a finding, so that a new package
 /// gets its line.
-const MAY_USE: &[(&str, &[&str])] = &[
+pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ("crates/envelope", &[]),
     ("crates/nats-rules", &[]),
     ("crates/testkit", &[]),
@@ -14,10 +14,11 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("crates/contracts", &["contracts-derive", "envelope"]),
     ("events", &["contracts", "envelope"]),
     ("crates/replay", &["envelope"]),
+    ("crates/control", &["envelope"]),
     ("crates/terminal", &[]),
     ("crates/flows", &["contracts", "envelope", "terminal"]),
     ("crates/observer", &["contracts", "envelope", "flows"]),
-    ("crates/mesh", &["contracts", "envelope", "nats-rules", "replay", "testkit"]),
+    ("crates/mesh", &["contracts", "control", "envelope", "nats-rules", "replay", "testkit"]),
     ("services/orders", &["envelope", "events", "mesh", "testkit"]),
     ("services/payments", &["envelope", "events", "mesh", "testkit"]),
     ("services/inventory", &["envelope", "events", "mesh", "testkit"]),
@@ -91,7 +92,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
 const NO_ARROW: &str = "shared-features";
 
 /// Packages that anybody may use, so that they must not bring a runtime, a database or a broker along.
-const LIGHT: [&str; 4] = ["crates/contracts", "crates/envelope", "crates/replay", "events"];
+pub(super) const LIGHT: [&str; 5] =
+    ["crates/contracts", "crates/control", "crates/envelope", "crates/replay", "events"];
 const HEAVY: [&str; 4] = ["tokio", "sqlx", "sqlx-core", "async-nats"];
 
 /// Features of serde_json that change what every reader and writer of the workspace does.

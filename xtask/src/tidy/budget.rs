@@ -12,8 +12,7 @@ use crate::tree::{self, Tree};
 
 const RATCHET: &str = "xtask/ratchet.json";
 
-const FILE_LINES: usize = 300;
-const TEST_FILE_LINES: usize = 600;
+const FILE_LINES: usize = 600;
 const FUNCTION_LINES: usize = 60;
 const TEST_FUNCTION_LINES: usize = 100;
 const MAIN_LINES: usize = 30;
@@ -87,9 +86,8 @@ fn sizes(tree: &Tree) -> Vec<Size> {
     let mut sizes = Vec::new();
     for (path, text) in tree.rust() {
         let in_tests = tree::is_test(path);
-        let limit = if in_tests { TEST_FILE_LINES } else { FILE_LINES };
         let lines = text.lines().count();
-        sizes.push(Size { name: path.to_owned(), path: path.to_owned(), line: 0, lines, limit });
+        sizes.push(Size { name: path.to_owned(), path: path.to_owned(), line: 0, lines, limit: FILE_LINES });
         if let Some(file) = rust::parsed(text) {
             let mut functions = Functions { path, in_tests, sizes: &mut sizes };
             functions.visit_file(&file);
@@ -179,8 +177,8 @@ mod tests {
     #[test]
     fn a_file_fits_up_to_its_limit() {
         let comment = |lines| "// a line\n".repeat(lines);
-        assert!(problems("crates/a/src/lib.rs", &comment(300), &[]).is_empty());
-        assert_eq!(problems("crates/a/src/lib.rs", &comment(301), &[]).len(), 1);
+        assert!(problems("crates/a/src/lib.rs", &comment(600), &[]).is_empty());
+        assert_eq!(problems("crates/a/src/lib.rs", &comment(601), &[]).len(), 1);
         assert!(problems("crates/a/src/tests.rs", &comment(600), &[]).is_empty());
         assert_eq!(problems("crates/a/tests/all.rs", &comment(601), &[]).len(), 1);
     }

@@ -10,10 +10,11 @@ const VERBS: [&str; 16] = [
 ];
 
 /// The files that may look beyond a sequence number, because they prove the floor that makes it safe.
-const CURSOR_FILES: [&str; 2] = ["crates/mesh/src/outbox/relay/claim.rs", "crates/mesh/src/outbox/relay/floor.rs"];
+pub(super) const CURSOR_FILES: [&str; 2] =
+    ["crates/mesh/src/outbox/relay/claim.rs", "crates/mesh/src/outbox/relay/floor.rs"];
 
 /// Where servers of tests are started and looked at.
-const SERVERS_OF_TESTS: &str = "crates/testkit/";
+pub(super) const SERVERS_OF_TESTS: &str = "crates/testkit/";
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();

@@ -14,17 +14,23 @@ use super::{Finding, rust};
 use crate::tree::{self, Tree};
 
 /// Files and folders whose functions run inside a transaction of their caller.
-const INSIDE: [&str; 13] = [
+pub(super) const INSIDE: [&str; 19] = [
     "crates/mesh/src/handler/tx/mod.rs",
     "crates/mesh/src/store/postgres/claims.rs",
     "crates/mesh/src/store/postgres/dead_letter/mod.rs",
     "crates/mesh/src/store/postgres/dead_letter/claim.rs",
-    "crates/mesh/src/outbox/",
+    "crates/mesh/src/outbox/insert.rs",
+    "crates/mesh/src/outbox/report.rs",
+    "crates/mesh/src/outbox/retry.rs",
+    "crates/mesh/src/outbox/staged.rs",
+    "crates/mesh/src/outbox/status.rs",
+    "crates/mesh/src/outbox/why.rs",
+    "crates/mesh/src/maintenance/vacuum.rs",
     "crates/mesh/src/outbox/relay/claim.rs",
     "crates/mesh/src/outbox/relay/floor.rs",
     "crates/mesh/src/outbox/relay/settle.rs",
     "crates/mesh/src/http/transaction.rs",
-    "crates/mesh/src/delivery/attempts.rs",
+    "crates/mesh/src/store/postgres/attempts.rs",
     "services/orders/src/",
     "services/payments/src/",
     "services/inventory/src/",

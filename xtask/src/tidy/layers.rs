@@ -1,0 +1,240 @@
+//! Which module may import which. A top-level module uses only those below it, and sibling modules form no cycle at any depth.
+//!
+//! A child may use its parent and a parent its children. Re-exports are followed to the module that defines the item. Tests, and
+//! paths inside macro calls, are not looked at.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use syn::visit::{self, Visit};
+
+use super::{Finding, rust};
+use crate::tree::{self, Tree};
+
+/// The top-level modules of a crate, from top to bottom. ARCHITECTURE.md draws them.
+const LAYERS: [(&str, &[&str]); 2] = [
+    (
+        "crates/mesh/src/",
+        &[
+            "testing",
+            "runtime",
+            "admin",
+            "http",
+            "maintenance",
+            "consumer",
+            "store",
+            "delivery",
+            "handler",
+            "outbox",
+            "nats",
+            "postgres",
+            "base",
+        ],
+    ),
+    ("crates/meshctl/src/", &["cli", "commands", "declarations", "client", "project", "base"]),
+];
+
+/// Longer chains of re-exports than this are taken for a function that is named like its module.
+const REEXPORTS_MAX: usize = 8;
+
+/// The segments of a path from the root of its crate.
+type Path = Vec<String>;
+
+pub(super) fn check(tree: &Tree) -> Vec<Finding> {
+    LAYERS.iter().flat_map(|(source, layers)| check_crate(tree, source, layers)).collect()
+}
+
+fn check_crate(tree: &Tree, source: &str, layers: &[&str]) -> Vec<Finding> {
+    let modules = Modules::read(tree, source);
+    let mut findings = Vec::new();
+    for layer in layers.iter().filter(|layer| !modules.0.contains_key(&vec![(**layer).to_owned()])) {
+        findings.push(Finding::new(
+            source,
+            0,
+            format!("xtask/src/tidy/layers.rs names `{layer}`, which does not exist"),
+        ));
+    }
+    let rank = |path: &Path| layers.iter().position(|layer| *layer == path[0]);
+    for (path, module) in modules.0.iter().filter(|(path, _)| path.len() == 1 && rank(path).is_none()) {
+        findings.push(Finding::new(
+            module.file,
+            0,
+            format!("give `{}` its layer in xtask/src/tidy/layers.rs", path[0]),
+        ));
+    }
+    let edges = modules.edges();
+    for ((from, to), (file, line)) in &edges {
+        let (importer, imported) = (from.join("::"), to.join("::"));
+        if from.len() == 1 && rank(to) < rank(from) {
+            findings.push(Finding::new(file, *line, format!("`{importer}` imports `{imported}`, which is above it")));
+        } else if from.len() > 1 && reaches(&edges, to, from) {
+            findings.push(Finding::new(file, *line, format!("`{importer}` and `{imported}` are in an import cycle")));
+        }
+    }
+    findings
+}
+
+/// Imports between siblings, each with the file and line of its first occurrence.
+type Edges<'a> = BTreeMap<(Path, Path), (&'a str, usize)>;
+
+fn reaches(edges: &Edges<'_>, start: &Path, goal: &Path) -> bool {
+    let (mut seen, mut open) = (BTreeSet::from([start]), vec![start]);
+    while let Some(module) = open.pop() {
+        let next = edges.keys().filter(|(from, _)| from == module).map(|(_, to)| to);
+        open.extend(next.filter(|to| seen.insert(to)));
+    }
+    seen.contains(goal)
+}
+
+struct Modules<'a>(BTreeMap<Path, Module<'a>>);
+
+#[derive(Default)]
+struct Module<'a> {
+    file: &'a str,
+    /// Each path that it imports or spells out, as written, with its line.
+    paths: Vec<(Path, usize)>,
+    /// The names that `use` binds, with their paths as written.
+    names: BTreeMap<String, Path>,
+}
+
+impl<'a> Modules<'a> {
+    fn read(tree: &'a Tree, source: &str) -> Self {
+        let module = |(file, text): (&'a str, &str)| {
+            let name = file.strip_prefix(source)?.strip_suffix(".rs")?;
+            let path = name.split('/').filter(|part| !["lib", "mod"].contains(part)).map(str::to_owned).collect();
+            let mut module = Module { file, ..Module::default() };
+            module.visit_file(&rust::parsed(text)?);
+            Some((path, module))
+        };
+        let sources = tree.rust().filter(|(file, _)| !tree::is_test(file) && !file.ends_with("/main.rs"));
+        Self(sources.filter_map(module).collect())
+    }
+
+    fn edges(&self) -> Edges<'a> {
+        let mut edges = Edges::new();
+        for (from, module) in &self.0 {
+            for (path, line) in &module.paths {
+                let Some(to) = self.definer(from, path, 0) else { continue };
+                let shared = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
+                if shared < from.len() && shared < to.len() {
+                    edges.entry((from[..=shared].to_vec(), to[..=shared].to_vec())).or_insert((module.file, *line));
+                }
+            }
+        }
+        edges
+    }
+
+    /// The module that defines what `path` names in the module `from`; none for another crate's item.
+    fn definer(&self, from: &Path, path: &[String], reexports: usize) -> Option<Path> {
+        let mut at = from.clone();
+        for (index, segment) in path.iter().enumerate() {
+            let child = [&at[..], std::slice::from_ref(segment)].concat();
+            match segment.as_str() {
+                "crate" => at.clear(),
+                "super" => drop(at.pop()),
+                "self" => {}
+                _ if self.0.contains_key(&child) => at = child,
+                _ if index == 0 => return None,
+                _ => {
+                    let reexport = self.0.get(&at)?.names.get(segment).filter(|_| reexports < REEXPORTS_MAX);
+                    let Some(reexport) = reexport else { break };
+                    return self.definer(&at, &[reexport, &path[index + 1..]].concat(), reexports + 1);
+                }
+            }
+        }
+        Some(at)
+    }
+}
+
+impl Module<'_> {
+    fn add(&mut self, prefix: &[String], tree: &syn::UseTree) {
+        let with = |ident: &syn::Ident| [prefix, &[ident.to_string()]].concat();
+        let (ident, name) = match tree {
+            syn::UseTree::Path(path) => return self.add(&with(&path.ident), &path.tree),
+            syn::UseTree::Group(group) => return group.items.iter().for_each(|tree| self.add(prefix, tree)),
+            syn::UseTree::Glob(glob) => return self.paths.push((prefix.to_vec(), glob.star_token.span.start().line)),
+            syn::UseTree::Name(name) => (&name.ident, &name.ident),
+            syn::UseTree::Rename(rename) => (&rename.ident, &rename.rename),
+        };
+        self.names.insert(name.to_string(), with(ident));
+        self.paths.push((with(ident), ident.span().start().line));
+    }
+}
+
+impl<'ast> Visit<'ast> for Module<'_> {
+    fn visit_item_use(&mut self, item: &'ast syn::ItemUse) {
+        if !rust::for_tests(&item.attrs) {
+            self.add(&[], &item.tree);
+        }
+    }
+
+    fn visit_item_mod(&mut self, item: &'ast syn::ItemMod) {
+        if !rust::for_tests(&item.attrs) {
+            visit::visit_item_mod(self, item);
+        }
+    }
+
+    /// `pub(in crate::store)` imports nothing.
+    fn visit_visibility(&mut self, _: &'ast syn::Visibility) {}
+
+    fn visit_path(&mut self, path: &'ast syn::Path) {
+        if let Some(first) = path.segments.first().filter(|first| first.ident == "crate" || first.ident == "super") {
+            let segments = path.segments.iter().map(|segment| segment.ident.to_string()).collect();
+            self.paths.push((segments, first.ident.span().start().line));
+        }
+        visit::visit_path(self, path);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn problems(top: &str, bottom: &str, one: &str, other: &str) -> Vec<String> {
+        let tree = Tree::of([
+            ("src/lib.rs", "pub use top::Top;"),
+            ("src/top.rs", top),
+            ("src/bottom/mod.rs", bottom),
+            ("src/bottom/one.rs", one),
+            ("src/bottom/other.rs", other),
+        ]);
+        check_crate(&tree, "src/", &["top", "bottom"]).iter().map(Finding::to_string).collect()
+    }
+
+    #[test]
+    fn imports_that_point_down_or_to_the_parent_pass() {
+        let tests = "#[cfg(test)] mod tests { use crate::top::Top; }";
+        assert_eq!(
+            problems("use crate::bottom::one::One;", "use one::One;", "use super::{Own, other};", tests),
+            [""; 0]
+        );
+    }
+
+    #[test]
+    fn an_import_that_points_up_is_found_however_it_is_spelt() {
+        for import in ["use crate::top::Top;", "use crate::Top;", "use super::super::top::*;", "fn f(_: crate::Top) {}"]
+        {
+            assert_eq!(
+                problems("", "", import, ""),
+                ["src/bottom/one.rs:1: `bottom` imports `top`, which is above it"]
+            );
+        }
+    }
+
+    #[test]
+    fn a_cycle_between_siblings_is_found_through_a_reexport() {
+        let found = problems("", "pub use one::One;", "use super::other::Other;", "\nuse super::One;");
+        assert_eq!(
+            found,
+            [
+                "src/bottom/one.rs:1: `bottom::one` and `bottom::other` are in an import cycle",
+                "src/bottom/other.rs:2: `bottom::other` and `bottom::one` are in an import cycle",
+            ]
+        );
+    }
+
+    #[test]
+    fn the_list_of_layers_is_that_of_the_tree() {
+        let found = check_crate(&Tree::of([("src/new.rs", "")]), "src/", &["gone"]);
+        assert!(found[0].problem.contains("`gone`") && found[1].problem.contains("`new`"), "{found:?}");
+    }
+}
