@@ -1,5 +1,7 @@
 //! The chaos suite, built and run: `cargo xtask chaos random --seeds 1..11`.
 
+mod mutations;
+
 use std::process::{Command, ExitCode};
 
 use anyhow::Context;
@@ -19,11 +21,18 @@ pub(crate) struct Chaos {
 impl Chaos {
     /// The exit code is the suite's own: each means something else.
     pub(crate) fn run(&self) -> anyhow::Result<ExitCode> {
-        // The builds that are there to be caught are made for those who want to catch them, and for nobody else.
-        let breaks = self.arguments.iter().any(|argument| argument == "teeth");
-        let features: &[&str] = if breaks { &["--features", "broken"] } else { &[] };
-        let build = ["build", "--quiet", "--package", "chaos", "--bins"];
-        tree::run(&mut tree::cargo(&[&build[..], features].concat()))?;
+        tree::run(&mut tree::cargo(&[
+            "build",
+            "--quiet",
+            "--workspace",
+            "--bin",
+            "chaos",
+            "--bin",
+            "shop-under-chaos",
+        ]))?;
+        if self.arguments.iter().any(|argument| argument == "teeth") {
+            mutations::build()?;
+        }
         // Where Cargo has put this very program.
         let own = std::env::current_exe().context("cannot find this program's own file")?;
         let mut chaos = Command::new(own.with_file_name("chaos"));

@@ -17,20 +17,15 @@ use summary::Summary;
 /// What one step does.
 type Work = fn() -> anyhow::Result<()>;
 
-/// All but the tests. Each selects the third-party features of the whole workspace, so that no dependency is compiled more
+/// All but the tests, of which `tidy` is one. Each selects the third-party features of the whole workspace, so that no dependency is compiled more
 /// than twice: once for the programs and once for the lints.
-const STEPS: [(&str, Work); 10] = [
+const STEPS: &[(&str, Work)] = &[
     ("formatting", || tree::run(&mut tree::cargo(&["fmt", "--all", "--check"]))),
     ("lints", || clippy("--workspace --all-targets")),
-    // No test is built with this feature: only `cargo xtask chaos teeth` is.
-    ("lints of what breaks promises", || {
-        clippy("--workspace --features chaos/broken --bin chaos --bin shop-under-chaos --bin broken-shop")
-    }),
     // This is also the runtime as a team's service has it: without `testing` and `failpoints`.
     ("lints without the shop", || {
         clippy("-p meshctl -p mesh -p released-api --no-default-features --features meshctl/shared-features")
     }),
-    ("tidy", || own(&["tidy"])),
     ("query metadata", || own(&["sqlx-prepare", "--check"])),
     ("generated files", || own(&["schemas", "--check"])),
     ("the shop's files against its code", sync),

@@ -47,6 +47,14 @@ pub(crate) fn run(command: &mut Command) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The files that git tracks, and those that are new and not ignored.
+pub(crate) fn paths() -> anyhow::Result<Vec<String>> {
+    let mut git = Command::new("git");
+    git.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]).current_dir(root());
+    let list = output(&mut git).context("the list of files comes from git")?;
+    Ok(list.split_terminator('\0').map(str::to_owned).collect())
+}
+
 /// Text files by their path from the root, with `/` between the parts.
 #[derive(Debug, Default)]
 pub(crate) struct Tree {
@@ -57,13 +65,10 @@ impl Tree {
     /// What git tracks, and what is new and not ignored.
     pub(crate) fn read() -> anyhow::Result<Self> {
         let root = root();
-        let mut git = Command::new("git");
-        git.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]).current_dir(&root);
-        let list = output(&mut git).context("the list of files comes from git")?;
         // What was removed and not committed yet, and what is no text, is not there for us.
-        let files = list
-            .split_terminator('\0')
-            .filter_map(|path| Some((path.to_owned(), std::fs::read_to_string(root.join(path)).ok()?)))
+        let files = paths()?
+            .into_iter()
+            .filter_map(|path| Some((path.clone(), std::fs::read_to_string(root.join(path)).ok()?)))
             .collect();
         Ok(Self { files })
     }

@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn every_promise_can_be_broken_by_its_name() {
-        let source = include_str!("../../../crates/mesh/src/base/broken.rs");
+        let source = include_str!("../mutations.patch");
         for promise in OF_THE_RUNTIME {
             assert!(source.contains(&format!("(\"{promise}\", Break::")), "{promise}");
         }

@@ -2,7 +2,6 @@
 
 pub(crate) mod background;
 pub(crate) mod backoff;
-pub(crate) mod broken;
 pub mod clock;
 pub mod config;
 pub(crate) mod context;

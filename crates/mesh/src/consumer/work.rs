@@ -6,7 +6,6 @@ use std::time::Duration;
 use tracing::Instrument;
 
 use super::message::Pending;
-use crate::base::broken::{self, Break};
 use crate::base::telemetry::{conventions, trace};
 use crate::base::{failpoints, metrics};
 use crate::delivery::Unit;
@@ -28,9 +27,6 @@ pub(super) enum Answer {
 /// Delivers the message to its open subscribers. Those that settle it are not asked again.
 pub(super) async fn work<I: Inbox>(delivery: &Delivery<I>, pending: &mut Pending<I::Context>) -> Answer {
     failpoints::hit("consume.after_receive");
-    if broken::is(Break::AckBeforeCommit) {
-        pending.acknowledge().await;
-    }
     let incoming = Arc::clone(&pending.incoming);
     if !pending.is_heard {
         return unheard(delivery, &incoming).await;
@@ -63,9 +59,6 @@ pub(super) async fn work_together<I: Inbox>(
     messages: &mut [Pending<I::Context>],
 ) -> Vec<Answer> {
     failpoints::hit("consume.after_receive");
-    if broken::is(Break::AckBeforeCommit) {
-        futures_util::future::join_all(messages.iter().map(Pending::acknowledge)).await;
-    }
     let (places, units) = shared(delivery, messages);
     let verdicts = if units.is_empty() { Vec::new() } else { delivery.deliver_together(units).await };
     let mut outage = vec![false; messages.len()];

@@ -7,7 +7,6 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::content::Content;
-use crate::base::broken::{self, Break};
 
 /// One received message.
 #[derive(Debug)]
@@ -25,7 +24,6 @@ impl Incoming {
     pub(crate) fn new(raw: RawMessage, stream_sequence: u64, stored_at: Timestamp, redelivered: bool) -> Self {
         let metadata = peek(&raw);
         let id = match &metadata {
-            Ok(_) if broken::is(Break::InboxBySequence) => Uuid::from_u128(stream_sequence.into()),
             Ok(metadata) => metadata.occurrence(),
             Err(_) => content_id(&raw, stored_at),
         };

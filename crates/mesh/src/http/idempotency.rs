@@ -14,7 +14,6 @@ use super::Problem;
 use super::problem::Kind;
 use super::reply::Rendered;
 use crate::Tx;
-use crate::base::broken::{self, Break};
 
 const HEADER: &str = "idempotency-key";
 
@@ -110,9 +109,6 @@ pub(super) fn fingerprint(method: &str, operation: &str, path: &RawPathParams, c
 
 /// Takes the key for this transaction, or says why not.
 pub(super) async fn claim(tx: &mut Tx, claim: &Claim) -> sqlx::Result<Found> {
-    if broken::is(Break::KeyIgnored) {
-        return Ok(Found::Nothing);
-    }
     let lock = format!("mesh/http\u{1f}{}\u{1f}{}", claim.operation, claim.key.0);
     let held = sqlx::query_scalar!(r#"select pg_try_advisory_xact_lock(hashtextextended($1, 0)) as "held!""#, lock)
         .fetch_one(&mut **tx)
@@ -145,9 +141,6 @@ pub(super) async fn claim(tx: &mut Tx, claim: &Claim) -> sqlx::Result<Found> {
 
 /// Keeps the reply for the next request with this key.
 pub(super) async fn store(tx: &mut Tx, claim: &Claim, root_id: Uuid, reply: &Rendered) -> Result<(), Problem> {
-    if broken::is(Break::KeyIgnored) {
-        return Ok(());
-    }
     let status = i16::try_from(reply.status).map_err(Problem::internal)?;
     let headers = serde_json::to_string(&reply.headers).map_err(Problem::internal)?;
     sqlx::query!(

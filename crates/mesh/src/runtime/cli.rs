@@ -56,16 +56,16 @@ struct CommandLine {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Subcommand)]
 enum Command {
-    /// Serve HTTP, handle facts and, unless MESH_RELAY=off, publish (the default)
+    /// Serve HTTP, consume events and, unless MESH_RELAY=off, publish them (the default)
     #[default]
     Serve,
-    /// Publish committed facts from the outbox, and nothing else
+    /// Only publish committed events from the outbox
     Relay,
-    /// Bring the tables up to date and end; `serve` and `relay` never do
+    /// Apply database migrations and exit; `serve` and `relay` never migrate
     Migrate,
-    /// Look whether the database, its tables, NATS and the consumer are as `serve` needs them, change nothing, and end
+    /// Check that the database, its tables, NATS and the consumer are ready for `serve`, and exit without changing anything
     Check,
-    /// Print the service, its subscribers and the facts they hear as JSON
+    /// Print the service, its subscribers and the events they consume as JSON
     Describe,
 }
 
@@ -84,12 +84,12 @@ struct KvCommandLine {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Subcommand)]
 enum KvCommand {
-    /// Handle facts and serve HTTP (the default)
+    /// Consume events and serve HTTP (the default)
     #[default]
     Serve,
-    /// Look whether NATS, the consumer and the buckets are as `serve` needs them, change nothing, and end
+    /// Check that NATS, the consumer and the buckets are ready for `serve`, and exit without changing anything
     Check,
-    /// Print the service, its subscribers and the facts they hear as JSON
+    /// Print the service, its subscribers and the events they consume as JSON
     Describe,
 }
 
@@ -106,8 +106,6 @@ pub(crate) fn parse_process(name: &'static str, build: &'static str) -> Result<I
     }
     if let Invocation::Serve(config) | Invocation::Relay(config) = &invocation {
         failpoints::arm(&config.process.faults);
-        #[cfg(feature = "broken")]
-        config.process.broken.into_iter().for_each(crate::base::broken::arm);
     }
     Ok(invocation)
 }

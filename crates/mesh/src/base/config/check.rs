@@ -15,7 +15,7 @@ use super::{
 };
 use crate::base::failpoints::Faults;
 
-/// Everything that is wrong with a configuration.
+/// All errors in a configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct ConfigErrors(pub Vec<ConfigError>);
 
@@ -27,10 +27,10 @@ impl fmt::Display for ConfigErrors {
 }
 
 impl Arguments {
-    /// The configuration for `serve` and `relay`. `unknown` are the errors found in the environment before.
+    /// Validates the configuration for `serve` and `relay`. `unknown` holds the errors already found in the environment.
     ///
     /// # Errors
-    /// Everything that is wrong, with `unknown`.
+    /// All errors found, including `unknown`.
     pub fn check(&self, unknown: Vec<ConfigError>) -> Result<Config, ConfigErrors> {
         let mut found = Findings(unknown);
         let database_url = found.database("MESH_DATABASE_URL", self.database_url.as_deref());
@@ -53,10 +53,10 @@ impl Arguments {
         }
     }
 
-    /// The database that `migrate` works on.
+    /// Validates and returns the database URL for `migrate`.
     ///
     /// # Errors
-    /// Everything that is wrong, with `unknown`.
+    /// All errors found, including `unknown`.
     pub fn check_migration(&self, unknown: Vec<ConfigError>) -> Result<DatabaseUrl, ConfigErrors> {
         let mut found = Findings(unknown);
         let url = match self.migration_database_url.as_deref() {
@@ -77,10 +77,10 @@ impl Arguments {
 }
 
 impl KvArguments {
-    /// The configuration. `unknown` are the errors found in the environment before.
+    /// Validates the configuration. `unknown` holds the errors already found in the environment.
     ///
     /// # Errors
-    /// Everything that is wrong, with `unknown`.
+    /// All errors found, including `unknown`.
     pub fn check(&self, unknown: Vec<ConfigError>) -> Result<ProcessConfig, ConfigErrors> {
         let mut found = Findings(unknown);
         let concurrency = self.concurrency.as_deref();
@@ -103,8 +103,6 @@ impl ProcessArguments {
             found.seconds("MESH_NEWER_VERSION_WAIT_SECONDS", newer, 0..=86_400, NEWER_VERSION_WAIT);
         let telemetry = self.telemetry(found);
         let faults = self.faults(found);
-        #[cfg(feature = "broken")]
-        let broken = self.broken(found);
         Some(ProcessConfig {
             nats_url: nats_url?,
             nats_creds,
@@ -115,8 +113,6 @@ impl ProcessArguments {
             newer_version_wait,
             telemetry,
             faults,
-            #[cfg(feature = "broken")]
-            broken,
         })
     }
 
@@ -163,13 +159,6 @@ impl ProcessArguments {
             found.add("MESH_FAILPOINT", Some(given), error.to_string());
             Faults::default()
         })
-    }
-
-    #[cfg(feature = "broken")]
-    fn broken(&self, found: &mut Findings) -> Option<crate::base::broken::Break> {
-        let given = given(self.broken.as_deref())?;
-        let parsed = given.parse();
-        parsed.map_err(|why: String| found.add("MESH_BROKEN", Some(given), why)).ok()
     }
 
     #[cfg(not(feature = "failpoints"))]

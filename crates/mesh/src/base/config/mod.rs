@@ -1,7 +1,7 @@
-//! What a service is told from outside: flags, each also an environment variable with the prefix `MESH_`.
+//! A service's configuration. Every flag is also an environment variable with the prefix `MESH_`.
 //!
-//! [`Arguments`] is the text as given; [`Config`] is what it means. The step between them looks at everything and
-//! reports every mistake at once, before a socket is bound or a connection is opened.
+//! [`Arguments`] holds the raw text and [`Config`] the validated values. Validation reports all errors at once, before a
+//! socket is bound or a connection is opened.
 
 mod address;
 mod check;
@@ -36,34 +36,34 @@ pub struct Arguments {
     #[arg(long, env = "MESH_DATABASE_URL", hide_env_values = true, value_name = "URL", global = true)]
     pub database_url: Option<String>,
 
-    /// Where `migrate` connects when the owner of the tables is another role, or a pooler stands before the database
+    /// Database URL for `migrate`, when another role owns the tables or the database is behind a pooler
     /// [default: the database URL]
     #[arg(long, env = "MESH_MIGRATION_DATABASE_URL", hide_env_values = true, value_name = "URL", global = true)]
     pub migration_database_url: Option<String>,
 
-    /// Where the relay connects when a pooler stands before the database: it needs settings of its sessions, which poolers drop
+    /// Database URL for the relay, when the database is behind a pooler: the relay needs session settings, which poolers drop
     /// [default: the database URL]
     #[arg(long, env = "MESH_RELAY_DATABASE_URL", hide_env_values = true, value_name = "URL", global = true)]
     pub relay_database_url: Option<String>,
 
-    /// What every process is told.
+    /// The settings common to every process.
     #[command(flatten)]
     pub process: ProcessArguments,
 
-    /// Most connections of requests and handlers to the database; the relay has four of its own [default: 16]
+    /// Maximum database connections for requests and handlers; the relay has four more [default: 16]
     #[arg(long, env = "MESH_DATABASE_CONNECTIONS_MAX", value_name = "COUNT", global = true)]
     pub database_connections_max: Option<String>,
 
-    /// Most facts handled at once; at least two connections must remain for requests
+    /// Maximum events handled concurrently; at least two connections must remain for requests
     /// [default: the connections less two, 16 at most]
     #[arg(long, env = "MESH_CONCURRENCY", value_name = "COUNT", global = true)]
     pub concurrency: Option<String>,
 
-    /// `inside` publishes committed facts from this process, `off` leaves that to `relay` processes [default: inside]
+    /// `inside` publishes committed events from this process, `off` leaves that to `relay` processes [default: inside]
     #[arg(long, env = "MESH_RELAY", value_name = "WHERE", global = true)]
     pub relay: Option<String>,
 
-    /// How long what is done is kept.
+    /// The retention periods.
     #[command(flatten)]
     pub retention: RetentionArguments,
 }
@@ -71,11 +71,11 @@ pub struct Arguments {
 /// The flags and variables of a service without a database, unchecked.
 #[derive(Clone, Default, clap::Args)]
 pub struct KvArguments {
-    /// What every process is told.
+    /// The settings common to every process.
     #[command(flatten)]
     pub process: ProcessArguments,
 
-    /// Most facts handled at once [default: 64]
+    /// Maximum events handled concurrently [default: 64]
     #[arg(long, env = "MESH_CONCURRENCY", value_name = "COUNT", global = true)]
     pub concurrency: Option<String>,
 }
@@ -83,16 +83,16 @@ pub struct KvArguments {
 /// The flags and variables of every process, unchecked.
 #[derive(Clone, Default, clap::Args)]
 pub struct ProcessArguments {
-    /// NATS servers, separated by commas, as nats://host:port, without a user: that is what the credentials are for;
-    /// ?domain=NAME names a JetStream domain
+    /// NATS servers, separated by commas, as nats://host:port, without a user (use the credentials file); ?domain=NAME
+    /// selects a JetStream domain
     #[arg(long, env = "MESH_NATS_URL", hide_env_values = true, value_name = "URLS", global = true)]
     pub nats_url: Option<String>,
 
-    /// Who we are to NATS: a .creds file or a file with a bare nkey seed; read again at every connect
+    /// NATS credentials: a .creds file or a file with a bare nkey seed; reread at every connect
     #[arg(long, env = "MESH_NATS_CREDS", value_name = "FILE", global = true)]
     pub nats_creds: Option<String>,
 
-    /// How NATS servers and we prove to each other who we are.
+    /// The TLS settings for NATS.
     #[command(flatten)]
     pub nats_tls: NatsTlsArguments,
 
@@ -100,20 +100,19 @@ pub struct ProcessArguments {
     #[arg(long, env = "MESH_LISTEN", value_name = "ADDRESS", global = true)]
     pub listen: Option<String>,
 
-    /// How long work in flight may take after SIGTERM before the process ends without it, in seconds [default: 20]
+    /// Time for in-flight work to finish after SIGTERM before the process exits anyway, in seconds [default: 20]
     #[arg(long, env = "MESH_DRAIN_SECONDS", value_name = "SECONDS", global = true)]
     pub drain_seconds: Option<String>,
 
-    /// How long a fact of a version that this build does not know is put off before it is parked, in seconds
-    /// [default: 600]
+    /// How long an event of a version unknown to this build is retried before it is parked, in seconds [default: 600]
     #[arg(long, env = "MESH_NEWER_VERSION_WAIT_SECONDS", value_name = "SECONDS", global = true)]
     pub newer_version_wait_seconds: Option<String>,
 
-    /// What is logged, as level or target=level, separated by commas [default: info,async_nats=warn]
+    /// Log filter, as level or target=level, separated by commas [default: info,async_nats=warn]
     #[arg(long, env = "MESH_LOG", value_name = "FILTER", global = true)]
     pub log: Option<String>,
 
-    /// Form of the log: `text` or `json` [default: text]
+    /// Log format: `text` or `json` [default: text]
     #[arg(long, env = "MESH_LOG_FORMAT", value_name = "FORMAT", global = true)]
     pub log_format: Option<String>,
 
@@ -125,11 +124,6 @@ pub struct ProcessArguments {
     #[cfg(feature = "failpoints")]
     #[arg(long, env = "MESH_FAILPOINT", value_name = "FAULTS", global = true)]
     pub failpoint: Option<String>,
-
-    /// Promise to break, in a build that is there to be caught
-    #[cfg(feature = "broken")]
-    #[arg(long, env = "MESH_BROKEN", value_name = "PROMISE", global = true)]
-    pub broken: Option<String>,
 }
 
 /// The checked configuration of a running service with a database.
@@ -137,45 +131,42 @@ pub struct ProcessArguments {
 pub struct Config {
     /// Database of the service.
     pub database_url: DatabaseUrl,
-    /// The same database for the relay, when it has an address of its own.
+    /// The relay's URL for the same database, if it differs.
     pub relay_database_url: Option<DatabaseUrl>,
-    /// What every process is told.
+    /// The settings common to every process.
     pub process: ProcessConfig,
-    /// Most connections of requests and handlers to the database.
+    /// The maximum number of database connections for requests and handlers.
     pub database_connections_max: u32,
-    /// Whether this process publishes committed facts.
+    /// Whether this process publishes committed events.
     pub relay: RelayMode,
-    /// How long what is done is kept.
+    /// The retention periods.
     pub retention: Retention,
 }
 
-/// The checked configuration of every process; all that a service without a database is told.
+/// The checked settings common to every process. A service without a database has no others.
 #[derive(Debug, Clone)]
 pub struct ProcessConfig {
     /// NATS servers, separated by commas.
     pub nats_url: String,
     /// `.creds` file or bare nkey seed.
     pub nats_creds: Option<PathBuf>,
-    /// Files of TLS with NATS.
+    /// The TLS files for NATS.
     pub nats_tls: NatsTls,
     /// Address of the HTTP interface.
     pub listen: SocketAddr,
     /// How long work in flight may take after the first signal.
     pub drain: Duration,
-    /// Most facts handled at once.
+    /// The maximum number of events handled concurrently.
     pub concurrency: u32,
-    /// How long a fact of a newer version is put off before it is parked.
+    /// How long an event of a newer version is retried before it is parked.
     pub newer_version_wait: Duration,
-    /// What is logged and where traces go.
+    /// The log and trace settings.
     pub telemetry: TelemetryConfig,
     /// Faults to inject; a build without fail-points knows none.
     pub(crate) faults: Faults,
-    /// The promise that is broken on purpose.
-    #[cfg(feature = "broken")]
-    pub(crate) broken: Option<super::broken::Break>,
 }
 
-/// What is logged and where traces go.
+/// The log and trace settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TelemetryConfig {
     /// In the syntax of `tracing_subscriber::EnvFilter`.
@@ -186,7 +177,7 @@ pub struct TelemetryConfig {
     pub otlp_endpoint: Option<String>,
 }
 
-/// Where committed facts are published from.
+/// Which process publishes committed events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RelayMode {
     /// From the service's own process.
@@ -210,7 +201,7 @@ const NEWER_VERSION_WAIT: Duration = Duration::from_secs(600);
 const LOG_FILTER: &str = "info,async_nats=warn";
 
 impl Config {
-    /// The defaults with the two addresses that have none: for programs that embed a service.
+    /// Creates the default configuration with the two required URLs, for programs that embed a service.
     #[must_use]
     pub fn new(database_url: DatabaseUrl, nats_url: String) -> Self {
         let mut process = ProcessConfig::new(nats_url);
@@ -227,7 +218,7 @@ impl Config {
 }
 
 impl ProcessConfig {
-    /// The defaults with the address that has none: for programs that embed a service.
+    /// Creates the default configuration with the required NATS URL, for programs that embed a service.
     #[must_use]
     pub fn new(nats_url: String) -> Self {
         Self {
@@ -240,8 +231,6 @@ impl ProcessConfig {
             newer_version_wait: NEWER_VERSION_WAIT,
             telemetry: TelemetryConfig::default(),
             faults: Faults::default(),
-            #[cfg(feature = "broken")]
-            broken: None,
         }
     }
 }

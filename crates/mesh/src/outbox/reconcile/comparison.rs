@@ -17,7 +17,6 @@ use super::sent::{self, PutBack, Sent, Stretch};
 use super::state::{self, Progress};
 use super::stored::{self, Look, LookError};
 use super::stretch::{self, next_length};
-use crate::base::broken::{self, Break};
 use crate::base::context::ServiceContext;
 use crate::base::failpoints;
 use crate::base::ops::OpsEvent;
@@ -160,9 +159,6 @@ impl Comparison<'_> {
 
     /// Puts facts back, each key's in its order.
     async fn put_back(&mut self, mut lost: Vec<Sent>) -> Result<(), ComparisonError> {
-        if broken::is(Break::NoRepublish) {
-            return Ok(());
-        }
         lost.sort_unstable_by_key(|sent| (sent.key_version, sent.sent_at));
         for page in lost.chunks(PUT_BACK_ROWS) {
             self.go_on().await?;

@@ -5,7 +5,6 @@ use time::OffsetDateTime;
 
 use super::sent::Sent;
 use super::stored::{self, Look, LookError};
-use crate::base::broken::{self, Break};
 use crate::nats::Connection;
 
 /// Messages that are asked for at the same time.
@@ -28,9 +27,6 @@ pub(super) async fn lost_of(
 
 /// Whether the stream holds a fact where it said it does, or has let it expire.
 async fn is_held(connection: Connection, look: Look, expired: OffsetDateTime, fact: Sent) -> Result<bool, LookError> {
-    if broken::is(Break::CursorWithoutEpoch) {
-        return Ok(fact.stream_sequence <= look.last_sequence);
-    }
     match judge(look, expired, &fact) {
         Some(held) => Ok(held),
         None => Ok(stored::id_at(&connection, fact.stream_sequence).await? == Some(fact.event_id)),

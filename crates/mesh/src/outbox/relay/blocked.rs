@@ -7,7 +7,6 @@ use tokio::time::Instant;
 
 use super::unmoved::Unmoved;
 use crate::base::backoff::Backoff;
-use crate::base::broken::{self, Break};
 
 /// Delays before a key is tried again.
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(30) };
@@ -34,9 +33,6 @@ struct Entry {
 impl BlockedKeys {
     /// Holds a key back after a failure; `scale` (0.5 to 1.0) is the jitter.
     pub(super) fn failed(&mut self, key: &str, now: Instant, scale: f64) {
-        if broken::is(Break::KeyNotHeldBack) {
-            return;
-        }
         let failures = self.backing_off.get(key).map_or(1, |entry| entry.failures.saturating_add(1));
         let until = now + BACKOFF.delay(failures).mul_f64(scale);
         self.backing_off.insert(key.to_owned(), Entry { failures, until });

@@ -120,20 +120,6 @@ impl Relay {
         Ok(())
     }
 
-    /// What a build does that marks rows as sent before it publishes them.
-    pub(super) async fn mark_before(
-        &mut self,
-        identity: StreamIdentity,
-        rows: Vec<Row>,
-    ) -> Result<RoundEnd, TurnError> {
-        let marked = self.settler.start(identity, rows.iter().map(|row| acknowledged(row, 1)).collect()).await;
-        self.take_in(marked);
-        let marked = self.settler.finish(0).await;
-        self.take_in(marked);
-        self.publisher.publish(&rows, None).await;
-        Ok(RoundEnd::Stored)
-    }
-
     fn jitter(&self) -> f64 {
         0.5 + self.context.clock.random() / 2.0
     }

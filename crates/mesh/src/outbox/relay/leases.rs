@@ -16,9 +16,6 @@ use uuid::Uuid;
 use crate::base::context::ServiceContext;
 use crate::outbox::BUCKET_GROUPS;
 
-#[cfg(feature = "broken")]
-use crate::base::broken::{self, Break};
-
 /// How long a lease lasts without renewal. Whoever is left looks when it runs out, so that the groups of a killed relay are
 /// in other hands within ten seconds.
 const LEASE: Duration = Duration::from_secs(9);
@@ -60,12 +57,8 @@ pub(super) async fn renew(
     // From before the first statement: the database's clock can only be later.
     let deadline = Instant::now() + LEASE - MARGIN;
     let seconds = LEASE.as_secs_f64();
-    #[cfg(feature = "broken")]
-    let seconds = seconds + broken::seconds_ahead(pool, &*context.clock).await?;
     announce(pool, owner, label, seconds).await?;
     let longest = 2.0 * seconds;
-    #[cfg(feature = "broken")]
-    let longest = if broken::is(Break::OwnClock) { f64::from(u32::MAX) } else { longest };
     let mut leases = extend(pool, owner, seconds).await?;
     // The same groups are in excess at every renewal.
     leases.sort_unstable_by_key(|lease| lease.bucket_group);

@@ -28,7 +28,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::base::backoff::Backoff;
-use crate::base::broken::{self, Break};
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 use crate::base::failpoints;
@@ -187,9 +186,6 @@ impl Relay {
     /// Publishes a round; prepares the next one meanwhile when this one was full enough to promise more.
     async fn round(&mut self, identity: StreamIdentity, Ahead { rows, prepared }: Ahead) -> Result<(), TurnError> {
         self.report_work();
-        if broken::is(Break::MarkBeforePublish) {
-            return self.mark_before(identity, rows).await.map(drop);
-        }
         let (round, ahead) = if ahead::is_deep(&rows) {
             let (method, id) = (self.publisher.choose_ahead(rows.len()), self.context.clock.draw_id().to_string());
             let ahead = Ahead::read(&mut self.reader, &self.broker, method, id);

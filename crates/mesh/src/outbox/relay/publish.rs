@@ -14,7 +14,6 @@ use tokio::time::Instant;
 use super::ahead::Prepared;
 use super::outcome::{self, Outcome};
 use super::row::Row;
-use crate::base::broken::{self, Break};
 use crate::base::context::ServiceContext;
 use crate::base::failpoints;
 use crate::nats::batch::{self, BatchEnd};
@@ -61,7 +60,7 @@ impl Publisher {
     /// stored, refused, or unknown; nothing is left in flight. `prepared` is what was done for these rows ahead.
     pub(super) async fn publish(&mut self, rows: &[Row], prepared: Option<Prepared>) -> Round {
         let begun = Instant::now();
-        let mut round = match prepared {
+        let round = match prepared {
             _ if self.batch_in_doubt => self.pipelined(rows).await,
             Some(Prepared::Batch(staged)) if staged.is_whole(&self.broker) => {
                 let end = batch::complete(&self.broker, staged, rows).await;
@@ -74,10 +73,6 @@ impl Publisher {
                 Method::Pipelined => self.pipelined(rows).await,
             },
         };
-        if broken::is(Break::UnknownIsSent) {
-            let unknown = round.outcomes.iter_mut().filter(|outcome| matches!(outcome, Outcome::Unknown(_)));
-            unknown.for_each(|outcome| *outcome = Outcome::Stored(1));
-        }
         if round.outcomes.iter().all(|outcome| matches!(outcome, Outcome::Stored(_))) {
             self.methods.measured(round.method, rows.len(), begun.elapsed());
         }
@@ -119,10 +114,8 @@ impl Publisher {
         let mut outcomes = vec![Outcome::HeldBack; rows.len()];
         let mut failed: HashSet<&str> = HashSet::new();
         for wave in waves(rows) {
-            let wave: Vec<usize> = wave
-                .into_iter()
-                .filter(|&index| !failed.contains(rows[index].key.as_str()) || broken::is(Break::KeyNotHeldBack))
-                .collect();
+            let wave: Vec<usize> =
+                wave.into_iter().filter(|&index| !failed.contains(rows[index].key.as_str())).collect();
             for (index, outcome) in self.wave(rows, &wave).await {
                 if !matches!(outcome, Outcome::Stored(_)) {
                     failed.insert(&rows[index].key);

@@ -13,7 +13,6 @@ use super::floor::{self, Drawn, Evidence};
 use super::leases::Lease;
 use super::row::Row;
 use super::session::Session;
-use crate::base::broken::{self, Break};
 use crate::nats::method::BATCH_MAX;
 
 /// Most bytes of one round.
@@ -168,13 +167,6 @@ impl Reader {
         cut(&mut rows);
         self.has_read_all = read < per_group && rows.len() == read;
         self.claimed += rows.len();
-        if broken::is(Break::RowsShared) {
-            // One of two relays has every other row, and is ahead.
-            rows.sort_by_key(|row| (row.seq % 2, row.seq));
-        }
-        if broken::is(Break::Cursor) {
-            self.groups.iter_mut().for_each(|group| group.pass(&rows));
-        }
         self.in_flight.extend(rows.iter().map(|row| (row.seq, row.bucket_group)));
         // The rows of held keys were passed over, and are not in flight.
         if held.is_empty() {
@@ -254,12 +246,6 @@ impl Reader {
 }
 
 impl Group {
-    /// What a build does that reads from a position.
-    fn pass(&mut self, rows: &[Row]) {
-        let own = rows.iter().filter(|row| row.bucket_group == self.lease.bucket_group);
-        self.floor = own.map(|row| row.seq).max().unwrap_or_default().max(self.floor);
-    }
-
     fn range(&self) -> Range {
         Range { bucket_group: self.lease.bucket_group, epoch: self.lease.epoch, after: self.floor.max(self.taken) }
     }

@@ -5,7 +5,6 @@ use std::collections::HashSet;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use crate::base::broken::{self, Break};
 use crate::delivery::content::Content;
 
 /// What the inbox says to a delivery.
@@ -30,9 +29,6 @@ pub(crate) async fn claim(
     key: &str,
     content: Content,
 ) -> sqlx::Result<Claim> {
-    if broken::is(Break::NoInbox) {
-        return Ok(Claim::Claimed);
-    }
     let claimed = sqlx::query!(
         r#"
         insert into mesh.inbox (event_id, subscriber, content)
@@ -111,9 +107,6 @@ pub(crate) struct Claimant<'a> {
 /// Claims many deliveries, each as [`claim`] would; tells for each whether it is ours. What is not is left to a
 /// transaction of its own, which finds out why.
 pub(crate) async fn claim_all(connection: &mut PgConnection, claimants: &[Claimant<'_>]) -> sqlx::Result<Vec<bool>> {
-    if broken::is(Break::NoInbox) {
-        return Ok(vec![true; claimants.len()]);
-    }
     let ids: Vec<Uuid> = claimants.iter().map(|claimant| claimant.event_id).collect();
     let subscribers: Vec<&str> = claimants.iter().map(|claimant| claimant.subscriber).collect();
     let keys: Vec<&str> = claimants.iter().map(|claimant| claimant.key).collect();

@@ -10,7 +10,6 @@ use super::batch::{self};
 use super::claims::{self, Claim};
 use super::dead_letter::{self, Letter};
 use super::{SqlInbox, explain};
-use crate::base::broken::{self, Break};
 use crate::base::failpoints;
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
@@ -30,8 +29,6 @@ impl Inbox for SqlInbox {
         // A claim of another process is a lock on a row, which its end releases.
         Ok(Begun::Attempt(match next {
             Next::First => 1,
-            Next::Count if broken::is(Break::AttemptsInMemory) => 2,
-            Next::Failed(attempt) if broken::is(Break::AttemptsInMemory) => attempt + 1,
             Next::Count | Next::Failed(_) => super::attempts::begin(&self.pool, event_id, subscriber).await?,
             Next::Counted(attempt) => attempt,
         }))

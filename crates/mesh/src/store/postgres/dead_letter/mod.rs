@@ -15,7 +15,6 @@ mod release;
 
 use sqlx::PgPool;
 
-use crate::base::broken::{self, Break};
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
 
@@ -29,9 +28,6 @@ pub(crate) use redrive::Redriver;
 /// Returns whether it was kept; if not, it was settled or kept before, or by somebody else just now. The history of its
 /// attempts moves along.
 pub(crate) async fn keep(pool: &PgPool, letter: &DeadLetter<'_>) -> sqlx::Result<bool> {
-    if broken::is(Break::LettersDropped) {
-        return Ok(true);
-    }
     let headers = serde_json::to_string(&letter.raw.headers).map_err(|error| sqlx::Error::Encode(error.into()))?;
     let kept = sqlx::query!(
         r#"

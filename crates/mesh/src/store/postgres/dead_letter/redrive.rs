@@ -35,9 +35,6 @@ use crate::store::operation::OperationError;
 use crate::store::postgres::SqlInbox;
 use crate::store::{DeadLetterStore, Records};
 
-#[cfg(feature = "broken")]
-use crate::base::broken::{self, Break};
-
 /// Runs letters again: those of operations, and those that waited behind one that is out of the way.
 pub(crate) struct Redriver {
     pub(super) pool: PgPool,
@@ -115,12 +112,6 @@ impl Redriver {
 
     /// Runs a letter, if it can be run now.
     pub(super) async fn run_letter(&self, letter: Letter, counted: bool) -> sqlx::Result<End> {
-        #[cfg(feature = "broken")]
-        if broken::is(Break::RedriveByStream) {
-            broken::publish_again(&self.pool, letter.id).await?;
-            letter.conclude(&self.pool, "redriven", None).await?;
-            return Ok(End::Settled);
-        }
         let kept = match letter.begin(&self.pool, &self.names(), counted, self.longest_wait()).await? {
             Begun::Kept(kept) => *kept,
             Begun::Gone => {
