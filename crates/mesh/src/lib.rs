@@ -1,9 +1,56 @@
-//! The runtime of a service on the mesh.
+//! A runtime for event-driven services on PostgreSQL and NATS JetStream.
 //!
-//! A service is its subscribers, its HTTP operations and its timers; this crate gives it a transaction that can publish
-//! ([`Tx`]), the relay that carries committed facts to the stream, the consumer that delivers facts to subscribers once,
-//! and the process around them. Data flows one way: request, transaction, outbox, relay, stream, consumer, inbox and
-//! handler in one transaction, acknowledgement.
+//! A [`Service`] consists of [`Subscriber`]s, HTTP [`Operation`](http::Operation)s and [`Timer`]s. This crate provides a
+//! transaction that can publish events ([`Tx`]), the relay that moves committed events from the outbox to the stream, the
+//! consumer that delivers events to subscribers and deduplicates them, and the process that runs all of these. Data flows one
+//! way: request, transaction, outbox, relay, stream, consumer, inbox and handler in one transaction, acknowledgement.
+//!
+//! # Examples
+//! A service that books a flight for every requested trip:
+//!
+//! ```no_run
+//! use envelope::Event;
+//! use mesh::{Failure, Handled, Received, Service, Subscriber, Tx};
+//! use serde::{Deserialize, Serialize};
+//!
+//! #[derive(Serialize, Deserialize)]
+//! struct TripRequested {
+//!     trip: String,
+//! }
+//!
+//! impl Event for TripRequested {
+//!     const DOMAIN: &'static str = "trips";
+//!     const NAME: &'static str = "trip_requested";
+//!     const MAJOR: u16 = 1;
+//!     const REVISION: u16 = 1;
+//!
+//!     fn key(&self) -> String {
+//!         self.trip.clone()
+//!     }
+//! }
+//!
+//! struct BookFlight;
+//!
+//! impl Subscriber for BookFlight {
+//!     type Event = TripRequested;
+//!     const NAME: &'static str = "book-flight";
+//!
+//!     async fn handle(&self, tx: &mut Tx, received: Received<TripRequested>) -> Result<Handled, Failure> {
+//!         sqlx::query("insert into booking (trip) values ($1)").bind(&received.event.trip).execute(&mut **tx).await?;
+//!         Ok(Handled::Effect)
+//!     }
+//! }
+//!
+//! #[tokio::main]
+//! async fn main() -> std::process::ExitCode {
+//! #   let migrations = sqlx::migrate::Migrator::DEFAULT;
+//!     // `migrations` is usually `sqlx::migrate!()`.
+//!     Service::new("flights", "1.0.0", migrations).subscribe(BookFlight).main().await
+//! }
+//! ```
+//!
+//! Most projects use `#[derive(Event)]` from the crate `contracts` instead of implementing `Event` by hand. A handler then
+//! lists the events that it publishes in [`Subscriber::PUBLISHES`].
 
 mod admin;
 mod base;

@@ -1,4 +1,4 @@
-//! Time, ids and randomness: the only module that may ask the machine for them.
+//! Time, ids and randomness. No other module reads them from the system.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,9 +8,9 @@ use envelope::Timestamp;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-/// Tells the time and draws ids. A service takes [`System`]; tests and replays inject their own.
+/// A source of time, ids and randomness. A service uses [`System`]; tests and replays inject their own.
 ///
-/// Leases, deadlines and due times never use it: they compare by the clock of the database.
+/// Leases, deadlines and due times use the database's clock instead.
 pub trait Clock: fmt::Debug + Send + Sync + 'static {
     /// The current instant, UTC, with millisecond precision.
     fn now(&self) -> Timestamp;
@@ -23,7 +23,7 @@ pub trait Clock: fmt::Debug + Send + Sync + 'static {
 /// A shared clock.
 pub type SharedClock = Arc<dyn Clock>;
 
-/// The clock of the machine.
+/// The system clock.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct System;
 
@@ -44,7 +44,7 @@ impl Clock for System {
     }
 }
 
-/// `base` scaled by a random factor between 0.5 and 1.0, so that replicas that fail together do not return together.
+/// Scales `base` by a random factor between 0.5 and 1.0, so that replicas that fail together do not retry together.
 #[must_use]
 pub fn jittered(base: Duration, clock: &dyn Clock) -> Duration {
     base.mul_f64(0.5 + clock.random() / 2.0)

@@ -13,17 +13,17 @@ use super::ops::Ops;
 /// Identity and shared signals of one service process.
 #[derive(Debug)]
 pub struct ServiceContext {
-    /// Name of the service: the domain of its facts, its NATS user, its durable consumer.
+    /// The service's name: the domain of its events, its NATS user and the name of its durable consumer.
     pub name: &'static str,
     /// Version of the binary, part of `ce-emitter`.
     pub build: &'static str,
-    /// This process, among the replicas of the service.
+    /// The id of this process among the service's replicas.
     pub instance: Uuid,
     /// Time, ids and randomness.
     pub clock: SharedClock,
     /// Wakes the relay after a commit.
     pub wake: Wake,
-    /// What outsiders are told about the process.
+    /// The state and operational events that the process reports.
     pub ops: Ops,
     /// Raised by whoever finds a connection to the database dead.
     pub(crate) database_doubted: Notify,
@@ -32,7 +32,7 @@ pub struct ServiceContext {
 }
 
 impl ServiceContext {
-    /// A context for the service `name` in build `build`.
+    /// Creates a context for the service `name` in build `build`.
     #[must_use]
     pub fn new(name: &'static str, build: &'static str, clock: SharedClock) -> Arc<Self> {
         let instance = clock.draw_id();
@@ -49,9 +49,9 @@ impl ServiceContext {
     }
 }
 
-/// Tells the relay of this process, and through it the relays of the other replicas, that facts were committed.
+/// Notifies the relay of this process, and through it the relays of the other replicas, that events were committed.
 ///
-/// It is a hint, lossy by design: the relay's poll is the truth.
+/// The notification is a hint and may be lost: the relay also polls the outbox.
 #[derive(Debug, Default)]
 pub struct Wake {
     relay: Notify,

@@ -7,24 +7,24 @@ use uuid::Uuid;
 
 use crate::handler::subscriber::Handled;
 
-/// The outcome of one delivery. Each kind is counted by itself, never merged with another.
+/// The outcome of one delivery. Each kind is counted separately.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// Committed: the inbox row, what the handler changed, the facts that it published.
+    /// Committed: the inbox row, the handler's changes and the events that it published.
     Handled,
-    /// Committed, and a business effect was undone by it.
+    /// Committed, and the handler compensated a business effect.
     Compensated(&'static str),
     /// Committed, and the handler decided to change nothing, for this reason.
     NoEffect(&'static str),
     /// Settled by an earlier delivery.
     Duplicate,
-    /// No subscriber of this service hears the type.
+    /// No subscriber of this service consumes the event type.
     Foreign,
     /// Not settled; try again after the delay.
     Retry(Retry),
-    /// Kept with its bytes until a person, a deployment or an earlier fact lets it go on.
+    /// Parked with its raw bytes until an operator, a deployment or an earlier event releases it.
     Parked(ParkReason),
-    /// Given up and kept with its bytes.
+    /// Failed permanently, and dead-lettered with its raw bytes.
     Dead(DeadReason),
 }
 
@@ -33,21 +33,21 @@ pub enum Verdict {
 pub struct Retry {
     /// The wait before the next execution.
     pub after: Duration,
-    /// What went wrong.
+    /// The reason for the retry.
     pub cause: RetryCause,
 }
 
-/// What went wrong with a delivery that will be tried again.
+/// The reason why a delivery is retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RetryCause {
     /// The handler failed, panicked, or took too long; an attempt is used up.
     Failure,
     /// The database, or something else that every delivery needs, could not be reached; no attempt is used up.
     Outage,
-    /// A version of the fact that this build does not know yet; no attempt is used up.
+    /// This build does not know the event's version yet; no attempt is used up.
     NewerVersion,
-    /// An execution that took too long, or one of another process, has not ended yet; or that of another delivery that was cut off
-    /// again and again, as this one was. No attempt is used up.
+    /// An execution that timed out, or one in another process, is still running; or this delivery is a suspected poison
+    /// message (it was interrupted repeatedly) and another one is running. No attempt is used up.
     Running,
 }
 
@@ -58,19 +58,19 @@ pub enum ParkReason {
     Undecodable(&'static str),
     /// Its version is newer than this build, for longer than the configured window.
     NewerVersion,
-    /// An earlier fact of the same key is parked or dead for this subscriber.
+    /// An earlier event with the same key is parked or dead for this subscriber.
     Behind(Uuid),
-    /// The flow went through more reactions than allowed.
+    /// The flow exceeded the hop limit.
     Loop,
-    /// It has attempts left and is tried again after this time: too long for a process to hold it, or too many others wait
-    /// for theirs in it.
+    /// It has attempts left and is retried after this delay. The delay is too long to hold it in the process, or too many
+    /// other deliveries are waiting there for a retry.
     Retrying(Duration),
 }
 
-/// Why a delivery was given up.
+/// Why a delivery failed permanently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeadReason {
-    /// The handler said that trying again cannot help.
+    /// The handler rejected the event: a retry cannot help.
     Rejected,
     /// Every attempt failed.
     AttemptsExhausted,
@@ -94,7 +94,7 @@ impl Verdict {
         }
     }
 
-    /// What the log line adds to the label.
+    /// The detail that is logged with the label.
     #[must_use]
     pub fn detail(&self) -> &'static str {
         match self {

@@ -6,21 +6,36 @@ use crate::nats::bucket::KvError;
 use crate::outbox::PublishError;
 use crate::postgres::errors::{database_error, is_cancelled, is_conflict, is_outage};
 
-/// Why a handler did not settle its fact.
+/// The error of a handler, which decides what happens to the delivery.
 ///
-/// `?` on any error means *retry*; [`OrReject::or_reject`] means *give this delivery up now*. So does `?` on a fact that
-/// cannot be published: it would be refused again. A handler that has nothing to
-/// do says so with [`Handled::NoEffect`](crate::Handled::NoEffect).
+/// By default, `?` on an error *retries* the delivery. [`OrReject::or_reject`] *dead-letters* it immediately. So does `?` on
+/// a [`PublishError`], because the event would be refused again. A handler that has nothing to do returns
+/// [`Handled::NoEffect`](crate::Handled::NoEffect).
+///
+/// # Examples
+/// ```
+/// use mesh::{Failure, Handled, OrReject, Tx};
+///
+/// async fn reserve(tx: &mut Tx, seats: &str) -> Result<Handled, Failure> {
+///     // A malformed number stays malformed: dead-letter the event.
+///     let seats = seats.parse::<i32>().or_reject()?;
+///     // A failed statement is retried.
+///     sqlx::query("update flight set free_seats = free_seats - $1").bind(seats).execute(&mut **tx).await?;
+///     Ok(Handled::Effect)
+/// }
+///
+/// assert!(matches!("two".parse::<i32>().or_reject(), Err(Failure::Reject(_))));
+/// ```
 #[derive(Debug)]
 pub enum Failure {
-    /// Run the handler again, after a back-off. Counts as an attempt unless the cause is an outage of the database.
+    /// Retry after a back-off. Counts as an attempt unless the cause is a database outage.
     Retry(anyhow::Error),
-    /// Run the handler again soon: another transaction changed the same aggregate. Uses up no attempt.
+    /// Retry soon, because another transaction changed the same aggregate. Does not count as an attempt.
     Conflict(anyhow::Error),
-    /// Something that every delivery needs cannot be reached: deliver nothing until it answers
-    /// [`Subscriber::probe`](crate::Subscriber::probe), then run the handler again. Uses up no attempt.
+    /// A dependency of every delivery is unavailable. Deliveries pause until [`Subscriber::probe`](crate::Subscriber::probe)
+    /// succeeds, then the handler runs again. Does not count as an attempt.
     Outage(anyhow::Error),
-    /// Trying again cannot help: keep the fact as a dead letter.
+    /// A retry cannot help: dead-letter the event.
     Reject(anyhow::Error),
 }
 
@@ -62,10 +77,10 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Turns an error into "give this delivery up now".
+/// Marks an error as permanent, so that the event is dead-lettered without retries. See [`Failure`] for an example.
 pub trait OrReject<T> {
-    /// Maps an error to [`Failure::Reject`]; an outage of the database or a bucket stays one, and a statement that ran out of
-    /// time is tried again.
+    /// Maps an error to [`Failure::Reject`]. A database or bucket outage is still treated as an outage, and a statement that
+    /// timed out is retried.
     ///
     /// # Errors
     /// [`Failure::Reject`] with the error as its cause.

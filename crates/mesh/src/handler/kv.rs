@@ -7,10 +7,38 @@ use crate::nats::Broker;
 use crate::nats::bucket::writes::Writes;
 use crate::nats::bucket::{Bucket, bucket_name};
 
-/// What a handler without a database works in: its delivery is claimed, and is settled when it returns.
+/// The context of a handler without a database. The delivery is already claimed, and is settled when the handler returns.
 ///
-/// There is no transaction. Whatever the handler does should be the same when it is done again, or be recognisable as a
-/// repeat by the id of its fact.
+/// There is no transaction. The handler should be idempotent, or its effects should be recognisable as duplicates by the
+/// event id.
+///
+/// # Examples
+/// ```
+/// use mesh::{Failure, Handled, Kv, Lifetime, Received, Subscriber};
+/// # #[derive(serde::Serialize, serde::Deserialize)]
+/// # struct TripRequested { trip: String }
+/// # impl envelope::Event for TripRequested {
+/// #     const DOMAIN: &'static str = "trips"; const NAME: &'static str = "trip_requested";
+/// #     const MAJOR: u16 = 1; const REVISION: u16 = 1;
+/// #     fn key(&self) -> String { self.trip.clone() }
+/// # }
+///
+/// struct RecordTrip;
+///
+/// impl Subscriber<Kv> for RecordTrip {
+///     type Event = TripRequested;
+///     const NAME: &'static str = "record-trip";
+///
+///     async fn handle(&self, kv: &mut Kv, received: Received<TripRequested>) -> Result<Handled, Failure> {
+///         let (trips, key) = (kv.bucket("trips"), received.metadata.id.to_string());
+///         if trips.get::<String>(&key).await?.is_some() {
+///             return Ok(Handled::NoEffect("already_recorded"));
+///         }
+///         trips.create(&key, &received.event.trip, Lifetime::OfBucket).await?;
+///         Ok(Handled::Effect)
+///     }
+/// }
+/// ```
 #[derive(Debug)]
 pub struct Kv {
     broker: Arc<Broker>,
@@ -24,7 +52,7 @@ impl Kv {
         Self { broker, context, writes }
     }
 
-    /// The service's own bucket `<name>_<service>`.
+    /// Returns the service's bucket `<name>_<service>`.
     #[must_use]
     pub fn bucket(&self, name: &str) -> Bucket {
         Bucket::new(Arc::clone(&self.broker), &bucket_name(name, self.context.name)).noting(&self.writes)

@@ -10,7 +10,22 @@ use super::tx::Tx;
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
 
-/// The state of a service's HTTP routes: its database, its identity, its running tasks.
+/// The shared state of a service's HTTP routes: its database pool, identity and running tasks.
+///
+/// # Examples
+/// ```
+/// use axum::{Json, Router, extract::State, routing::get};
+/// use mesh::{Mesh, Service, http::Problem};
+///
+/// async fn count(State(state): State<Mesh>) -> Result<Json<i64>, Problem> {
+///     let bookings: i64 = sqlx::query_scalar("select count(*) from booking").fetch_one(state.pool()).await?;
+///     Ok(Json(bookings))
+/// }
+///
+/// fn with_routes(service: Service) -> Service {
+///     service.routes(Router::new().route("/bookings/count", get(count)))
+/// }
+/// ```
 #[derive(Debug, Clone)]
 pub struct Mesh {
     pool: PgPool,
@@ -23,20 +38,19 @@ impl Mesh {
         Self { pool, context, lifecycle }
     }
 
-    /// Connections to the service's database, for reads. What changes state goes through
-    /// [`http::Operation`](crate::http::Operation).
+    /// The database pool, for reads. Use an [`http::Operation`](crate::http::Operation) to change state.
     #[must_use]
     pub fn pool(&self) -> &PgPool {
         &self.pool
     }
 
-    /// Identity, clock and signals of the process.
+    /// The identity, clock and signals of the process.
     #[must_use]
     pub fn context(&self) -> &Arc<ServiceContext> {
         &self.context
     }
 
-    /// Tasks that a shutdown waits for.
+    /// The tracker for tasks that a graceful shutdown waits for.
     #[must_use]
     pub fn tasks(&self) -> &TaskTracker {
         self.lifecycle.tracker()

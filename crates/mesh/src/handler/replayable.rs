@@ -9,7 +9,7 @@ use sqlx::PgConnection;
 
 use super::tx::Tx;
 
-/// Lets `meshctl capture` save what a service's handlers read for a flow, and `meshctl replay` put it back.
+/// Lets `meshctl capture` save the state that a service's handlers read for a flow, and `meshctl replay` restore it.
 ///
 /// It is optional. A service without it is replayed on an empty database, and the events of its requests and timers are
 /// taken from the capture. Register it with [`Service::replay`](crate::Service::replay).
@@ -36,12 +36,12 @@ use super::tx::Tx;
 /// }
 /// ```
 pub trait Replay: Send + Sync + 'static {
-    /// What the handlers read and no event carries; `()` for nothing. Capture files keep it as JSON, so later builds have
-    /// to read it. Fields that the catalogue marks as personal get their pseudonyms here too.
+    /// The state that the handlers read and no event carries; `()` for none. Capture files store it as JSON, so later builds
+    /// must be able to read it. Fields that the catalogue marks as personal are pseudonymised here too.
     type State: Serialize + DeserializeOwned + Send;
 
-    /// The state as it was when the handlers read it, not as it is now. `flow` has at least one event, in stream order.
-    /// It runs in production, in a read-only transaction. An error becomes a gap in the capture.
+    /// Returns the state as it was when the handlers read it, not as it is now. `flow` has at least one event, in stream
+    /// order. This runs in production, in a read-only transaction. An error is recorded as a gap in the capture.
     fn export(
         &self,
         _db: &mut PgConnection,
@@ -50,13 +50,13 @@ pub trait Replay: Send + Sync + 'static {
         std::future::ready(Ok(None))
     }
 
-    /// Makes the tables hold that state. The flows of one file share a database, so the rows may exist already.
+    /// Writes the state to the tables. The flows of one file share a database, so the rows may exist already.
     fn import(&self, _db: &mut PgConnection, _state: Self::State) -> impl Future<Output = anyhow::Result<()>> + Send {
         std::future::ready(Ok(()))
     }
 
-    /// Does again what the request or timer did that published `event`; [`StoredEvent::emitter`] names it. What `tx`
-    /// publishes and derives gets the original ids. Call the code that the request or timer calls, so that a replay tests it.
+    /// Repeats the request or timer tick that published `event`; [`StoredEvent::emitter`] names it. Events published and ids
+    /// derived through `tx` get their original ids. Call the same code as the request or timer, so that a replay tests it.
     fn redo(&self, _tx: &mut Tx, _event: &StoredEvent) -> impl Future<Output = anyhow::Result<Redo>> + Send {
         std::future::ready(Ok(Redo::Unknown))
     }
@@ -65,9 +65,9 @@ pub trait Replay: Send + Sync + 'static {
 /// The result of [`Replay::redo`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Redo {
-    /// Commit it.
+    /// The work was repeated: commit the transaction.
     Done,
-    /// The service does not know how: the event is published as it was captured.
+    /// The service cannot repeat the work: the event is published as it was captured.
     Unknown,
 }
 

@@ -10,75 +10,125 @@ use super::failure::Failure;
 use super::tx::Tx;
 use crate::base::backoff::Backoff;
 
-/// One named reaction of one service to one fact.
+/// A named handler for one event type.
 ///
-/// With a [`Tx`] the handler runs in a transaction in which the delivery is already claimed in the inbox; what it writes, what it
-/// publishes and that claim are committed together, and only then is the fact acknowledged. It may run again for the same
-/// fact after a failure or a crash, never after it committed.
+/// With a [`Tx`], the handler runs in a transaction that has already claimed the delivery in the inbox. Its writes, the
+/// events it publishes and the claim commit together, and only then is the event acknowledged. The handler may run again for
+/// the same event after a failure or a crash, but never after it has committed.
+///
+/// # Examples
+/// ```
+/// use mesh::{Failure, Handled, Received, Subscriber, Tx};
+/// # #[derive(serde::Serialize, serde::Deserialize)]
+/// # struct TripRequested { trip: String }
+/// # impl envelope::Event for TripRequested {
+/// #     const DOMAIN: &'static str = "trips"; const NAME: &'static str = "trip_requested";
+/// #     const MAJOR: u16 = 1; const REVISION: u16 = 1;
+/// #     fn key(&self) -> String { self.trip.clone() }
+/// # }
+///
+/// struct BookFlight;
+///
+/// impl Subscriber for BookFlight {
+///     type Event = TripRequested;
+///     const NAME: &'static str = "book-flight";
+///
+///     async fn handle(&self, tx: &mut Tx, received: Received<TripRequested>) -> Result<Handled, Failure> {
+///         let insert = sqlx::query("insert into booking (trip) values ($1) on conflict do nothing");
+///         let inserted = insert.bind(&received.event.trip).execute(&mut **tx).await?.rows_affected();
+///         Ok(if inserted == 0 { Handled::NoEffect("already_booked") } else { Handled::Effect })
+///     }
+/// }
+/// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a subscriber",
     note = "implement `mesh::Subscriber`: an `Event`, a `NAME`, and `async fn handle`"
 )]
 pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
-    /// The fact that this subscriber hears.
+    /// The event type that this subscriber consumes.
     type Event: Event;
 
-    /// Durable data, not code: the inbox remembers settled facts under this name and the ids of published facts are
-    /// derived from it. Renaming it makes every retained fact new to the subscriber; treat it as a migration.
+    /// The subscriber's name, which is persistent: the inbox records settled events under it, and the ids of published events
+    /// derive from it. After a rename, every retained event is new to the subscriber, so treat a rename as a migration.
     const NAME: &'static str;
 
     /// The events that the handler may publish, as [`publishes!`](crate::publishes) lists them. `meshctl sync` derives the
     /// catalogue and the service's permissions from it.
     const PUBLISHES: Publishes = Publishes::UNSTATED;
 
-    /// How often and how long to try.
+    /// The retry and timeout policy.
     fn policy(&self) -> Policy {
         Policy::default()
     }
 
-    /// Reacts to one fact.
+    /// Handles one event.
     fn handle(
         &self,
         context: &mut Context,
         received: Received<Self::Event>,
     ) -> impl Future<Output = Result<Handled, Failure>> + Send;
 
-    /// Whether what the handler needs beside its context answers. After [`Failure::Outage`] this is asked about once a
-    /// second, and nothing is delivered to the service until it succeeds.
+    /// Checks that the handler's dependencies, other than its context, are available. After [`Failure::Outage`] this is
+    /// called about once a second, and nothing is delivered to the service until it succeeds.
     ///
     /// # Errors
-    /// Why it does not answer.
+    /// The reason why a dependency is unavailable.
     fn probe(&self) -> impl Future<Output = anyhow::Result<()>> + Send {
         std::future::ready(Ok(()))
     }
 }
 
-/// One named reaction of one service to many facts at once, with set-based SQL. For the few reactions where that pays: a
-/// projection, a counter, a bulk insert.
+/// A named handler for a batch of events, for use with set-based SQL. It pays off in a few cases, such as a projection, a
+/// counter or a bulk insert.
 ///
-/// A call gets one fact or many, each of another key, in no order that means anything. Everything a [`Subscriber`] is
-/// promised holds for each fact of the call; when the call fails, its facts come again one by one.
+/// A batch has one or more events, each with a different key, in no particular order. Every guarantee of a [`Subscriber`]
+/// holds for each event in it. When the call fails, its events are retried one by one.
+///
+/// # Examples
+/// ```
+/// use mesh::{BatchSubscriber, Failure, Handled, Received, Tx};
+/// # #[derive(serde::Serialize, serde::Deserialize)]
+/// # struct TripRequested { trip: String }
+/// # impl envelope::Event for TripRequested {
+/// #     const DOMAIN: &'static str = "trips"; const NAME: &'static str = "trip_requested";
+/// #     const MAJOR: u16 = 1; const REVISION: u16 = 1;
+/// #     fn key(&self) -> String { self.trip.clone() }
+/// # }
+///
+/// struct ListTrips;
+///
+/// impl BatchSubscriber for ListTrips {
+///     type Event = TripRequested;
+///     const NAME: &'static str = "list-trips";
+///
+///     async fn handle(&self, tx: &mut Tx, batch: &[Received<TripRequested>]) -> Result<Vec<Handled>, Failure> {
+///         let trips: Vec<String> = batch.iter().map(|received| received.event.trip.clone()).collect();
+///         sqlx::query("insert into trip (id) select unnest($1::text[])").bind(trips).execute(&mut **tx).await?;
+///         Ok(vec![Handled::Effect; batch.len()])
+///     }
+/// }
+/// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a batch subscriber",
     note = "implement `mesh::BatchSubscriber`: an `Event`, a `NAME`, and `async fn handle`"
 )]
 pub trait BatchSubscriber: Send + Sync + 'static {
-    /// The fact that this subscriber hears.
+    /// The event type that this subscriber consumes.
     type Event: Event;
 
-    /// As [`Subscriber::NAME`].
+    /// The subscriber's persistent name; see [`Subscriber::NAME`].
     const NAME: &'static str;
 
-    /// As [`Subscriber::PUBLISHES`].
+    /// The events that the handler may publish; see [`Subscriber::PUBLISHES`].
     const PUBLISHES: Publishes = Publishes::UNSTATED;
 
-    /// How often and how long to try.
+    /// The retry and timeout policy.
     fn policy(&self) -> Policy {
         Policy::default()
     }
 
-    /// Reacts to every fact of `batch`: one answer for each, in the same order. Facts are published with
-    /// [`Tx::publish_for`], so that each names its cause.
+    /// Handles every event of `batch` and returns one result for each, in the same order. Publish with [`Tx::publish_for`],
+    /// so that each new event records its cause.
     fn handle(
         &self,
         tx: &mut Tx,
@@ -86,40 +136,53 @@ pub trait BatchSubscriber: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Vec<Handled>, Failure>> + Send;
 }
 
-/// A fact as a handler receives it.
+/// An event as a handler receives it.
 #[derive(Debug, Clone)]
 pub struct Received<E> {
-    /// The fact, decoded and lifted to the newest version that this code knows.
+    /// The event, decoded and upcast to the newest version that this build knows.
     pub event: E,
-    /// Where it comes from: ids, cause, sequence, emitter.
+    /// The event's envelope: ids, cause, sequence and emitter.
     pub metadata: Metadata,
-    /// Which execution of the handler for this fact this is: 1 is the first.
+    /// The number of this attempt to handle the event, starting at 1.
     pub attempt: u32,
 }
 
-/// What a handler did.
+/// The result of a handler that succeeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Handled {
-    /// It changed something or published something.
+    /// The handler changed state or published an event.
     Effect,
-    /// It undid a business effect; the name of the compensation (`refund`, `release`, `cancel`) is counted.
+    /// The handler compensated a business effect. The compensation's name (`refund`, `release`, `cancel`) is counted in metrics.
     Compensated(&'static str),
-    /// It decided to change nothing; the reason (snake_case) is recorded in the inbox and counted.
+    /// The handler decided to change nothing. The reason (snake_case) is recorded in the inbox and counted in metrics.
     NoEffect(&'static str),
 }
 
-/// How often and how long a subscriber tries.
+/// A subscriber's retry and timeout policy.
+///
+/// # Examples
+/// A policy for a handler that calls an unreliable provider, to return from [`Subscriber::policy`]:
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use mesh::{Backoff, Policy};
+///
+/// let backoff = Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(600) };
+/// let policy = Policy { attempts_max: 20, backoff, ..Policy::default() };
+/// assert_eq!(policy.backoff.delay(3), Duration::from_secs(4));
+/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
-    /// Executions of the handler before the fact becomes a dead letter. An outage of the database is no execution.
+    /// The number of attempts before the event is dead-lettered. A database outage does not count as an attempt.
     pub attempts_max: u32,
-    /// Delays between executions. One that speaks to others says here, with the attempts, for how long they may refuse for
-    /// now: a delivery whose next execution is more than five minutes away waits for it as a parked letter, and later facts
-    /// of its key behind it. It holds up nothing else, and a restart costs it no attempt.
+    /// The delays between attempts. For a handler that calls other systems, this and `attempts_max` set how long those may
+    /// fail temporarily. A delivery whose next attempt is more than five minutes away is parked until then, and later events
+    /// of its key wait behind it. It blocks nothing else, and a restart costs it no attempt.
     pub backoff: Backoff,
-    /// How long one execution may take before its slot is given to other facts. The execution itself is not
-    /// cancelled: if it still commits, the redelivery is a duplicate. PostgreSQL ends a statement of it after a minute, or
-    /// after the `statement_timeout` of the role.
+    /// How long one attempt may take before its slot is given to other events. The handler is not cancelled: if it still
+    /// commits, the redelivery is a duplicate. PostgreSQL cancels any of its statements after a minute, or after the role's
+    /// `statement_timeout`.
     pub timeout: Duration,
 }
 

@@ -14,28 +14,48 @@ use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 
-/// Something that is due from time to time. Every replica ticks: take the unit of work with
-/// `for update skip locked`, and decide what is due by the clock of the database.
+/// Periodic work, such as deadlines and sweeps. Every replica ticks, so lock the unit of work with `for update skip locked`,
+/// and use the database's clock to decide what is due.
+///
+/// # Examples
+/// Register a timer with [`Service::every`](crate::Service::every).
+///
+/// ```
+/// use mesh::{Failure, Progress, Timer, Tx};
+///
+/// struct ExpireHolds;
+///
+/// impl Timer for ExpireHolds {
+///     const NAME: &'static str = "expire-holds";
+///
+///     async fn tick(&self, tx: &mut Tx) -> Result<Progress, Failure> {
+///         let expire = sqlx::query(
+///             "delete from hold where id = (select id from hold where expires_at < now() limit 1 for update skip locked)",
+///         );
+///         let expired = expire.execute(&mut **tx).await?.rows_affected();
+///         Ok(if expired == 0 { Progress::Idle } else { Progress::More })
+///     }
+/// }
+/// ```
 pub trait Timer: Send + Sync + 'static {
-    /// Part of the derived ids of what a tick publishes, so durable data like the name of a subscriber.
+    /// The timer's name. It is persistent, like a subscriber's name: the ids of the events that a tick publishes derive from it.
     const NAME: &'static str;
 
-    /// As [`Subscriber::PUBLISHES`](crate::Subscriber::PUBLISHES).
+    /// The events that a tick may publish; see [`Subscriber::PUBLISHES`](crate::Subscriber::PUBLISHES).
     const PUBLISHES: Publishes = Publishes::UNSTATED;
 
     /// Does one unit of due work in the transaction, which is committed when this returns `Ok`.
     ///
-    /// A tick that publishes says first which flow it continues, with [`Tx::continue_flow`], and names a cause that no
-    /// earlier tick has named.
+    /// Before it publishes, a tick calls [`Tx::continue_flow`] with a cause that no earlier tick has used.
     fn tick(&self, tx: &mut Tx) -> impl Future<Output = Result<Progress, Failure>> + Send;
 }
 
-/// Whether more may be due.
+/// The result of a tick: whether more work may be due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
     /// Nothing is due now.
     Idle,
-    /// Something was done; tick again at once.
+    /// Work was done; tick again immediately.
     More,
 }
 

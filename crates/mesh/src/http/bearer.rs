@@ -15,7 +15,7 @@ use crate::base::config::ConfigError;
 /// Shorter ones can be guessed.
 const TOKEN_LENGTH_MIN: usize = 16;
 
-/// The tokens that [guarded](Self::guard) routes take in `Authorization: Bearer`.
+/// The tokens that [guarded](Self::guard) routes accept in `Authorization: Bearer`.
 #[derive(Debug, Clone)]
 pub struct BearerToken {
     pub(super) variable: &'static str,
@@ -24,14 +24,14 @@ pub struct BearerToken {
 }
 
 impl BearerToken {
-    /// From an environment variable; see [`new`](Self::new).
+    /// Reads the tokens from an environment variable; see [`new`](Self::new).
     #[must_use]
     pub fn from_environment(variable: &'static str) -> Self {
         Self::new(variable, std::env::var_os(variable).map(|value| value.to_string_lossy().into_owned()).as_deref())
     }
 
-    /// From the value of `variable`: one token, or several separated by commas while one replaces another. Without a value
-    /// everybody is let in; with one that cannot be used, nobody is, and [`check`](Self::check) says why.
+    /// Parses the value of `variable`: one token, or several separated by commas during a rotation. Without a value, every
+    /// request is allowed. With an invalid value, none is, and [`check`](Self::check) reports why.
     #[must_use]
     pub fn new(variable: &'static str, value: Option<&str>) -> Self {
         let digests = value.map(|value| {
@@ -44,10 +44,10 @@ impl BearerToken {
         Self { variable, digests }
     }
 
-    /// For the start of a process.
+    /// Validates the configured value. Call it at start-up.
     ///
     /// # Errors
-    /// When the variable is set to something that is no token, or to nothing.
+    /// When the variable is set but empty, or is not a valid token.
     pub fn check(&self) -> Result<(), ConfigError> {
         if self.digests.as_ref().is_none_or(|digests| !digests.is_empty()) {
             return Ok(());
@@ -57,7 +57,7 @@ impl BearerToken {
         Err(ConfigError { variable: self.variable.to_owned(), value: None, problem })
     }
 
-    /// Has the methods that `route` has so far answer 401 without a token, before they read the request.
+    /// Makes the methods already added to `route` respond with 401, before reading the request, unless it has a valid token.
     pub fn guard<S: Clone + Send + Sync + 'static>(&self, route: MethodRouter<S>) -> MethodRouter<S> {
         route.route_layer(from_fn_with_state(self.clone(), admit))
     }

@@ -22,7 +22,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// How much of a body that is too large is received to tell its sender so.
 const DISCARDED_BYTES_MAX: usize = 16 * BODY_BYTES_MAX;
 
-/// The body of an operation that takes none: nothing at all, or an empty object.
+/// The body type of an operation without a body. Accepts an empty body or an empty object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NoBody {}

@@ -12,12 +12,12 @@ pub(super) const LIMIT_DEFAULT: u16 = 50;
 /// Most items of a page.
 pub(super) const LIMIT_MAX: u16 = 200;
 
-/// Turns the sort key of the last item into text that a caller gives back for the next page, and back.
+/// Converts between the sort key of a page's last item and the opaque cursor that a client sends for the next page.
 #[derive(Debug, Clone, Copy)]
 pub struct Cursor;
 
 impl Cursor {
-    /// The cursor behind `key`. Callers must not look into it.
+    /// Encodes the cursor for the items after `key`. Clients must treat it as opaque.
     ///
     /// # Errors
     /// When the key has no JSON form.
@@ -25,10 +25,10 @@ impl Cursor {
         Ok(URL_SAFE_NO_PAD.encode(serde_json::to_vec(key).map_err(Problem::internal)?))
     }
 
-    /// The key in a cursor.
+    /// Decodes the sort key from a cursor.
     ///
     /// # Errors
-    /// A problem that names `cursor` when it is not one that this list gave out.
+    /// A problem that names the field `cursor` when this list did not issue the cursor.
     pub fn decode<T: DeserializeOwned>(cursor: &str) -> Result<T, Problem> {
         let bytes = URL_SAFE_NO_PAD.decode(cursor).ok();
         bytes
@@ -48,7 +48,7 @@ impl Limit {
         usize::from(self.0)
     }
 
-    /// One more than fits, for the query: if it comes back, there is a next page.
+    /// The limit plus one, for the query. If the extra row is returned, there is a next page.
     #[must_use]
     pub fn and_one(self) -> i64 {
         i64::from(self.0) + 1
@@ -76,7 +76,7 @@ impl<'de> Deserialize<'de> for Limit {
 pub struct Page<T> {
     /// The items, in the order of the list.
     pub items: Vec<T>,
-    /// What to give as `cursor` for the next page; null on the last one.
+    /// The `cursor` for the next page; null on the last page.
     pub next_cursor: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! The HTTP surface: operations with idempotency keys, problem details, lists with cursors, and what operators ask for.
+//! The HTTP API: operations with idempotency keys, problem details, cursor pagination and admin endpoints.
 
 mod admin;
 mod bearer;

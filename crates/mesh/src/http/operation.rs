@@ -9,23 +9,55 @@ use crate::{Publishes, Tx};
 
 /// One state-changing endpoint.
 ///
-/// Its body is validated first. Then the claim of the `Idempotency-Key`, [`execute`](Operation::execute), the facts that
-/// it publishes and the stored reply are one transaction. A [`Problem`] undoes all of it and stores nothing, so the
-/// client may try again with the same key. A lost race runs `execute` again from the start, so it must not keep anything
+/// The body is validated first. Then one transaction claims the `Idempotency-Key`, runs [`execute`](Operation::execute), and
+/// stores the published events and the reply. A [`Problem`] rolls all of it back and stores nothing, so the client may retry
+/// with the same key. A conflict with another transaction runs `execute` again from the start, so it must keep no state
 /// outside the transaction.
 ///
-/// The transaction runs to its end even when the client goes away: what the client asked for is done or undone, never
-/// left half-way.
+/// The transaction runs to completion even if the client disconnects: the request is either committed or rolled back.
+///
+/// # Examples
+/// ```
+/// use mesh::Tx;
+/// use mesh::http::{NoBody, Operation, Problem, Reply};
+/// # #[derive(serde::Serialize, serde::Deserialize)]
+/// # struct TripCancelled { trip: String }
+/// # impl envelope::Event for TripCancelled {
+/// #     const DOMAIN: &'static str = "trips"; const NAME: &'static str = "trip_cancelled";
+/// #     const MAJOR: u16 = 1; const REVISION: u16 = 1;
+/// #     fn key(&self) -> String { self.trip.clone() }
+/// # }
+///
+/// /// Served with `service.post("/trips/{trip}/cancel", CancelTrip)`.
+/// struct CancelTrip;
+///
+/// impl Operation for CancelTrip {
+///     const NAME: &'static str = "cancel-trip";
+///     type Path = String;
+///     type Body = NoBody;
+///
+///     async fn execute(&self, tx: &mut Tx, trip: String, _body: NoBody) -> Result<Reply, Problem> {
+///         let deleted = sqlx::query("delete from trip where id = $1").bind(&trip).execute(&mut **tx).await?;
+///         if deleted.rows_affected() == 0 {
+///             return Err(Problem::not_found("no such trip"));
+///         }
+///         tx.publish(&TripCancelled { trip })?;
+///         Ok(Reply::no_content())
+///     }
+/// }
+/// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an HTTP operation",
     note = "implement `mesh::http::Operation`: a `NAME`, a `Path`, a `Body`, and `async fn execute`"
 )]
 pub trait Operation: Send + Sync + 'static {
-    /// Durable data, not code: stored replies are found by it and the ids of published facts are derived from it.
+    /// The operation's name, which is persistent: stored replies are looked up by it, and the ids of published events derive
+    /// from it.
     const NAME: &'static str;
 
-    /// As [`Subscriber::PUBLISHES`](crate::Subscriber::PUBLISHES). The service learns of it through
-    /// [`Service::post`](crate::Service::post) or [`Service::operation`](crate::Service::operation).
+    /// The events that the operation may publish; see [`Subscriber::PUBLISHES`](crate::Subscriber::PUBLISHES). They are
+    /// declared to the service by [`Service::post`](crate::Service::post) or
+    /// [`Service::operation`](crate::Service::operation).
     const PUBLISHES: Publishes = Publishes::UNSTATED;
 
     /// The parameters of the route: `()` for none, a type for one, a tuple or a struct for several.
@@ -34,7 +66,7 @@ pub trait Operation: Send + Sync + 'static {
     /// The request body, usually with `#[serde(deny_unknown_fields)]`; [`NoBody`](super::NoBody) for none.
     type Body: DeserializeOwned + Clone + Send + Sync + 'static;
 
-    /// Does the work in `tx` and says what to answer.
+    /// Does the work in `tx` and returns the reply.
     fn execute(
         &self,
         tx: &mut Tx,

@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 
 use super::Problem;
 
-/// Path parameters as `T`. One that cannot be read names nothing that exists, which is said as 400 rather than 404, so
-/// that a broken client is not taken for a missing resource.
+/// Extracts path parameters as `T`. An unparsable parameter gives 400 rather than 404, so that a client bug is not mistaken
+/// for a missing resource.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Path<T>(pub T);
 

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 
 use super::{FieldError, Problem};
 
-/// Query parameters as `T`; a type with `#[serde(deny_unknown_fields)]` refuses the others.
+/// Extracts query parameters as `T`. A type with `#[serde(deny_unknown_fields)]` rejects unknown parameters.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Query<T>(pub T);
 

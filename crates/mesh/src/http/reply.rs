@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::Problem;
 
-/// A successful answer. It is stored with its idempotency key in the transaction that did the work.
+/// A successful response. It is stored with its idempotency key in the transaction that did the work.
 #[derive(Debug)]
 pub struct Reply {
     status: StatusCode,
@@ -17,7 +17,7 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// 201 with the new resource and where it is.
+    /// 201 with the new resource and its `Location`.
     pub fn created(location: impl Into<String>, resource: &impl Serialize) -> Self {
         Self { location: Some(location.into()), ..Self::json(StatusCode::CREATED, resource) }
     }
@@ -27,7 +27,7 @@ impl Reply {
         Self::json(StatusCode::OK, resource)
     }
 
-    /// 202: accepted, the rest happens elsewhere.
+    /// 202: accepted for asynchronous processing.
     pub fn accepted(resource: &impl Serialize) -> Self {
         Self::json(StatusCode::ACCEPTED, resource)
     }

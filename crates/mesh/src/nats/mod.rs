@@ -31,7 +31,7 @@ pub(crate) use credentials::CredentialsError;
 pub(crate) use events::{BrokerEvents, Since};
 pub(crate) use fit::fit;
 
-/// The one stream that carries all facts.
+/// The name of the JetStream stream that carries all events.
 pub const STREAM: &str = "EVT";
 
 /// How long a publish waits for its acknowledgement, and an API call for its answer.

@@ -6,31 +6,31 @@ use envelope::{
 };
 use uuid::Uuid;
 
-/// Why a fact was refused before it reached the database. Trying again gives the same answer.
+/// Why an event was refused before it reached the database. A retry gives the same error.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PublishError {
-    /// A service publishes facts of its own domain only.
+    /// A service may publish only events of its own domain.
     #[error("fact of domain `{domain}` published by service `{service}`")]
     ForeignFact {
-        /// Domain of the fact.
+        /// The event's domain.
         domain: &'static str,
         /// The service that tried.
         service: &'static str,
     },
-    /// The first fact of a flow names the flow by its key.
+    /// The key of a flow's first event determines the correlation id, and must not be the nil UUID.
     #[error("the key `{key}` of the first event of a flow is the nil UUID, which cannot be a correlation id")]
     RootKey {
         /// The key as given.
         key: String,
     },
-    /// A handler of many facts at once says with every fact which of them it reacts to.
+    /// A batch handler must name the cause of each event, with [`Tx::publish_for`](crate::Tx::publish_for).
     #[error("the fact does not say which of the received facts it reacts to: use `publish_for`")]
     NoCause,
     /// The flow looks like a loop.
     #[error("the fact would be {hops} reactions away from its root")]
     TooManyHops {
-        /// Reactions between the root and this fact.
+        /// The number of hops from the root to this event.
         hops: u16,
     },
     /// Headers and body together are larger than the limit of the contract.

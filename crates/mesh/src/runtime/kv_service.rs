@@ -12,8 +12,17 @@ use crate::handler::subscriber::Subscriber;
 use crate::nats::bucket::bucket_name;
 use crate::store::kv::{DEAD, INBOX};
 
-/// A service without a database before it runs. It hears facts and publishes none: there is nothing that a fact could be
-/// committed with.
+/// The builder of a service without a database, created by [`Service::without_database`](crate::Service::without_database).
+/// The service consumes events but cannot publish any, because it has no transaction to commit them in.
+///
+/// # Examples
+/// ```
+/// use mesh::{Kv, Service, Subscriber};
+///
+/// async fn run(count_requests: impl Subscriber<Kv>) -> std::process::ExitCode {
+///     Service::without_database("statistics", "1.0.0").bucket("trips").subscribe(count_requests).main().await
+/// }
+/// ```
 pub struct KvService {
     pub(crate) name: &'static str,
     pub(crate) build: &'static str,
@@ -23,14 +32,14 @@ pub struct KvService {
 }
 
 impl KvService {
-    /// Adds a reaction to a fact. Two subscribers of one name fail the start.
+    /// Adds a subscriber. Start-up fails if two subscribers have the same name.
     #[must_use]
     pub fn subscribe(mut self, subscriber: impl Subscriber<Kv>) -> Self {
         self.registry.add(subscriber);
         self
     }
 
-    /// Uses a bucket of its own, declared as `<bucket>_<service>`: it must be there at the start.
+    /// Adds a bucket, declared as `<bucket>_<service>`. It must exist at start-up.
     #[must_use]
     pub fn bucket(mut self, bucket: &'static str) -> Self {
         self.buckets.push(bucket);
@@ -44,12 +53,12 @@ impl KvService {
         self
     }
 
-    /// Runs the process that the command line asks for, until it is told to stop. The exit codes are in `--help`.
+    /// Runs the subcommand given on the command line until it finishes or is stopped. `--help` lists the exit codes.
     pub async fn main(self) -> ExitCode {
         startup::main(self).await
     }
 
-    /// Its subscribers and buckets, as `describe` prints them.
+    /// Returns the service's subscribers and buckets, as `describe` prints them.
     #[must_use]
     pub fn description(&self) -> serde_json::Value {
         let mut description = describe(self.name, self.build, &self.registry, &Declarations::default());

@@ -25,7 +25,25 @@ use crate::store::postgres::SqlInbox;
 /// Starts a timer once the process runs.
 pub(crate) type TimerStart = Box<dyn FnOnce(&Mesh) + Send>;
 
-/// A service before it runs.
+/// The builder of a service with a PostgreSQL database. Add subscribers, operations and timers, then call [`Service::main`].
+///
+/// # Examples
+/// ```
+/// use std::process::ExitCode;
+/// use std::time::Duration;
+///
+/// use mesh::{Service, Subscriber, Timer, http::Operation};
+/// use sqlx::migrate::Migrator;
+///
+/// async fn run(migrations: Migrator, book: impl Subscriber, cancel: impl Operation, expire: impl Timer) -> ExitCode {
+///     Service::new("flights", "1.0.0", migrations)
+///         .subscribe(book)
+///         .post("/bookings/{trip}/cancel", cancel)
+///         .every(Duration::from_secs(5), expire)
+///         .main()
+///         .await
+/// }
+/// ```
 pub struct Service {
     pub(crate) name: &'static str,
     pub(crate) build: &'static str,
@@ -41,10 +59,10 @@ pub struct Service {
 }
 
 impl Service {
-    /// A service that hears and serves nothing yet.
+    /// Creates a service with no subscribers, routes or timers.
     ///
-    /// `name` is the domain of its facts, its NATS user and its durable consumer; `build` goes into every fact that it
-    /// publishes; `migrations` are those of its own tables.
+    /// `name` is the domain of its events, its NATS user and the name of its durable consumer. `build` is recorded in every
+    /// event that it publishes. `migrations` create its own tables.
     #[must_use]
     pub fn new(name: &'static str, build: &'static str, migrations: Migrator) -> Self {
         Self {
@@ -62,14 +80,14 @@ impl Service {
         }
     }
 
-    /// Adds a reaction to a fact. Two subscribers of one name fail the start.
+    /// Adds a subscriber. Start-up fails if two subscribers have the same name.
     #[must_use]
     pub fn subscribe(mut self, subscriber: impl Subscriber) -> Self {
         self.registry.add(subscriber);
         self
     }
 
-    /// Adds a reaction to many facts at once.
+    /// Adds a subscriber that handles events in batches.
     #[must_use]
     pub fn subscribe_batch(mut self, subscriber: impl BatchSubscriber) -> Self {
         self.registry.add_batch(subscriber);
@@ -91,19 +109,19 @@ impl Service {
         self
     }
 
-    /// Serves `operation` on `POST path`, and declares what it publishes.
+    /// Serves `operation` on `POST path`, and declares the events that it publishes.
     #[must_use]
     pub fn post<O: Operation>(self, path: &str, operation: O) -> Self {
         self.operation::<O>().routes(Router::new().route(path, http::post(operation)))
     }
 
-    /// Serves `operation` on `PUT path`, and declares what it publishes.
+    /// Serves `operation` on `PUT path`, and declares the events that it publishes.
     #[must_use]
     pub fn put<O: Operation>(self, path: &str, operation: O) -> Self {
         self.operation::<O>().routes(Router::new().route(path, http::put(operation)))
     }
 
-    /// Declares what an operation publishes that is served through [`Service::routes`].
+    /// Declares the events published by an operation that is served through [`Service::routes`].
     #[must_use]
     pub fn operation<O: Operation>(mut self) -> Self {
         self.declared.actions.push((O::NAME, O::PUBLISHES));
@@ -125,7 +143,7 @@ impl Service {
         self
     }
 
-    /// Serves these routes beside `/livez`, `/readyz` and `/metrics`.
+    /// Serves these routes in addition to `/livez`, `/readyz` and `/metrics`.
     #[must_use]
     pub fn routes(mut self, routes: Router<Mesh>) -> Self {
         self.routes = self.routes.merge(routes);
@@ -139,7 +157,8 @@ impl Service {
         self
     }
 
-    /// Lets captures hold the state that its handlers read, and replays redo its requests and timers.
+    /// Registers a [`Replay`], so that captures include the state that handlers read, and replays repeat requests and timer
+    /// ticks.
     #[must_use]
     pub fn replay(mut self, replay: impl Replay) -> Self {
         self.replay = Some(Arc::new(replay));
@@ -160,12 +179,12 @@ impl Service {
         self
     }
 
-    /// Runs the process that the command line asks for, until it is told to stop. The exit codes are in `--help`.
+    /// Runs the subcommand given on the command line until it finishes or is stopped. `--help` lists the exit codes.
     pub async fn main(self) -> ExitCode {
         startup::main(self).await
     }
 
-    /// Its subscribers, events and flows, as `describe` prints them.
+    /// Returns the service's subscribers, events and flows, as `describe` prints them.
     #[must_use]
     pub fn description(&self) -> serde_json::Value {
         let mut description = describe(self.name, self.build, &self.registry, &self.declared);
@@ -185,10 +204,10 @@ impl std::fmt::Debug for Service {
 }
 
 impl Service {
-    /// A service that has no database, and hears nothing yet.
+    /// Creates a service with no database and no subscribers.
     ///
-    /// `name` is its NATS user, its durable consumer, and the end of the names of its buckets: `inbox_<name>` remembers
-    /// what was delivered and `dead_<name>` keeps what was given up. All are declared in `nats/`.
+    /// `name` is its NATS user, the name of its durable consumer, and the suffix of its bucket names: `inbox_<name>` records
+    /// deliveries and `dead_<name>` stores dead letters. All are declared in `nats/`.
     #[must_use]
     pub fn without_database(name: &'static str, build: &'static str) -> KvService {
         let (registry, clock) = (Registry::default(), Arc::new(System));

@@ -8,7 +8,7 @@ use crate::base::lifecycle::Lifecycle;
 use crate::runtime::kv_service::KvService;
 use crate::runtime::startup::{self, Process, Role};
 
-/// A running service without a database. No signals, no logs of its own.
+/// A service without a database, running inside the test's process. It installs no signal handlers and no logging.
 #[derive(Debug)]
 pub struct RunningKv {
     lifecycle: Lifecycle,
@@ -20,22 +20,22 @@ impl RunningKv {
     /// Starts `service` as its process would, against the real server that `config` names. Use port 0.
     ///
     /// # Errors
-    /// What would end the process at its start.
+    /// Any error that would make the process fail at start-up.
     pub async fn start(service: KvService, config: ProcessConfig) -> anyhow::Result<Self> {
         let process = Process::new(&service, Role::Serve);
         let (address, _) = startup::start(service, &config, &process).await?;
         Ok(Self { lifecycle: process.lifecycle, address, drain: config.drain })
     }
 
-    /// Looks at what `service` needs, as `<service> check` does.
+    /// Checks the dependencies of `service`, as `<service> check` does.
     ///
     /// # Errors
-    /// What keeps it from running.
+    /// The reason why the service cannot run.
     pub async fn check(service: &KvService, config: &ProcessConfig) -> anyhow::Result<()> {
         startup::check(service, config).await
     }
 
-    /// Where HTTP is served.
+    /// The address of the HTTP server.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -44,7 +44,7 @@ impl RunningKv {
     /// Drains, as after SIGTERM.
     ///
     /// # Errors
-    /// When something had to be cut off.
+    /// When in-flight work had to be interrupted.
     pub async fn stop(self) -> anyhow::Result<()> {
         self.lifecycle.drain(self.drain).await?;
         Ok(())

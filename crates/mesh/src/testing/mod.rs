@@ -1,5 +1,5 @@
-//! Tests of subscribers, timers and operations against a real database and without a broker: the production delivery path,
-//! minus NATS.
+//! Test support for subscribers, timers and operations. [`TestBed`] runs the production delivery path against a real
+//! database, without NATS.
 
 mod conformance;
 #[cfg(feature = "testing")]
@@ -32,7 +32,7 @@ use crate::{Failure, http};
 pub use conformance::{ConformanceError, Declared, Rule, conformance};
 pub use kv::RunningKv;
 
-/// Brings a test database up to date for a service, as `<service> migrate` does.
+/// Migrates a test database for a service, as `<service> migrate` does.
 ///
 /// # Errors
 /// When the URL cannot be read or a migration fails.
@@ -41,7 +41,8 @@ pub async fn migrate(service: &Service, url: &str) -> anyhow::Result<()> {
     schema::migrate_service(&url.connect_options("migrate"), service.name, &service.migrations).await
 }
 
-/// A whole service running inside the test's process: consumer, relay, timers, HTTP. No signals, no logs of its own.
+/// A whole service running inside the test's process: consumer, relay, timers and HTTP. It installs no signal handlers and no
+/// logging.
 #[derive(Debug)]
 pub struct Running {
     mesh: Mesh,
@@ -54,7 +55,7 @@ impl Running {
     /// Starts `service` as its process would, against the real servers that `config` names. Use port 0.
     ///
     /// # Errors
-    /// What would end the process at its start.
+    /// Any error that would make the process fail at start-up.
     pub async fn start(service: Service, config: Config) -> anyhow::Result<Self> {
         Self::start_as(service, config, Role::Serve).await
     }
@@ -62,15 +63,15 @@ impl Running {
     /// Starts only the relay of `service`.
     ///
     /// # Errors
-    /// What would end the process at its start.
+    /// Any error that would make the process fail at start-up.
     pub async fn start_relay(service: Service, config: Config) -> anyhow::Result<Self> {
         Self::start_as(service, config, Role::Relay).await
     }
 
-    /// Looks at what `service` needs, as `<service> check` does.
+    /// Checks the dependencies of `service`, as `<service> check` does.
     ///
     /// # Errors
-    /// What keeps it from running.
+    /// The reason why the service cannot run.
     pub async fn check(service: &Service, config: &Config) -> anyhow::Result<()> {
         startup::check(service, config).await
     }
@@ -82,23 +83,22 @@ impl Running {
         Ok(Self { mesh, lifecycle: process.lifecycle, address, drain: config.process.drain })
     }
 
-    /// Where HTTP is served.
+    /// The address of the HTTP server.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// What its handlers share.
+    /// The state that the service's HTTP handlers share.
     #[must_use]
     pub fn mesh(&self) -> &Mesh {
         &self.mesh
     }
 
-    /// Commits one transaction that publishes these facts, as an operation named `test` would; each fact's key must be a
-    /// UUID.
+    /// Commits one transaction that publishes these events, as an operation named `test` would. Each event's key must be a UUID.
     ///
     /// # Errors
-    /// When a fact is refused or the database fails.
+    /// When an event is refused or the database fails.
     pub async fn publish<E: Event>(&self, facts: &[E]) -> anyhow::Result<()> {
         let mut tx = self.mesh.begin("test", self.mesh.context().clock.draw_id()).await?;
         for fact in facts {
@@ -111,19 +111,50 @@ impl Running {
     /// Drains, as after SIGTERM.
     ///
     /// # Errors
-    /// When something had to be cut off.
+    /// When in-flight work had to be interrupted.
     pub async fn stop(self) -> anyhow::Result<()> {
         self.lifecycle.drain(self.drain).await?;
         Ok(())
     }
 
-    /// Ends at once, as after a second signal. What was in flight in a transaction still ends by itself.
+    /// Stops immediately, as after a second signal. Transactions in flight still run to completion.
     pub fn kill(self) {
         self.lifecycle.kill();
     }
 }
 
-/// A service over a test database, with a test in place of the broker.
+/// Runs a service against a test database, with the test taking the place of the broker.
+///
+/// # Examples
+/// ```
+/// use mesh::testing::{TestBed, migrate};
+/// use mesh::{Service, Verdict};
+/// # #[derive(serde::Serialize, serde::Deserialize)]
+/// # struct TripRequested { trip: String }
+/// # impl envelope::Event for TripRequested {
+/// #     const DOMAIN: &'static str = "trips"; const NAME: &'static str = "trip_requested";
+/// #     const MAJOR: u16 = 1; const REVISION: u16 = 1;
+/// #     fn key(&self) -> String { self.trip.clone() }
+/// # }
+/// # #[derive(serde::Serialize, serde::Deserialize)]
+/// # struct FlightBooked { trip: String }
+/// # impl envelope::Event for FlightBooked {
+/// #     const DOMAIN: &'static str = "flights"; const NAME: &'static str = "flight_booked";
+/// #     const MAJOR: u16 = 1; const REVISION: u16 = 1;
+/// #     fn key(&self) -> String { self.trip.clone() }
+/// # }
+///
+/// async fn books_a_flight(service: Service, database_url: &str) -> anyhow::Result<()> {
+///     migrate(&service, database_url).await?;
+///     let bed = TestBed::new(service, sqlx::PgPool::connect(database_url).await?);
+///
+///     let verdicts = bed.deliver(&TripRequested { trip: "T-1".into() }).await?;
+///
+///     assert_eq!(verdicts, [("book-flight", Verdict::Handled)]);
+///     assert_eq!(bed.published::<FlightBooked>().await?.len(), 1);
+///     Ok(())
+/// }
+/// ```
 #[derive(Debug)]
 pub struct TestBed {
     mesh: Mesh,
@@ -136,7 +167,7 @@ pub struct TestBed {
 }
 
 impl TestBed {
-    /// A bed for `service` over a migrated database.
+    /// Creates a test bed for `service` on a migrated database.
     #[must_use]
     pub fn new(service: Service, pool: PgPool) -> Self {
         let context = ServiceContext::new(service.name, service.build, Arc::clone(&service.clock));
@@ -148,7 +179,7 @@ impl TestBed {
         Self { mesh, registry: service.registry, delivery, replayer, routes: Some(service.routes), stored_at }
     }
 
-    /// Connections to the database, for looking.
+    /// The database pool, for assertions.
     #[must_use]
     pub fn pool(&self) -> &PgPool {
         self.mesh.pool()
@@ -157,23 +188,23 @@ impl TestBed {
     /// The HTTP routes of the service, ready to be called.
     ///
     /// # Errors
-    /// When the process records its metrics elsewhere, or the routes were taken before.
+    /// When the process has another metrics recorder, or the router was already taken.
     pub fn router(&mut self) -> anyhow::Result<Router> {
         let routes = self.routes.take().ok_or_else(|| anyhow::anyhow!("the routes were taken before"))?;
         let metrics = crate::base::metrics::install()?;
         Ok(http::router(self.mesh.lifecycle().readiness(), routes.with_state(self.mesh.clone()), None, metrics))
     }
 
-    /// Delivers a fact with a fresh id to every subscriber that hears it. Returns each one's verdict.
+    /// Delivers an event with a fresh id to every subscriber of its type. Returns each subscriber's verdict.
     ///
     /// # Errors
-    /// When the fact cannot be encoded.
+    /// When the event cannot be encoded.
     pub async fn deliver<E: Event>(&self, event: &E) -> anyhow::Result<Vec<(&'static str, Verdict)>> {
         let id = self.mesh.context().clock.draw_id();
         Ok(self.deliver_message(message(event, id)?, false).await)
     }
 
-    /// Delivers a message as it would come from the stream; `redelivered` is the server's word that it came before.
+    /// Delivers a message as it would come from the stream. `redelivered` is whether the server marks it as a redelivery.
     pub async fn deliver_message(&self, raw: RawMessage, redelivered: bool) -> Vec<(&'static str, Verdict)> {
         let incoming = Arc::new(Incoming::new(raw, 1, self.stored_at, redelivered));
         let hearing = incoming.subject_type().map(|event_type| self.registry.hearing(&event_type)).unwrap_or_default();
@@ -186,10 +217,10 @@ impl TestBed {
         verdicts
     }
 
-    /// The facts of type `E` that wait in the outbox, in commit order per key.
+    /// Returns the events of type `E` that are pending in the outbox, in commit order per key.
     ///
     /// # Errors
-    /// When the database fails or a fact cannot be decoded.
+    /// When the database fails or an event cannot be decoded.
     pub async fn published<E: Event>(&self) -> anyhow::Result<Vec<(Metadata, E)>> {
         let messages = self.outbox(Some(EventType::of::<E>().to_string()), &[]).await?;
         messages.iter().map(|(_, message)| Ok(decode(message)?)).collect()
@@ -219,17 +250,17 @@ impl TestBed {
         Ok(messages)
     }
 
-    /// Ticks a timer once, committed.
+    /// Runs one tick of a timer and commits it.
     ///
     /// # Errors
-    /// What the tick failed with.
+    /// The tick's failure.
     pub async fn tick<T: Timer>(&self, timer: &Arc<T>) -> Result<Progress, Failure> {
         timer::tick(Arc::clone(timer), self.pool().clone(), Arc::clone(self.mesh.context())).await
     }
 }
 
-/// Everything that a delivery does before it needs a database: reads the envelope, finds who hears the fact, decodes it for
-/// each of them. Returns how many can read it. For benchmarks.
+/// Runs the steps of a delivery that need no database: reads the envelope, finds the event's subscribers and decodes it for
+/// each. Returns how many can decode it. For benchmarks.
 #[must_use]
 pub fn prepare(service: &Service, raw: RawMessage) -> usize {
     let incoming = Incoming::new(raw, 1, Timestamp::from_offset(time::OffsetDateTime::UNIX_EPOCH), false);
@@ -237,10 +268,10 @@ pub fn prepare(service: &Service, raw: RawMessage) -> usize {
     hearing.into_iter().filter(|subscriber| Arc::clone(subscriber).prepare(&incoming, 1).is_ok()).count()
 }
 
-/// The message of a fact as its own service would publish it: first of its key, root of its flow.
+/// Builds the message that an event's own service would publish, as the first event of its key and the root of its flow.
 ///
 /// # Errors
-/// When the fact cannot be encoded, or its key cannot be a header value.
+/// When the event cannot be encoded, or its key cannot be a header value.
 pub fn message<E: Event>(event: &E, id: Uuid) -> anyhow::Result<RawMessage> {
     let key = event.key();
     let event_type = EventType::of::<E>();

@@ -13,7 +13,7 @@ const OF_THE_COMMAND_LINE: [&str; 4] =
 
 /// One error for each variable with the prefix `MESH_` that no flag among `A` reads, naming the nearest one that exists.
 ///
-/// Variables that Kubernetes injects for a service whose name starts with `mesh` are not ours and pass.
+/// Variables that Kubernetes injects for a service whose name starts with `mesh` are ignored.
 pub fn unknown_variables<A: Args>(variables: impl IntoIterator<Item = (String, String)>) -> Vec<ConfigError> {
     let names = variables.into_iter().map(|(name, _)| name);
     let mut unknown = unread(PREFIX, &known_variables::<A>(), names, "--help lists those that exist");
@@ -21,7 +21,7 @@ pub fn unknown_variables<A: Args>(variables: impl IntoIterator<Item = (String, S
     unknown
 }
 
-/// The same for a service's own settings: variables that start with `prefix` and are not among `known`.
+/// Like [`unknown_variables`], for a service's own settings: variables that start with `prefix` and are not in `known`.
 pub fn unknown_settings(prefix: &str, known: &[&str], names: impl IntoIterator<Item = String>) -> Vec<ConfigError> {
     let known: Vec<String> = known.iter().map(|name| (*name).to_owned()).collect();
     unread(prefix, &known, names, &format!("there are {}", known.join(", ")))

@@ -82,14 +82,14 @@ impl Findings {
     }
 }
 
-/// One variable or flag that cannot be used.
+/// An invalid variable or flag.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigError {
     /// The variable; its flag has the same name in lower case without the prefix.
     pub variable: String,
-    /// What was given, unless it may hold a secret or nothing was given.
+    /// The value, unless it is missing or may contain a secret.
     pub value: Option<String>,
-    /// What is wrong with it.
+    /// The reason why it is invalid.
     pub problem: String,
 }
 

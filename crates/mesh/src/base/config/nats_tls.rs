@@ -4,33 +4,33 @@ use std::path::PathBuf;
 
 use super::findings::{Findings, given};
 
-/// The flags and variables, unchecked.
+/// The flags and variables for TLS with NATS, unchecked.
 #[derive(Clone, Default, clap::Args)]
 pub struct NatsTlsArguments {
-    /// Authorities by which NATS servers are trusted, as a PEM file [default: those of the system]
+    /// CA certificates for verifying NATS servers, as a PEM file [default: those of the system]
     #[arg(long, env = "MESH_NATS_CA", value_name = "FILE", global = true)]
     pub nats_ca: Option<String>,
 
-    /// Certificate that NATS servers are shown, as a PEM file, when they ask for one
+    /// Client certificate for NATS servers that require one, as a PEM file
     #[arg(long, env = "MESH_NATS_CERT", value_name = "FILE", global = true)]
     pub nats_cert: Option<String>,
 
-    /// Key of that certificate, as a PEM file
+    /// Private key of the client certificate, as a PEM file
     #[arg(long, env = "MESH_NATS_KEY", value_name = "FILE", global = true)]
     pub nats_key: Option<String>,
 }
 
-/// The files of TLS with NATS. They are read at every connect, so that rotated ones take effect.
+/// The TLS files for NATS. They are read at every connect, so that rotated files take effect.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NatsTls {
-    /// Authorities by which servers are trusted, in place of those of the system.
+    /// The CA certificates for verifying servers, instead of the system's.
     pub ca: Option<PathBuf>,
-    /// Certificate and key that servers are shown.
+    /// The client certificate and its key.
     pub client: Option<(PathBuf, PathBuf)>,
 }
 
 impl NatsTls {
-    /// Whether any of it was asked for; a connection without TLS is then refused.
+    /// Whether any TLS file is configured. If so, a connection without TLS is refused.
     #[must_use]
     pub fn is_wanted(&self) -> bool {
         *self != Self::default()

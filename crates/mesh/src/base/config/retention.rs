@@ -8,46 +8,46 @@ use super::findings::Findings;
 const RECONCILE_EVERY: Duration = Duration::from_secs(300);
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// The flags and variables about the past, unchecked.
+/// The flags and variables for retention and reconciliation, unchecked.
 #[derive(Clone, Default, clap::Args)]
 pub struct RetentionArguments {
-    /// How long between comparisons of what was published with what the stream holds, in seconds [default: 300]
+    /// Interval between reconciliations of published events with the stream, in seconds [default: 300]
     #[arg(long, env = "MESH_RECONCILE_SECONDS", value_name = "SECONDS", global = true)]
     pub reconcile_seconds: Option<String>,
 
-    /// How long published facts are kept, to be published again if the stream loses them, in days [default: 14]
+    /// Retention of published events, for republishing if the stream loses them, in days [default: 14]
     #[arg(long, env = "MESH_OUTBOX_SENT_RETENTION_DAYS", value_name = "DAYS", global = true)]
     pub outbox_sent_retention_days: Option<String>,
 
-    /// How long settled deliveries are remembered, in days; at least the `max_age` of the stream and, after that, the
-    /// horizon of a redrive or once more `max_age`, whichever is longer [default: exactly so long]
+    /// Retention of settled deliveries in the inbox, in days; at least the stream's `max_age` plus the longer of the redrive
+    /// horizon and `max_age` [default: that minimum]
     #[arg(long, env = "MESH_INBOX_RETENTION_DAYS", value_name = "DAYS", global = true)]
     pub inbox_retention_days: Option<String>,
 
-    /// How long after it has left the stream a fact may be brought back by hand, in days [default: 14]
+    /// How long an event can be redriven manually after it has left the stream, in days [default: 14]
     #[arg(long, env = "MESH_REDRIVE_HORIZON_DAYS", value_name = "DAYS", global = true)]
     pub redrive_horizon_days: Option<String>,
 
-    /// How long the reply to a request with an Idempotency-Key is kept, in days [default: 7]
+    /// Retention of replies to requests with an Idempotency-Key, in days [default: 7]
     #[arg(long, env = "MESH_IDEMPOTENCY_RETENTION_DAYS", value_name = "DAYS", global = true)]
     pub idempotency_retention_days: Option<String>,
 
-    /// How long discarded dead letters and finished operations are kept, in days; what waits for a person is kept for ever
-    /// [default: 90]
+    /// Retention of discarded dead letters and finished operations, in days; anything that waits for an operator never
+    /// expires [default: 90]
     #[arg(long, env = "MESH_DISCARDED_RETENTION_DAYS", value_name = "DAYS", global = true)]
     pub discarded_retention_days: Option<String>,
 }
 
-/// How long the traces of finished work are kept. What waits for a person is kept for ever.
+/// Retention periods for the records of finished work. Anything that waits for an operator never expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Retention {
-    /// How long between comparisons of what was published with what the stream holds.
+    /// The interval between reconciliations of published events with the stream.
     pub reconcile_every: Duration,
-    /// Published facts, to be published again if the stream loses them.
+    /// Published events, retained for republishing if the stream loses them.
     pub outbox_sent: Duration,
-    /// Settled deliveries; `None` is as long as a fact may come again.
+    /// Settled deliveries; `None` retains them for as long as an event can be redelivered.
     pub inbox: Option<Duration>,
-    /// How long after it has left the stream a fact may be brought back by hand.
+    /// How long an event can be redriven manually after it has left the stream.
     pub redrive_horizon: Duration,
     /// Replies to requests with an `Idempotency-Key`.
     pub idempotency: Duration,

@@ -27,7 +27,7 @@ pub struct InstallError(String);
 
 static INSTALLED: OnceLock<Result<Exposition, InstallError>> = OnceLock::new();
 
-/// Makes the process record its metrics. A second call returns the recorder of the first.
+/// Installs the process's metrics recorder. A second call returns the same recorder.
 ///
 /// # Errors
 /// When the process has a recorder of another kind.

@@ -1,7 +1,7 @@
-//! What is measured: one function per thing, so that names and labels exist in one place.
+//! Prometheus metrics. Each has one recording function, so that names and labels are defined in one place.
 //!
-//! What services do not measure themselves is closed to them, so that the compiler tells when nobody measures it any more.
-//! Values go to the recorder of the process; without one they go nowhere, so library code and tests may measure freely.
+//! Functions that services do not call are private, so that the compiler reports a metric that is no longer recorded. Values
+//! go to the process's recorder and are discarded if there is none, so library code and tests may record freely.
 #![expect(clippy::disallowed_macros, reason = "the one place where metric names meet the macros")]
 
 mod background;
@@ -19,25 +19,25 @@ pub(crate) use background::{
 pub use exposition::{Exposition, InstallError, install};
 pub use name::{Definition, Kind, Metric, definitions};
 
-/// How the relay sent a fact.
+/// How the relay published an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PublishMethod {
     /// In an atomic batch.
     Batch,
-    /// On its own.
+    /// As a single message.
     Single,
 }
 
-/// What the relay of this process is doing.
+/// The state of this process's relay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RelayState {
-    /// Not started, or told to stop.
+    /// Not started, or stopped.
     Off,
-    /// Waiting for facts or for leases.
+    /// Waiting for events or for leases.
     Idle,
     /// Publishing.
     Publishing,
-    /// Facts are waiting and none could be published for a while.
+    /// Events are pending and none could be published for a while.
     Stalled,
 }
 
@@ -166,7 +166,7 @@ pub(crate) fn inbox_lag(subscriber: &'static str, lag: Duration) {
     histogram!(Metric::InboxLag.definition().name, "subscriber" => subscriber).record(lag.as_secs_f64());
 }
 
-/// Counts how a delivery ended.
+/// Counts a delivery by its verdict.
 pub fn verdict(verdict: &'static str, subscriber: &'static str) {
     counter!(Metric::Verdicts.definition().name, "verdict" => verdict, "subscriber" => subscriber).increment(1);
 }

@@ -1,6 +1,6 @@
 //! The names, once: what `/metrics` shows, in which unit, with which labels.
 
-/// What a metric's value means over time.
+/// The Prometheus type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// Only grows; look at its rate.
@@ -11,16 +11,16 @@ pub enum Kind {
     Histogram,
 }
 
-/// Everything that is known about a metric before it is measured.
+/// The name, type, labels and help text of a metric.
 #[derive(Debug, Clone, Copy)]
 pub struct Definition {
-    /// The name at `/metrics`. Dashboards and alarms of others depend on it.
+    /// The name at `/metrics`. Users' dashboards and alerts depend on it.
     pub name: &'static str,
-    /// What its value means over time.
+    /// The Prometheus type.
     pub kind: Kind,
     /// The labels of each series, all of them bounded sets.
     pub labels: &'static [&'static str],
-    /// One sentence for the reader of `/metrics`.
+    /// The help text at `/metrics`.
     pub help: &'static str,
 }
 
@@ -52,19 +52,19 @@ macro_rules! metrics {
 
 metrics! {
     OutboxPending: Gauge "outbox_pending_count" []
-        "Facts that are committed and not yet acknowledged by the stream; an estimate from about 100,000 on";
+        "Events that are committed and not yet acknowledged by the stream; an estimate from about 100,000 on";
     OutboxOldestPending: Gauge "outbox_oldest_pending_seconds" []
-        "Age of the oldest unacknowledged fact in seconds, without those behind one that was given up; 0 when there is none";
+        "Age of the oldest unacknowledged event in seconds, excluding those behind a failed one; 0 when there is none";
     OutboxFailed: Gauge "outbox_failed_count" []
-        "Facts that the relay gave up; each holds back its key until it is redriven";
+        "Events that the relay failed to publish and no longer retries; each blocks its key until it is redriven";
     PublishLatency: Histogram "outbox_publish_latency_seconds" []
-        "Seconds from the insert of a fact to its acknowledgement by the stream";
+        "Seconds from the insert of an event to its acknowledgement by the stream";
     RelayPublished: Counter "relay_published_total" ["method"]
-        "Facts acknowledged by the stream, by how they were sent: batch or single";
+        "Events acknowledged by the stream, by how they were sent: batch or single";
     RelayFailures: Counter "relay_failures_total" ["reason"]
         "Publishes that were refused, timed out or could not be recorded";
     RelayLeases: Gauge "relay_leases" []
-        "Bucket groups that this process publishes";
+        "Bucket groups that the relay of this process has leased";
     RelayState: Gauge "relay_state" ["state"]
         "1 for the state that the relay of this process is in, 0 for the others";
     Compensations: Counter "saga_compensation_total" ["action"]
@@ -72,11 +72,11 @@ metrics! {
     StuckFlows: Gauge "saga_stuck_count" []
         "Flows that are past their deadline and not finished";
     Duplicates: Counter "inbox_duplicates_total" ["subscriber"]
-        "Deliveries of facts that the subscriber had settled before";
+        "Deliveries of events that the subscriber had already settled";
     InboxLag: Histogram "inbox_lag_seconds" ["subscriber"]
-        "Seconds from the moment a fact happened until the subscriber settled it";
+        "Seconds from the moment an event occurred until the subscriber settled it";
     ConsumerPending: Gauge "consumer_pending" []
-        "Facts in the stream that are for this service and were not delivered yet";
+        "Events in the stream that are for this service and were not delivered yet";
     ConsumerInFlight: Gauge "consumer_in_flight" []
         "Deliveries that this process is handling";
     ConsumerRebuilds: Counter "consumer_rebuilds_total" ["reason"]
@@ -84,39 +84,39 @@ metrics! {
     Verdicts: Counter "verdicts_total" ["verdict", "subscriber"]
         "Deliveries by how they ended";
     DeadLetters: Gauge "dead_letter_count" ["state", "needs"]
-        "Deliveries that were parked or given up, by what they need: person, or nobody where they go on by themselves";
+        "Parked and dead deliveries, by what they need: person, or nobody if they resume automatically";
     Redriven: Counter "dead_letter_redriven_total" ["subscriber"]
-        "Dead letters that were run again and are settled";
+        "Dead letters that were redriven and settled";
     RedriveFailures: Counter "dead_letter_redrive_failures_total" ["subscriber"]
-        "Executions of dead letters that failed again";
+        "Redrives of dead letters that failed again";
     Discarded: Counter "dead_letter_discarded_total" []
-        "Dead letters that an operator gave up for good";
+        "Dead letters that an operator discarded";
     OutboxRetried: Counter "outbox_retried_total" []
-        "Facts that the relay gave up and that an operator put back into the outbox";
+        "Failed events that an operator returned to the outbox";
     Republished: Counter "reconcile_republished_total" []
-        "Facts that the stream had lost and that were published again";
+        "Events that the stream had lost and that were published again";
     OpsEventsDropped: Counter "ops_events_dropped_total" []
-        "Operational events that could not be told to anybody";
+        "Operational events that were dropped because they could not be published";
     ReconcileChecked: Gauge "reconcile_checked_count" []
-        "Facts that the last comparison of the outbox with the stream has looked at";
+        "Events that the last reconciliation of the outbox with the stream checked";
     ReconcileVerifiedAge: Gauge "reconcile_verified_age_seconds" []
-        "Seconds since everything that was acknowledged was last known to be in the stream or published again";
+        "Seconds since all acknowledged events were last verified to be in the stream or republished";
     ReconcileFailures: Counter "reconcile_failures_total" []
-        "Comparisons of the outbox with the stream that could not be finished";
+        "Reconciliations of the outbox with the stream that did not finish";
     JanitorRows: Counter "janitor_rows_removed_total" ["table"]
         "Rows that were deleted because they are no longer needed";
     JanitorPartitions: Counter "janitor_partitions_removed_total" ["table"]
         "Partitions that were dropped because nothing in them is needed any more";
     JanitorFailures: Counter "janitor_failures_total" ["reason"]
-        "Removals that were put off: held by somebody, or the retention, the stream or the database not known";
+        "Postponed removals: the data was held, or the retention or the state of the stream or database was unknown";
     SequenceGaps: Counter "key_sequence_gap_total" ["subscriber"]
-        "Facts that were settled behind a later fact of the same key and had been missing until then";
+        "Events that were settled after a later event of the same key and had been missing until then";
     ReadinessCheck: Gauge "readiness_check" ["check"]
-        "1 while it holds: schema, database, broker, buckets, consumer. Some may fail for a while in a process that is ready";
+        "1 while the check passes: schema, database, broker, buckets, consumer. Some may fail temporarily in a ready process";
     BrokerConnected: Gauge "broker_connected" []
-        "1 while the connection to NATS answers, else 0";
+        "1 while the connection to NATS is responsive, else 0";
     BrokerReconnects: Counter "broker_reconnects_total" []
-        "Times that the connection to NATS was made again";
+        "Reconnections to NATS";
     HttpRequests: Histogram "http_request_seconds" ["operation", "status"]
         "Seconds from the head of a request to the head of its reply";
     IdempotentRequests: Counter "http_idempotency_total" ["operation", "outcome"]
@@ -130,7 +130,7 @@ metrics! {
     DeadTuples: Gauge "outbox_dead_tuple_count" []
         "Dead rows of the outbox that PostgreSQL has not removed yet";
     BuildInfo: Gauge "build_info" ["service", "build", "instance"]
-        "1, labelled with what is running";
+        "Always 1; the labels identify the service, build and instance";
     ProcessCpu: Counter "process_cpu_seconds_total" []
         "User and system time of the process in whole seconds";
     ProcessMemory: Gauge "process_resident_memory_bytes" []

@@ -3,115 +3,115 @@
 use serde::Serialize;
 use uuid::Uuid;
 
-/// An operational event, as it stands in `docs/operations-events.md`.
+/// An operational event, as documented in `docs/operations-events.md`.
 ///
-/// It is news for people and tools, not a fact: it may be lost, and nothing may be built on it.
+/// It is a notification for people and tools, not a domain event. It may be lost, so nothing may depend on it.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(tag = "event")]
 pub enum OpsEvent {
-    /// A delivery was given up, or cannot be read, and is kept with its bytes.
+    /// A delivery failed permanently or cannot be decoded, and was dead-lettered with its raw bytes.
     DeadLettered {
-        /// Who should have handled it.
+        /// The subscriber that should have handled the event.
         subscriber: String,
-        /// The fact; derived from the bytes when it has no readable id.
+        /// The event's id; derived from the bytes when it has no readable id.
         event_id: Uuid,
-        /// `<domain>.<fact>.v<major>`, or the subject when it says nothing else.
+        /// `<domain>.<event>.v<major>`, or the subject when the type cannot be read.
         event_type: String,
-        /// Later facts of this key wait for the subscriber.
+        /// The event's key. Later events with this key wait, for this subscriber.
         key: String,
         /// The flow, when it can be read.
         flow_id: Option<Uuid>,
-        /// Place in the stream.
+        /// The stream sequence.
         sequence: u64,
         /// `parked` or `dead`.
         state: &'static str,
-        /// Why, as a code.
+        /// The reason, as a code.
         reason: String,
-        /// Why, in words.
+        /// The reason, as text.
         detail: String,
-        /// Executions that were made.
+        /// The number of attempts made.
         attempts: u32,
     },
-    /// A delivery queues up behind an earlier one of its key that is kept.
+    /// A delivery was parked behind an earlier dead letter with the same key.
     ParkedOutOfOrder {
-        /// Who should have handled it.
+        /// The subscriber that should have handled the event.
         subscriber: String,
-        /// The fact.
+        /// The event's id.
         event_id: Uuid,
-        /// `<domain>.<fact>.v<major>`.
+        /// `<domain>.<event>.v<major>`.
         event_type: String,
-        /// The key of both.
+        /// The key of both events.
         key: String,
         /// The flow, when it can be read.
         flow_id: Option<Uuid>,
-        /// Place in the stream.
+        /// The stream sequence.
         sequence: u64,
-        /// The earlier fact.
+        /// The id of the earlier event.
         behind: Option<Uuid>,
     },
-    /// A kept delivery was run again, and settled.
+    /// A dead letter was redriven and settled.
     Redriven {
-        /// Who handled it.
+        /// The subscriber that handled the event.
         subscriber: String,
-        /// The fact.
+        /// The event's id.
         event_id: Uuid,
-        /// The operation that it was part of; nothing when it followed an earlier one of its key by itself.
+        /// The redrive operation; `None` when the event automatically followed an earlier one with the same key.
         operation: Option<Uuid>,
     },
-    /// A kept delivery was run again, and is kept on.
+    /// A dead letter was redriven and failed again.
     RedriveFailed {
-        /// Who should have handled it.
+        /// The subscriber that should have handled the event.
         subscriber: String,
-        /// The fact.
+        /// The event's id.
         event_id: Uuid,
-        /// The operation that it was part of; nothing when it followed an earlier one of its key by itself.
+        /// The redrive operation; `None` when the event automatically followed an earlier one with the same key.
         operation: Option<Uuid>,
-        /// What went wrong.
+        /// The error.
         error: String,
     },
-    /// Facts came again to a subscriber that had settled them: how many since the last heartbeat.
+    /// Events were redelivered to a subscriber that had already settled them.
     DuplicateIgnored {
-        /// To whom.
+        /// The subscriber.
         subscriber: String,
-        /// How many.
+        /// The number of duplicates since the last heartbeat.
         count: u64,
     },
-    /// A handler decided to change nothing: how often since the last heartbeat.
+    /// A handler decided to change nothing.
     SkippedByRule {
-        /// Whose rule.
+        /// The subscriber.
         subscriber: String,
-        /// Its reason.
+        /// The reason that the handler returned.
         reason: String,
-        /// How often.
+        /// The number of such deliveries since the last heartbeat.
         count: u64,
     },
-    /// The stream had lost a fact that it had acknowledged; it is back in the outbox, to be published again under its own id.
+    /// The stream lost an event that it had acknowledged. The event is back in the outbox, to be republished with the same id.
     Republished {
-        /// The fact.
+        /// The event's id.
         event_id: Uuid,
-        /// `<domain>.<fact>.v<major>`.
+        /// `<domain>.<event>.v<major>`.
         event_type: String,
         /// Its key.
         key: String,
-        /// Where it had been stored.
+        /// The stream sequence that the event had.
         lost_sequence: u64,
     },
-    /// Facts wait in the outbox for longer than they should. Told once for each time that it begins.
+    /// Events have been pending in the outbox for too long. Reported once at the start of each stall.
     RelayStalled {
-        /// Age of the oldest, in seconds.
+        /// The age of the oldest pending event, in seconds.
         oldest_seconds: f64,
-        /// How many.
+        /// The number of pending events.
         unsent: u64,
         /// The last failure of a publish, if there was one.
         last_error: Option<String>,
     },
-    /// The stream is another one, or ends earlier than it did.
+    /// The stream was replaced, or its last sequence went backwards.
     StreamRollbackSeen {
-        /// Its last sequence when it was looked at before.
+        /// The stream's last sequence at the previous check.
         last_sequence_before: u64,
         /// Its last sequence now.
         last_sequence: u64,
-        /// Whether it was created anew.
+        /// Whether the stream was recreated.
         created_anew: bool,
     },
 }

@@ -28,7 +28,7 @@ pub(crate) const EVENTS_MAX: usize = 256;
 /// How many waiting retries a heartbeat lists for one subscriber.
 const LISTED_MAX: usize = 20;
 
-/// The board of one process: what its parts know that others want to see.
+/// The operational state and events that one process reports to observers.
 ///
 /// Every method returns at once; a lock is held for a few instructions and never across an await.
 #[derive(Debug, Default)]
@@ -55,7 +55,7 @@ pub(crate) struct Board {
 }
 
 impl Ops {
-    /// Tells an event. Never waits: when too many are waiting to be told, this one is dropped and counted.
+    /// Reports an operational event. Never blocks: when the queue is full, the event is dropped and counted.
     pub fn emit(&self, at: Timestamp, event: OpsEvent) {
         let mut board = self.lock();
         if board.events.len() >= EVENTS_MAX {
@@ -68,7 +68,7 @@ impl Ops {
         self.news.notify_one();
     }
 
-    /// Events that were not told since the process began.
+    /// Returns the number of operational events dropped since the process started.
     pub fn events_dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }

@@ -30,12 +30,12 @@ pub enum TelemetryError {
     /// Spans cannot be exported.
     #[error(transparent)]
     Otlp(#[from] OtlpError),
-    /// The process logs already.
+    /// The process already has a `tracing` subscriber.
     #[error("the process has a log subscriber already")]
     Installed(#[from] TryInitError),
 }
 
-/// Logs and traces of the process, until it is dropped: then the spans that wait are sent, whatever else went wrong.
+/// A guard for the logs and traces of the process. Dropping it flushes pending spans, even after a failure.
 #[derive(Debug)]
 #[must_use = "dropping it ends the export of spans"]
 pub struct Telemetry {
@@ -43,7 +43,7 @@ pub struct Telemetry {
 }
 
 impl Telemetry {
-    /// Installs the subscriber of the process. Log lines go to standard output.
+    /// Installs the global `tracing` subscriber. Log lines go to standard output.
     ///
     /// # Errors
     /// [`TelemetryError`]; nothing is installed then.
@@ -64,7 +64,7 @@ impl Telemetry {
         Ok(Self { provider })
     }
 
-    /// Sends the spans that wait and stops the export.
+    /// Flushes pending spans and stops the export.
     pub fn shut_down(&self) {
         // A second call has nothing to do, and there is nobody left to tell about an unreachable collector but the log.
         if let Err(error) = self.provider.shutdown_with_timeout(FLUSH_TIMEOUT) {

@@ -1,4 +1,4 @@
-//! What a service tells about itself: metrics for alarms, traces for one order, logs for people.
+//! Telemetry: metrics for alerts, traces that follow a flow across services, and logs.
 
 pub(crate) mod conventions;
 mod environment;

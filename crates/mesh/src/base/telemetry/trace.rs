@@ -1,7 +1,7 @@
-//! W3C trace context in and out of spans, so that one order is one trace across all services.
+//! Propagates W3C trace context into and out of spans, so that one flow is one trace across all services.
 //!
-//! The context travels in the outbox row and in the headers of each fact. It does so whether or not spans are exported:
-//! a service without an exporter must not cut the trace of its neighbours.
+//! The context is stored in the outbox row and in the headers of each event, whether or not spans are exported. A service
+//! without an exporter therefore does not break the traces of other services.
 
 use envelope::TraceContext;
 use opentelemetry::Context;
@@ -13,13 +13,13 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 const TRACEPARENT: &str = envelope::headers::TRACEPARENT;
 const TRACESTATE: &str = envelope::headers::TRACESTATE;
 
-/// The context of the span that is entered here; none outside of spans or when nothing keeps trace ids.
+/// Returns the context of the current span; `None` outside a span or when no layer records trace ids.
 #[must_use]
 pub fn current_context() -> Option<TraceContext> {
     context_of(&Span::current())
 }
 
-/// The context of `span`. Afterwards its parent is fixed.
+/// Returns the context of `span`. Its parent cannot be changed afterwards.
 #[must_use]
 pub fn context_of(span: &Span) -> Option<TraceContext> {
     let mut carrier = Carrier::default();

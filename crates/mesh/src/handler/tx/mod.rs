@@ -22,11 +22,32 @@ pub(crate) use begin::BEGIN;
 pub use origin::Cause;
 pub(crate) use origin::Origin;
 
-/// One transaction of a service's database. Dropping it without [`Tx::commit`] undoes everything.
+/// A transaction on a service's database that can also publish events. The runtime commits it when the handler succeeds;
+/// dropping it uncommitted rolls everything back.
 ///
-/// It dereferences to the connection, so queries take `&mut **tx`. Facts given to [`Tx::publish`] are staged in memory and
-/// inserted by one statement just before the commit, when the business statements hold their locks: for one key, the
-/// order in the outbox is the order of the commits.
+/// It dereferences to the connection, so queries take `&mut **tx`. Events passed to [`Tx::publish`] are staged in memory and
+/// inserted by one statement just before the commit, while the business statements hold their locks. For one key, outbox
+/// order is therefore commit order.
+///
+/// # Examples
+/// ```
+/// use mesh::{Failure, Tx};
+/// # #[derive(serde::Serialize, serde::Deserialize)]
+/// # struct FlightBooked { trip: String }
+/// # impl envelope::Event for FlightBooked {
+/// #     const DOMAIN: &'static str = "flights"; const NAME: &'static str = "flight_booked";
+/// #     const MAJOR: u16 = 1; const REVISION: u16 = 1;
+/// #     fn key(&self) -> String { self.trip.clone() }
+/// # }
+///
+/// /// The row and the event are committed together, or not at all.
+/// async fn book(tx: &mut Tx, trip: String) -> Result<(), Failure> {
+///     let id = tx.derive_id("booking");
+///     sqlx::query("insert into booking (id, trip) values ($1, $2)").bind(id).bind(&trip).execute(&mut **tx).await?;
+///     tx.publish(&FlightBooked { trip })?;
+///     Ok(())
+/// }
+/// ```
 #[derive(Debug)]
 pub struct Tx {
     inner: Transaction<'static, Postgres>,
@@ -86,25 +107,25 @@ impl Tx {
         }
     }
 
-    /// Makes the facts of this transaction later steps of the flow that `cause` belongs to. For timers: a request or a
-    /// delivery has its cause already. Call it before [`Tx::publish`] and [`Tx::derive_id`].
+    /// Makes this transaction's events continue the flow that `cause` belongs to. This is for timers: a request or a delivery
+    /// already has its cause. Call it before [`Tx::publish`] and [`Tx::derive_id`].
     ///
-    /// Ids are derived from the cause. A timer that speaks in a flow more than once names the fact that it said last, since
-    /// whatever reacts to one cause is taken for the same fact when it comes again.
+    /// Ids are derived from the cause. A timer that publishes in a flow more than once must pass the event that it published
+    /// last: a second event with the same cause is treated as a duplicate of the first.
     pub fn continue_flow(&mut self, cause: Cause) {
         self.origin = Origin::Reaction { occurrence: cause.event_id, cause };
     }
 
-    /// Stages a fact; it becomes visible to the relay with the commit, or never. Returns the fact's id, which is the same
-    /// whenever this handling of the same cause runs again.
+    /// Stages an event, which the relay sees only if the transaction commits. Returns the event's id, which is the same
+    /// whenever this handler runs again for the same cause.
     ///
-    /// The older majors that the fact declares as its [`TWINS`](Event::TWINS) are staged with it, before it: nobody who has
-    /// not moved yet is left out, and nobody hears of what follows from the fact before the fact.
+    /// The event's dual-published older major versions ([`TWINS`](Event::TWINS)) are staged with it, ahead of it. Consumers
+    /// that have not upgraded still receive the event, and none receives its consequences first.
     ///
     /// # Errors
-    /// [`PublishError`] when the fact is not this service's own, breaks the JSON profile or a size limit, has a key that
-    /// cannot be a header value, would be more than [`HOPS_MAX`](envelope::HOPS_MAX) reactions away from its root, or reacts
-    /// to one of many facts without saying which ([`Tx::publish_for`] does).
+    /// [`PublishError`] when the event belongs to another service, violates the JSON profile or a size limit, has a key that
+    /// cannot be a header value, would be more than [`HOPS_MAX`](envelope::HOPS_MAX) hops from its root, or is published from
+    /// a batch (use [`Tx::publish_for`] there).
     pub fn publish<E: Event>(&mut self, event: &E) -> Result<Uuid, PublishError> {
         let lineage = Lineage {
             origin: &self.origin,
@@ -120,8 +141,8 @@ impl Tx {
         Ok(id)
     }
 
-    /// Stages a fact that reacts to one of the facts that a [`BatchSubscriber`](crate::BatchSubscriber) received, told by its
-    /// metadata. Its id is the same in whatever company the received fact comes again, and alone.
+    /// Stages an event caused by one event of a [`BatchSubscriber`](crate::BatchSubscriber)'s batch, identified by its
+    /// metadata. The new event's id is the same whether the cause is redelivered alone or in any batch.
     ///
     /// # Errors
     /// As [`Tx::publish`].
@@ -197,23 +218,23 @@ impl Tx {
         })
     }
 
-    /// An id for something that this handling creates (a payment, a refund). The same whenever it runs again for the same
-    /// cause; different for every `label`. A [`BatchSubscriber`](crate::BatchSubscriber) uses [`Tx::derive_id_for`]: its
-    /// facts have no cause in common, and here it gets the same id for all of them.
+    /// Derives an id for something that the handler creates, such as a payment or a refund. The id is the same whenever the
+    /// handler runs again for the same cause, and differs for every `label`. A [`BatchSubscriber`](crate::BatchSubscriber)
+    /// uses [`Tx::derive_id_for`]: its events have no common cause, so this method would return the same id for all of them.
     #[must_use]
     pub fn derive_id(&self, label: &str) -> Uuid {
         let seed = self.origin.seed().unwrap_or(Uuid::nil());
         ids::derive_named(seed, &self.emitter, label)
     }
 
-    /// An id for something that a batch creates in reaction to one of its facts.
+    /// Derives an id for something that a batch handler creates for one of its events.
     #[must_use]
     pub fn derive_id_for(&self, heard: &Metadata, label: &str) -> Uuid {
         ids::derive_named(heard.occurrence(), &self.emitter, label)
     }
 
-    /// What this transaction reacts to; none for a request from outside, and none for a batch, whose facts each have their
-    /// own.
+    /// Returns the cause of this transaction. It is `None` for an external request, and for a batch, which has one cause per
+    /// event.
     #[must_use]
     pub fn cause(&self) -> Option<&Cause> {
         match &self.origin {
@@ -222,14 +243,14 @@ impl Tx {
         }
     }
 
-    /// How many facts this handling has staged, twins included.
+    /// Returns the number of events that this handler has staged, including dual-published versions.
     #[must_use]
     pub fn staged_count(&self) -> usize {
         self.staged.len() - self.staged_before
     }
 
-    /// Counts an effect that an operation or a timer undoes (`refund`, `release`, `cancel`) in `saga_compensation_total`, once
-    /// it is committed. A subscriber says it with [`Handled::Compensated`](crate::Handled::Compensated) instead.
+    /// Counts a compensation (`refund`, `release`, `cancel`) by an operation or a timer in `saga_compensation_total`, once it
+    /// is committed. A subscriber returns [`Handled::Compensated`](crate::Handled::Compensated) instead.
     pub fn compensates(&mut self, action: &'static str) {
         self.undone.push(action);
     }

@@ -5,14 +5,14 @@ use uuid::Uuid;
 
 use crate::outbox::PublishError;
 
-/// What a transaction is a reaction to: the fact (or the drawn root of a new flow) that its own facts name as their cause.
+/// The event (or the generated root of a new flow) that a transaction's events record as their cause.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cause {
-    /// The id of the causing fact.
+    /// The id of the causing event.
     pub event_id: Uuid,
-    /// The flow that the causing fact belongs to.
+    /// The flow that the causing event belongs to.
     pub correlation_id: Uuid,
-    /// How many reactions lie between the flow's root and the causing fact.
+    /// The number of hops from the flow's root to the causing event.
     pub hops: u16,
 }
 

@@ -25,10 +25,18 @@ const TYPE_ROOT: &str = "urn:mesh:problem:";
 /// How long a client waits before it tries again what could not be done now.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// A request that was not done, and why.
+/// An error response, sent as RFC 9457 problem details.
 ///
-/// `?` on a database error gives the right one: a lost race runs the operation again, an unreachable database is 503 with
-/// `Retry-After`, all else is 500 with its cause in the log and not in the reply.
+/// `?` converts a database error: a conflict with another transaction retries the operation, an unavailable database gives
+/// 503 with `Retry-After`, and anything else gives 500, with the cause in the log but not in the response.
+///
+/// # Examples
+/// ```
+/// use mesh::http::{FieldError, Problem};
+///
+/// let problem = Problem::invalid(vec![FieldError::new("seats", "must be at least 1")]);
+/// assert_eq!(problem.status().as_u16(), 422);
+/// ```
 #[derive(Debug, Clone)]
 pub struct Problem {
     status: StatusCode,
@@ -45,9 +53,9 @@ pub struct Problem {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct FieldError {
-    /// Where it is: `lines[0].quantity`, or the name of a parameter or header.
+    /// The field's path, such as `lines[0].quantity`, or the name of a parameter or header.
     pub field: String,
-    /// What is wrong with it.
+    /// The reason why the field is invalid.
     pub detail: String,
 }
 
@@ -83,17 +91,17 @@ impl Problem {
         }
     }
 
-    /// 404: nothing has that id.
+    /// 404: the resource does not exist.
     pub fn not_found(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, Kind::NotFound, detail)
     }
 
-    /// 409: the resource is in a state that does not allow it.
+    /// 409: the resource's state does not allow the request.
     pub fn conflict(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::CONFLICT, Kind::Conflict, detail)
     }
 
-    /// 422: well-formed, but some members cannot be used.
+    /// 422: the request is well-formed, but some fields are invalid.
     #[must_use]
     pub fn invalid(errors: Vec<FieldError>) -> Self {
         let detail = match errors.as_slice() {
@@ -103,17 +111,17 @@ impl Problem {
         Self { errors, ..Self::new(StatusCode::UNPROCESSABLE_ENTITY, Kind::Invalid, detail) }
     }
 
-    /// 400: cannot be understood.
+    /// 400: the request is malformed.
     pub fn bad_request(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, Kind::BadRequest, detail)
     }
 
-    /// 503 with `Retry-After`: not now.
+    /// 503 with `Retry-After`: the service is temporarily unavailable.
     pub fn unavailable(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, Kind::Unavailable, detail).retry_after(RETRY_AFTER)
     }
 
-    /// 500: our fault. The cause goes to the log.
+    /// 500: an internal error. The cause is logged.
     pub fn internal(cause: impl Into<anyhow::Error>) -> Self {
         let problem =
             Self::new(StatusCode::INTERNAL_SERVER_ERROR, Kind::Internal, "the request failed inside the service");
@@ -127,7 +135,7 @@ impl Problem {
         Self::internal(anyhow::anyhow!("a handler panicked: {}", text.unwrap_or("no message")))
     }
 
-    /// Adds a member that cannot be used.
+    /// Adds an invalid field.
     #[must_use]
     pub fn with_field(mut self, field: impl Into<String>, detail: impl Into<String>) -> Self {
         self.errors.push(FieldError::new(field, detail));

@@ -36,7 +36,7 @@ const OPERATION: &str = "KV-Operation";
 /// Set by the server on the mark that an expiry leaves.
 const MARKER: &str = "Nats-Marker-Reason";
 
-/// A bucket of the service. Clones share it.
+/// A NATS key-value bucket of the service. Clones share it. See [`Kv`](crate::Kv) for an example.
 ///
 /// Buckets are declared in `nats/buckets/` and created by `meshctl streams apply`, never by a service.
 #[derive(Debug, Clone)]
@@ -49,32 +49,32 @@ pub struct Bucket {
     together: Option<Together>,
 }
 
-/// An entry and which write of the bucket it is.
+/// An entry's value and revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Found<T> {
-    /// What was written.
+    /// The stored value.
     pub value: T,
-    /// Given to [`Bucket::update`] so that nobody else's write is lost.
+    /// The revision to pass to [`Bucket::update`], so that no concurrent write is lost.
     pub revision: u64,
 }
 
 /// How long an entry lives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lifetime {
-    /// As long as the bucket's `max_age` says, from this write on.
+    /// For the bucket's `max_age`, counted from this write.
     OfBucket,
-    /// Until it is written again, whatever the bucket's `max_age`. Through a restart of NATS only in a bucket that has
-    /// `subject_delete_marker_ttl` or no `max_age`; `meshctl streams apply` sees to that.
+    /// Until it is overwritten, regardless of the bucket's `max_age`. This survives a NATS restart only in a bucket that has
+    /// `subject_delete_marker_ttl` or no `max_age`; `meshctl streams apply` ensures that.
     Unlimited,
-    /// So long from this write on, rounded up to a whole second, and no longer than the bucket's `max_age`: NATS lets no entry
-    /// outlive that but an [`Unlimited`](Self::Unlimited) one.
+    /// For this duration from this write, rounded up to a whole second and capped at the bucket's `max_age`. NATS lets only
+    /// [`Unlimited`](Self::Unlimited) entries outlive `max_age`.
     For(Duration),
 }
 
-/// Why a bucket did not do it.
+/// The error of a bucket operation.
 #[derive(Debug, thiserror::Error)]
 pub enum KvError {
-    /// Somebody else wrote the entry meanwhile. As a handler's error it runs the handler again soon, from a fresh read.
+    /// The entry was written concurrently. A handler that returns this error is retried soon, and reads the entry again.
     #[error("`{key}` of the bucket `{bucket}` was written by somebody else")]
     Conflict {
         /// The bucket.
@@ -82,23 +82,23 @@ pub enum KvError {
         /// The entry.
         key: String,
     },
-    /// Nobody knows whether it was done, or whether an earlier write of the same handler is still there. As a handler's error it is
-    /// an outage.
+    /// It is unknown whether the operation succeeded, or whether an earlier write of the same handler is still stored. If a
+    /// handler returns this error, it counts as an outage.
     #[error("the bucket `{bucket}` does not answer: {why}")]
     Unavailable {
         /// The bucket.
         bucket: String,
-        /// In the words of the client.
+        /// The NATS client's error message.
         why: String,
     },
-    /// The entry is not what this build writes.
+    /// This build cannot deserialize the entry.
     #[error("`{key}` of the bucket `{bucket}` cannot be read")]
     Unreadable {
         /// The bucket.
         bucket: String,
         /// The entry.
         key: String,
-        /// What is wrong with it.
+        /// The deserialization error.
         source: serde_json::Error,
     },
 }
@@ -124,7 +124,7 @@ impl Bucket {
         format!("KV_{name}")
     }
 
-    /// The entry of this key, if there is one. Keys are tokens of letters, digits, `-`, `_` and `=`, joined by dots.
+    /// Reads the entry for `key`, if there is one. Keys are tokens of letters, digits, `-`, `_` and `=`, joined by dots.
     ///
     /// # Errors
     /// [`KvError::Unavailable`], [`KvError::Unreadable`].
@@ -133,10 +133,10 @@ impl Bucket {
         Ok(found.map(|Placed { value, revision, .. }| Found { value, revision }))
     }
 
-    /// Writes an entry that must not be there. Returns its revision.
+    /// Creates an entry that must not exist yet. Returns its revision.
     ///
     /// # Errors
-    /// [`KvError::Conflict`] when it is there; [`KvError::Unavailable`].
+    /// [`KvError::Conflict`] when the entry exists; [`KvError::Unavailable`].
     pub async fn create<T: Serialize + Sync>(&self, key: &str, value: &T, lives: Lifetime) -> Result<u64, KvError> {
         let created = self.update(key, value, ABSENT, lives).await;
         if !matches!(created, Err(KvError::Conflict { .. })) {
@@ -149,7 +149,7 @@ impl Bucket {
         }
     }
 
-    /// Writes an entry over the revision that was read. Returns the new one.
+    /// Overwrites an entry if it still has `revision`. Returns the new revision.
     ///
     /// # Errors
     /// [`KvError::Conflict`] when it has another revision by now; [`KvError::Unavailable`].

@@ -25,13 +25,13 @@ const LOCK: &str = "mesh/migrate";
 const TRIES_MAX: u32 = 60;
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Why a database cannot be used or brought up to date.
+/// Why a database's schema cannot be used or migrated.
 #[derive(Debug, thiserror::Error)]
 pub enum SchemaError {
     /// The build needs migrations that were not run.
     #[error("the schema is older than this build: {} not applied; run `{service} migrate` first", .pending.join(", "))]
     Older {
-        /// The service whose `migrate` helps.
+        /// The service whose `migrate` subcommand applies them.
         service: &'static str,
         /// The missing migrations by number and name.
         pending: Vec<String>,

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::trial::Trial;
 use super::{Outcome, Rule};
 
-/// Where a service declares what it hears and says. Paths are relative to the folder of the package under test.
+/// The files that declare the events a service consumes and publishes. Paths are relative to the package under test.
 #[derive(Debug, Clone, Copy)]
 pub struct Declared {
     /// The service's entry in the catalogue.

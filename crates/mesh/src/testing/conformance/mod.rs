@@ -22,35 +22,35 @@ pub use declared::Declared;
 use super::{TestBed, message};
 use trial::Trial;
 
-/// What a subscriber has to keep.
+/// A rule that every subscriber must follow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Rule {
-    /// The name is durable data.
+    /// The name is persistent, so it must be kebab-case and unique in the service.
     #[error("its name is kebab-case and the only one of its kind in the service")]
     Name,
-    /// Tools and permissions go by what is declared.
+    /// The events consumed and published are declared, because tools and permissions rely on the declarations.
     #[error("the catalogue and the durable declare what it hears and says")]
     Declared,
-    /// A sample that changes nothing shows nothing.
+    /// The samples are handled and change something; otherwise they would test nothing.
     #[error("it handles the samples, and they change something")]
     Handled,
-    /// Claim, effect and facts are one commit.
+    /// The inbox claim, the effects and the published events commit together.
     #[error("the transaction is the runtime's: the handler begins and ends none")]
     OneTransaction,
-    /// Deliveries repeat, effects do not.
+    /// A redelivered event has no further effect.
     #[error("a fact that comes again changes nothing")]
     Once,
-    /// Nothing is half done, and nothing takes a failure for success.
+    /// A failed statement leaves no partial effect and is never treated as a success.
     #[error("a handling whose statement fails leaves nothing behind and uses up its attempt")]
     Whole,
-    /// Redelivery and replay say the same facts under the same ids.
+    /// Redelivery and replay publish the same events with the same ids.
     #[error("handled anew, a fact leads to the same rows and the same facts")]
     Derived,
-    /// A backlog is handled in shared transactions.
+    /// The results are the same in a shared transaction, which is how a backlog is handled.
     #[error("in a shared transaction a fact leads to the same rows and the same facts")]
     Shared,
-    /// Nothing is dropped.
+    /// An undecodable message is dead-lettered, never dropped.
     #[error("what cannot be read is kept with its reason and its bytes")]
     Kept,
 }
@@ -69,13 +69,13 @@ pub enum ConformanceError {
         /// What happened instead.
         seen: String,
     },
-    /// The suite could not go on: the database failed, a file is missing, a sample cannot be encoded.
+    /// The suite could not continue: the database failed, a file is missing, or a sample cannot be encoded.
     #[error("the conformance suite cannot go on: {0:#}")]
     Suite(#[from] anyhow::Error),
 }
 
 impl ConformanceError {
-    /// The rule that is broken, if that is what it is about.
+    /// Returns the broken rule, or `None` if the suite itself failed.
     #[must_use]
     pub fn rule(&self) -> Option<Rule> {
         match self {
@@ -99,12 +99,12 @@ impl From<sqlx::Error> for ConformanceError {
 
 type Outcome<T = ()> = Result<T, ConformanceError>;
 
-/// Holds a subscriber to every [`Rule`].
+/// Checks a subscriber against every [`Rule`].
 ///
-/// `bed` makes the service over a database of its own, prepared so that the samples mean something, and whatever has to
-/// live as long as that database; it is called several times and has to prepare the same each time. `samples` are
-/// delivered in order. Compared are all tables of the service and its outbox; times and numbers that the database draws
-/// are left out where two databases are compared.
+/// `bed` creates the service on a fresh database that is prepared for the samples, and returns it with a guard that must live
+/// as long as that database. It is called several times and must prepare the same state each time. `samples` are delivered in
+/// order. The suite compares all of the service's tables and its outbox. When it compares two databases, it ignores times and
+/// numbers that the database generates.
 ///
 /// ```no_run
 /// # use mesh::testing::{Declared, TestBed, conformance};
@@ -119,7 +119,7 @@ type Outcome<T = ()> = Result<T, ConformanceError>;
 /// ```
 ///
 /// # Errors
-/// The first rule that is broken, or why the suite cannot go on.
+/// The first broken rule, or the reason why the suite cannot continue.
 pub async fn conformance<E: Event, G>(
     subscriber: &str,
     declared: &Declared,

@@ -17,7 +17,7 @@ use sqlx::postgres::PgConnectOptions;
 use parameters::Parameters;
 use tls::Tls;
 
-/// A PostgreSQL URL. Its debug form names the place and hides the rest.
+/// A PostgreSQL URL. Its `Debug` output shows where the database is and hides the rest.
 #[derive(Clone)]
 pub struct DatabaseUrl {
     options: PgConnectOptions,
@@ -41,7 +41,7 @@ pub(super) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 pub(crate) const IDLE_IN_TRANSACTION: Duration = Duration::from_secs(30);
 
 impl DatabaseUrl {
-    /// How to connect, known to the server as `application_name`.
+    /// Returns the connection options, with the given `application_name`.
     #[must_use]
     pub fn connect_options(&self, application_name: &str) -> PgConnectOptions {
         self.with_current_files(&self.options)
