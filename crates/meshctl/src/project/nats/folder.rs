@@ -1,7 +1,7 @@
 //! The files of one folder, each held to its name.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Display, Path};
 
 use anyhow::Context;
 use envelope::Timestamp;
@@ -11,62 +11,46 @@ use super::Config;
 use crate::base::json::{json_files, read_json};
 use crate::base::outcome::Failure;
 
-/// None is declared where there is no such folder.
+/// The configurations in a folder, by file name. A missing folder declares nothing. `mistake` gets each one's path, file
+/// name, declared name and fields.
+fn read(
+    directory: &Path,
+    mistake: impl Fn(Display<'_>, &str, &str, &Config) -> Option<anyhow::Error>,
+) -> anyhow::Result<BTreeMap<String, Config>> {
+    let mut configs = BTreeMap::new();
+    for path in if directory.is_dir() { json_files(directory)? } else { Vec::new() } {
+        let config: Config = read_json(&path)?;
+        let name = name_of(&config).with_context(|| path.display().to_string())?;
+        let file = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
+        mistake(path.display(), file, name, &config).map_or(Ok(()), Err)?;
+        configs.insert(file.to_owned(), config);
+    }
+    Ok(configs)
+}
+
 pub(crate) fn side_streams(directory: &Path) -> anyhow::Result<BTreeMap<String, Config>> {
-    let mut streams = BTreeMap::new();
-    if !directory.is_dir() {
-        return Ok(streams);
-    }
-    for path in json_files(directory)? {
-        let config: Config = read_json(&path)?;
-        let name = name_of(&config).with_context(|| path.display().to_string())?.to_owned();
-        if path.file_stem().is_none_or(|stem| stem != name.as_str()) {
-            return Err(Failure::usage(format!("{} declares the stream {name}: rename one", path.display())));
-        }
-        streams.insert(name, config);
-    }
-    Ok(streams)
+    read(directory, |path, file, name, _| {
+        (name != file).then(|| Failure::usage(format!("{path} declares the stream {name}: rename one")))
+    })
 }
 
-/// None when there is no such folder: a mesh may do without.
 pub(crate) fn buckets(directory: &Path) -> anyhow::Result<BTreeMap<String, Config>> {
-    let mut buckets = BTreeMap::new();
-    if !directory.is_dir() {
-        return Ok(buckets);
-    }
-    for path in json_files(directory)? {
-        let config: Config = read_json(&path)?;
-        let stream = name_of(&config).with_context(|| path.display().to_string())?;
-        let name = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
-        if stream != format!("KV_{name}") {
-            return Err(Failure::usage(format!("{} declares the stream {stream}, not KV_{name}", path.display())));
-        }
-        buckets.insert(name.to_owned(), config);
-    }
-    Ok(buckets)
+    read(directory, |path, file, name, _| {
+        let differs = name.strip_prefix("KV_") != Some(file);
+        differs.then(|| Failure::usage(format!("{path} declares the stream {name}, not KV_{file}")))
+    })
 }
 
-/// None when there is no such folder: a platform may have none of its own.
 pub(crate) fn consumers(directory: &Path) -> anyhow::Result<BTreeMap<String, Config>> {
-    let mut consumers = BTreeMap::new();
-    if !directory.is_dir() {
-        return Ok(consumers);
-    }
-    for path in json_files(directory)? {
-        let config: Config = read_json(&path)?;
-        let name = name_of(&config).with_context(|| path.display().to_string())?.to_owned();
-        if path.file_stem().is_none_or(|stem| stem != name.as_str()) {
-            return Err(Failure::usage(format!("{} declares the consumer {name}: rename one", path.display())));
+    read(directory, |path, file, name, config| {
+        if name != file {
+            Some(Failure::usage(format!("{path} declares the consumer {name}: rename one")))
+        } else if config.get("durable_name").and_then(Value::as_str) != Some(name) {
+            Some(Failure::usage(format!("{path}: durable_name must be {name}")))
+        } else {
+            (!says_where_it_begins(config)).then(|| Failure::usage(format!("{path}: {BEGINNINGS}")))
         }
-        if config.get("durable_name").and_then(Value::as_str) != Some(&name) {
-            return Err(Failure::usage(format!("{}: durable_name must be {name}", path.display())));
-        }
-        if !says_where_it_begins(&config) {
-            return Err(Failure::usage(format!("{}: {BEGINNINGS}", path.display())));
-        }
-        consumers.insert(name, config);
-    }
-    Ok(consumers)
+    })
 }
 
 const BEGINNINGS: &str = "deliver_policy must say where a new consumer begins: `all`, `new`, `by_start_time` with \
