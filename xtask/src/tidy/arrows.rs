@@ -31,6 +31,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
         &[
             "charts",
             "contracts",
+            "control",
             "envelope",
             "events",
             "flows",

@@ -1,10 +1,12 @@
 //! Calls the control endpoints of running services, `mesh.ctl.<service>.<endpoint>`.
 
+use std::ops::Deref;
 use std::time::Duration;
 
 use async_nats::StatusCode;
 use futures_util::StreamExt;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
@@ -12,6 +14,30 @@ use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError, service_error};
 
 /// How long after an answer another replica may still answer.
 const STRAGGLERS_WITHIN: Duration = Duration::from_millis(300);
+
+/// A reply that serialises as it was received, so that `--json` passes on the fields of a newer service.
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+pub(crate) struct Received<T> {
+    pub(crate) json: Value,
+    #[serde(skip)]
+    pub(crate) parsed: T,
+}
+
+impl<T> Deref for Received<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.parsed
+    }
+}
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Received<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = Value::deserialize(deserializer)?;
+        Ok(Self { parsed: T::deserialize(&json).map_err(D::Error::custom)?, json })
+    }
+}
 
 /// The subject of a service's endpoint.
 pub fn subject(service: &str, verb: &str) -> String {

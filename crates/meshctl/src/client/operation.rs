@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use ::control::Endpoint;
+use ::control::operation::ShowRequest;
+pub use ::control::operation::Trouble;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
@@ -55,21 +58,6 @@ pub struct Operation {
     pub rest: Map<String, Value>,
 }
 
-/// An item of an operation that did not succeed.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Trouble {
-    /// The dead letter's id.
-    pub member: i64,
-    /// Its event.
-    pub event_id: Uuid,
-    /// Its subscriber.
-    pub subscriber: Option<String>,
-    /// `failed`, `waits` or `refused`.
-    pub outcome: String,
-    /// The service's error message.
-    pub detail: Option<String>,
-}
-
 impl Operation {
     /// Whether it finished and every item succeeded.
     pub fn is_right(&self) -> bool {
@@ -93,7 +81,7 @@ impl Operation {
                 self.service, self.operation_id
             ));
         }
-        let question = json!({ "operation_id": self.operation_id });
+        let question = json!(ShowRequest { operation_id: self.operation_id });
         let mut moved = (self.done(), Instant::now());
         while self.state == "running" {
             bar.at(self.done());
@@ -107,7 +95,7 @@ impl Operation {
                 )));
             }
             tokio::time::sleep(ASK_EVERY).await;
-            let asked = control::ask_for(broker, &self.service, "operation.show", &question).await;
+            let asked = control::ask_for(broker, &self.service, Endpoint::OperationShow.name(), &question).await;
             *self = asked.map_err(|error| error.during(format!("cannot follow operation {}", self.operation_id)))?;
         }
         Ok(())

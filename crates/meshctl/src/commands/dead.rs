@@ -1,7 +1,6 @@
 //! `dead`: lists, shows, redrives and discards dead letters.
 
 mod act;
-mod letter;
 mod list;
 mod preview;
 mod record;

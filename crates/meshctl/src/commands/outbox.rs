@@ -5,6 +5,7 @@ mod why;
 
 use std::fmt;
 
+use ::control::Endpoint;
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -108,7 +109,8 @@ pub async fn run(verb: Verb, target: &Target, format: Format) -> anyhow::Result<
 
 impl Status {
     async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
-        let asked = services::ask::<Outbox>(broker, self.service.as_deref(), "outbox", &json!({})).await?;
+        let asked =
+            services::ask::<Outbox>(broker, self.service.as_deref(), Endpoint::Outbox.name(), &json!({})).await?;
         let outboxes = Outboxes(asked.answered.into_values().collect());
         format.print(&outboxes)?;
         asked.missing.ended(Outcome::from_answer(outboxes.0.iter().all(|outbox| outbox.failed == 0)))

@@ -3,14 +3,15 @@
 use std::fmt;
 use std::time::Duration;
 
+use ::control::Endpoint;
+use ::control::outbox::ReconcileRequest;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::base::outcome::{Failure, Outcome, first_of};
-use crate::base::output::seconds;
-use crate::base::output::{Escaped, Format, say};
+use crate::base::output::{Escaped, Format, say, seconds};
 use crate::client::broker::Broker;
 use crate::client::target::Target;
 use crate::client::{control, services};
@@ -70,8 +71,10 @@ impl Reconcile {
     pub async fn run(self, target: &Target, format: Format) -> anyhow::Result<Outcome> {
         let broker = Broker::connect(target, OPERATOR).await?;
         // All of them at work first, then one after another.
-        let question = json!({ "run": !self.last });
-        let asked = services::ask::<Comparison>(&broker, self.service.as_deref(), "reconcile", &question).await?;
+        let question = json!(ReconcileRequest { run: !self.last });
+        let asked =
+            services::ask::<Comparison>(&broker, self.service.as_deref(), Endpoint::Reconcile.name(), &question)
+                .await?;
         let mut comparisons = Comparisons(asked.answered.into_values().collect());
         let mut failures = Vec::new();
         if !self.last {
@@ -94,7 +97,13 @@ async fn follow(broker: &Broker, comparison: &mut Comparison) -> anyhow::Result<
             return Err(Failure::unreachable(text));
         }
         sleep(LOOK_EVERY).await;
-        let asked = control::ask_for(broker, &comparison.service, "reconcile", &json!({ "run": false })).await;
+        let asked = control::ask_for(
+            broker,
+            &comparison.service,
+            Endpoint::Reconcile.name(),
+            &json!(ReconcileRequest { run: false }),
+        )
+        .await;
         let now: Comparison =
             asked.map_err(|error| error.during(format!("cannot follow the comparison of {}", comparison.service)))?;
         if (now.checked, &now.state) != (comparison.checked, &comparison.state) {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ::control::Endpoint;
+use ::control::operation::{ShowRequest, StartRequest};
 use clap::Args;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -81,7 +83,9 @@ impl Order {
     /// When the service does not answer.
     async fn earlier(&self, broker: &Broker, service: &str) -> Result<Option<Operation>, RequestError> {
         let Some(operation_id) = self.operation_id else { return Ok(None) };
-        match control::ask_for(broker, service, "operation.show", &json!({ "operation_id": operation_id })).await {
+        match control::ask_for(broker, service, Endpoint::OperationShow.name(), &json!(ShowRequest { operation_id }))
+            .await
+        {
             Ok(operation) => Ok(Some(operation)),
             Err(RequestError::Api { code: NOT_FOUND, .. }) => Ok(None),
             Err(error) => Err(error),
@@ -109,10 +113,7 @@ impl Order {
 
     fn request(&self, operation_id: Uuid, details: Details<'_>) -> Value {
         let Details { token, reason, rate_per_second } = details;
-        json!({
-            "token": token, "operation_id": operation_id, "reason": reason, "who": self.who,
-            "rate_per_second": rate_per_second,
-        })
+        json!(StartRequest { token, operation_id, reason: reason.to_owned(), who: self.who.clone(), rate_per_second })
     }
 }
 

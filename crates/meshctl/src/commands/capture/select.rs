@@ -2,17 +2,18 @@
 
 use std::fmt;
 
+use ::control::Endpoint;
+use ::control::dead::{Details, ShowRequest};
 use async_nats::jetstream::consumer::DeliverPolicy;
 use envelope::{RawMessage, Timestamp, bucket, ids};
 use replay::StoredEvent;
-use serde::Deserialize;
 use serde_json::json;
 use uuid::Uuid;
 
 use super::spool::Spool;
 use crate::base::outcome::Failure;
 use crate::client::broker::{Broker, RequestError};
-use crate::client::control;
+use crate::client::control::{self, Received};
 use crate::commands::flows::list::Selector;
 use crate::commands::flows::read;
 
@@ -30,18 +31,6 @@ pub(crate) enum Wanted {
     Named { flows: Vec<String>, dead: Vec<String>, all: bool },
     /// As `flows list` selects them.
     Selected(Selector),
-}
-
-/// What `dead.show` says of a dead letter's event.
-#[derive(Debug, Deserialize)]
-struct DeadLetter {
-    flow_id: Option<Uuid>,
-    key: String,
-    subject: String,
-    headers: Vec<(String, String)>,
-    payload_text: Option<String>,
-    stream_sequence: u64,
-    kept_at: Timestamp,
 }
 
 impl Wanted {
@@ -69,8 +58,8 @@ async fn named(broker: &Broker, flows: &[String], dead: &[String], all: bool) ->
     let mut letters = Vec::new();
     for name in dead {
         let (flow, letter) = dead_letter(broker, name).await?;
-        let is_own_key = ids::flow(&letter.key) == flow;
-        wanted.push((flow, if is_own_key { letter.key.clone() } else { flow.to_string() }));
+        let is_own_key = ids::flow(&letter.summary.key) == flow;
+        wanted.push((flow, if is_own_key { letter.summary.key.clone() } else { flow.to_string() }));
         letters.push(letter);
     }
     let mut spool = Spool::new(wanted.iter().map(|(flow, _)| *flow))?;
@@ -89,7 +78,7 @@ async fn named(broker: &Broker, flows: &[String], dead: &[String], all: bool) ->
         wanted.iter().for_each(|(flow, _)| spool.mark_own_key_only(*flow));
     }
     // A dead letter outlives its event's time in the stream.
-    letters.into_iter().filter_map(DeadLetter::into_event).try_for_each(|event| spool.add(&event))?;
+    letters.into_iter().filter_map(into_event).try_for_each(|event| spool.add(&event))?;
     match wanted.iter().find(|(flow, _)| spool.first(*flow).is_none()) {
         Some((_, key)) => {
             Err(Failure::usage(format!("the stream has no event of flow {key:?}: it is unknown, or has expired")))
@@ -98,11 +87,12 @@ async fn named(broker: &Broker, flows: &[String], dead: &[String], all: bool) ->
     }
 }
 
-async fn dead_letter(broker: &Broker, name: &str) -> anyhow::Result<(Uuid, DeadLetter)> {
+async fn dead_letter(broker: &Broker, name: &str) -> anyhow::Result<(Uuid, Details)> {
     let parsed = name.split_once('/').and_then(|(service, id)| Some((service, id.parse::<i64>().ok()?)));
     let parsed = parsed.filter(|(service, _)| envelope::is_token(service));
     let (service, id) = parsed.ok_or_else(|| Failure::usage(format!("{name:?} is not like payments/17")))?;
-    let letter: DeadLetter = match control::ask_for(broker, service, "dead.show", &json!({ "id": id })).await {
+    let request = json!(ShowRequest { id });
+    let letter: Received<Details> = match control::ask_for(broker, service, Endpoint::DeadShow.name(), &request).await {
         Err(RequestError::Api { code: 404, description }) => {
             return Err(Failure::usage(format!("{name}: {description}")));
         }
@@ -110,14 +100,13 @@ async fn dead_letter(broker: &Broker, name: &str) -> anyhow::Result<(Uuid, DeadL
     };
     let no_flow =
         || Failure::usage(format!("{name} is in no flow, as its headers cannot be read; `dead show` prints it"));
-    Ok((letter.flow_id.ok_or_else(no_flow)?, letter))
+    Ok((letter.summary.flow_id.ok_or_else(no_flow)?, letter.parsed))
 }
 
-impl DeadLetter {
-    fn into_event(self) -> Option<StoredEvent> {
-        let raw = RawMessage { subject: self.subject, headers: self.headers, body: self.payload_text?.into_bytes() };
-        StoredEvent::new(raw, self.stream_sequence, self.kept_at).ok()
-    }
+fn into_event(Details { summary, subject, headers, payload, .. }: Details) -> Option<StoredEvent> {
+    let (headers, body) = (serde_json::from_value(headers).ok()?, payload.payload_text?.into_bytes());
+    let (sequence, stored_at) = (summary.stream_sequence.try_into().ok()?, Timestamp::from_offset(summary.kept_at));
+    StoredEvent::new(RawMessage { subject, headers, body }, sequence, stored_at).ok()
 }
 
 impl fmt::Display for Wanted {

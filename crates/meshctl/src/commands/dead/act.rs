@@ -1,5 +1,6 @@
 //! `dead redrive` and `dead discard`: preview, confirm, start and poll.
 
+use ::control::Endpoint;
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -82,7 +83,8 @@ impl Action<'_> {
         let (filters, missing) = filter.by_service(broker, letters, *all).await?;
         let question = |filter: Value| json!({ "action": self.verb, "filter": filter });
         let questions = filters.into_iter().map(|(service, filter)| (service, question(filter))).collect();
-        let (asked, mut work) = self.order.look::<Preview>(broker, "dead.preview", questions, missing).await?;
+        let (asked, mut work) =
+            self.order.look::<Preview>(broker, Endpoint::DeadPreview.name(), questions, missing).await?;
         let (previews, missing) = (Previews(asked.answered.into_values().collect()), asked.missing);
         if self.order.dry_run {
             format.print(&previews)?;
@@ -96,10 +98,10 @@ impl Action<'_> {
             say("nothing was done");
             return Ok(Outcome::No);
         }
-        for Preview { service, token, .. } in &previews.0 {
-            let Some(token) = *token else { continue };
+        for preview in &previews.0 {
+            let Some(token) = preview.content.token else { continue };
             let details = Details { token, reason: self.because, rate_per_second: self.rate };
-            work.add(self.order.begin(broker, service, &format!("dead.{}", self.verb), details).await);
+            work.add(self.order.begin(broker, &preview.service, &format!("dead.{}", self.verb), details).await);
         }
         work.follow(broker).await;
         let all_right = work.tell(format)?;

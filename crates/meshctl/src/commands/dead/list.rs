@@ -2,15 +2,17 @@
 
 use std::fmt;
 
+use ::control::Endpoint;
+use ::control::dead::{Page, Summary};
 use clap::Args;
-use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde::Serialize;
+use serde_json::{Value, json};
 
-use super::letter::Letter;
 use super::select::Filter;
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::{Format, table};
 use crate::client::broker::Broker;
+use crate::client::control::Received;
 use crate::client::services::{self, Asked, Missing};
 
 /// The arguments of `dead list`.
@@ -26,13 +28,6 @@ pub struct List {
     cursor: Option<i64>,
 }
 
-/// The answer of one service.
-#[derive(Debug, Deserialize)]
-struct Page {
-    letters: Vec<Letter>,
-    next_cursor: Option<i64>,
-}
-
 /// All answers.
 #[derive(Debug, Default, Serialize)]
 struct Letters {
@@ -44,6 +39,17 @@ struct Letters {
     missing: Missing,
 }
 
+/// One row of the list. Its JSON is the service's, with the service's name added.
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+struct Letter {
+    json: Value,
+    #[serde(skip)]
+    name: String,
+    #[serde(skip)]
+    summary: Summary,
+}
+
 #[derive(Debug, Serialize)]
 struct More {
     service: String,
@@ -53,7 +59,7 @@ struct More {
 impl List {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let question = json!({ "filter": self.filter.members(), "limit": self.limit, "cursor": self.cursor });
-        let asked = services::ask(broker, self.filter.service.as_deref(), "dead.list", &question).await?;
+        let asked = services::ask(broker, self.filter.service.as_deref(), Endpoint::DeadList.name(), &question).await?;
         let all = Letters::of(asked);
         format.print(&all)?;
         all.missing.ended(Outcome::from_answer(all.nothing_waits()))
@@ -61,21 +67,26 @@ impl List {
 }
 
 impl Letters {
-    fn of(asked: Asked<Page>) -> Self {
+    fn of(asked: Asked<Received<Page>>) -> Self {
         let mut all = Self { missing: asked.missing, ..Self::default() };
         asked.answered.into_iter().for_each(|(service, page)| all.take(&service, page));
         all
     }
 
-    fn take(&mut self, service: &str, page: Page) {
-        let named = |letter: Letter| Letter { service: service.to_owned(), ..letter };
-        self.letters.extend(page.letters.into_iter().map(named));
-        self.more.extend(page.next_cursor.map(|cursor| More { service: service.to_owned(), cursor }));
+    fn take(&mut self, service: &str, page: Received<Page>) {
+        for (index, summary) in page.parsed.letters.into_iter().enumerate() {
+            let mut json = page.json["letters"][index].clone();
+            if let Some(fields) = json.as_object_mut() {
+                fields.insert("service".to_owned(), service.into());
+            }
+            self.letters.push(Letter { json, name: format!("{service}/{}", summary.id), summary });
+        }
+        self.more.extend(page.parsed.next_cursor.map(|cursor| More { service: service.to_owned(), cursor }));
     }
 
     /// Whether no letter waits for anybody. One that is not shown may.
     fn nothing_waits(&self) -> bool {
-        self.more.is_empty() && self.letters.iter().all(|letter| letter.state == "discarded")
+        self.more.is_empty() && self.letters.iter().all(|letter| letter.summary.state == "discarded")
     }
 }
 
@@ -93,9 +104,10 @@ impl fmt::Display for Letters {
     }
 }
 
-fn row(letter: &Letter) -> [String; 8] {
-    let Letter { state, reason, subscriber, event_type, key, attempts, kept_at, .. } = letter;
-    [&letter.name(), state, reason, subscriber, event_type, key, &attempts.to_string(), kept_at].map(String::clone)
+fn row(Letter { json, name, summary }: &Letter) -> [String; 8] {
+    let Summary { state, reason, subscriber, event_type, key, attempts, .. } = summary;
+    let stored_at = json["kept_at"].as_str().unwrap_or_default();
+    [name.as_str(), state, reason, subscriber, event_type, key, &attempts.to_string(), stored_at].map(str::to_owned)
 }
 
 /// Found here, so that a cursor without a service is refused before anything is asked.
@@ -105,12 +117,11 @@ pub(super) fn not_found(name: &str) -> anyhow::Error {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
     use uuid::Uuid;
 
     use super::*;
 
-    fn page(next_cursor: &Value) -> Page {
+    fn page(next_cursor: &Value) -> Received<Page> {
         serde_json::from_value(json!({
             "service": "payments", "build": "1",
             "letters": [{
@@ -145,7 +156,7 @@ there are more of payments: repeat this with --service payments --cursor 17
     fn a_list_that_was_cut_does_not_say_that_nothing_waits() {
         let listed = |state: &str, next_cursor: &Value| {
             let mut page = page(next_cursor);
-            page.letters[0].state = state.to_owned();
+            page.parsed.letters[0].state = state.to_owned();
             let mut letters = Letters::default();
             letters.take("payments", page);
             letters.nothing_waits()

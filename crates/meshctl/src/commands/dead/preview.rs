@@ -1,69 +1,55 @@
 //! The preview of a redrive or a discard.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
-use uuid::Uuid;
+use ::control::operation::Action;
+use ::control::{Reply, dead};
+use serde::Serialize;
+
+use crate::client::control::Received;
 
 /// The preview of one service.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Preview {
-    pub(super) service: String,
-    pub(super) action: String,
-    pub(super) token: Option<Uuid>,
-    /// The size of the set.
-    pub(super) eligible: u64,
-    pub(super) included: u64,
-    pub(super) discarded: u64,
-    pub(super) already_settled: u64,
-    pub(super) too_old: u64,
-    pub(super) unknown_subscribers: BTreeMap<String, u64>,
-    pub(super) blocked: u64,
-    pub(super) more: bool,
-    #[serde(flatten)]
-    pub(super) rest: Map<String, Value>,
-}
+pub(super) type Preview = Received<Reply<dead::Preview>>;
 
 impl Preview {
     /// What was asked for and cannot be done.
-    fn refused(&self) -> u64 {
-        self.too_old + self.blocked + self.unknown_subscribers.values().sum::<u64>()
+    fn refused(&self) -> usize {
+        self.content.too_old + self.content.blocked + self.content.unknown_subscribers.values().sum::<usize>()
     }
 }
 
 impl Previews {
     /// The size of all sets together.
     pub(super) fn eligible(&self) -> u64 {
-        self.0.iter().map(|preview| preview.eligible).sum()
+        self.0.iter().map(|preview| preview.content.eligible as u64).sum()
     }
 
     /// Whether some of what was asked for stays however well it goes: it cannot be done, or is more than one operation takes.
     pub(super) fn leave_something(&self) -> bool {
-        self.0.iter().any(|preview| preview.refused() > 0 || preview.more)
+        self.0.iter().any(|preview| preview.refused() > 0 || preview.content.more)
     }
 }
 
 impl fmt::Display for Preview {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {} to {}", self.service, self.eligible, self.action)?;
-        let settled = if self.action == "discard" { "discarded already" } else { "settled already" };
+        let set = &self.content;
+        write!(f, "{}: {} to {}", self.service, set.eligible, set.action.as_str())?;
+        let settled = if set.action == Action::Discard { "discarded already" } else { "settled already" };
         for (count, what) in [
-            (self.included, "of them before or behind those in their keys"),
-            (self.discarded, "of them discarded before"),
-            (self.already_settled, settled),
-            (self.too_old, "too old: the inbox no longer has their records"),
-            (self.blocked, "behind one of their key that cannot be redriven"),
+            (set.included, "of them before or behind those in their keys"),
+            (set.discarded, "of them discarded before"),
+            (set.already_settled, settled),
+            (set.too_old, "too old: the inbox no longer has their records"),
+            (set.blocked, "behind one of their key that cannot be redriven"),
         ] {
             if count > 0 {
                 write!(f, "\n  {count} {what}")?;
             }
         }
-        for (subscriber, count) in &self.unknown_subscribers {
+        for (subscriber, count) in &set.unknown_subscribers {
             write!(f, "\n  {count} of `{subscriber}`, which no build that runs has")?;
         }
-        if self.more {
+        if set.more {
             write!(f, "\n  there are more than one operation takes: repeat it afterwards")?;
         }
         Ok(())
@@ -83,7 +69,8 @@ impl fmt::Display for Previews {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
+    use uuid::Uuid;
 
     use super::*;
 

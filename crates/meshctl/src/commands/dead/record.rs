@@ -1,7 +1,8 @@
 //! `dead operations` and `dead operation`: the audit trail of operations.
 
+use ::control::Endpoint;
+use ::control::operation::{Operations as List, Overview, ShowRequest, StopRequest};
 use clap::Args;
-use serde::Deserialize;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -33,24 +34,13 @@ pub struct Operation {
     who: String,
 }
 
-/// The answer of a service. The members' outcomes are told one by one.
-#[derive(Debug, Deserialize)]
-struct List {
-    service: String,
-    operations: Vec<Listed>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Listed {
-    operation_id: Uuid,
-}
-
 impl Operations {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
-        let asked = services::ask::<List>(broker, self.service.as_deref(), "operation.list", &json!({})).await?;
+        let asked =
+            services::ask::<List>(broker, self.service.as_deref(), Endpoint::OperationList.name(), &json!({})).await?;
         let mut recorded = Work::default();
-        for List { service, operations } in asked.answered.into_values() {
-            for Listed { operation_id } in operations {
+        for (service, List { operations }) in asked.answered {
+            for Overview { operation_id, .. } in operations {
                 let told = one(broker, &service, operation_id).await;
                 let falls_silent = told.is_err();
                 recorded.add(told);
@@ -67,8 +57,8 @@ impl Operations {
 impl Operation {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let recorded = if self.stop {
-            let question = json!({ "operation_id": self.operation_id, "who": self.who });
-            let asked = control::ask_for(broker, &self.service, "operation.stop", &question).await;
+            let question = json!(StopRequest { operation_id: self.operation_id, who: self.who });
+            let asked = control::ask_for(broker, &self.service, Endpoint::OperationStop.name(), &question).await;
             asked.map_err(|error| error.during(format!("{} did not stop it", self.service)))?
         } else {
             one(broker, &self.service, self.operation_id).await?
@@ -79,7 +69,7 @@ impl Operation {
 }
 
 async fn one(broker: &Broker, service: &str, operation_id: Uuid) -> anyhow::Result<Recorded> {
-    let question = json!({ "operation_id": operation_id });
-    let asked = control::ask_for(broker, service, "operation.show", &question).await;
+    let question = json!(ShowRequest { operation_id });
+    let asked = control::ask_for(broker, service, Endpoint::OperationShow.name(), &question).await;
     asked.map_err(|error| error.during(format!("cannot ask {service} for operation {operation_id}")))
 }

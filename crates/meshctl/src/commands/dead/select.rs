@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use ::control::Endpoint;
 use clap::Args;
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
@@ -114,7 +115,7 @@ impl Filter {
         if !named.is_empty() {
             return Ok((named, Missing::default()));
         }
-        let found = services::find(broker, self.service.as_deref(), "dead.preview").await?;
+        let found = services::find(broker, self.service.as_deref(), Endpoint::DeadPreview.name()).await?;
         let filters = found.answered.into_keys().map(|service| (service, Value::from(self.members())));
         Ok((filters.collect(), found.missing))
     }

@@ -2,18 +2,17 @@
 
 use std::fmt;
 
+use ::control::dead::{Details, Payload, ShowRequest};
+use ::control::{Endpoint, Reply};
 use clap::Args;
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
-use uuid::Uuid;
+use serde_json::{Value, json};
 
-use super::letter::Letter;
 use super::list::not_found;
 use super::select::LetterName;
 use crate::base::outcome::Outcome;
 use crate::base::output::{Escaped, Format};
 use crate::client::broker::{Broker, RequestError};
-use crate::client::control;
+use crate::client::control::{self, Received};
 
 /// The code of what there is not.
 const NOT_FOUND: u64 = 404;
@@ -28,41 +27,12 @@ pub struct Show {
     service: Option<String>,
 }
 
-/// A letter with everything about it.
-#[derive(Debug, Serialize, Deserialize)]
-struct Shown {
-    #[serde(default)]
-    history: Vec<Attempt>,
-    subject: String,
-    /// Pairs of name and value.
-    headers: Value,
-    /// Of the whole; a service of an earlier release does not say it, and sends all.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    payload_bytes: Option<usize>,
-    payload_base64: String,
-    payload_text: Option<String>,
-    waits_for: Option<Uuid>,
-    behind_count: u64,
-    can_be_redriven: bool,
-    #[serde(flatten)]
-    letter: Letter,
-}
-
-/// One attempt.
-#[derive(Debug, Serialize, Deserialize)]
-struct Attempt {
-    attempt: u32,
-    at: String,
-    error: String,
-    build: Option<String>,
-    #[serde(flatten)]
-    rest: Map<String, Value>,
-}
+type Shown = Received<Reply<Details>>;
 
 impl Show {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let (service, id) = self.letter.resolve(self.service.as_deref())?;
-        match control::ask_for::<Shown>(broker, &service, "dead.show", &json!({ "id": id })).await {
+        match control::ask_for::<Shown>(broker, &service, Endpoint::DeadShow.name(), &json!(ShowRequest { id })).await {
             Ok(shown) => format.print(&shown)?,
             Err(RequestError::Api { code: NOT_FOUND, .. }) => return Err(not_found(&format!("{service}/{id}"))),
             Err(error) => return Err(error.during(format!("cannot ask {service} for a dead letter"))),
@@ -71,52 +41,54 @@ impl Show {
     }
 }
 
-impl Shown {
-    /// How much of the payload was sent, and how much there is, when that is more.
-    fn cut(&self) -> Option<(usize, usize)> {
-        let padding = self.payload_base64.bytes().rev().take_while(|byte| *byte == b'=').count();
-        let sent = (self.payload_base64.len() / 4 * 3).saturating_sub(padding);
-        self.payload_bytes.filter(|whole| *whole > sent).map(|whole| (sent, whole))
-    }
+/// How many bytes of the payload the reply has, if that is not all. A service of an earlier release sends all, and no size.
+fn cut(Payload { payload_bytes, payload_base64, .. }: &Payload) -> Option<usize> {
+    let padding = payload_base64.bytes().rev().take_while(|byte| *byte == b'=').count();
+    Some((payload_base64.len() / 4 * 3).saturating_sub(padding)).filter(|sent| sent < payload_bytes)
+}
+
+fn text(value: &Value) -> Escaped<&str> {
+    Escaped(value.as_str().unwrap_or_default())
 }
 
 impl fmt::Display for Shown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let letter = &self.letter;
-        writeln!(f, "{}: {}, {}", letter.name(), letter.state, letter.reason)?;
+        let (details, letter) = (&self.content, &self.content.summary);
+        writeln!(f, "{}/{}: {}, {}", self.service, letter.id, letter.state, letter.reason)?;
         writeln!(f, "  {}", Escaped(&letter.detail))?;
         writeln!(f, "  event {} ({}) for {}", letter.event_id, Escaped(&letter.event_type), letter.subscriber)?;
-        writeln!(f, "  key {}, stored at {} after {} attempts", Escaped(&letter.key), letter.kept_at, letter.attempts)?;
-        for (name, what) in [("discarded_by", "discarded by"), ("discard_reason", "because")] {
-            if let Some(value) = letter.rest.get(name).and_then(Value::as_str) {
+        let stored_at = text(&self.json["kept_at"]);
+        writeln!(f, "  key {}, stored at {stored_at} after {} attempts", Escaped(&letter.key), letter.attempts)?;
+        for (value, what) in [(&letter.discarded_by, "discarded by"), (&letter.discard_reason, "because")] {
+            if let Some(value) = value {
                 writeln!(f, "  {what} {}", Escaped(value))?;
             }
         }
-        if let Some(event) = self.waits_for {
+        if let Some(event) = details.waits_for {
             writeln!(f, "  waits for {event} of the same key")?;
         }
-        if self.behind_count > 0 {
-            writeln!(f, "  {} of the same key wait behind it", self.behind_count)?;
+        if details.behind_count > 0 {
+            writeln!(f, "  {} of the same key wait behind it", details.behind_count)?;
         }
-        if !self.can_be_redriven {
+        if !details.can_be_redriven {
             writeln!(f, "  too old to be redriven: the inbox no longer has its record")?;
         }
         writeln!(f, "\nattempts:")?;
-        for Attempt { attempt, at, error, build, .. } in &self.history {
-            let build = build.as_ref().map(|build| format!(" in {build}")).unwrap_or_default();
-            writeln!(f, "  {attempt} at {at}{}: {}", Escaped(build), Escaped(error))?;
+        for attempt in details.history.as_array().into_iter().flatten() {
+            let build = attempt["build"].as_str().map(|build| format!(" in {}", Escaped(build))).unwrap_or_default();
+            writeln!(f, "  {} at {}{build}: {}", attempt["attempt"], text(&attempt["at"]), text(&attempt["error"]))?;
         }
-        writeln!(f, "\n{}", Escaped(&self.subject))?;
-        for header in self.headers.as_array().into_iter().flatten() {
+        writeln!(f, "\n{}", Escaped(&details.subject))?;
+        for header in details.headers.as_array().into_iter().flatten() {
             let part = |index: usize| header.get(index).and_then(Value::as_str).unwrap_or_default().escape_debug();
             writeln!(f, "  {}: {}", part(0), part(1))?;
         }
-        match &self.payload_text {
+        match &details.payload.payload_text {
             Some(text) => write!(f, "\n{}", text.escape_debug().to_string().replace("\\\"", "\""))?,
-            None => write!(f, "\nno text, in base64: {}", self.payload_base64)?,
+            None => write!(f, "\nno text, in base64: {}", details.payload.payload_base64)?,
         }
-        match self.cut() {
-            Some((sent, whole)) => write!(f, "\n\ncut here: the first {sent} of {whole} bytes"),
+        match cut(&details.payload) {
+            Some(sent) => write!(f, "\n\ncut here: the first {sent} of {} bytes", details.payload.payload_bytes),
             None => Ok(()),
         }
     }
@@ -124,6 +96,8 @@ impl fmt::Display for Shown {
 
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
 
     fn letter() -> Value {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
+pub(super) use ::control::status::Report as Status;
 use serde_json::Value;
 
 use super::{Check, Finding, State};
@@ -20,21 +20,6 @@ const STALE_SECONDS: f64 = 30.0;
 const ENDED: &str = "when it ends at once, its standard error says why, and docs/errors.md what to do";
 /// What a replica tells of itself is the text of an error.
 const NAMED: &str = "fix what it names; docs/errors.md says how";
-
-/// The answer of `mesh.ctl.<service>.status`, as far as it is judged.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub(super) struct Status {
-    ready: bool,
-    #[serde(default)]
-    checks: Vec<ServiceCheck>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-struct ServiceCheck {
-    name: String,
-    ok: bool,
-    detail: Option<String>,
-}
 
 /// A consumer at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ::control::Endpoint;
 use async_nats::HeaderMap;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
@@ -111,7 +112,7 @@ async fn examine_services(broker: &Broker, declaration: &Declaration, probe: boo
     let silent = found.missing.silent.iter().map(|name| (name, &nothing));
     let all: BTreeMap<&String, &Verbs> = found.answered.iter().chain(silent).collect();
     let examined = all.into_iter().map(|(name, verbs)| {
-        let probe = probe && verbs.contains("route.probe") && route::is_there(declaration, name);
+        let probe = probe && verbs.contains(Endpoint::RouteProbe.name()) && route::is_there(declaration, name);
         examine_service(broker, name, verbs, probe)
     });
     join_all(examined).await.into_iter().flatten().collect()
@@ -172,17 +173,17 @@ async fn pulling(broker: &Broker, stream: &str, service: &str, config: &Config) 
 }
 
 async fn examine_service(broker: &Broker, service: &str, verbs: &Verbs, probe: bool) -> Vec<Check> {
-    let replicas = match control::ask_all::<Status>(broker, service, "status").await {
+    let replicas = match control::ask_all::<Status>(broker, service, Endpoint::Status.name()).await {
         Ok(answers) => checks::replicas(service, &answers),
         Err(error) => {
             let remedy = "use a meshctl of the same release";
             Check::failed(Finding::ServiceUnreadable, format!("service {service}"), error.to_string(), remedy)
         }
     };
-    if replicas.state == State::Failed || !verbs.contains("outbox") {
+    if replicas.state == State::Failed || !verbs.contains(Endpoint::Outbox.name()) {
         return vec![replicas];
     }
-    let outbox = match control::ask::<outbox::Outbox>(broker, service, "outbox").await {
+    let outbox = match control::ask::<outbox::Outbox>(broker, service, Endpoint::Outbox.name()).await {
         Ok(outbox) => checks::outbox(&outbox),
         Err(error) => {
             let remedy = "look in its log, and at its database";

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use ::control::Endpoint;
+use ::control::outbox::Probed;
 use anyhow::Context;
 use envelope::headers::CE_ID;
-use serde::Deserialize;
 use tokio::time::Instant;
-use uuid::Uuid;
 
 use super::{Check, checks};
 use crate::client::broker::Broker;
@@ -17,12 +17,6 @@ use crate::project::nats::Declaration;
 
 /// How long the fact may take: longer than the lease of a relay that was killed.
 const WITHIN: Duration = Duration::from_secs(15);
-
-/// The answer of `mesh.ctl.<service>.route.probe`.
-#[derive(Debug, Deserialize)]
-struct Probed {
-    event_id: Uuid,
-}
 
 /// Whether the service may say facts at all. One that only hears has no such way.
 pub(super) fn is_there(declaration: &Declaration, service: &str) -> bool {
@@ -40,7 +34,8 @@ async fn arrival(broker: &Broker, service: &str) -> anyhow::Result<Duration> {
     // Listens before it asks.
     let mut facts = Following::from_now_on(broker, &format!("evt.{service}.{ROUTE_PROBED}.v1.*")).await?;
     let asked = Instant::now();
-    let probed: Probed = control::ask(broker, service, "route.probe").await.context("it does not commit an event")?;
+    let probed: Probed =
+        control::ask(broker, service, Endpoint::RouteProbe.name()).await.context("it does not commit an event")?;
     let id = probed.event_id.to_string();
     let arrived = async {
         loop {

@@ -2,15 +2,18 @@
 
 use std::fmt;
 
+use ::control::outbox::{RetryFilter, RetryPreview};
+use ::control::{Endpoint, Reply};
 use clap::Args;
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::json;
 use uuid::Uuid;
 
 use crate::base::confirm::confirm;
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::{Format, say};
 use crate::client::broker::Broker;
+use crate::client::control::Received;
 use crate::client::operation::{Details, Order};
 use crate::client::services::{self, Asked};
 
@@ -38,17 +41,7 @@ pub struct Retry {
     order: Order,
 }
 
-/// What a service would put back.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct Preview {
-    service: String,
-    token: Option<Uuid>,
-    eligible: u64,
-    included: u64,
-    more: bool,
-    #[serde(flatten)]
-    rest: Map<String, Value>,
-}
+type Preview = Received<Reply<RetryPreview>>;
 
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
@@ -57,15 +50,16 @@ struct Previews(Vec<Preview>);
 impl Retry {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let Asked { answered, missing } = self.found(broker).await?;
-        let question = json!({ "event_id": self.event_id, "key": self.key, "event_type": self.event_type });
+        let question = json!(RetryFilter { event_id: self.event_id, key: self.key, event_type: self.event_type });
         let questions = answered.into_keys().map(|service| (service, question.clone())).collect();
-        let (asked, mut work) = self.order.look::<Preview>(broker, "outbox.preview", questions, missing).await?;
+        let (asked, mut work) =
+            self.order.look::<Preview>(broker, Endpoint::OutboxPreview.name(), questions, missing).await?;
         let (previews, missing) = (Previews(asked.answered.into_values().collect()), asked.missing);
         if self.order.dry_run {
             format.print(&previews)?;
             return missing.ended(Outcome::Yes);
         }
-        let count: u64 = previews.0.iter().map(|preview| preview.eligible).sum();
+        let count: u64 = previews.0.iter().map(|preview| preview.content.eligible as u64).sum();
         if count > 0 {
             say(previews.to_string().trim_end());
             if !confirm(&broker.mesh, &format!("retry {count} events"), count, self.order.yes)? {
@@ -73,10 +67,10 @@ impl Retry {
                 return Ok(Outcome::No);
             }
         }
-        for Preview { service, token, .. } in &previews.0 {
-            let Some(token) = *token else { continue };
+        for preview in &previews.0 {
+            let Some(token) = preview.content.token else { continue };
             let details = Details { token, reason: &self.because, rate_per_second: None };
-            work.add(self.order.begin(broker, service, "outbox.retry", details).await);
+            work.add(self.order.begin(broker, &preview.service, Endpoint::OutboxRetry.name(), details).await);
         }
         let all_right = work.tell(format)?;
         missing.ended(Outcome::from_answer(all_right && !previews.are_cut()))
@@ -87,20 +81,21 @@ impl Retry {
         if !narrowed && self.service.is_none() && !self.all {
             return Err(Failure::usage("which events? Name one, a key, a type or a service, or pass --all"));
         }
-        services::find(broker, self.service.as_deref(), "outbox.preview").await
+        services::find(broker, self.service.as_deref(), Endpoint::OutboxPreview.name()).await
     }
 }
 
 impl Previews {
     /// Whether more was given up than one retry takes: the rest stays.
     fn are_cut(&self) -> bool {
-        self.0.iter().any(|preview| preview.more)
+        self.0.iter().any(|preview| preview.content.more)
     }
 }
 
 impl fmt::Display for Previews {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for Preview { service, eligible, included, more, .. } in &self.0 {
+        for preview in &self.0 {
+            let Reply { service, content: RetryPreview { eligible, included, more, .. }, .. } = &preview.parsed;
             writeln!(f, "{service}: {eligible} to put back")?;
             if *included > 0 {
                 writeln!(f, "  {included} of them before those in their keys")?;
@@ -120,7 +115,9 @@ mod tests {
     #[test]
     fn what_one_retry_does_not_take_is_said_and_stays() {
         let preview = |more: bool| -> Preview {
-            let preview = json!({ "service": "orders", "token": null, "eligible": 7, "included": 2, "more": more });
+            let preview = json!({
+                "service": "orders", "action": "retry", "token": null, "eligible": 7, "included": 2, "more": more
+            });
             serde_json::from_value(preview).unwrap()
         };
         assert!(!Previews(vec![preview(false)]).are_cut());

@@ -2,15 +2,18 @@
 
 use std::fmt;
 
+use ::control::outbox::{self, Cause, Event, Lease, WhyRequest};
+use ::control::{Endpoint, Reply};
 use clap::Args;
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::base::outcome::Outcome;
 use crate::base::output::seconds;
 use crate::base::output::{Escaped, Format};
 use crate::client::broker::Broker;
+use crate::client::control::Received;
 use crate::client::services;
 
 /// The arguments of `outbox why`.
@@ -28,38 +31,7 @@ pub struct Why {
     service: Option<String>,
 }
 
-/// The answer of one service.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct Explanation {
-    service: String,
-    key: Option<String>,
-    lease: Option<Lease>,
-    facts: Vec<Fact>,
-    #[serde(flatten)]
-    rest: Map<String, Value>,
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct Lease {
-    bucket_group: i16,
-    label: Option<String>,
-    #[serde(flatten)]
-    rest: Map<String, Value>,
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct Fact {
-    event_id: Uuid,
-    event_type: String,
-    cause: String,
-    held_by: Option<Uuid>,
-    attempts: u32,
-    last_error: Option<String>,
-    waiting_seconds: f64,
-    stream_sequence: Option<u64>,
-    #[serde(flatten)]
-    rest: Map<String, Value>,
-}
+type Explanation = Received<Reply<outbox::Explanation>>;
 
 /// The answers of those that know anything of it.
 #[derive(Debug, Serialize)]
@@ -73,9 +45,11 @@ struct Explanations {
 
 impl Why {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
-        let question = json!({ "event_id": self.event_id, "key": self.key });
-        let asked = services::ask::<Explanation>(broker, self.service.as_deref(), "outbox.why", &question).await?;
-        let known = asked.answered.into_values().filter(|answer| !answer.facts.is_empty());
+        let question = json!(WhyRequest { event_id: self.event_id, key: self.key.clone() });
+        let asked =
+            services::ask::<Explanation>(broker, self.service.as_deref(), Endpoint::OutboxWhy.name(), &question)
+                .await?;
+        let known = asked.answered.into_values().filter(|answer| !answer.content.facts.is_empty());
         let explanations = Explanations { known: known.collect(), about_key: self.key.is_some() };
         format.print(&explanations)?;
         asked.missing.ended(Outcome::from_answer(!explanations.known.is_empty()))
@@ -94,34 +68,36 @@ impl fmt::Display for Explanations {
 
 impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: key {}", self.service, Escaped(self.key.as_deref().unwrap_or("unknown")))?;
-        if let Some(Lease { bucket_group, label, .. }) = &self.lease {
+        write!(f, "{}: key {}", self.service, Escaped(self.content.key.as_deref().unwrap_or("unknown")))?;
+        if let Some(Lease { bucket_group, label, .. }) = &self.content.lease {
             let owner = Escaped(label.as_deref().unwrap_or("nobody"));
             write!(f, ", bucket group {bucket_group} published by {owner}")?;
         }
-        self.facts.iter().try_for_each(|fact| write!(f, "\n  {} {}: {}", fact.event_id, fact.event_type, fact.told()))
+        for (index, event) in self.content.facts.iter().enumerate() {
+            write!(f, "\n  {} {}: {}", event.event_id, event.event_type, status(event, &self.json["facts"][index]))?;
+        }
+        Ok(())
     }
 }
 
-impl Fact {
-    fn told(&self) -> String {
-        let waiting = seconds(self.waiting_seconds);
-        let error = Escaped(self.last_error.as_deref().unwrap_or("no error recorded"));
-        let held_by = self.held_by.map(|event| event.to_string()).unwrap_or_default();
-        match self.cause.as_str() {
-            "sent" => {
-                format!("sent after {waiting}, number {} of the stream", self.stream_sequence.unwrap_or_default())
-            }
-            "given_up" => format!("retries exhausted after {} attempts: {error}", self.attempts),
-            "behind_given_up" => {
-                format!("waits behind {held_by}, whose retries are exhausted: `outbox retry` puts it back")
-            }
-            "behind" => format!("waits behind {held_by} for {waiting}"),
-            "nobody_publishes" => format!("no relay holds the lease of its bucket group, for {waiting}"),
-            "backing_off" => format!("tried again after {} attempts: {error}", self.attempts),
-            "next" => format!("the next of its key, waiting for {waiting}"),
-            other => format!("{other}, waiting for {waiting}"),
+/// `json` is the event as it was received, for a cause that only a newer service knows.
+fn status(event: &Event, json: &Value) -> String {
+    let waiting = seconds(event.waiting_seconds);
+    let error = Escaped(event.last_error.as_deref().unwrap_or("no error recorded"));
+    let held_by = event.held_by.map(|event| event.to_string()).unwrap_or_default();
+    match event.cause {
+        Cause::Sent => {
+            format!("sent after {waiting}, number {} of the stream", event.stream_sequence.unwrap_or_default())
         }
+        Cause::GivenUp => format!("retries exhausted after {} attempts: {error}", event.attempts),
+        Cause::BehindGivenUp => {
+            format!("waits behind {held_by}, whose retries are exhausted: `outbox retry` puts it back")
+        }
+        Cause::Behind => format!("waits behind {held_by} for {waiting}"),
+        Cause::NobodyPublishes => format!("no relay holds the lease of its bucket group, for {waiting}"),
+        Cause::BackingOff => format!("tried again after {} attempts: {error}", event.attempts),
+        Cause::Next => format!("the next of its key, waiting for {waiting}"),
+        Cause::Unknown => format!("{}, waiting for {waiting}", Escaped(json["cause"].as_str().unwrap_or_default())),
     }
 }
 
@@ -151,6 +127,17 @@ orders: key k1, bucket group 3 published by nobody
         assert_eq!(explanation.to_string(), expected);
         let explanations = Explanations { known: vec![explanation], about_key: true };
         assert_eq!(serde_json::to_value(explanations).unwrap()[0]["key"], "k1");
+    }
+
+    #[test]
+    fn a_newer_services_cause_and_fields_are_passed_on() {
+        let reply = json!({ "service": "orders", "key": "k1", "region": "eu", "facts": [{
+            "event_id": Uuid::nil(), "event_type": "t", "place": "outbox", "cause": "throttled", "attempts": 0,
+            "waiting_seconds": 1.0, "quota": 5
+        }] });
+        let explanation: Explanation = serde_json::from_value(reply.clone()).unwrap();
+        assert!(explanation.to_string().ends_with("t: throttled, waiting for 1000 ms"), "{explanation}");
+        assert_eq!(json!(explanation), reply);
     }
 
     #[test]
