@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::Submission;
 use crate::project::nats::{AssetKind, Config, Declaration};
 
 /// What one owner applied last.
@@ -58,8 +57,8 @@ impl Installed {
         owners.into_iter().collect()
     }
 
-    /// Everything together, each asset as its owner declares it; nothing when nothing is installed.
-    pub(crate) fn joined(&self) -> Option<Submission> {
+    /// Every asset as its owner declares it, and the streams that have no owner. `None` when nothing is installed.
+    pub(crate) fn joined(&self) -> Option<(Declaration, BTreeSet<String>)> {
         let latest = self.0.first()?;
         let stream = latest.nats.stream_name();
         let platform = self.owner_of(AssetKind::Stream, stream);
@@ -76,7 +75,7 @@ impl Installed {
             }
         }
         let defaults = platform.is_none().then(|| stream.to_owned()).into_iter().collect();
-        Some(Submission { owner: None, declaration, defaults, contracts: Vec::new() })
+        Some((declaration, defaults))
     }
 
     fn owned(&self, kind: AssetKind, of: fn(&Declaration) -> &BTreeMap<String, Config>) -> BTreeMap<String, Config> {

@@ -37,8 +37,8 @@ impl Submission {
 
     /// What stands in where nothing is declared locally.
     pub(crate) fn installed_or_shop(installed: &Installed) -> anyhow::Result<Self> {
-        if let Some(joined) = installed.joined() {
-            return Ok(joined);
+        if let Some((declaration, defaults)) = installed.joined() {
+            return Ok(Self { owner: None, declaration, defaults, contracts: Vec::new() });
         }
         let (declaration, contracts) = (fall_back(shop::declaration)?, shop::contracts()?);
         Ok(Self {

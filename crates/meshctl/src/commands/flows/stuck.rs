@@ -16,18 +16,13 @@ use super::scan::{self, Scanned, Since};
 use super::state::FlowState;
 use super::stopped::{self, Stopped};
 use super::timeline::Timeline;
-use super::uncovered::{self, Uncovered, is_uncovered};
+use super::uncovered::{self, NAMED, Uncovered, is_uncovered, some_of};
 use crate::base::clock;
 use crate::base::outcome::Outcome;
 use crate::base::output::Format;
 use crate::base::output::duration;
 use crate::client::broker::Broker;
 use crate::declarations::Declarations;
-
-/// Flows that are named of one group.
-pub(super) const NAMED: usize = 100;
-/// Of these, people see so many.
-const SHOWN: usize = 3;
 
 /// Which flows.
 #[derive(Debug, Clone, Args)]
@@ -221,13 +216,4 @@ impl fmt::Display for Group {
         writeln!(f, "  {}", self.cause)?;
         some_of(f, &self.keys, self.count)
     }
-}
-
-/// The first few of `count` flows, one a line.
-pub(super) fn some_of(f: &mut fmt::Formatter<'_>, keys: &[String], count: usize) -> fmt::Result {
-    keys.iter().take(SHOWN).try_for_each(|key| writeln!(f, "  {key}"))?;
-    if count > SHOWN {
-        writeln!(f, "  and {} more", count - SHOWN)?;
-    }
-    Ok(())
 }

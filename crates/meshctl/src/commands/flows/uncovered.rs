@@ -7,8 +7,12 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::state::FlowState;
-use super::stuck::{NAMED, some_of};
 use super::timeline::{Timeline, TimelineFact};
+
+/// The most flows that a group of `flows stuck` names.
+pub(super) const NAMED: usize = 100;
+/// How many of them the text output shows.
+const SHOWN: usize = 3;
 
 /// Flows that lack the same declaration.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -61,4 +65,13 @@ impl fmt::Display for Uncovered {
         writeln!(f, "  declare it in flows.json, and run `meshctl streams apply`")?;
         some_of(f, &self.keys, *count)
     }
+}
+
+/// The first few of `count` flows, one a line.
+pub(super) fn some_of(f: &mut fmt::Formatter<'_>, keys: &[String], count: usize) -> fmt::Result {
+    keys.iter().take(SHOWN).try_for_each(|key| writeln!(f, "  {key}"))?;
+    if count > SHOWN {
+        writeln!(f, "  and {} more", count - SHOWN)?;
+    }
+    Ok(())
 }

@@ -9,7 +9,7 @@ use std::{fmt, io};
 use anyhow::Context;
 use serde::Serialize;
 
-use super::source_file::formatted;
+use super::source_file::{formatted, read};
 use crate::base::outcome::Failure;
 use crate::commands::sync;
 
@@ -92,10 +92,6 @@ pub(super) fn refuse_existing(paths: impl IntoIterator<Item = PathBuf>) -> anyho
         return Ok(());
     }
     Err(Failure::usage(format!("nothing was written: choose another name, or move away what exists already:{taken}")))
-}
-
-pub(super) fn read(path: &Path) -> anyhow::Result<String> {
-    fs::read_to_string(path).map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
 }
 
 fn is_rust(path: &Path) -> bool {

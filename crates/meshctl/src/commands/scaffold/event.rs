@@ -6,8 +6,9 @@ use clap::Args;
 use contracts::catalogue::FactEntry;
 use serde_json::Value;
 
-use super::changes::{Changes, read};
+use super::changes::Changes;
 use super::name::{self, Name};
+use super::source_file::read;
 use super::{fill, source_file, template};
 use crate::base::json::read_json;
 use crate::base::outcome::Failure;

@@ -2,8 +2,9 @@
 
 use clap::Args;
 
-use super::changes::{Changes, read, refuse_existing};
+use super::changes::{Changes, refuse_existing};
 use super::name::Name;
+use super::source_file::read;
 use super::{fill, template};
 use crate::base::outcome::Failure;
 use crate::project::permissions::OPERATOR;

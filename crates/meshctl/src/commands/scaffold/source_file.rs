@@ -7,9 +7,12 @@ use std::process::{Command, Stdio};
 
 use anyhow::Context;
 
-use super::changes::read;
 use crate::base::outcome::Failure;
 use crate::project::{Program, Project};
+
+pub(super) fn read(path: &Path) -> anyhow::Result<String> {
+    fs::read_to_string(path).map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
+}
 
 /// The `main.rs` or `lib.rs` that calls the service's constructor.
 pub(super) fn of_service(project: &Project, name: &str) -> anyhow::Result<PathBuf> {

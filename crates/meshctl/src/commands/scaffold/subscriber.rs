@@ -9,8 +9,9 @@ use envelope::EventType;
 use heck::ToSnakeCase;
 use serde_json::{Value, json};
 
-use super::changes::{Changes, read};
+use super::changes::Changes;
 use super::name::Name;
+use super::source_file::read;
 use super::{event, fill, foreign, source_file, template};
 use crate::base::json::json_files;
 use crate::base::outcome::Failure;

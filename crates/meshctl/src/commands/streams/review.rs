@@ -32,7 +32,7 @@ pub(super) async fn plan(broker: &Broker, declaration: &Declaration, live: &Live
             if can_try && asset.action != Action::None {
                 hidden_limits(broker, stream, asset, declared).await;
             }
-        } else if asset.changes.iter().any(rules::tightens) {
+        } else if asset.changes.iter().any(|change| rules::tightens(&change.verdict)) {
             tighter_limits(broker, asset).await?;
         }
     }
@@ -94,7 +94,7 @@ async fn tighter_limits(broker: &Broker, asset: &mut AssetPlan) -> anyhow::Resul
     let stream = if asset.kind == AssetKind::Bucket { format!("KV_{}", asset.name) } else { asset.name.clone() };
     let info = broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await;
     let info = info.map_err(|error| error.during(format!("cannot look at the stream {stream}")))?;
-    for change in asset.changes.iter_mut().filter(|change| rules::tightens(change)) {
+    for change in asset.changes.iter_mut().filter(|change| rules::tightens(&change.verdict)) {
         if let (Some(held), Some(limit)) = (held(&info, &change.field), change.declared.as_u64()) {
             change.verdict = within(&change.field, held, limit);
         }

@@ -4,7 +4,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::compare::is_unset;
-use super::plan::{AssetKind, FieldChange};
+use crate::project::nats::AssetKind;
 
 /// Whether a change may be made.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -30,8 +30,8 @@ const DELETING: [&str; 4] = ["max_age", "max_bytes", "max_msgs", "max_msgs_per_s
 const TIGHTER: &str = "what is beyond the new limit would be deleted at once";
 
 /// Whether a change is refused for no other reason than that it tightens a limit, which the stream may well be within.
-pub(super) fn tightens(change: &FieldChange) -> bool {
-    matches!(&change.verdict, Verdict::Refused { why } if why == TIGHTER)
+pub(super) fn tightens(verdict: &Verdict) -> bool {
+    matches!(verdict, Verdict::Refused { why } if why == TIGHTER)
 }
 
 /// Judges the change of one field from `live` to `declared`; `null` is an absent field.

@@ -10,7 +10,7 @@ use envelope::EventType;
 use serde_json::{Map, Value, json};
 
 use super::plan::Plan;
-use super::schemas::Schemas;
+use super::schemas::{Schemas, is_published};
 use crate::base::outcome::Failure;
 use crate::project::Project;
 
@@ -97,12 +97,6 @@ fn is_hand_written(
     let has_schema = !plan.files_below(&folder)?.is_empty();
     let was_discarded = folder.is_dir() && !has_schema;
     Ok(has_schema || is_published(entry, &name) || (service.events.is_empty() && !was_discarded))
-}
-
-/// Whether a subscriber, an operation or a timer publishes `<domain>.<event>`.
-pub(super) fn is_published(entry: &ServiceEntry, event: &str) -> bool {
-    let of_actions = entry.actions.iter().flat_map(|action| &action.emits);
-    of_actions.chain(entry.reactions.iter().flat_map(|reaction| &reaction.emits)).any(|emitted| emitted == event)
 }
 
 fn reaction(subscriber: &SubscriberDescription, before: &ServiceEntry) -> anyhow::Result<Reaction> {

@@ -12,7 +12,6 @@ use contracts::description::{EventDescription, ServiceDescription};
 use envelope::EventType;
 use serde_json::Value;
 
-use super::catalogue::is_published;
 use super::plan::{Plan, pretty};
 use super::sample;
 use crate::base::outcome::Failure;
@@ -73,6 +72,12 @@ pub(super) fn published(plan: &Plan, project: &Project, entries: &[ServiceEntry]
         schemas.extend(read(plan, &path)?.map(|schema| (event.event_type.clone(), schema)));
     }
     Ok(schemas)
+}
+
+/// Whether a subscriber, an operation or a timer publishes `<domain>.<event>`.
+pub(super) fn is_published(entry: &ServiceEntry, event: &str) -> bool {
+    let of_actions = entry.actions.iter().flat_map(|action| &action.emits);
+    of_actions.chain(entry.reactions.iter().flat_map(|reaction| &reaction.emits)).any(|emitted| emitted == event)
 }
 
 fn folder(event_type: &EventType) -> String {
