@@ -24,7 +24,7 @@ const STEPS: &[(&str, Work)] = &[
     ("lints", || clippy("--workspace --all-targets")),
     // This is also the runtime as a team's service has it: without `testing` and `failpoints`.
     ("lints without the shop", || {
-        clippy("-p meshctl -p mesh -p released-api --no-default-features --features meshctl/shared-features")
+        clippy("-p meshctl -p mesh -p released-api --no-default-features --features shared-features")
     }),
     ("query metadata", || own(&["sqlx-prepare", "--check"])),
     ("generated files", || own(&["schemas", "--check"])),

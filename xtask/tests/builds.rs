@@ -10,7 +10,7 @@ const BUILDS: [&str; 5] = [
     "--package xtask",
     "--workspace --features meshctl/workspace",
     "--package notifications --features workspace",
-    "--package meshctl --no-default-features --features shared-features",
+    "--package meshctl --package mesh --package released-api --no-default-features --features shared-features",
 ];
 
 /// Each package of a build with its features, as `name version features`; our own have their folder as well.
@@ -49,4 +49,5 @@ fn without_its_feature_meshctl_depends_on_nothing_of_the_shop() {
     };
     assert_eq!(shop("--package meshctl"), 5);
     assert_eq!(shop("--package meshctl --no-default-features"), 0);
+    assert_eq!(shop(BUILDS[4]), 0);
 }
