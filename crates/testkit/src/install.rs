@@ -1,4 +1,4 @@
-//! Finds PostgreSQL and nats-server, or installs pinned ones once; installs the mail server of tests and what checks charts.
+//! Finds PostgreSQL and nats-server, or installs pinned ones once; installs the other programs of the tests.
 //!
 //! A program on the `PATH` is taken when it is new enough. Otherwise it is installed into a cache that all processes of the
 //! machine share, from the first source that has it: conda-forge (where micromamba or conda is there), the packages of Debian
@@ -24,6 +24,7 @@ use crate::error::{Error, Result};
 
 pub(crate) mod cache;
 mod charts;
+mod chromium;
 mod conda;
 mod debian;
 mod distribution;
@@ -36,11 +37,12 @@ mod python;
 mod version;
 
 pub use charts::{HelmMajor, buildah, hadolint, helm, kubectl, promtool};
+pub use chromium::chromium;
 use conda::Forge;
 use distribution::Packaged;
 pub use distribution::Tool;
 pub use files::files;
-pub use node::node_packages;
+pub use node::{node, node_packages};
 use origin::Origin;
 use path_search::Found;
 use pypi::Package;
@@ -266,7 +268,7 @@ mod tests {
 
     #[test]
     fn the_wheel_of_every_pinned_server_has_hashes() {
-        for wheel in [POSTGRES_PINNED, POSTGRES_WITH_TLS, NATS_SERVER_PINNED] {
+        for wheel in [POSTGRES_PINNED, POSTGRES_WITH_TLS, NATS_SERVER_PINNED, node::WHEEL] {
             assert!(!wheel.hashes().is_empty(), "{} {}", wheel.package, wheel.version);
         }
     }

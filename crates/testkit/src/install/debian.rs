@@ -5,6 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use tempfile::TempDir;
+
 use super::origin::{self, Origin, run};
 use super::{POSTGRES_OLDEST, Version, cache, entries, open_to_all, path_search};
 use crate::error::{Error, Result};
@@ -13,28 +15,59 @@ use crate::error::{Error, Result};
 const UTC: &str = "/usr/share/zoneinfo/UTC";
 /// The libraries of PostgreSQL's just-in-time compiler, which are several times the server. It runs without them.
 const JIT_LIBRARIES: [&str; 2] = ["libllvm", "libz3"];
+/// Root's apt would hand a download to an account that cannot enter our directories.
+const AS_CALLER: [&str; 2] = ["-o", "APT::Sandbox::User=root"];
 
-/// The packages that installing `package` would add to this machine.
-pub(super) fn missing(package: &str) -> Result<Vec<String>, String> {
-    let simulate = || run(Command::new("apt-get").args(["install", "--simulate", "--no-install-recommends", package]));
-    let said = simulate().or_else(|_| {
-        // A fresh machine has no list of packages yet.
-        run(Command::new("apt-get").args(["--quiet", "update"]))?;
-        simulate()
-    })?;
-    Ok(said.lines().filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next()).map(str::to_owned).collect())
+/// `apt-get`, with the machine's lists of packages or with lists of its own.
+pub(super) struct Apt {
+    own_lists: Option<TempDir>,
 }
 
-/// Lays the files of these packages out under `root`.
-pub(super) fn unpack(packages: &[String], root: &Path) -> Result<(), String> {
-    let downloads = tempfile::tempdir().map_err(|error| format!("no directory for the download: {error}"))?;
-    // Root's apt would hand the download to an account that cannot enter the directory.
-    let download = ["-o", "APT::Sandbox::User=root", "download"];
-    run(Command::new("apt-get").args(download).args(packages).current_dir(downloads.path()))?;
-    for archive in entries(downloads.path()) {
-        run(Command::new("dpkg-deb").arg("-x").arg(archive).arg(root))?;
+impl Apt {
+    /// With the lists that the machine has.
+    pub(super) fn machine() -> Apt {
+        Apt { own_lists: None }
     }
-    Ok(())
+
+    /// With lists that are fetched now, which needs no root. The machine's may name a version that the archive has replaced.
+    pub(super) fn fresh() -> Result<Apt, String> {
+        let lists = tempfile::tempdir().map_err(|error| format!("no directory for the lists of packages: {error}"))?;
+        let apt = Apt { own_lists: Some(lists) };
+        run(apt.get().args(["--quiet", "update"]))?;
+        Ok(apt)
+    }
+
+    /// The packages that installing `package` would add to this machine.
+    pub(super) fn missing(&self, package: &str) -> Result<Vec<String>, String> {
+        let simulate = || run(self.get().args(["install", "--simulate", "--no-install-recommends", package]));
+        let said = simulate().or_else(|_| {
+            // A fresh machine has no list of packages yet.
+            run(self.get().args(["--quiet", "update"]))?;
+            simulate()
+        })?;
+        Ok(said.lines().filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next()).map(str::to_owned).collect())
+    }
+
+    /// Lays the files of these packages out under `root`.
+    pub(super) fn unpack(&self, packages: &[String], root: &Path) -> Result<(), String> {
+        let downloads = tempfile::tempdir().map_err(|error| format!("no directory for the download: {error}"))?;
+        run(self.get().args(AS_CALLER).arg("download").args(packages).current_dir(downloads.path()))?;
+        for archive in entries(downloads.path()) {
+            run(Command::new("dpkg-deb").arg("-x").arg(archive).arg(root))?;
+        }
+        Ok(())
+    }
+
+    fn get(&self) -> Command {
+        let mut command = Command::new("apt-get");
+        if let Some(lists) = &self.own_lists {
+            for directory in ["Dir::State::Lists", "Dir::Cache"] {
+                command.arg("-o").arg(format!("{directory}={}", lists.path().display()));
+            }
+            command.args(AS_CALLER);
+        }
+        command
+    }
 }
 
 /// The distribution's PostgreSQL: one major version, or the one that the package `postgresql` stands for.
@@ -77,14 +110,14 @@ impl Postgres {
 
     /// Unpacks the server, its clients and the libraries that the machine lacks, and returns the major version.
     fn download(&self, root: &Path) -> Result<u32, String> {
-        let mut packages = missing(&self.package())?;
+        let mut packages = Apt::machine().missing(&self.package())?;
         let major = self.major.map_or_else(default_major, Ok)?;
         if major < POSTGRES_OLDEST.major {
             return Err(format!("it is {major}, older than {}", POSTGRES_OLDEST.major));
         }
         packages.retain(|name| name.starts_with("lib") && !JIT_LIBRARIES.iter().any(|jit| name.starts_with(jit)));
         packages.extend([format!("postgresql-{major}"), format!("postgresql-client-{major}")]);
-        unpack(&packages, root)?;
+        Apt::machine().unpack(&packages, root)?;
         // Newer packages come without it.
         let _ = fs::remove_file(root.join(format!("usr/lib/postgresql/{major}/lib/llvmjit.so")));
         Ok(major)

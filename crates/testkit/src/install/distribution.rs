@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{Version, cache, debian, entries, path_search};
+use super::debian::Apt;
+use super::{Version, cache, entries, path_search};
 use crate::error::{Error, Result};
 use crate::process::Program;
 
@@ -78,7 +79,7 @@ impl Packaged {
     fn unpack(&self, into: &Path) -> Result<()> {
         let unpacked = tempfile::tempdir().map_err(Error::io("make a directory for the download"))?;
         let packages = self.packages()?;
-        debian::unpack(&packages, unpacked.path()).map_err(|why| self.unavailable(&why))?;
+        Apt::machine().unpack(&packages, unpacked.path()).map_err(|why| self.unavailable(&why))?;
         let places = ["usr/bin", "usr/sbin"].map(|place| unpacked.path().join(place).join(self.program));
         let program = places.iter().find(|place| place.is_file());
         let program = program.ok_or_else(|| self.unavailable("the package has no such program"))?;
@@ -95,7 +96,7 @@ impl Packaged {
 
     /// The package, and the libraries of it that the machine does not have.
     fn packages(&self) -> Result<Vec<String>> {
-        let mut wanted = debian::missing(self.package).map_err(|why| self.unavailable(&why))?;
+        let mut wanted = Apt::machine().missing(self.package).map_err(|why| self.unavailable(&why))?;
         wanted.retain(|name| name == self.package || (self.links && name.starts_with("lib")));
         if wanted.is_empty() { Err(self.unavailable("there is no such package")) } else { Ok(wanted) }
     }

@@ -35,6 +35,11 @@ pub(super) fn nats_server(oldest: Version) -> Found {
     first_usable(on_path("nats-server"), oldest, |_, _| None)
 }
 
+/// The first program of one of these names that is new enough.
+pub(super) fn any_of(programs: &[&str], oldest: Version) -> Found {
+    first_usable(programs.iter().flat_map(|program| links_on_path(program)).collect(), oldest, |_, _| None)
+}
+
 /// A program of the same major version as `oldest`, which tells its version when it is given `arguments`.
 pub(super) fn same_major(program: &str, arguments: &[&str], oldest: Version) -> Found {
     let ask = |path: &Path| {
