@@ -1,12 +1,142 @@
-//! The HTML pages.
+//! The HTML pages. Each renders what the JSON API returns, so a page can show nothing that its caller may not read.
+
+mod dead;
+mod format;
+mod graph;
+mod page;
+mod plot;
+mod timeline;
+mod web;
+
+use std::collections::BTreeMap;
 
 use axum::Router;
-use axum::response::Redirect;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, RawQuery, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
+use minijinja::context;
+use minijinja::value::Serde;
+use serde::Deserialize;
 
-use crate::Observer;
+use crate::{FlowFilter, Observer};
+use page::{Failure, Page};
 
-/// The routes outside `/api`. Each request carries its [`crate::Caller`] as an extension.
 pub(crate) fn router(observer: Observer) -> Router {
-    Router::new().route("/", get(Redirect::temporary("/api/v1/summary"))).with_state(observer)
+    Router::new()
+        .route("/", get(overview))
+        .route("/flows", get(flows))
+        .route("/flows/{id}", get(flow))
+        .route("/search", get(search))
+        .route("/graph", get(graph))
+        .route("/services", get(services))
+        .merge(dead::routes())
+        .route("/assets/{name}", get(web::asset))
+        .fallback(unknown)
+        .with_state(observer)
+}
+
+async fn overview(State(observer): State<Observer>, page: Page) -> Response {
+    page.show("overview.html", async {
+        let summary = observer.summary().await?;
+        let (rate, latency) = (plot::rate(&summary.minutes), plot::latency(&summary.minutes));
+        Ok(context! { summary => Serde(summary), rate => Serde(rate), latency => Serde(latency) })
+    })
+    .await
+}
+
+async fn flows(State(observer): State<Observer>, page: Page, RawQuery(query): RawQuery) -> Response {
+    let query = query.unwrap_or_default();
+    page.show("flows.html", async {
+        let list = observer.flows(&page.caller, &FlowFilter::parse(&query)?).await?;
+        Ok(context! { list => Serde(list), query => Serde(parameters(&query)) })
+    })
+    .await
+}
+
+async fn flow(State(observer): State<Observer>, page: Page, id: Result<Path<String>, PathRejection>) -> Response {
+    let Path(id) = match id {
+        Ok(id) => id,
+        Err(rejection) => return page.fail(rejection.into()),
+    };
+    match observer.flow(&page.caller, &id).await {
+        Ok(detail) => {
+            let timeline = timeline::draw(&detail);
+            page.render(StatusCode::OK, "flow.html", context! { detail => Serde(&detail), timeline => Serde(timeline) })
+        }
+        Err(error) if error.status() == StatusCode::NOT_FOUND => no_flow(&page, &id),
+        Err(error) => page.fail(error.into()),
+    }
+}
+
+#[derive(Deserialize)]
+struct Search {
+    #[serde(default)]
+    q: String,
+}
+
+async fn search(
+    State(observer): State<Observer>,
+    page: Page,
+    search: Result<Query<Search>, QueryRejection>,
+) -> Response {
+    let text = match &search {
+        Ok(search) => search.q.trim(),
+        Err(rejection) => return page.fail(Failure::bad_request(rejection.body_text())),
+    };
+    if text.is_empty() {
+        return Redirect::to("/flows").into_response();
+    }
+    let matches = match observer.lookup(&page.caller, text).await {
+        Ok(found) => found.matches,
+        Err(error) => return page.fail(error.into()),
+    };
+    match matches.as_slice() {
+        [] => no_flow(&page, text),
+        [only] => {
+            let event = text.parse::<uuid::Uuid>().ok().filter(|_| only.matched == "event");
+            let anchor = event.map(|id| format!("#event-{id}")).unwrap_or_default();
+            Redirect::to(&format!("/flows/{}{anchor}", only.flow.flow_id)).into_response()
+        }
+        _ => page.render(StatusCode::OK, "search.html", context! { q => text, matches => Serde(&matches) }),
+    }
+}
+
+fn no_flow(page: &Page, text: &str) -> Response {
+    page.render(StatusCode::NOT_FOUND, "no_flow.html", context! { q => text })
+}
+
+async fn graph(State(observer): State<Observer>, page: Page) -> Response {
+    page.show("graph.html", async {
+        let graph = observer.graph().await?;
+        // The layout of a large graph takes long enough to hold up other requests.
+        let drawn = tokio::task::spawn_blocking(move || {
+            let drawing = graph::draw(&graph);
+            context! { graph => Serde(&graph), drawing => Serde(drawing) }
+        });
+        drawn.await.map_err(|error| Failure::internal(format!("the graph could not be laid out: {error}")))
+    })
+    .await
+}
+
+async fn services(State(observer): State<Observer>, page: Page) -> Response {
+    page.render(StatusCode::OK, "services.html", context! { services => Serde(observer.services().services) })
+}
+
+async fn unknown(page: Page) -> Response {
+    page.fail(Failure::new(StatusCode::NOT_FOUND, "there is no page at this address".to_owned()))
+}
+
+/// The parameters of a query that have a value, for links that keep them. Repeated ones are joined with commas.
+fn parameters(query: &str) -> BTreeMap<String, String> {
+    let mut found: BTreeMap<String, String> = BTreeMap::new();
+    for (name, value) in url::form_urlencoded::parse(query.as_bytes()).filter(|(_, value)| !value.is_empty()) {
+        let known = found.entry(name.into_owned()).or_default();
+        if !known.is_empty() {
+            known.push(',');
+        }
+        known.push_str(&value);
+    }
+    found
 }

@@ -1,0 +1,218 @@
+//! The geometry of a flow's timeline: a lane for each service, and in it a row for each event, failed delivery or open step.
+//!
+//! Horizontal positions are fractions from 0 to 1 and vertical ones are row numbers; the template scales both.
+
+use std::collections::HashMap;
+
+use serde::Serialize;
+use uuid::Uuid;
+
+use crate::view::{Delivery, Event, ExpectedStep, FlowDetail};
+
+/// A wait is cut when it is this many times as long as the median one, and is drawn half as long as that.
+const CUT_FROM: f64 = 8.0;
+/// The narrowest step, as a share of all waits together: it leaves room for an arrowhead.
+const NARROWEST: f64 = 0.05;
+/// The least distance between two labels of the axis.
+const TICK_DISTANCE: f64 = 0.14;
+
+#[derive(Debug, Serialize)]
+pub(super) struct Timeline<'a> {
+    lanes: Vec<Lane<'a>>,
+    /// From top to bottom.
+    rows: Vec<Row<'a>>,
+    ticks: Vec<Tick>,
+    cuts: Vec<Cut>,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+struct Lane<'a> {
+    service: &'a str,
+    first_row: usize,
+    rows: usize,
+}
+
+#[derive(Debug, Serialize)]
+struct Row<'a> {
+    service: &'a str,
+    #[serde(flatten)]
+    subject: Subject<'a>,
+    x: f64,
+    /// The row of the event that led to this one, where its arrow starts.
+    cause: Option<usize>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+enum Subject<'a> {
+    /// `failed_attempts` are those of the subscriber that then published it.
+    Event {
+        event: &'a Event,
+        failed_attempts: u32,
+    },
+    /// A delivery that has not succeeded.
+    Delivery {
+        event: &'a Event,
+        delivery: &'a Delivery,
+    },
+    Expected {
+        step: &'a ExpectedStep,
+    },
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+struct Tick {
+    x: f64,
+    offset_ms: i64,
+}
+
+/// A wait that is drawn shorter than it was, so that it does not press everything else into a corner.
+#[derive(Debug, PartialEq, Serialize)]
+struct Cut {
+    from: f64,
+    to: f64,
+    duration_ms: i64,
+}
+
+pub(super) fn draw(detail: &FlowDetail) -> Timeline<'_> {
+    let index_of: HashMap<Uuid, usize> = detail.events.iter().enumerate().map(|(at, event)| (event.id, at)).collect();
+    let causes: Vec<Option<usize>> =
+        detail.events.iter().map(|event| index_of.get(&event.caused_by?).copied()).collect();
+    let waiting = waiting(detail);
+
+    // Where clocks disagree an effect can be older than its cause. It is still drawn after it.
+    let mut times: Vec<i64> = Vec::new();
+    for (event, cause) in detail.events.iter().zip(&causes) {
+        let earliest = cause.and_then(|cause| times.get(cause).copied());
+        times.push(event.offset_ms.max(earliest.unwrap_or(i64::MIN)));
+    }
+    if !waiting.is_empty() {
+        times.push(times.iter().copied().fold(detail.flow.age_ms, i64::max));
+    }
+    let Scale { positions, ticks, cuts } = Scale::of(&times);
+
+    let published = detail.events.iter().zip(causes).zip(positions).map(|((event, cause), x)| {
+        let deliveries = cause.iter().flat_map(|cause| &detail.events[*cause].deliveries);
+        let own = deliveries.filter(|tried| tried.service == event.service && tried.subscriber == event.handler);
+        let failed_attempts = own.map(|delivery| delivery.failed_attempts).sum();
+        Row { service: &event.service, subject: Subject::Event { event, failed_attempts }, x, cause }
+    });
+    let (lanes, rows) = into_lanes(published.chain(waiting).collect(), &detail.lanes);
+    Timeline { lanes, rows, ticks, cuts }
+}
+
+/// The rows that reach to the present: deliveries that have not succeeded, and open steps.
+fn waiting(detail: &FlowDetail) -> Vec<Row<'_>> {
+    let mut rows = Vec::new();
+    for (index, event) in detail.events.iter().enumerate() {
+        let is_unsettled = |delivery: &&Delivery| ["retrying", "parked", "dead"].contains(&delivery.state.as_str());
+        rows.extend(event.deliveries.iter().filter(is_unsettled).map(|delivery| Row {
+            service: &delivery.service,
+            subject: Subject::Delivery { event, delivery },
+            x: 1.0,
+            cause: Some(index),
+        }));
+    }
+    rows.extend(detail.expected.iter().map(|step| Row {
+        service: &step.service,
+        subject: Subject::Expected { step },
+        x: 1.0,
+        cause: detail.events.iter().rposition(|event| step.because_of.contains(&event.event)),
+    }));
+    rows
+}
+
+/// Sorts rows by service, and makes their causes point to the new places. A service without a row gets no lane.
+fn into_lanes<'a>(rows: Vec<Row<'a>>, services: &[String]) -> (Vec<Lane<'a>>, Vec<Row<'a>>) {
+    let mut numbered: Vec<(usize, Row<'a>)> = rows.into_iter().enumerate().collect();
+    numbered.sort_by_key(|(_, row)| (services.iter().position(|service| service == row.service), row.service));
+    let moved_to: HashMap<usize, usize> = numbered.iter().enumerate().map(|(new, (old, _))| (*old, new)).collect();
+    let relink = |(_, row): (usize, Row<'a>)| Row { cause: row.cause.map(|cause| moved_to[&cause]), ..row };
+    let rows: Vec<Row<'a>> = numbered.into_iter().map(relink).collect();
+    let mut lanes = Vec::new();
+    let mut first_row = 0;
+    for lane in rows.chunk_by(|above, below| above.service == below.service) {
+        lanes.push(Lane { service: lane[0].service, first_row, rows: lane.len() });
+        first_row += lane.len();
+    }
+    (lanes, rows)
+}
+
+/// The time axis. It is linear, except that very short waits are widened and very long ones are cut.
+struct Scale {
+    /// One for each of the given times, in their order.
+    positions: Vec<f64>,
+    ticks: Vec<Tick>,
+    cuts: Vec<Cut>,
+}
+
+impl Scale {
+    fn of(times: &[i64]) -> Self {
+        let mut order: Vec<usize> = (0..times.len()).collect();
+        order.sort_by_key(|index| times[*index]);
+        let waits: Vec<i64> = order.windows(2).map(|pair| times[pair[1]].saturating_sub(times[pair[0]])).collect();
+        let mut sorted: Vec<i64> = waits.iter().copied().filter(|wait| *wait > 0).collect();
+        sorted.sort_unstable();
+        let longest = CUT_FROM * sorted.get(sorted.len().saturating_sub(1) / 2).copied().unwrap_or(1) as f64;
+        let shortened = |wait: &i64| if *wait as f64 > longest { longest / 2.0 } else { *wait as f64 };
+        let narrowest = NARROWEST * waits.iter().map(shortened).sum::<f64>().max(1.0);
+        let widths: Vec<f64> = waits.iter().map(|wait| shortened(wait).max(narrowest)).collect();
+        let total: f64 = widths.iter().sum();
+
+        let mut scale = Self { positions: vec![0.0; times.len()], ticks: Vec::new(), cuts: Vec::new() };
+        scale.ticks.extend(order.first().map(|first| Tick { x: 0.0, offset_ms: times[*first] }));
+        let mut passed = 0.0;
+        for ((index, wait), width) in order.iter().skip(1).zip(waits).zip(widths) {
+            let from = passed / total;
+            passed += width;
+            let x = passed / total;
+            scale.positions[*index] = x;
+            if wait as f64 > longest {
+                scale.cuts.push(Cut { from, to: x, duration_ms: wait });
+            }
+            if scale.ticks.last().is_some_and(|last| x - last.x >= TICK_DISTANCE) {
+                scale.ticks.push(Tick { x, offset_ms: times[*index] });
+            }
+        }
+        scale
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn similar_waits_are_drawn_to_scale_whatever_the_order_of_the_stream() {
+        let scale = Scale::of(&[0, 30, 10, 40]);
+        assert_eq!(scale.positions, [0.0, 0.75, 0.25, 1.0]);
+        assert_eq!(scale.cuts, []);
+    }
+
+    #[test]
+    fn an_hour_after_two_quick_steps_is_cut_and_leaves_them_a_third_of_the_width() {
+        let scale = Scale::of(&[0, 10, 20, 3_600_020]);
+        assert_eq!(scale.positions, [0.0, 1.0 / 6.0, 1.0 / 3.0, 1.0]);
+        assert_eq!(scale.cuts, [Cut { from: 1.0 / 3.0, to: 1.0, duration_ms: 3_600_000 }]);
+    }
+
+    #[test]
+    fn events_of_one_instant_stay_apart_and_a_single_one_is_at_the_start() {
+        assert_eq!(Scale::of(&[5, 5, 5]).positions, [0.0, 0.5, 1.0]);
+        assert_eq!(Scale::of(&[0]).positions, [0.0]);
+        assert!(Scale::of(&[]).ticks.is_empty());
+    }
+
+    #[test]
+    fn an_arrow_follows_its_cause_into_another_lane() {
+        let step = ExpectedStep { service: String::new(), expect: Vec::new(), because_of: Vec::new(), due_in_ms: 0 };
+        let row = |service, cause| Row { service, subject: Subject::Expected { step: &step }, x: 0.0, cause };
+        let services = ["orders", "mailer", "payments"].map(str::to_owned);
+        let (lanes, rows) =
+            into_lanes(vec![row("orders", None), row("payments", Some(0)), row("orders", Some(1))], &services);
+        let expected =
+            [Lane { service: "orders", first_row: 0, rows: 2 }, Lane { service: "payments", first_row: 2, rows: 1 }];
+        assert_eq!(lanes, expected);
+        assert_eq!(rows.iter().map(|row| row.cause).collect::<Vec<_>>(), [None, Some(2), Some(0)]);
+    }
+}
