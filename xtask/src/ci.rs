@@ -9,6 +9,7 @@ use anyhow::Context;
 use crate::tree;
 
 mod failures;
+pub(crate) mod scripts;
 mod summary;
 
 use failures::Failures;
@@ -26,6 +27,7 @@ const STEPS: &[(&str, Work)] = &[
     ("lints without the shop", || {
         clippy("-p meshctl -p mesh -p released-api --no-default-features --features shared-features")
     }),
+    ("scripts", scripts::check),
     ("query metadata", || own(&["sqlx-prepare", "--check"])),
     ("generated files", || own(&["schemas", "--check"])),
     ("the shop's files against its code", sync),

@@ -42,6 +42,8 @@ enum Verb {
     Dist(dist::Dist),
     /// Record the public API or the stored data of a release, which later commits are checked against
     Released(released::Released),
+    /// Lint and type-check the observer's JavaScript
+    Scripts,
     /// Everything that continuous integration checks, in its order
     Ci,
 }
@@ -59,6 +61,7 @@ fn main() -> ExitCode {
         Verb::Image(image) => image.run().map(|()| ExitCode::SUCCESS),
         Verb::Dist(dist) => dist.run().map(|()| ExitCode::SUCCESS),
         Verb::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
+        Verb::Scripts => ci::scripts::check().map(|()| ExitCode::SUCCESS),
         Verb::Ci => ci::run().map(|passed| if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }),
     };
     ended.unwrap_or_else(|error| {

@@ -1,22 +1,25 @@
 //! A whole mesh from the command line: started, used, ended, killed.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
+mod browser;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use async_nats::{ConnectOptions, HeaderMap, jetstream};
-use envelope::{Event, EventType, Metadata, Subject, Timestamp};
-use events::{CancelReason, OrderCancelled};
+use async_nats::{ConnectOptions, jetstream};
+use envelope::EventType;
+use events::OrderCancelled;
 use futures_util::StreamExt;
-use meshctl::permissions::{OPERATOR, inbox_prefix};
 use meshctl::target::DevRecord;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use testkit::wait;
 use uuid::Uuid;
+
+use browser::{Browser, Entry};
 
 /// How long the end of a process may take to be seen. Each look at a service that stands still takes ten seconds.
 const GONE_WITHIN: Duration = Duration::from_secs(40);
@@ -281,37 +284,26 @@ async fn four_orders_of_the_demonstration_end_right() {
 
 /// Puts a fact about an order that nobody placed into the stream, as its own service would.
 async fn say_cancelled(record: &DevRecord, order_id: Uuid, id: Uuid, body: Value) {
-    let fact = OrderCancelled { order_id, reason: CancelReason::Customer };
-    let event_type = EventType::of::<OrderCancelled>();
-    let subject = Subject::new(&event_type, &fact.key()).unwrap();
-    let metadata = Metadata {
-        id,
-        source: "urn:mesh:orders".to_owned(),
-        event_type,
-        time: Timestamp::from_offset(time::OffsetDateTime::UNIX_EPOCH),
-        key: fact.key(),
-        revision: OrderCancelled::REVISION,
-        correlation_id: order_id,
-        causation_id: None,
-        sequence: 1,
-        emitter: "orders/test@0".to_owned(),
-        hops: 0,
-        trace: None,
-        occurrence_id: None,
-        extensions: Vec::new(),
+    browser::publish(record, &EventType::of::<OrderCancelled>(), &order_id.to_string(), id, &body).await;
+}
+
+#[tokio::test]
+async fn an_operator_follows_and_repairs_flows_in_a_browser() {
+    let bench = Bench::new();
+    bench.expect(0, &["dev", "--detach", "--no-build"]);
+    let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let browser = Browser { project: "shop", folder: &checkout, state: bench.path(), environment: Vec::new() };
+    browser.test(&["empty.spec"], &Value::Null).await;
+    let price = json!({ "minor": 1999, "currency": "EUR", "scale": 2 });
+    let lines = json!([{ "sku": "mug", "quantity": 1, "unit_price": price }]);
+    let entry = Entry {
+        event_type: "orders.order_created.v1",
+        body: json!({ "order_id": Uuid::now_v7(), "customer_id": Uuid::new_v4(), "total": price, "lines": lines }),
+        key_field: "order_id",
+        spoiled_field: "lines",
+        reader: "payments",
     };
-    let mut headers = HeaderMap::new();
-    for (name, value) in metadata.to_headers().unwrap() {
-        headers.insert(name.as_str(), value.as_str());
-    }
-    // The credentials of all users lie beside each other.
-    let operator = &record.nats.operator_creds;
-    let orders = operator.file_name().unwrap().to_str().unwrap().replace(OPERATOR, "orders");
-    let options = ConnectOptions::with_credentials_file(operator.with_file_name(orders)).await.unwrap();
-    let options = options.custom_inbox_prefix(inbox_prefix("orders"));
-    let stream = jetstream::new(options.connect(&record.nats.url).await.unwrap());
-    let body = body.to_string().into();
-    stream.publish_with_headers(subject.as_str().to_owned(), headers, body).await.unwrap().await.unwrap();
+    browser.test(&["flows.spec", "outages.spec"], &browser.seed(&entry).await).await;
 }
 
 #[tokio::test]

@@ -1,6 +1,9 @@
 //! A team's first hour, in folders outside the checkout: `init`, `demo`, `new`, `cargo test`, `dev`, and a second repository.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
+mod browser;
+
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,6 +12,8 @@ use std::time::Duration;
 use meshctl::target::DevRecord;
 use serde_json::{Value, json};
 use testkit::wait;
+
+use browser::{Browser, Entry};
 
 const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl");
 
@@ -60,6 +65,14 @@ impl Project {
         fs::write(self.0.join(path), text.replacen(old, new, 1)).unwrap();
     }
 
+    fn environment(&self) -> Vec<(&'static str, OsString)> {
+        vec![
+            ("CARGO_BUILD_BUILD_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap().into()),
+            ("CARGO_TARGET_DIR", self.0.join("target").into()),
+            ("CARGO_NET_OFFLINE", "true".into()),
+        ]
+    }
+
     /// Runs a command line that has to end with `code`. Returns standard output, or for a failure standard error as well.
     fn run(&self, code: i32, line: &str) -> String {
         let mut words = line.split_whitespace();
@@ -70,9 +83,7 @@ impl Project {
         {
             command.env_remove(name);
         }
-        command.env("CARGO_BUILD_BUILD_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap());
-        command.env("CARGO_TARGET_DIR", self.0.join("target")).env("CARGO_NET_OFFLINE", "true");
-        let output = command.args(words).current_dir(&self.0).output().unwrap();
+        let output = command.envs(self.environment()).args(words).current_dir(&self.0).output().unwrap();
         let (printed, told) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         assert_eq!(output.status.code(), Some(code), "{line}:\n{printed}\n{told}");
         assert!(!told.contains("warning: unused"), "{line}:\n{told}");
@@ -129,6 +140,7 @@ async fn a_new_project_runs_grows_and_is_joined_by_a_second_one() {
 
     let run = Run::start(&travel, &parent.path().join("state"));
     a_new_subscriber_is_delivered_to(&run).await;
+    the_observer_shows_it_in_a_browser(&run).await;
     a_second_repository_subscribes(parent.path(), &run);
     drop(run);
 
@@ -171,6 +183,10 @@ fn grow(travel: &Project) {
     travel.run(0, "meshctl new subscriber confirm-trip --service trips --on FlightBooked --no-sync");
     travel.run(0, "cargo fmt --check");
 
+    // The browser tests wait for this step to be late.
+    let step = ".or::<FlightRefused>()";
+    travel.replace("events/src/lib.rs", step, &format!("{step}.within(Duration::from_secs(10))"));
+
     let handler = "services/trips/src/confirm_trip.rs";
     travel.replace(handler, "publishes![]", "publishes![events::TripConfirmed]");
     let publish = "tx.publish(&events::TripConfirmed { trip_id: received.event.trip_id })?;\nOk(Handled::Effect)";
@@ -185,6 +201,19 @@ fn grow(travel: &Project) {
 
 async fn a_new_subscriber_is_delivered_to(run: &Run<'_>) {
     run.trip("XY100", "trips.trip_confirmed").await;
+}
+
+async fn the_observer_shows_it_in_a_browser(run: &Run<'_>) {
+    let (folder, environment) = (&run.project.0, run.project.environment());
+    let browser = Browser { project: "travel", folder, state: Path::new(&run.state), environment };
+    let entry = Entry {
+        event_type: "trips.trip_requested.v1",
+        body: json!({ "trip_id": uuid::Uuid::now_v7(), "traveller": "Ada", "flight": "XY100", "seats": 1 }),
+        key_field: "trip_id",
+        spoiled_field: "seats",
+        reader: "flights",
+    };
+    browser.test(&["flows.spec", "--grep-invert", "@shop"], &browser.seed(&entry).await).await;
 }
 
 fn a_second_repository_subscribes(parent: &Path, run: &Run<'_>) {

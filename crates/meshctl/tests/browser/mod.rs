@@ -1,0 +1,119 @@
+//! Runs the observer's browser tests, which are in `crates/observer/browser`, against a `dev` run.
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use async_nats::{ConnectOptions, HeaderMap, jetstream};
+use envelope::{EventType, Metadata, Subject, Timestamp, ids};
+use meshctl::permissions::{OPERATOR, inbox_prefix};
+use meshctl::target::DevRecord;
+use serde_json::{Value, json};
+use sqlx::Connection;
+use testkit::{install, wait};
+use uuid::Uuid;
+
+const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../observer");
+const MARKUP: &str = "</pre><script>alert(1)</script><b>bold";
+/// A key has no spaces or quotation marks.
+const HOSTILE_KEY: &str = "<img/src=x/onerror=alert(2)>";
+
+/// A `dev` run, and what is needed to give it dead letters.
+pub(crate) struct Browser<'a> {
+    /// One of the projects in `mesh.js`.
+    pub(crate) project: &'a str,
+    pub(crate) folder: &'a Path,
+    pub(crate) state: &'a Path,
+    /// What `meshctl` needs to find the project's programs.
+    pub(crate) environment: Vec<(&'a str, OsString)>,
+}
+
+/// The first event of a flow.
+pub(crate) struct Entry<'a> {
+    pub(crate) event_type: &'a str,
+    /// A valid body; `key_field` has its key.
+    pub(crate) body: Value,
+    pub(crate) key_field: &'a str,
+    /// A field that must not be a string.
+    pub(crate) spoiled_field: &'a str,
+    /// A service with a database that subscribes to it.
+    pub(crate) reader: &'a str,
+}
+
+impl Browser<'_> {
+    /// Publishes two events that no subscriber can decode, and repairs the dead letter of the first, so that a redrive of it
+    /// succeeds. Returns what the tests have to know of them.
+    pub(crate) async fn seed(&self, entry: &Entry<'_>) -> Value {
+        let record: DevRecord = serde_json::from_slice(&fs::read(self.state.join("dev.json")).unwrap()).unwrap();
+        let key = entry.body[entry.key_field].as_str().unwrap();
+        let mut spoiled = entry.body.clone();
+        spoiled[entry.spoiled_field] = MARKUP.into();
+        for key in [key, HOSTILE_KEY] {
+            publish(&record, &entry.event_type.parse().unwrap(), key, Uuid::now_v7(), &spoiled).await;
+        }
+        let url = record.services[entry.reader][0].database_url.as_deref().unwrap();
+        wait::until("a dead letter to repair", Duration::from_secs(30), || async {
+            let mut database = sqlx::PgConnection::connect(url).await.unwrap();
+            let repair = sqlx::query("update mesh.dead_letter set payload = $1 where partition_key = $2");
+            let repaired = repair.bind(entry.body.to_string().into_bytes()).bind(key).execute(&mut database).await;
+            if repaired.unwrap().rows_affected() == 1 { Ok(()) } else { Err("none yet") }
+        })
+        .await
+        .unwrap();
+        json!({ "repaired": ids::flow(key), "hostile": ids::flow(HOSTILE_KEY), "key": HOSTILE_KEY, "markup": MARKUP })
+    }
+
+    /// Runs the tests that these arguments of Playwright select. It is an error when there are none.
+    pub(crate) async fn test(&self, selection: &[&str], seeded: &Value) {
+        let read = |name: &str| fs::read_to_string(Path::new(PACKAGE).join(name)).unwrap();
+        let (manifest, lock) = (read("package.json"), read("package-lock.json"));
+        let (chromium, node, packages) =
+            tokio::try_join!(install::chromium(), install::node(), install::node_packages(&manifest, &lock)).unwrap();
+        let results = tempfile::tempdir().unwrap();
+        let mut playwright = Command::new(node);
+        playwright.arg(packages.join("@playwright/test/cli.js")).arg("test").args(selection);
+        playwright.arg("--config").arg(Path::new(PACKAGE).join("browser")).arg("--output").arg(results.path());
+        playwright.env("NODE_PATH", packages).env("CHROMIUM", chromium).env("FORCE_COLOR", "0");
+        playwright.env("MESHCTL", env!("CARGO_BIN_EXE_meshctl")).env("MESH_STATE_DIR", self.state);
+        playwright.env("PROJECT", self.project).env("SEEDED", seeded.to_string());
+        let output = playwright.envs(self.environment.clone()).current_dir(self.folder).output().unwrap();
+        let report = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        println!("{report}");
+        assert!(output.status.success(), "browser tests of {} failed", self.project);
+    }
+}
+
+/// Puts an event into the stream as its own service would, whatever its body.
+pub(crate) async fn publish(record: &DevRecord, event_type: &EventType, key: &str, id: Uuid, body: &Value) {
+    let service = &event_type.domain;
+    let metadata = Metadata {
+        id,
+        source: format!("urn:mesh:{service}"),
+        event_type: event_type.clone(),
+        time: Timestamp::from_offset(time::OffsetDateTime::now_utc()),
+        key: key.to_owned(),
+        revision: 1,
+        correlation_id: ids::flow(key),
+        causation_id: None,
+        sequence: 1,
+        emitter: format!("{service}/test@0"),
+        hops: 0,
+        trace: None,
+        occurrence_id: None,
+        extensions: Vec::new(),
+    };
+    let mut headers = HeaderMap::new();
+    for (name, value) in metadata.to_headers().unwrap() {
+        headers.insert(name.as_str(), value.as_str());
+    }
+    // The credentials of all users lie beside each other.
+    let operator = &record.nats.operator_creds;
+    let own = operator.file_name().unwrap().to_str().unwrap().replace(OPERATOR, service);
+    let options = ConnectOptions::with_credentials_file(operator.with_file_name(own)).await.unwrap();
+    let options = options.custom_inbox_prefix(inbox_prefix(service));
+    let stream = jetstream::new(options.connect(&record.nats.url).await.unwrap());
+    let subject = Subject::new(event_type, key).unwrap().as_str().to_owned();
+    stream.publish_with_headers(subject, headers, body.to_string().into()).await.unwrap().await.unwrap();
+}

@@ -1,0 +1,193 @@
+// An operator's day, in order. Tests with the tag @shop do not depend on the project, so they run on the shop only.
+const { expect, expectAccessible, heading, test } = require("./checks");
+const { dev, meshctl, project, variable } = require("./mesh");
+
+/** @typedef {import("@playwright/test").Page} Page */
+
+/** Two flows whose first event is a dead letter: one that has been repaired, and one with markup in its key, body and error. */
+const seeded = /** @type {{ repaired: string, hostile: string, key: string, markup: string }} */ (JSON.parse(variable("SEEDED")));
+
+/** Uses the keyboard only. @param {Page} page @param {string} text */
+async function search(page, text) {
+  await page.goto("/");
+  await page.keyboard.press("/");
+  await page.keyboard.insertText(text);
+  await page.keyboard.press("Enter");
+}
+
+/** Goes from a flow to the page of its dead letter, as its cause leads there. @param {Page} page @param {string} flow */
+async function openDeadLetter(page, flow) {
+  await page.goto(`/flows/${flow}`);
+  await expect(page.locator("#why")).toContainText(`Dead letter: ${project.reader} has to act`);
+  await expect(page.locator("#timeline")).toContainText("dead letter");
+  await page.getByRole("link", { name: "Open the dead letter" }).click();
+  await page.getByRole("link", { name: `${project.reader}/` }).click();
+}
+
+/** @param {Page} page @param {"Redrive" | "Discard"} action @param {string} reason */
+async function act(page, action, reason) {
+  await page.getByRole("link", { name: action }).click();
+  await expect(page.locator("#preview")).toHaveText(/^\s*1\s*selected\s*$/);
+  await page.getByLabel("Reason").fill(reason);
+  await page.getByRole("button", { name: `${action} 1 dead letter` }).click();
+}
+
+test.describe.configure({ mode: "serial" });
+
+let completed = "";
+
+test("a pasted id leads to the flow's timeline, and an event's id to that event", async ({ page }) => {
+  completed = await project.start();
+  await search(page, ` ${completed} `);
+  await expect(page.locator("#state")).toHaveText("Completed");
+  await expect(page.locator("#events summary strong")).toContainText(project.events);
+  await expect(page.locator("#timeline .names text")).toContainText(project.lanes);
+  const events = await page.locator("#events details").count();
+  await expect(page.locator("#timeline .head"), "an arrow to each event but the first").toHaveCount(events - 1);
+
+  const anchor = String(await page.locator("#events details").nth(1).getAttribute("id"));
+  await search(page, anchor.replace("event-", ""));
+  await expect(page.locator(`#${anchor} pre`).first()).toBeVisible();
+  await expect(page.locator(`#${anchor} dl`)).toContainText(`ce-correlationid${completed}`);
+});
+
+test("the downloaded capture replays", async ({ page }, { outputDir }) => {
+  await page.goto(`/flows/${completed}`);
+  const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "Download capture" }).click()]);
+  const file = `${outputDir}/${download.suggestedFilename()}`;
+  await download.saveAs(file);
+  expect(await meshctl("replay", file, "--no-build")).toContain(completed);
+});
+
+test("a dead letter is redriven through the preview, and its flow goes on", async ({ page }) => {
+  await openDeadLetter(page, seeded.repaired);
+  await act(page, "Redrive", "the body is repaired");
+  await expect(page.locator("#state")).toHaveText("Finished");
+  await expect(page.locator("#progress")).toContainText("1 Redriven");
+  await expect(page.locator("#progress")).toContainText("the body is repaired");
+  await page.goto(`/flows/${seeded.repaired}`);
+  await expect(page.locator("#events")).toContainText(project.answer);
+});
+
+test("markup in keys, bodies, errors, searches and reasons is shown as text", { tag: "@shop" }, async ({ page }) => {
+  /** @param {string} selector @param {string} text */
+  const expectText = async (selector, text) => {
+    await expect(page.locator(selector).first()).toContainText(text);
+    await expect(page.locator("main :is(script, img, b)")).toHaveCount(0);
+  };
+  await search(page, seeded.key);
+  await expectText("h1", seeded.key);
+  await page.locator("#events summary").first().click();
+  await expectText("#events pre", seeded.markup);
+  await expectText("#why", seeded.markup);
+  await page.goto("/flows");
+  await expectText(`#flow-${seeded.hostile}`, seeded.key);
+  await page.goto("/dead");
+  await expectText("#content", seeded.key);
+  await expectText("#content", seeded.markup);
+  await search(page, `">${seeded.markup}`);
+  await expectText("#content", `">${seeded.markup}`);
+  await expect(page.getByRole("searchbox")).toHaveValue(`">${seeded.markup}`);
+  await page.goto(`/flows?${new URLSearchParams({ kind: `">${seeded.markup}` })}`);
+  await expectText("select[name=kind]", `">${seeded.markup}`);
+
+  await openDeadLetter(page, seeded.hostile);
+  await expectText("#message pre", seeded.markup);
+  await act(page, "Redrive", seeded.markup);
+  await expect(page.locator("#state")).toHaveText("Finished with failures");
+  await expectText("#progress", seeded.markup);
+  await expectText("#failures", seeded.markup);
+  await expectAccessible(page);
+});
+
+test("filters and pages are in the address, and new flows are offered", { tag: "@shop" }, async ({ page }) => {
+  await page.goto("/");
+  const count = await page.locator("#tile-completed strong").innerText();
+  await page.locator("#tile-completed").click();
+  const rows = page.locator("tbody tr");
+  await expect(rows).toHaveCount(Number(count));
+  await page.getByLabel("Has event").selectOption({ label: project.events[1] });
+  await page.getByRole("button", { name: "Filter" }).click();
+  await expect(page).toHaveURL(/state=completed.*type=\w+\.\w+/);
+
+  const newest = await project.start();
+  await expect(page.locator("#offer")).toHaveText("Show 1 new flow");
+  await expect(rows.first()).toContainText(completed);
+  await page.locator("#offer").click();
+  await expect(rows.first()).toContainText(newest);
+
+  await page.goto("/flows?state=completed&limit=1");
+  await page.getByRole("link", { name: "Older" }).click();
+  await expect(rows).toHaveText([new RegExp(completed)]);
+  expect((await page.goto("/flows?cursor=yesterday"))?.status()).toBe(400);
+  await expect(page.locator("#content")).toContainText("cursor");
+});
+
+test.describe("while a service is stopped", () => {
+  const { pid } = dev.services[project.worker][0];
+  /** @type {Page} It stays open, and is never reloaded, while the other pages are checked. */
+  let watched;
+  let waiting = "";
+
+  test.beforeAll(async ({ browser }) => {
+    watched = await browser.newPage({ baseURL: dev.observer.http_url });
+    // `dev` would replace a process that ends.
+    process.kill(pid, "SIGSTOP");
+    waiting = await project.start();
+    await watched.goto(`/flows/${waiting}`);
+    await expect(watched.locator("#state")).toHaveText("Running");
+    await watched.locator("#events summary").first().click();
+  });
+
+  test.afterAll(() => process.kill(pid, "SIGCONT"));
+
+  test("the graph and the services are those of the project", async ({ page }) => {
+    await page.goto("/graph");
+    for (const event of project.events) await expect(page.locator(".graph .type", { hasText: event })).toBeVisible();
+    await expect(page.locator(".graph .rate.failing").first()).toContainText("dead");
+    await page.goto("/services");
+    await expect(page.locator(`#service-${project.lanes[0]} header .badge`)).toHaveText("Up");
+    await expect(page.locator(`#service-${project.worker} header .badge`)).toHaveText("Down");
+  });
+
+  test("every page is accessible in both themes and fits 360 px", { tag: "@shop" }, async ({ page }) => {
+    const pages = {
+      "/": "Overview",
+      "/flows": "Flows",
+      [`/flows/${seeded.hostile}`]: seeded.key,
+      "/flows/nobody-knows-this": "Flow not found",
+      "/graph": "Graph",
+      "/services": "Services",
+      "/nowhere": "Not found",
+      "/dead": "Dead letters",
+    };
+    for (const [address, title] of Object.entries(pages)) {
+      await page.goto(address);
+      await expect(page.locator("h1")).toHaveText(title);
+      await expectAccessible(page);
+    }
+    await page.getByRole("link", { name: `${project.reader}/` }).click();
+    await expect(heading(page, "Attempts")).toBeVisible();
+    await expectAccessible(page);
+    await page.getByRole("link", { name: "Discard" }).click();
+    await expect(heading(page, "Preview")).toBeVisible();
+    await expectAccessible(page);
+  });
+
+  test("the flow turns late with its cause, and finishes when the service is back", async ({ page }) => {
+    await expect(watched.locator("#state")).toHaveText("Late", { timeout: 60_000 });
+    await expect(watched.locator("#why")).toContainText(`Subscriber down: ${project.worker} has to act`);
+    await expect(watched.locator("#timeline .owed.late").last()).toContainText("overdue by");
+    await page.goto("/");
+    await page.getByRole("link", { name: `Subscriber down ${project.worker}` }).click();
+    await expect(page.locator(`#flow-${waiting}`)).toContainText("Late");
+    await expectAccessible(watched);
+
+    process.kill(pid, "SIGCONT");
+    await expect(watched.locator("#state")).toHaveText("Completed");
+    await expect(watched.locator("#why, #timeline .owed")).toHaveCount(0);
+    // A reload, or an update that replaced the content, would have lost both.
+    await expect(watched.locator("#events details").first()).toHaveAttribute("open");
+    await expect(watched.locator("#events summary").first()).toBeFocused();
+  });
+});

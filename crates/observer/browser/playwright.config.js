@@ -1,0 +1,13 @@
+// `cargo test` runs these tests: crates/meshctl/tests/browser/mod.rs starts a mesh, gets the browser and sets the variables.
+const { defineConfig } = require("@playwright/test");
+
+module.exports = defineConfig({
+  // The tests share one mesh, and one of them stops a service.
+  workers: 1,
+  maxFailures: 1,
+  forbidOnly: true,
+  reporter: "list",
+  timeout: 120_000,
+  expect: { timeout: 20_000 },
+  use: { actionTimeout: 20_000, launchOptions: { executablePath: process.env.CHROMIUM } },
+});
