@@ -87,6 +87,81 @@ provisioning:
     limits:
       memory: 128Mi
 
+# The web page of docs/observer.md. It is installed when it has a database and a way to authenticate; one without the other is an error.
+observer:
+  database:
+    # -- Secret with the address of a PostgreSQL database for the observer alone. It creates its tables at start.
+    existingSecret: ""
+    # -- Key that holds postgres://user:password@host:port/name, user and password percent-encoded.
+    urlKey: uri
+    tls:
+      # -- TLS mode where the address names none: `disable`, `prefer`, `require`, `verify-ca` or `verify-full`. With `caSecret`,
+      # `require` and no mode are `verify-ca`.
+      mode: ""
+      # -- Secret with the certificate of the authority that signed the server's.
+      caSecret: ""
+      # -- Key of that Secret.
+      caKey: ca.crt
+      # -- Secret with a client certificate, for mutual TLS.
+      clientSecret: ""
+      # -- Key of the certificate.
+      certKey: tls.crt
+      # -- Key of the private key.
+      keyKey: tls.key
+  nats:
+    # -- Secret with the credentials of the NATS user `mesh-observer`. Required when `nats.existingSecret` is set: the observer never
+    # gets the operator's. The address and `nats.tls` are shared.
+    existingSecret: ""
+    # -- Key of that Secret.
+    credsKey: nats.creds
+  auth:
+    # -- Secret with bearer tokens of 16 characters or more, separated by commas. They are read at start.
+    existingSecret: ""
+    # -- Key with the tokens of viewers. Empty for none.
+    viewersKey: viewers
+    # -- Key with the tokens of operators. Empty for none.
+    operatorsKey: operators
+    proxy:
+      # -- Header in which an authenticating proxy names the user. It needs `networkPolicy.enabled` and `observer.networkPolicy.from`,
+      # because any pod in `networks` could send that header.
+      userHeader: ""
+      # -- Networks that the proxy connects from, as CIDRs.
+      networks: []
+      # -- Users who are operators. All others are viewers.
+      operators: []
+  # -- Host names under which browsers reach it, such as that of an Ingress. The names of its Service and localhost are always allowed.
+  hosts: []
+  # -- How long a finished flow is kept after its last event.
+  retention: 14d
+  service:
+    # -- Port of its Service, which is of the type ClusterIP. An Ingress with TLS goes into `extraObjects`.
+    port: 80
+    # -- Annotations of the Service.
+    annotations: {}
+  serviceMonitor:
+    # -- Whether the Prometheus operator scrapes it. It does anyway with `metrics.prometheusRule.enabled`, whose alerts need the metrics.
+    enabled: false
+    # -- Labels by which Prometheus selects the ServiceMonitor. Those of `metrics.prometheusRule` when it is empty.
+    labels: {}
+    # -- Time between scrapes.
+    interval: 30s
+  # These apply with `networkPolicy.enabled`.
+  networkPolicy:
+    # -- Who may connect, as a list of `NetworkPolicyPeer`: the ingress controller or proxy, and Prometheus. Nobody when it is empty.
+    from: []
+    database:
+      # -- Where the database is. Anywhere when it is empty.
+      to: []
+      # -- Its port.
+      port: 5432
+  # -- Resources of its pod.
+  resources:
+    requests:
+      cpu: 100m
+      memory: 96Mi
+    limits:
+      memory: 256Mi
+
 dashboards:
   # -- Whether to create a ConfigMap for each Grafana dashboard.
   enabled: false

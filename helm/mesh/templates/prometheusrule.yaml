@@ -3,6 +3,11 @@
 {{- /* Another mesh of the cluster has the same metrics, and one that is well would hide the trouble of this one. */}}
 {{- $select := printf "namespace=~%q" ($rule.servicesIn | default (list .Release.Namespace) | join "|") }}
 {{- $context := dict "Values" .Values "select" $select "Template" .Template }}
+{{- $alerts := .Files.Glob "files/alerts/*.yaml" }}
+{{- if include "mesh.hasObserver" . }}
+{{- $alerts = .Files.Glob "files/alerts/**.yaml" }}
+{{- $_ := set $context "observer" (printf "namespace=%q,job=%q" .Release.Namespace (include "mesh.observerName" .)) }}
+{{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
@@ -20,12 +25,13 @@ spec:
   groups:
     - name: {{ include "mesh-common.fullname" . }}
       rules:
-        {{- range $path, $_ := .Files.Glob "files/alerts/*.yaml" }}
+        {{- range $path, $_ := $alerts }}
         {{- $alert := base $path | trimSuffix ".yaml" }}
         {{- if not (has $alert $rule.excludeRules) }}
         - {{ tpl ($.Files.Get $path) (merge (dict "alert" $alert) $context) | trim | nindent 10 | trim }}
           labels:
-            {{- $ours := dict "severity" "critical" "namespace" $.Release.Namespace }}
+            {{- $severity := ternary "warning" "critical" (contains "/observer/" $path) }}
+            {{- $ours := dict "severity" $severity "namespace" $.Release.Namespace }}
             {{- toYaml (merge dict ($rule.additionalLabels | default dict) $ours) | nindent 12 }}
         {{- end }}
         {{- end }}

@@ -7,6 +7,7 @@ mod migrations;
 mod nack;
 mod names;
 mod network;
+mod observer;
 mod order;
 mod packages;
 mod pods;
@@ -51,6 +52,7 @@ fn cases() -> Vec<(&'static str, &'static str, Values)> {
         ("mesh", "least", Values::new().set("nats.url=nats://nats:4222")),
         ("mesh", "production", example("values-mesh-production.yaml").release("mesh")),
         ("mesh", "nack", nack::values()),
+        ("mesh", "observer", observer::values(&observer::EVERYTHING)),
         ("shop", "trial", example("values-shop-trial.yaml")),
         ("shop", "production", example("values-shop-production.yaml")),
     ]

@@ -75,6 +75,9 @@ fn every_argument_is_a_command_that_exists() {
                     container["args"].as_array().unwrap().iter().filter_map(|word| word.as_str()).collect();
                 let variant = |word: &str| word[..1].to_uppercase() + &word[1..];
                 match arguments.as_slice() {
+                    ["observer"] => {
+                        assert!(read("crates/meshctl/src/cli.rs").unwrap().contains("\n    Observer("), "{title}");
+                    }
                     [command] => {
                         assert!(of_services.contains(&format!("\n    {},", variant(command))), "{title}: {command}");
                     }

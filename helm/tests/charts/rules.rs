@@ -28,7 +28,7 @@ fn groups(rule: &Object) -> Value {
 }
 
 fn both() -> [Value; 2] {
-    let mesh = helm().template("mesh", &Values::new().set("nats.url=nats://n:4222").set(ON)).unwrap();
+    let mesh = helm().template("mesh", &super::observer::values(&[ON])).unwrap();
     let orders = helm().template("service", &Values::of_a_service().set(ON).release("orders")).unwrap();
     [groups(orders.manifest.the("PrometheusRule", "orders")), groups(mesh.manifest.of("PrometheusRule")[0])]
 }
@@ -40,7 +40,9 @@ fn alerts(groups: &Value) -> &[Value] {
 /// The names that `/metrics` shows, with what a histogram adds.
 fn known() -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    for line in read("docs/metrics.md").unwrap().lines().filter(|line| line.starts_with("| `")) {
+    let observer = read("docs/observer.md").unwrap();
+    let of_observer = observer.lines().filter(|line| line.starts_with("| `observer_"));
+    for line in read("docs/metrics.md").unwrap().lines().chain(of_observer).filter(|line| line.starts_with("| `")) {
         let mut cells = line.split('|').map(str::trim);
         let name = cells.nth(1).unwrap().trim_matches('`').to_owned();
         if cells.next() == Some("histogram") {
@@ -188,7 +190,7 @@ fn alerts_fire_when_they_should_and_not_before() {
     fs::write(directory.path().join("service.json"), orders.to_string()).unwrap();
     fs::write(directory.path().join("mesh.json"), mesh.to_string()).unwrap();
     let mut tested = BTreeSet::new();
-    for name in ["service", "mesh"] {
+    for name in ["service", "mesh", "observer"] {
         let text = read(&format!("helm/tests/charts/rules/{name}.yaml")).unwrap();
         let file = directory.path().join(format!("{name}-test.yaml"));
         fs::write(&file, &text).unwrap();
