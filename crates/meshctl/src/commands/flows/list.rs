@@ -4,20 +4,16 @@ use std::fmt;
 
 use clap::Args;
 use envelope::Timestamp;
+use flows::{Expected, FlowState, Kinds, Timeline, display_name};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::fact::spoken;
-use super::progress::Expected;
 use super::scan::{self, Scanned, Since};
-use super::state::FlowState;
-use super::timeline::Timeline;
 use crate::base::clock;
 use crate::base::outcome::Outcome;
 use crate::base::output::Format;
 use crate::base::output::duration;
 use crate::client::broker::Broker;
-use flows::Kinds;
 
 /// Flows on one page unless it is said otherwise.
 const PAGE: usize = 50;
@@ -125,7 +121,8 @@ impl Selector {
             flow.facts.iter().any(|fact| fact.service == *service)
                 || flow.expected.iter().any(|step| step.owner == *service)
         };
-        let has = |name: &String| flow.facts.iter().any(|fact| fact.fact() == name || spoken(fact.fact()) == *name);
+        let has =
+            |name: &String| flow.facts.iter().any(|fact| fact.fact() == name || display_name(fact.fact()) == *name);
         (self.state.is_empty() || self.state.contains(&flow.state))
             && (!self.anomalous || !flow.anomalies.is_empty())
             && self.fact.as_ref().is_none_or(has)
@@ -164,7 +161,7 @@ impl Summary {
 
     fn waits_for(&self) -> String {
         let Some(step) = self.expected.first() else { return String::new() };
-        let facts: Vec<String> = step.expect.iter().map(|fact| spoken(fact)).collect();
+        let facts: Vec<String> = step.expect.iter().map(|fact| display_name(fact)).collect();
         format!("waits for {} of {}", facts.join(" or "), step.owner)
     }
 }
@@ -185,7 +182,7 @@ impl fmt::Display for Page {
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let time = if self.state.is_open() { self.age_ms } else { self.duration_ms };
-        let last = self.last_fact.as_deref().map(spoken).unwrap_or_default();
+        let last = self.last_fact.as_deref().map(display_name).unwrap_or_default();
         let odd = if self.anomalous { ", anomalous" } else { "" };
         let line = format!(
             "{:<12}  {:>10}  {} events, last {last}{odd}  {}",

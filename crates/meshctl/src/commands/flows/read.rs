@@ -6,13 +6,13 @@ use anyhow::Context;
 use async_nats::jetstream::Message;
 use async_nats::jetstream::consumer::{DeliverPolicy, pull};
 use envelope::{Timestamp, ids};
+use flows::RecordedEvent;
 use futures_util::StreamExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::fact::StoredFact;
 use super::name::FlowName;
 use crate::base::outcome::Failure;
 use crate::base::output::Progress;
@@ -137,7 +137,7 @@ impl Last {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Found {
     /// In the order of the stream.
-    pub facts: Vec<StoredFact>,
+    pub facts: Vec<RecordedEvent>,
     /// What was stored since the flow began, when that was too much to look through for facts about other keys than its own.
     pub unread: Option<u64>,
 }
@@ -174,7 +174,7 @@ pub async fn named(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Resul
     Ok(Found { facts: stored(everything, flow_id).await?, unread: None })
 }
 
-async fn stored(consumer: Ordered, flow_id: Uuid) -> anyhow::Result<Vec<StoredFact>> {
+async fn stored(consumer: Ordered, flow_id: Uuid) -> anyhow::Result<Vec<RecordedEvent>> {
     let total = consumer.cached_info().num_pending;
     let mut facts = Vec::new();
     if total == 0 {
@@ -186,7 +186,7 @@ async fn stored(consumer: Ordered, flow_id: Uuid) -> anyhow::Result<Vec<StoredFa
         let message = next(&mut messages).await?;
         let left = message.info().map_err(|error| anyhow::anyhow!("a delivery without its place: {error}"))?.pending;
         // What is no envelope is no fact of this flow.
-        facts.extend(StoredFact::read(&message).ok().filter(|fact| fact.metadata.correlation_id == flow_id));
+        facts.extend(RecordedEvent::read(&message).ok().filter(|fact| fact.metadata.correlation_id == flow_id));
         progress.at(total.saturating_sub(left));
         if left == 0 {
             return Ok(facts);

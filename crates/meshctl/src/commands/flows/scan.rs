@@ -5,17 +5,15 @@ use std::collections::HashMap;
 use async_nats::jetstream::consumer::DeliverPolicy;
 use envelope::{Timestamp, ids};
 pub use flows::Since;
+use flows::{Kinds, RecordedEvent, Timeline, TimelineEvent};
 use uuid::Uuid;
 
-use super::fact::StoredFact;
 use super::read;
-use super::timeline::{Timeline, TimelineFact};
 use crate::base::outcome::Failure;
 use crate::base::output::Progress;
 use crate::client::broker::Broker;
 use crate::declarations;
 use crate::project::Project;
-use flows::Kinds;
 
 /// Facts that are looked at together. All of them are in memory until their flows are told: half a gigabyte or so.
 const FACTS_MAX: u64 = 1_000_000;
@@ -52,7 +50,7 @@ pub async fn of_kinds(broker: &Broker, kinds: &Kinds, start: Timestamp, now: Tim
             "{total} events were stored since then, and no more than {FACTS_MAX} are looked at: name a later --since"
         )));
     }
-    let mut flows: HashMap<Uuid, Vec<StoredFact>> = HashMap::new();
+    let mut flows: HashMap<Uuid, Vec<RecordedEvent>> = HashMap::new();
     let mut as_of = 0;
     if total > 0 {
         let mut progress = Progress::new("reading the stream", total);
@@ -63,7 +61,7 @@ pub async fn of_kinds(broker: &Broker, kinds: &Kinds, start: Timestamp, now: Tim
             let left = info.pending;
             as_of = info.stream_sequence;
             // What is no envelope is no fact of any flow.
-            if let Ok(fact) = StoredFact::read(&message)
+            if let Ok(fact) = RecordedEvent::read(&message)
                 && !fact.is_probe()
             {
                 flows.entry(fact.metadata.correlation_id).or_default().push(fact.without_body());
@@ -86,8 +84,8 @@ pub(super) struct Window {
     pub(super) as_of: u64,
 }
 
-pub(super) fn told(flows: HashMap<Uuid, Vec<StoredFact>>, kinds: &Kinds, window: Window, now: Timestamp) -> Scanned {
-    let tell = |(flow_id, facts): (Uuid, Vec<StoredFact>)| Timeline::of(flow_id, facts, kinds, now);
+pub(super) fn told(flows: HashMap<Uuid, Vec<RecordedEvent>>, kinds: &Kinds, window: Window, now: Timestamp) -> Scanned {
+    let tell = |(flow_id, facts): (Uuid, Vec<RecordedEvent>)| Timeline::of(flow_id, facts, kinds, now);
     let (earlier, flows): (Vec<Timeline>, Vec<Timeline>) =
         flows.into_iter().filter_map(tell).partition(|flow| flow.kind.is_none() && began_before(flow, kinds, window));
     Scanned { flows, as_of: window.as_of, begun_earlier: earlier.len() }
@@ -101,7 +99,7 @@ fn began_before(flow: &Timeline, kinds: &Kinds, window: Window) -> bool {
     };
     // A time-ordered flow id tells. Else the id of a reaction has the time of the request behind it, and a later request, such as
     // a cancellation, is known by being part of a declared flow.
-    let is_sequel = |first: &TimelineFact| match first.caused_by {
+    let is_sequel = |first: &TimelineEvent| match first.caused_by {
         Some(_) => is_earlier(first.occurrence_id).unwrap_or(true),
         None => kinds.mentions(first.fact()),
     };

@@ -6,16 +6,13 @@ use std::fmt;
 use clap::Args;
 use contracts::catalogue::ServiceEntry;
 use envelope::Timestamp;
+use flows::{Cause, Evidence, FlowState, Timeline, Why, cause, display_name};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::cause::{self, Cause, Why};
-use super::evidence::{self, Sight};
-use super::fact::spoken;
+use super::evidence;
 use super::scan::{self, Scanned, Since};
-use super::state::FlowState;
 use super::stopped::{self, Stopped};
-use super::timeline::Timeline;
 use super::uncovered::{self, NAMED, Uncovered, is_uncovered, some_of};
 use crate::base::clock;
 use crate::base::outcome::Outcome;
@@ -104,7 +101,7 @@ impl Stuck {
         &self,
         open: Scanned,
         services: &[ServiceEntry],
-        sights: &BTreeMap<String, Sight>,
+        sights: &BTreeMap<String, Evidence>,
         now: Timestamp,
     ) -> Report {
         let Scanned { mut flows, as_of, begun_earlier } = open;
@@ -112,7 +109,7 @@ impl Stuck {
         let uncovered =
             uncovered::groups(flows.iter().filter(|flow| is_uncovered(flow) && self.concerns(flow, services)));
         let mut explained: Vec<(Timeline, Vec<Why>)> = Vec::new();
-        let no_evidence = Sight::default();
+        let no_evidence = Evidence::default();
         for flow in flows {
             let mut whys = cause::explain(&flow, services, |service| sights.get(service).unwrap_or(&no_evidence));
             whys.retain(|why| self.service.as_ref().is_none_or(|service| why.service == *service));
@@ -204,7 +201,7 @@ impl fmt::Display for Report {
 
 impl fmt::Display for Group {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let owed: Vec<String> = self.expect.iter().map(|fact| spoken(fact)).collect();
+        let owed: Vec<String> = self.expect.iter().map(|fact| display_name(fact)).collect();
         writeln!(
             f,
             "{} x {} of {}, the oldest since {}",

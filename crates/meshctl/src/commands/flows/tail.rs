@@ -5,17 +5,16 @@ use std::fmt;
 
 use clap::Args;
 use envelope::{DecodeError, Timestamp, ids};
+use flows::{RecordedEvent, display_name, summary};
 use serde::Serialize;
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::fact::{StoredFact, spoken};
 use super::name::FlowName;
 use super::read::Following;
 use crate::base::outcome::Outcome;
 use crate::base::output::{Escaped, Format, reader_gone, say};
 use crate::client::broker::Broker;
-use flows::summary;
 
 /// What to follow.
 #[derive(Debug, Clone, Args)]
@@ -77,7 +76,7 @@ impl Tail {
                 }
                 () = reader_gone() => return Ok(Outcome::Yes),
             };
-            match StoredFact::read(&message) {
+            match RecordedEvent::read(&message) {
                 Ok(fact) if flow_id.is_none_or(|flow| flow == fact.metadata.correlation_id) => {
                     format.print_line(&Line::new(fact, personal))?;
                     left -= 1;
@@ -97,7 +96,7 @@ fn told(error: &DecodeError) -> String {
 }
 
 impl Line {
-    fn new(fact: StoredFact, personal: &BTreeSet<String>) -> Self {
+    fn new(fact: RecordedEvent, personal: &BTreeSet<String>) -> Self {
         Self {
             stream_sequence: fact.stream_sequence,
             stored_at: fact.stored_at,
@@ -121,7 +120,7 @@ impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { stored_at, flow_id, key, service, fact, summary, .. } = self;
         let flow = if ids::flow(key) == *flow_id { key } else { &flow_id.to_string() };
-        let line = format!("{stored_at}  {flow}  {service:<10}  {:<17}  {}", spoken(fact), Escaped(summary));
+        let line = format!("{stored_at}  {flow}  {service:<10}  {:<17}  {}", display_name(fact), Escaped(summary));
         f.write_str(line.trim_end())
     }
 }

@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use flows::{FlowState, Timeline, TimelineEvent};
 use serde::Serialize;
 use uuid::Uuid;
-
-use super::state::FlowState;
-use super::timeline::{Timeline, TimelineFact};
 
 /// The most flows that a group of `flows stuck` names.
 pub(super) const NAMED: usize = 100;
@@ -38,7 +36,7 @@ pub(super) fn groups<'a>(flows: impl Iterator<Item = &'a Timeline>) -> Vec<Uncov
     let mut groups = BTreeMap::new();
     for flow in flows {
         let event = if flow.kind.is_some() { flow.facts.last() } else { flow.facts.first() };
-        let event = event.map(TimelineFact::fact).unwrap_or_default();
+        let event = event.map(TimelineEvent::fact).unwrap_or_default();
         let group = groups.entry((&flow.kind, event)).or_insert_with(|| Uncovered {
             kind: flow.kind.clone(),
             event: event.to_owned(),

@@ -6,11 +6,11 @@ mod undo;
 use std::fmt;
 
 use contracts::OutcomeKind;
+use flows::display_name;
 use serde::Serialize;
 
 use super::model::Graph;
 use super::paths::reachable;
-use crate::commands::flows::fact::spoken;
 use crate::project::catalogue::Catalogue;
 
 /// One thing that is wrong, or that is worth knowing.
@@ -112,7 +112,7 @@ fn unsaid(graph: &Graph) -> Vec<Finding> {
     for hearer in &graph.speakers {
         let Some(on) = &hearer.on else { continue };
         if graph.fact(on).is_some() && !said(on) {
-            let detail = format!("no request or timer leads to {}, so it never runs", spoken(on));
+            let detail = format!("no request or timer leads to {}, so it never runs", display_name(on));
             findings.push(Finding::error("unfed-subscriber", format!("{}/{}", hearer.service, hearer.name), detail));
         }
     }

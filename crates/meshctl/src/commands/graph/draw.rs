@@ -3,9 +3,9 @@
 use std::fmt::Write;
 
 use contracts::OutcomeKind;
+use flows::display_name;
 
 use super::model::{FactNode, Graph, Speaker};
-use crate::commands::flows::fact::spoken;
 
 /// A flowchart: services as boxes, events as ovals, speakers as rectangles.
 pub(super) fn mermaid(graph: &Graph) -> String {
@@ -16,7 +16,7 @@ pub(super) fn mermaid(graph: &Graph) -> String {
             let _ = writeln!(out, "    {}[\"{}\"]", speaker_id(speaker), speaker.name);
         }
         for fact in graph.facts.iter().filter(|fact| fact.service == service) {
-            let _ = writeln!(out, "    {}([\"{}\"])", id("fact", &fact.fact), spoken(&fact.fact));
+            let _ = writeln!(out, "    {}([\"{}\"])", id("fact", &fact.fact), display_name(&fact.fact));
         }
         let _ = writeln!(out, "  end");
     }
@@ -51,8 +51,13 @@ pub(super) fn dot(graph: &Graph) -> String {
             let _ = writeln!(out, "    {} [shape=box, label=\"{}\"];", speaker_id(speaker), speaker.name);
         }
         for fact in graph.facts.iter().filter(|fact| fact.service == service) {
-            let _ =
-                writeln!(out, "    {} [label=\"{}\"{}];", id("fact", &fact.fact), spoken(&fact.fact), dot_style(fact));
+            let _ = writeln!(
+                out,
+                "    {} [label=\"{}\"{}];",
+                id("fact", &fact.fact),
+                display_name(&fact.fact),
+                dot_style(fact)
+            );
         }
         let _ = writeln!(out, "  }}");
     }

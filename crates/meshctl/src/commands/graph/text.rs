@@ -3,12 +3,12 @@
 use std::fmt;
 
 use contracts::OutcomeKind;
+use flows::display_name;
 
 use super::check::Finding;
 use super::draw::services;
 use super::model::{Cycle, FactNode, Graph, Speaker};
 use crate::base::output::table;
-use crate::commands::flows::fact::spoken;
 
 impl fmt::Display for Graph {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -27,8 +27,8 @@ impl fmt::Display for Graph {
 }
 
 fn row(speaker: &Speaker) -> [String; 3] {
-    let on = speaker.on.as_deref().map_or("request or timer".to_owned(), |fact| format!("on {}", spoken(fact)));
-    let said: Vec<String> = speaker.emits.iter().map(|fact| spoken(fact)).collect();
+    let on = speaker.on.as_deref().map_or("request or timer".to_owned(), |fact| format!("on {}", display_name(fact)));
+    let said: Vec<String> = speaker.emits.iter().map(|fact| display_name(fact)).collect();
     let says =
         if said.is_empty() { "publishes nothing".to_owned() } else { format!("publishes {}", said.join(" or ")) };
     let bound = speaker.at_most_per_key.map(|times| format!(", at most {times} for a key")).unwrap_or_default();
@@ -38,7 +38,7 @@ fn row(speaker: &Speaker) -> [String; 3] {
 /// Its parts, what undoes it, who subscribes to it.
 fn about(graph: &Graph, fact: &FactNode) -> String {
     let mut parts: Vec<String> = fact.outcome.iter().map(|part| word(*part).to_owned()).collect();
-    parts.extend(fact.undone_by.iter().map(|undo| format!("undone by {}", spoken(undo))));
+    parts.extend(fact.undone_by.iter().map(|undo| format!("undone by {}", display_name(undo))));
     if let [_, _, ..] = fact.majors[..] {
         let majors: Vec<String> = fact.majors.iter().map(|major| format!("v{major}")).collect();
         parts.push(format!("published as {}", majors.join("+")));
@@ -46,7 +46,7 @@ fn about(graph: &Graph, fact: &FactNode) -> String {
     let hearers: Vec<String> =
         graph.hearing(&fact.fact).map(|hearer| format!("{}/{}", hearer.service, hearer.name)).collect();
     let heard = if hearers.is_empty() { "nobody".to_owned() } else { hearers.join(", ") };
-    format!("{} ({}), consumed by {heard}", spoken(&fact.fact), parts.join(", "))
+    format!("{} ({}), consumed by {heard}", display_name(&fact.fact), parts.join(", "))
 }
 
 /// The part in a word, as in the catalogue.
@@ -64,12 +64,12 @@ pub(crate) fn word(part: OutcomeKind) -> &'static str {
 /// The cycles, each with what ends it.
 pub(super) fn cycles(f: &mut fmt::Formatter<'_>, cycles: &[Cycle]) -> fmt::Result {
     for cycle in cycles {
-        let facts: Vec<String> = cycle.facts.iter().map(|fact| spoken(fact)).collect();
+        let facts: Vec<String> = cycle.facts.iter().map(|fact| display_name(fact)).collect();
         let ends: Vec<String> = cycle
             .ended_by
             .iter()
             .map(|bound| {
-                let said: Vec<String> = bound.facts.iter().map(|fact| spoken(fact)).collect();
+                let said: Vec<String> = bound.facts.iter().map(|fact| display_name(fact)).collect();
                 let times = bound.at_most_per_key;
                 format!(
                     "{} of {}/{}, published at most {times} for a key",

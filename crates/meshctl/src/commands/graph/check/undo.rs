@@ -1,9 +1,9 @@
 //! Effects that stay although their flow failed.
 
 use contracts::OutcomeKind;
+use flows::display_name;
 
 use super::Finding;
-use crate::commands::flows::fact::spoken;
 use crate::commands::graph::model::{FactNode, Graph};
 use crate::commands::graph::paths::{Edges, reachable};
 
@@ -43,7 +43,11 @@ fn unreachable(graph: &Graph, edges: &Edges<'_>, effect: &FactNode, undo: &str) 
     let stranded = failures.filter(|failure| failure.fact != undo && !reachable(&failure.fact, edges).contains(undo));
     stranded
         .map(|failure| {
-            let detail = format!("after {} nothing leads to {}, which undoes it", spoken(&failure.fact), spoken(undo));
+            let detail = format!(
+                "after {} nothing leads to {}, which undoes it",
+                display_name(&failure.fact),
+                display_name(undo)
+            );
             Finding::error("undo-unreachable", &effect.fact, detail)
         })
         .collect()
