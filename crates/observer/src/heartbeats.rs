@@ -14,8 +14,11 @@ use uuid::Uuid;
 /// Heartbeats come each second. A process that misses three is gone.
 const GONE_AFTER: Duration = Duration::from_secs(3);
 
-#[derive(Debug, Default)]
-pub(crate) struct Heartbeats(Mutex<BTreeMap<Uuid, Beat>>);
+#[derive(Debug)]
+pub(crate) struct Heartbeats {
+    beats: Mutex<BTreeMap<Uuid, Beat>>,
+    listening_since: Instant,
+}
 
 #[derive(Debug, Clone)]
 pub(crate) struct Beat {
@@ -63,6 +66,15 @@ pub(crate) struct Failures {
 }
 
 impl Heartbeats {
+    pub(crate) fn new() -> Self {
+        Self { beats: Mutex::default(), listening_since: Instant::now() }
+    }
+
+    /// Whether it has listened for long enough that a service without a heartbeat is down.
+    pub(crate) fn are_complete(&self) -> bool {
+        self.listening_since.elapsed() >= GONE_AFTER
+    }
+
     /// Takes a message of `mesh.ops.<service>`, where operational events come too.
     pub(crate) fn record(&self, subject: &str, payload: &[u8]) {
         let Ok(message) = serde_json::from_slice::<Value>(payload) else { return };
@@ -70,14 +82,14 @@ impl Heartbeats {
         // Permissions vouch for the subject, and not for the body.
         if message["kind"] == "heartbeat" && subject.strip_prefix("mesh.ops.") == Some(&heartbeat.service) {
             let details = Details::deserialize(&message).unwrap_or_default();
-            let mut beats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut beats = self.beats.lock().unwrap_or_else(PoisonError::into_inner);
             beats.retain(|_, beat| beat.received.elapsed() < GONE_AFTER);
             beats.insert(heartbeat.instance, Beat { heartbeat, details, received: Instant::now() });
         }
     }
 
     pub(crate) fn by_service(&self) -> BTreeMap<String, Vec<Beat>> {
-        let beats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let beats = self.beats.lock().unwrap_or_else(PoisonError::into_inner);
         let mut services: BTreeMap<String, Vec<Beat>> = BTreeMap::new();
         for beat in beats.values().filter(|beat| beat.received.elapsed() < GONE_AFTER) {
             services.entry(beat.heartbeat.service.clone()).or_default().push(beat.clone());

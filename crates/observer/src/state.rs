@@ -86,7 +86,7 @@ impl Observer {
         Ok(Self(Arc::new(Shared {
             mesh,
             store,
-            heartbeats: Heartbeats::default(),
+            heartbeats: Heartbeats::new(),
             metrics: Metrics::new()?,
             changes: broadcast::Sender::new(CHANGES_BUFFERED),
             captures: Semaphore::new(CAPTURES_AT_ONCE),

@@ -93,7 +93,8 @@ impl Observer {
     /// What the running services did with the events that they subscribe to.
     async fn deliveries(&self, timeline: &Timeline, model: &Model) -> Vec<(String, Delivered)> {
         let running = self.heartbeats.by_service();
-        let services = model.declarations.services.iter().filter(|entry| running.contains_key(&entry.service));
+        let may_answer = |service: &String| running.contains_key(service) || !self.heartbeats.are_complete();
+        let services = model.declarations.services.iter().filter(|entry| may_answer(&entry.service));
         let answers = services.map(async |entry| {
             let consumed = |event: &&TimelineEvent| entry.reactions.iter().any(|reaction| reaction.on == event.fact());
             let events = timeline.facts.iter().rev().filter(consumed).take(ASKED_MAX);

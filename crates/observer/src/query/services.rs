@@ -16,22 +16,22 @@ impl Observer {
         for entry in declared {
             beats.entry(entry.service.clone()).or_default();
         }
-        let is_connected = self.is_connected();
+        let silence_is_down = self.is_connected() && self.heartbeats.are_complete();
         let describe = |(name, beats): (String, Vec<Beat>)| {
             let entry = declared.iter().find(|entry| entry.service == name);
-            service(name, entry, &beats, is_connected)
+            service(name, entry, &beats, silence_is_down)
         };
         Services { status: self.status(), services: beats.into_iter().map(describe).collect() }
     }
 }
 
-fn service(name: String, entry: Option<&ServiceEntry>, beats: &[Beat], is_connected: bool) -> Service {
+fn service(name: String, entry: Option<&ServiceEntry>, beats: &[Beat], silence_is_down: bool) -> Service {
     let instances: Vec<Instance> = beats.iter().map(instance).collect();
-    let health = match () {
-        () if !is_connected => "unknown",
-        () if instances.is_empty() => "down",
-        () if instances.iter().any(|instance| !instance.problems.is_empty()) => "degraded",
-        () => "up",
+    let health = match instances.as_slice() {
+        [] if silence_is_down => "down",
+        [] => "unknown",
+        running if running.iter().any(|instance| !instance.problems.is_empty()) => "degraded",
+        _ => "up",
     };
     // Replicas share one consumer and one outbox, so the latest heartbeat speaks for all.
     let latest = beats.iter().max_by_key(|beat| beat.received);

@@ -102,7 +102,7 @@ pub struct Services {
 pub struct Service {
     /// Its name.
     pub name: String,
-    /// `up`, `degraded` (an instance has a problem), `down` (no heartbeat) or `unknown` (NATS is down).
+    /// `up`, `degraded` (an instance has a problem), `down` (no heartbeat) or `unknown` (NATS is down, or the observer has just started).
     pub health: String,
     /// Events that have not been delivered to it yet.
     pub lag: Option<u64>,

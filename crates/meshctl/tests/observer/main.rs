@@ -1,0 +1,7 @@
+//! `meshctl observer` on real servers.
+#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
+
+mod access;
+mod read_model;
+mod rig;
+mod shop;

@@ -1,0 +1,225 @@
+//! The observer beside the running shop, with the permissions of its own NATS user.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use async_nats::{ConnectOptions, jetstream};
+use meshctl::permissions::inbox_prefix;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use testkit::{ChildProcess, TestDatabase, wait};
+use tokio::process::Command;
+use uuid::Uuid;
+
+use crate::rig::{Api, CUSTOMER, Event, MESHCTL, PATIENCE, TOKENS, database, each, meshctl, observe, project};
+
+/// A `dev` run, which ends with the test.
+struct Shop {
+    project: tempfile::TempDir,
+    record: Value,
+    supervisor: ChildProcess,
+}
+
+impl Shop {
+    async fn start() -> Self {
+        let project = project();
+        let program = testkit::Program::new("dev", MESHCTL).args(["dev", "--state-dir", "state"]);
+        let supervisor = ChildProcess::spawn(program.current_dir(project.path())).unwrap();
+        let printed = wait::until("the addresses", PATIENCE, || async {
+            let log = supervisor.log_tail(50);
+            assert!(supervisor.is_running(), "{log}");
+            let line = log.lines().find_map(|line| line.strip_prefix("observer "));
+            line.map(|url| url.trim().to_owned()).ok_or(log)
+        });
+        let printed = printed.await.unwrap();
+        let record: Value =
+            serde_json::from_slice(&std::fs::read(project.path().join("state/dev.json")).unwrap()).unwrap();
+        assert_eq!(record["observer"]["http_url"], printed);
+        Self { project, record, supervisor }
+    }
+
+    fn text(&self, pointer: &str) -> &str {
+        self.record.pointer(pointer).unwrap().as_str().unwrap()
+    }
+
+    async fn run(&self, arguments: &[&str], codes: &[i32]) -> Value {
+        let mut command = Command::new(MESHCTL);
+        meshctl(command.args(arguments).args(["--state-dir", "state"]).current_dir(self.project.path()), codes).await
+    }
+
+    /// Fails unless every order ends as it was meant to.
+    async fn load(&self, orders: &str) {
+        let mix = "confirmed=3,declined=1,out_of_stock=1,cancelled=1";
+        self.run(&["load", "--count", orders, "--rate", "30", "--customers", "4", "--mix", mix], &[0]).await;
+    }
+
+    async fn observe(&self, database: &TestDatabase, flags: &[&str]) -> (ChildProcess, Api) {
+        observe(self.text("/nats/url"), Path::new(self.text("/observer/nats_creds")), database, flags).await
+    }
+
+    async fn connect(&self, user: &str) -> async_nats::Client {
+        let creds = PathBuf::from(self.text("/nats/operator_creds")).with_file_name(format!("{user}.creds"));
+        let options = ConnectOptions::with_credentials_file(creds).await.unwrap().retry_on_initial_connect();
+        options.custom_inbox_prefix(inbox_prefix(user)).connect(self.text("/nats/url")).await.unwrap()
+    }
+
+    /// Kills the broker, which the supervisor starts again.
+    async fn restart_broker(&self) {
+        let children = std::fs::read_dir("/proc").unwrap().flatten().filter_map(|process| {
+            let stat = std::fs::read_to_string(process.path().join("stat")).ok()?;
+            let parent = stat.split_once("(nats-server) ")?.1.split(' ').nth(1)?;
+            (parent == self.supervisor.pid().to_string()).then(|| process.file_name().to_str()?.parse().ok())?
+        });
+        let [broker] = children.collect::<Vec<i32>>().try_into().unwrap();
+        kill_process(Pid::from_raw(broker).unwrap(), Signal::KILL).unwrap();
+        let stream = jetstream::new(self.connect("operator").await);
+        wait::until("the broker", PATIENCE, || async {
+            let log = self.supervisor.log_tail(50);
+            log.contains("nats-server ended").then_some(()).ok_or(log)?;
+            stream.get_stream("EVT").await.map_err(|error| error.to_string())
+        })
+        .await
+        .unwrap();
+    }
+
+    /// Waits until these observers and `flows list` say the same of every flow, and there are `flows` finished ones.
+    async fn agrees_with(&self, observers: &[&Api], flows: usize) {
+        let rows = |flows: &[Value], events: &str| -> BTreeMap<String, Value> {
+            let row = |it: &Value| json!([it["kind"], it["state"], it["anomalous"], it["duration_ms"], it[events]]);
+            flows.iter().map(|flow| (flow["flow_id"].to_string(), row(flow))).collect()
+        };
+        let agreed = wait::until("agreement with `flows list`", PATIENCE, || async {
+            let listed = self.run(&["flows", "list", "--limit", "1000"], &[0]).await;
+            let listed = listed["flows"].as_array().unwrap();
+            let states = each(listed, "state");
+            let count = |state: &str| states.iter().filter(|it| *it == state).count();
+            if (count("completed") + count("cancelled"), states.len()) != (flows, flows) {
+                return Err(format!("`flows list` has {states:?}"));
+            }
+            for api in observers {
+                let (shown, summary) = (api.flows("limit=25").await, api.get("summary").await);
+                let mut counts = summary["states"].as_array().unwrap().iter();
+                let is_counted = counts.all(|it| it["count"] == count(it["state"].as_str().unwrap()));
+                if !is_counted || rows(&shown, "event_count") != rows(listed, "facts") {
+                    return Err(format!("{} has {} {}", api.url, summary["status"], summary["states"]));
+                }
+            }
+            Ok(())
+        });
+        agreed.await.map_err(|late| late.to_string()).unwrap();
+    }
+}
+
+impl Drop for Shop {
+    fn drop(&mut self) {
+        let mut stop = std::process::Command::new(MESHCTL);
+        let _ = stop.args(["dev", "stop", "--state-dir", "state"]).current_dir(self.project.path()).output();
+        // For root, the data of PostgreSQL is where its account may go.
+        if let Ok(elsewhere) = std::fs::read_link(self.project.path().join("state/postgres")) {
+            let _ = std::fs::remove_dir_all(elsewhere);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_tells_the_truth_through_a_kill_a_broker_restart_and_a_recreated_stream() {
+    let (shop, database) = tokio::join!(Shop::start(), database());
+    let of_dev = Api::new(shop.text("/observer/http_url"));
+    let (process, api) = shop.observe(&database, &[]).await;
+    let kill_in_the_middle = async {
+        api.until("summary", |summary| summary["total"].as_u64() >= Some(5)).await;
+        process.kill9().await;
+    };
+    // The load fails unless the orders that are placed after the kill end too.
+    tokio::join!(shop.load("36"), kill_in_the_middle);
+    let (process, api) = shop.observe(&database, &[]).await;
+    shop.agrees_with(&[&api, &of_dev], 36).await;
+
+    shop.restart_broker().await;
+    shop.load("12").await;
+    shop.agrees_with(&[&api, &of_dev], 48).await;
+    assert_eq!(api.get("status").await["reset"], json!(null), "a restart is no reason to rebuild");
+
+    jetstream::new(shop.connect("operator").await).delete_stream("EVT").await.unwrap();
+    shop.run(&["streams", "apply"], &[0]).await;
+    shop.run(&["reconcile"], &[0, 1]).await;
+    shop.load("12").await;
+    shop.agrees_with(&[&api, &of_dev], 60).await;
+    assert_eq!(api.get("status").await["reset"]["reason"], "stream_recreated");
+
+    process.kill9().await;
+    let (_process, rebuilt) = shop.observe(&database, &[&TOKENS[..], &["--rebuild"]].concat()).await;
+    shop.agrees_with(&[&rebuilt], 60).await;
+    assert_eq!(rebuilt.get("status").await["reset"]["reason"], "requested");
+
+    let order = each(&rebuilt.flows("state=completed").await, "key").swap_remove(0);
+    a_flow_is_shown_and_captured(&rebuilt, &order).await;
+    a_handler_that_skips_shows_in_the_metrics(&shop, &rebuilt, &order).await;
+    a_dead_letter_is_redriven_and_discarded(&shop, &rebuilt).await;
+}
+
+async fn a_flow_is_shown_and_captured(api: &Api, order: &str) {
+    let flow = api.get(&format!("flows/{order}")).await;
+    let event = |name: &str| flow["events"].as_array().unwrap().iter().find(|it| it["name"] == name).unwrap();
+    assert_eq!(event("PaymentProcessed")["caused_by"], event("OrderCreated")["id"]);
+    let deliveries = event("OrderCreated")["deliveries"].as_array().unwrap();
+    assert!(each(deliveries, "subscriber").contains(&"charge-customer".to_owned()), "{flow}");
+
+    let capture = api.viewer().text(&format!("/api/v1/flows/{order}/capture")).await;
+    let body: Value = serde_json::from_str(event("OrderCreated")["body"].as_str().unwrap()).unwrap();
+    assert!(!capture.contains(body["customer_id"].as_str().unwrap()), "the customer has a pseudonym");
+    let header: Value = serde_json::from_str(capture.lines().next().unwrap()).unwrap();
+    assert!(
+        header["gaps"][0].is_null() && capture.contains(event("OrderConfirmed")["id"].as_str().unwrap()),
+        "{capture}"
+    );
+}
+
+/// Payments skips an order that it has charged before: no error, no retry, no dead letter, and no event.
+async fn a_handler_that_skips_shows_in_the_metrics(shop: &Shop, api: &Api, charged: &str) {
+    let mut again = Event::created(charged, 121);
+    again.metadata.correlation_id = Uuid::from_u128(1);
+    again.publish(&shop.connect("orders").await).await;
+    let line = r#"observer_overdue_flows{kind="order",state="stuck",cause="nothing_emitted",service="payments"} 1"#;
+    let metrics = wait::until(line, PATIENCE, || async {
+        let metrics = api.text("/metrics").await;
+        if metrics.contains(line) { Ok(metrics) } else { Err(metrics) }
+    });
+    let metrics = metrics.await.unwrap();
+    assert!(
+        metrics.contains("\nobserver_live 1\n") && metrics.contains(r#"observer_flows{kind="order",state="stuck"} 1"#)
+    );
+    let flow = again.metadata.correlation_id.to_string();
+    let printed = shop.run(&["flows", "show", &flow], &[0]).await;
+    let shown = api.get(&format!("flows/{flow}")).await;
+    assert_eq!(each(shown["why"].as_array().unwrap(), "cause"), each(printed["why"].as_array().unwrap(), "cause"));
+}
+
+async fn a_dead_letter_is_redriven_and_discarded(shop: &Shop, api: &Api) {
+    let order = Uuid::from_u128(2).to_string();
+    let mut unreadable = Event::created(&order, 0);
+    // The decoder's error quotes the value that it cannot use.
+    unreadable.body["total"] = json!(CUSTOMER);
+    unreadable.publish(&shop.connect("orders").await).await;
+    let list = format!("dead?service=payments&flow={order}");
+    let dead = api.until(&list, |dead| dead["total"] == 1).await;
+    let id = &dead["groups"][0]["letters"][0]["id"];
+    api.until(&format!("flows/{order}"), |flow| flow["why"][0]["cause"] == "dead_letter").await;
+    for path in [list.clone(), format!("dead/payments/{id}"), format!("flows/{order}")] {
+        assert!(api.get(&path).await.to_string().contains(CUSTOMER), "{path}");
+        assert!(!api.viewer().get(&path).await.to_string().contains(CUSTOMER), "{path}");
+    }
+    for (action, outcome) in [("redrive", "failed"), ("discard", "discarded")] {
+        let (_, preview) =
+            api.post("dead/preview", &json!({ "service": "payments", "action": action, "ids": [id] })).await;
+        assert_eq!(preview["eligible"], 1, "{preview}");
+        let request = json!({ "service": "payments", "token": preview["token"], "reason": "a test" });
+        let (status, started) = api.post(&format!("dead/{action}"), &request).await;
+        assert_eq!(status, 200, "{started}");
+        assert_eq!(api.post(&format!("dead/{action}"), &request).await.1["operation_id"], started["operation_id"]);
+        let path = format!("operations/payments/{}", started["operation_id"].as_str().unwrap());
+        let ended = api.until(&path, |operation| operation["state"] != "running").await;
+        assert_eq!((&ended["outcomes"], &ended["reason"]), (&json!({ outcome: 1 }), &json!("a test")));
+    }
+    assert_eq!(api.get(&list).await["total"], 0);
+}
