@@ -13,6 +13,7 @@ mod latency;
 mod limit;
 mod machine;
 mod memory;
+mod observer;
 mod occupancy;
 mod page;
 mod peers;
@@ -97,6 +98,8 @@ enum What {
     Soak(soak::Soak),
     /// Capture and replay, goals: one flow of a long stream in 2 s and 10 s, 10,000 flows in 128 MiB
     Replay(replay::Size),
+    /// The observer with a million flows, goals: pages in 50 ms, 5,000 events a second, live in 1 s, 128 MiB
+    Observer(observer::Size),
     /// Take over what `pure` has measured last, for the file of results
     Criterion,
     /// Write tables and plots of docs/performance.md from docs/performance/results.json
@@ -146,6 +149,7 @@ impl What {
             Self::P9 => peers::against_peers(report, runs, rows).await,
             Self::Soak(soak) => soak.run(report).await,
             Self::Replay(size) => size.measure(report, runs).await,
+            Self::Observer(size) => size.measure(report, runs).await,
             Self::Criterion => pure::measured(report),
             // None is a benchmark of its own.
             Self::All | Self::Filled(_) | Self::Page => Ok(()),

@@ -48,6 +48,11 @@ pub(crate) fn peak() -> anyhow::Result<f64> {
     status("self", "VmHWM:")
 }
 
+/// The same of another process.
+pub(crate) fn peak_of(pid: u32) -> anyhow::Result<f64> {
+    status(&pid.to_string(), "VmHWM:")
+}
+
 fn status(process: &str, what: &str) -> anyhow::Result<f64> {
     let path = format!("/proc/{process}/status");
     let status = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}: has it ended?"))?;

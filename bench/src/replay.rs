@@ -7,6 +7,7 @@ use std::time::Instant;
 use anyhow::{Context, ensure};
 use async_nats::header::{HeaderMap, NATS_BATCH_COMMIT, NATS_BATCH_ID, NATS_BATCH_SEQUENCE};
 use clap::{Args, Parser};
+use envelope::RawMessage;
 use mesh::clock::{Clock, System};
 use meshctl::target::NatsRecord;
 use serde_json::Value;
@@ -88,23 +89,38 @@ impl Size {
 async fn fill(nats: &NatsRecord, events: u64) -> anyhow::Result<()> {
     let orders = async_nats::ConnectOptions::with_credentials_file(nats.operator_creds.with_file_name("orders.creds"));
     let client = orders.await?.custom_inbox_prefix("_INBOX_orders").connect(&nats.url).await?;
-    for number in 0..events {
+    let of_orders = |text: &str| text.replace(&format!("{}.", <Happened as envelope::Event>::DOMAIN), "orders.");
+    let messages = (0..events).map(|number| {
         let raw = mesh::testing::message(&Happened::of_its_own(usize::try_from(number)?), System.draw_id())?;
-        let of_orders = |text: &str| text.replace(&format!("{}.", <Happened as envelope::Event>::DOMAIN), "orders.");
+        let headers = raw.headers.into_iter().map(|(name, value)| (name, of_orders(&value))).collect();
+        Ok(RawMessage { subject: of_orders(&raw.subject), headers, body: raw.body })
+    });
+    publish_in_batches(&client, messages).await.map(drop)
+}
+
+/// Publishes in atomic batches, which the server syncs once each. Returns the number of messages.
+pub(crate) async fn publish_in_batches(
+    client: &async_nats::Client,
+    messages: impl Iterator<Item = anyhow::Result<RawMessage>>,
+) -> anyhow::Result<u64> {
+    let (mut messages, mut count) = (messages.peekable(), 0);
+    while let Some(raw) = messages.next().transpose()? {
+        let (batch, place) = (count / BATCH, count % BATCH + 1);
+        count += 1;
         let mut headers = HeaderMap::new();
-        raw.headers.iter().for_each(|(name, value)| headers.append(name.as_str(), of_orders(value)));
-        headers.insert(NATS_BATCH_ID, (number / BATCH).to_string());
-        headers.insert(NATS_BATCH_SEQUENCE, (number % BATCH + 1).to_string());
-        if (number + 1) % BATCH != 0 && number + 1 != events {
-            client.publish_with_headers(of_orders(&raw.subject), headers, raw.body.into()).await?;
+        raw.headers.into_iter().for_each(|(name, value)| headers.append(name, value));
+        headers.insert(NATS_BATCH_ID, batch.to_string());
+        headers.insert(NATS_BATCH_SEQUENCE, place.to_string());
+        if place != BATCH && messages.peek().is_some() {
+            client.publish_with_headers(raw.subject, headers, raw.body.into()).await?;
             continue;
         }
         headers.insert(NATS_BATCH_COMMIT, "1");
-        let stored = client.request_with_headers(of_orders(&raw.subject), headers, raw.body.into()).await?;
+        let stored = client.request_with_headers(raw.subject, headers, raw.body.into()).await?;
         let stored: Value = serde_json::from_slice(&stored.payload)?;
-        ensure!(stored["count"] == number % BATCH + 1, "a batch was not stored: {stored}");
+        ensure!(stored["count"] == place, "a batch was not stored: {stored}");
     }
-    Ok(())
+    Ok(count)
 }
 
 fn meshctl(nats: Option<&NatsRecord>, arguments: &[&str]) -> anyhow::Result<Ran> {
