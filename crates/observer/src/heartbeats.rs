@@ -17,6 +17,8 @@ const GONE_AFTER: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(crate) struct Heartbeats {
     beats: Mutex<BTreeMap<Uuid, Beat>>,
+    /// By service. The heartbeat of a service without a database has no counts of dead letters, so it is asked.
+    counted: Mutex<BTreeMap<String, Vec<Failures>>>,
     listening_since: Instant,
 }
 
@@ -67,7 +69,7 @@ pub(crate) struct Failures {
 
 impl Heartbeats {
     pub(crate) fn new() -> Self {
-        Self { beats: Mutex::default(), listening_since: Instant::now() }
+        Self { beats: Mutex::default(), counted: Mutex::default(), listening_since: Instant::now() }
     }
 
     /// Whether it has listened for long enough that a service without a heartbeat is down.
@@ -88,11 +90,18 @@ impl Heartbeats {
         }
     }
 
+    pub(crate) fn set_counted(&self, counted: BTreeMap<String, Vec<Failures>>) {
+        *self.counted.lock().unwrap_or_else(PoisonError::into_inner) = counted;
+    }
+
     pub(crate) fn by_service(&self) -> BTreeMap<String, Vec<Beat>> {
         let beats = self.beats.lock().unwrap_or_else(PoisonError::into_inner);
+        let counted = self.counted.lock().unwrap_or_else(PoisonError::into_inner);
         let mut services: BTreeMap<String, Vec<Beat>> = BTreeMap::new();
         for beat in beats.values().filter(|beat| beat.received.elapsed() < GONE_AFTER) {
-            services.entry(beat.heartbeat.service.clone()).or_default().push(beat.clone());
+            let mut beat = beat.clone();
+            beat.details.handlers.extend(counted.get(&beat.heartbeat.service).into_iter().flatten().cloned());
+            services.entry(beat.heartbeat.service.clone()).or_default().push(beat);
         }
         services
     }

@@ -3,17 +3,20 @@
 mod ingest;
 mod reader;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use flows::Timeline;
 use futures_util::StreamExt;
+use serde::Deserialize;
+use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::clock;
+use crate::heartbeats::Failures;
 use crate::state::Observer;
 use crate::store::{Explanation, Row};
-use crate::view::Freshness;
+use crate::view::{DeadLetter, Freshness};
 
 pub(crate) use ingest::reset;
 
@@ -34,6 +37,7 @@ pub(crate) fn spawn(observer: &Observer, retention: Duration) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(ingest::run(observer.clone()));
     tasks.spawn(repeat(observer.clone(), "listen to heartbeats", every(1_000), listen));
+    tasks.spawn(repeat(observer.clone(), "count dead letters", every(3_000), count_dead_letters));
     tasks.spawn(repeat(observer.clone(), "mark overdue flows", every(250), mark_overdue));
     tasks.spawn(repeat(observer.clone(), "explain open flows", every(500), explain));
     tasks.spawn(repeat(observer.clone(), "read the declarations", every(5_000), reload_declarations));
@@ -65,6 +69,28 @@ async fn listen(observer: Observer) -> More {
     while let Some(message) = messages.next().await {
         observer.heartbeats.record(&message.subject, &message.payload);
     }
+    Ok(false)
+}
+
+/// Counts one page of each service without a database, as many as the list of dead letters shows.
+async fn count_dead_letters(observer: Observer) -> More {
+    let mut counted = BTreeMap::new();
+    for (service, beats) in observer.heartbeats.by_service() {
+        if beats.iter().any(|beat| beat.details.database.is_some()) {
+            continue;
+        }
+        // A service in another language may send heartbeats and have no control endpoints.
+        let Ok(page) = observer.mesh.control(&service, "dead.list", &json!({ "limit": 200 })).await else { continue };
+        let mut subscribers: BTreeMap<String, Failures> = BTreeMap::new();
+        for letter in Vec::<DeadLetter>::deserialize(&page["letters"]).unwrap_or_default() {
+            let none = Failures { subscriber: letter.subscriber.clone(), ..Failures::default() };
+            let failures = subscribers.entry(letter.subscriber).or_insert(none);
+            failures.dead += u64::from(letter.state == "dead");
+            failures.parked += u64::from(letter.state == "parked");
+        }
+        counted.insert(service, subscribers.into_values().collect());
+    }
+    observer.heartbeats.set_counted(counted);
     Ok(false)
 }
 

@@ -204,6 +204,9 @@ async fn a_dead_letter_is_redriven_and_discarded(shop: &Shop, api: &Api) {
     let list = format!("dead?service=payments&flow={order}");
     let dead = api.until(&list, |dead| dead["total"] == 1).await;
     let id = &dead["groups"][0]["letters"][0]["id"];
+    // All three subscribers fail on it, one of them in a service without a database.
+    api.until("dead", |dead| dead["total"] == 3).await;
+    api.until("summary", |summary| summary["dead_letters"] == 3).await;
     api.until(&format!("flows/{order}"), |flow| flow["why"][0]["cause"] == "dead_letter").await;
     for path in [list.clone(), format!("dead/payments/{id}"), format!("flows/{order}")] {
         assert!(api.get(&path).await.to_string().contains(CUSTOMER), "{path}");
