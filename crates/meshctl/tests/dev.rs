@@ -309,7 +309,8 @@ async fn an_operator_follows_and_repairs_flows_in_a_browser() {
 #[tokio::test]
 async fn what_was_given_up_is_seen_redriven_and_discarded_from_the_command_line() {
     let bench = Bench::new();
-    bench.expect(0, &["dev", "--detach", "--no-build", "--empty"]);
+    let run = bench.json(&["dev", "--detach", "--no-build", "--empty", "--without", "observer"]);
+    assert!(run["observer"].is_null() && run["services"]["orders"].is_array(), "{run}");
     let nothing = json!({ "letters": [], "more": [], "silent": [], "refused": {}, "jetstream_away": false });
     assert_eq!(bench.json(&["dead", "list"]), nothing);
     let order_id = Uuid::from_u128(0x0d);
