@@ -298,7 +298,7 @@ async fn an_operator_follows_and_repairs_flows_in_a_browser() {
     let lines = json!([{ "sku": "mug", "quantity": 1, "unit_price": price }]);
     let entry = Entry {
         event_type: "orders.order_created.v1",
-        body: json!({ "order_id": Uuid::now_v7(), "customer_id": Uuid::new_v4(), "total": price, "lines": lines }),
+        body: json!({ "order_id": Uuid::from_u128(0x0d), "customer_id": Uuid::from_u128(0x0c), "total": price, "lines": lines }),
         key_field: "order_id",
         spoiled_field: "lines",
         reader: "payments",

@@ -208,7 +208,7 @@ async fn the_observer_shows_it_in_a_browser(run: &Run<'_>) {
     let browser = Browser { project: "travel", folder, state: Path::new(&run.state), environment };
     let entry = Entry {
         event_type: "trips.trip_requested.v1",
-        body: json!({ "trip_id": uuid::Uuid::now_v7(), "traveller": "Ada", "flight": "XY100", "seats": 1 }),
+        body: json!({ "trip_id": uuid::Uuid::from_u128(0x0d), "traveller": "Ada", "flight": "XY100", "seats": 1 }),
         key_field: "trip_id",
         spoiled_field: "seats",
         reader: "flights",

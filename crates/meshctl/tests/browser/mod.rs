@@ -50,8 +50,8 @@ impl Browser<'_> {
         let key = entry.body[entry.key_field].as_str().unwrap();
         let mut spoiled = entry.body.clone();
         spoiled[entry.spoiled_field] = MARKUP.into();
-        for key in [key, HOSTILE_KEY] {
-            publish(&record, &entry.event_type.parse().unwrap(), key, Uuid::now_v7(), &spoiled).await;
+        for (id, key) in [(1, key), (2, HOSTILE_KEY)] {
+            publish(&record, &entry.event_type.parse().unwrap(), key, Uuid::from_u128(id), &spoiled).await;
         }
         let url = record.services[entry.reader][0].database_url.as_deref().unwrap();
         wait::until("a dead letter to repair", Duration::from_secs(30), || async {
@@ -86,6 +86,7 @@ impl Browser<'_> {
 }
 
 /// Puts an event into the stream as its own service would, whatever its body.
+#[expect(clippy::disallowed_methods, reason = "the flow is to be young when the observer looks at it")]
 pub(crate) async fn publish(record: &DevRecord, event_type: &EventType, key: &str, id: Uuid, body: &Value) {
     let service = &event_type.domain;
     let metadata = Metadata {

@@ -2,6 +2,8 @@
 
 use envelope::Timestamp;
 
+use crate::clock;
+
 /// `12,400`. Rates below ten keep one decimal.
 pub(super) fn number(value: f64) -> String {
     if value.fract() != 0.0 && value.abs() < 9.95 {
@@ -40,7 +42,7 @@ pub(super) fn duration(milliseconds: f64) -> String {
 
 /// How long ago an instant in RFC 3339 was. Other text, which a service in another language may send, stays as it is.
 pub(super) fn ago(instant: &str) -> String {
-    let now = Timestamp::from_offset(time::OffsetDateTime::now_utc());
+    let now = clock::now();
     Timestamp::from_rfc3339(instant).map_or(instant.to_owned(), |then| age(now.unix_millis() - then.unix_millis()))
 }
 
