@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use anyhow::Context;
 use async_nats::jetstream;
+use control::Endpoint;
 use futures_util::future::try_join_all;
-use replay::protocol::{Description, REPLAY, Reply, Request};
+use replay::protocol::{Description, Reply, Request};
 use replay::{Sandbox, Services, StoredEvent};
 use serde_json::{Value, json};
 use testkit::{Nats, wait};
 use tokio::time::Instant;
 
 use crate::client::broker::{Broker, service_error};
-use crate::client::control;
 use crate::commands::capture::spool::event_at;
 use crate::commands::dev::replica::Replica;
 use crate::commands::flows::read::STREAM;
@@ -77,7 +77,7 @@ impl SteppedMesh {
 
     async fn request(&self, service: &str, request: &Request) -> anyhow::Result<Reply> {
         let body = async_nats::Request::new().payload(serde_json::to_vec(request)?.into()).timeout(Some(STEP_WITHIN));
-        let reply = self.operator.client.send_request(control::subject(service, REPLAY), body).await?;
+        let reply = self.operator.client.send_request(Endpoint::Replay.subject(service), body).await?;
         service_error(&reply).map_or(Ok(()), Err)?;
         Ok(serde_json::from_slice(&reply.payload)?)
     }
