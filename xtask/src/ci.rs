@@ -1,7 +1,7 @@
-//! What continuous integration checks, quick things first. The tests come last: their summary is the last line.
+//! What continuous integration checks. The summary of the tests is the last line.
 
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::Instant;
 
 use anyhow::Context;
@@ -18,10 +18,9 @@ use summary::Summary;
 /// What one step does.
 type Work = fn() -> anyhow::Result<()>;
 
-/// All but the tests, of which `tidy` is one. Each selects the third-party features of the whole workspace, so that no dependency is compiled more
-/// than twice: once for the programs and once for the lints.
-const STEPS: &[(&str, Work)] = &[
-    ("formatting", || tree::run(&mut tree::cargo(&["fmt", "--all", "--check"]))),
+/// The steps that only analyse the source. Each selects the third-party features of the whole workspace, so that no dependency is
+/// checked twice.
+const LINTS: &[(&str, Work)] = &[
     ("lints", || clippy("--workspace --all-targets")),
     // This is also the runtime as a team's service has it: without `testing` and `failpoints`.
     ("lints without the shop", || {
@@ -29,22 +28,49 @@ const STEPS: &[(&str, Work)] = &[
     }),
     ("scripts", scripts::check),
     ("query metadata", || own(&["sqlx-prepare", "--check"])),
+];
+
+/// The steps before the tests. `tidy` is one of the tests.
+const STEPS: &[(&str, Work)] = &[
+    ("formatting", || tree::run(&mut tree::cargo(&["fmt", "--all", "--check"]))),
     ("generated files", || own(&["schemas", "--check"])),
     ("the shop's files against its code", sync),
     ("an image", || own(&["image", "--trial"])),
     ("the release archive", || own(&["dist", "--debug"])),
 ];
 
-/// Runs every step until one fails. Returns whether the tests passed: their summary has said it all.
+/// Runs the steps until one fails, then the tests beside the lints. Returns whether both passed.
 pub(crate) fn run() -> anyhow::Result<bool> {
-    for (title, work) in STEPS {
+    run_steps(STEPS)?;
+    println!("\n== the tests");
+    std::thread::scope(|scope| {
+        let lints = scope.spawn(lints_in_the_background);
+        tests(|| lints.join().map_err(|_| anyhow::anyhow!("the lints panicked"))?)
+    })
+}
+
+/// Runs the lints until one fails.
+pub(crate) fn lint() -> anyhow::Result<()> {
+    run_steps(LINTS)
+}
+
+fn run_steps(steps: &[(&str, Work)]) -> anyhow::Result<()> {
+    for (title, work) in steps {
         println!("\n== {title}");
         let begun = Instant::now();
         work().with_context(|| format!("failed: {title}"))?;
         println!("== {title}: {} s", begun.elapsed().as_secs());
     }
-    println!("\n== the tests");
-    tests()
+    Ok(())
+}
+
+/// The tests mostly wait for servers, so the lints run at the lowest priority in the time that is left. They have their own target
+/// directory, because some tests call Cargo and would wait for its lock.
+fn lints_in_the_background() -> anyhow::Result<Output> {
+    let program = std::env::current_exe().context("cannot find this program's own file")?;
+    let mut nice = Command::new("nice");
+    nice.args(["-n", "19"]).arg(program).arg("lint").env("CARGO_TARGET_DIR", tree::target().join("lints"));
+    nice.current_dir(tree::root()).output().context("cannot run the lints")
 }
 
 fn clippy(selection: &str) -> anyhow::Result<()> {
@@ -67,7 +93,7 @@ fn own(arguments: &[&str]) -> anyhow::Result<()> {
 
 /// `cargo test --workspace`, to its end even when a test fails, with what failed once more and the sum of all its programs as
 /// the last lines.
-fn tests() -> anyhow::Result<bool> {
+fn tests(lints: impl FnOnce() -> anyhow::Result<Output>) -> anyhow::Result<bool> {
     let begun = Instant::now();
     let mut cargo = tree::cargo(&["test", "--workspace", "--locked", "--no-fail-fast"]);
     let mut child = cargo.stdout(Stdio::piped()).spawn().context("cannot run cargo test")?;
@@ -81,7 +107,10 @@ fn tests() -> anyhow::Result<bool> {
         summary.read(&line);
         failures.read(&line);
     }
-    let passed = child.wait()?.success() && summary.is_complete();
+    let (tested, lints) = (child.wait()?, lints()?);
+    ours.write_all(&lints.stdout)?;
+    ours.write_all(&lints.stderr)?;
+    let passed = tested.success() && summary.is_complete() && lints.status.success();
     for line in failures.lines() {
         writeln!(ours, "{line}")?;
     }

@@ -26,13 +26,13 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Check arrows, sizes, words, SQL, documents; `cargo test -p xtask` does the same
+    /// Check dependencies, module layers, sizes, words, SQL and documents; a test does the same
     Tidy(tidy::Tidy),
     /// Write the query metadata that builds without a database rely on, from the migrations
     SqlxPrepare(sqlx_prepare::SqlxPrepare),
     /// Write what is generated from the contracts and from the runtime's definitions, and release new contracts
     Schemas(schemas::Schemas),
-    /// Break the running shop by seeded schedules and hold it to every promise
+    /// Inject seeded faults into the running shop, and check every guarantee
     Chaos(chaos::Chaos),
     /// Measure the mesh against its limits, the textbook and others
     Bench(bench::Bench),
@@ -44,6 +44,8 @@ enum Verb {
     Released(released::Released),
     /// Lint and type-check the observer's JavaScript
     Scripts,
+    /// Run clippy, the checks of the JavaScript and that of the query metadata
+    Lint,
     /// Everything that continuous integration checks, in its order
     Ci,
 }
@@ -62,6 +64,7 @@ fn main() -> ExitCode {
         Verb::Dist(dist) => dist.run().map(|()| ExitCode::SUCCESS),
         Verb::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
         Verb::Scripts => ci::scripts::check().map(|()| ExitCode::SUCCESS),
+        Verb::Lint => ci::lint().map(|()| ExitCode::SUCCESS),
         Verb::Ci => ci::run().map(|passed| if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }),
     };
     ended.unwrap_or_else(|error| {
