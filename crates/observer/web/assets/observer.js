@@ -20,14 +20,10 @@ const refreshesOn = (trigger) => (content().dataset.refresh ?? "").split(" ").in
 
 /**
  * Makes `old` equal to `fresh` with few changes, so that focus, selection, scroll positions and open details survive.
- * @param {Node} old
- * @param {Node} fresh
+ * @param {Element} old
+ * @param {Element} fresh
  */
 function patch(old, fresh) {
-  if (!(old instanceof Element && fresh instanceof Element)) {
-    if (old.nodeValue !== fresh.nodeValue) old.nodeValue = fresh.nodeValue;
-    return;
-  }
   // What the user is filling in is the user's.
   if (old instanceof HTMLFormElement || old.isEqualNode(fresh)) return;
   for (const name of new Set([...old.getAttributeNames(), ...fresh.getAttributeNames()])) {
@@ -36,19 +32,36 @@ function patch(old, fresh) {
     if (value === null) old.removeAttribute(name);
     else old.setAttribute(name, value);
   }
-  /** @param {Node} node */
-  const identity = (node) => `${node.nodeName}#${node instanceof Element ? node.id : ""}`;
-  const spare = [...old.childNodes];
-  const pairs = [...fresh.childNodes].map((wanted) => {
-    const index = spare.findIndex((node) => identity(node) === identity(wanted));
-    return { wanted, kept: index < 0 ? undefined : spare.splice(index, 1)[0] };
-  });
-  spare.forEach((node) => node.remove());
-  pairs.forEach(({ wanted, kept }, index) => {
-    const node = kept ?? wanted;
-    if (old.childNodes[index] !== node) old.insertBefore(node, old.childNodes[index] ?? null);
-    if (kept) patch(kept, wanted);
-  });
+  patchChildren(old, fresh);
+}
+
+/**
+ * Elements are paired by tag and id, and text is fitted in around them: an element that is moved loses the focus.
+ * @param {Element} old
+ * @param {Element} fresh
+ */
+function patchChildren(old, fresh) {
+  const spare = [...old.children];
+  /** @type {Map<Node, Element>} */
+  const kept = new Map();
+  for (const wanted of fresh.children) {
+    const index = spare.findIndex((element) => element.tagName === wanted.tagName && element.id === wanted.id);
+    if (index >= 0) kept.set(wanted, spare.splice(index, 1)[0]);
+  }
+  spare.forEach((element) => element.remove());
+  let index = 0;
+  for (const wanted of [...fresh.childNodes]) {
+    const element = kept.get(wanted);
+    while (element && old.childNodes[index] instanceof Text) old.childNodes[index].remove();
+    const present = old.childNodes[index++] ?? null;
+    if (wanted instanceof Text && present instanceof Text) {
+      if (present.data !== wanted.data) present.data = wanted.data;
+    } else if (present !== element) {
+      old.insertBefore(element ?? wanted, present);
+    }
+    if (element && wanted instanceof Element) patch(element, wanted);
+  }
+  while (old.childNodes[index]) old.childNodes[index].remove();
 }
 
 /**
