@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn the_user_header_counts_only_once_and_from_the_proxy() {
-        let role = |peer: &str, lines: &[_]| {
+        let role = |peer: &str, lines: &[(&str, &str)]| {
             behind_proxy().identify(peer.parse().unwrap(), &headers(lines)).ok().map(|caller| caller.role)
         };
         assert_eq!(role("10.0.3.7", &[("x-user", "kim")]), Some(Role::Operator));
@@ -205,7 +205,8 @@ mod tests {
     #[test]
     fn only_our_own_hosts_and_origins_pass() {
         let local = Access::new(&Config::new(([127, 0, 0, 1], 8080).into(), String::new())).unwrap();
-        let passes = |access: &Access, lines: &[_]| access.check_site(&Method::POST, &headers(lines)).is_ok();
+        let passes =
+            |access: &Access, lines: &[(&str, &str)]| access.check_site(&Method::POST, &headers(lines)).is_ok();
         for host in ["localhost:8080", "127.0.0.1:9000", "[::1]:8080"] {
             assert!(passes(&local, &[("host", host), ("origin", &format!("http://{host}"))]), "{host}");
         }

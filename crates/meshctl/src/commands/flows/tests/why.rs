@@ -7,7 +7,7 @@ use crate::client::heartbeat::{Handler, Trouble};
 use crate::commands::flows::cause::{self, Cause, Why};
 use crate::commands::flows::evidence::{Delivered, Sight, Unpublished};
 use crate::commands::flows::scan::Scanned;
-use crate::commands::flows::stuck::{self, Stuck};
+use crate::commands::flows::stuck::Stuck;
 
 /// Paid, and inventory owes the reservation. `note-order` and `reserve-stock` may say it.
 fn paid() -> Timeline {
@@ -179,7 +179,7 @@ fn what_is_settled_and_forgotten_is_unknown_and_so_is_what_nobody_says() {
     assert!(matches!(cause(&sight), Cause::Unknown { missing } if missing.contains("does not remember")));
     sight.handlers.iter_mut().for_each(|handler| handler.watermark = None);
     sight.explained = false;
-    assert!(matches!(cause(&sight), Cause::Unknown { missing } if missing.contains("does not say")));
+    assert!(matches!(cause(&sight), Cause::Unknown { missing } if missing.contains("does not report")));
 }
 
 /// What looks like a delivery that was not begun may be a dead letter that nobody could be asked about.
