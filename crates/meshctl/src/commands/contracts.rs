@@ -59,6 +59,7 @@ pub struct Docs {
 #[derive(Debug, Clone, Args)]
 pub struct Schemas {
     /// Print the newest schema of this event, <domain>.<event> or <domain>.<event>.v<major>
+    #[arg(value_name = "EVENT")]
     fact: Option<String>,
     /// Add new files to schemas/lock.json; existing entries do not change
     #[arg(long, conflicts_with = "fact")]
