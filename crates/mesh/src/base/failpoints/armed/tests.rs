@@ -52,7 +52,7 @@ fn kill_and_stop_reach_the_whole_process() {
         return;
     }
     let child = |faults: &str| {
-        let this = "failpoints::armed::tests::kill_and_stop_reach_the_whole_process";
+        let this = "base::failpoints::armed::tests::kill_and_stop_reach_the_whole_process";
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["--exact", this]).env(CHILD, faults).stdout(Stdio::null());
         command.spawn().unwrap()
