@@ -65,11 +65,9 @@ impl Tree {
     /// What git tracks, and what is new and not ignored.
     pub(crate) fn read() -> anyhow::Result<Self> {
         let root = root();
-        // What was removed and not committed yet, and what is no text, is not there for us.
-        let files = paths()?
-            .into_iter()
-            .filter_map(|path| Some((path.clone(), std::fs::read_to_string(root.join(path)).ok()?)))
-            .collect();
+        // A file that was removed and not committed yet is left out. A binary one counts as empty, so that links find it.
+        let text = |path: &str| Some(String::from_utf8(std::fs::read(root.join(path)).ok()?).unwrap_or_default());
+        let files = paths()?.into_iter().filter_map(|path| text(&path).map(|text| (path, text))).collect();
         Ok(Self { files })
     }
 
