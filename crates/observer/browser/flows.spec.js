@@ -69,6 +69,37 @@ test("a dead letter is redriven through the preview, and its flow goes on", asyn
   await expect(page.locator("#events")).toContainText(project.answer);
 });
 
+test("markup in keys, bodies, errors, searches and reasons is shown as text", { tag: "@shop" }, async ({ page }) => {
+  /** @param {string} selector @param {string} text */
+  const expectText = async (selector, text) => {
+    await expect(page.locator(selector).first()).toContainText(text);
+    await expect(page.locator("main :is(script, img, b)")).toHaveCount(0);
+  };
+  await search(page, seeded.key);
+  await expectText("h1", seeded.key);
+  await page.locator("#events summary").first().click();
+  await expectText("#events pre", seeded.markup);
+  await expectText("#why", seeded.markup);
+  await page.goto("/flows");
+  await expectText(`#flow-${seeded.hostile}`, seeded.key);
+  await page.goto("/dead");
+  await expectText("#content", seeded.key);
+  await expectText("#content", seeded.markup);
+  await search(page, `">${seeded.markup}`);
+  await expectText("#content", `">${seeded.markup}`);
+  await expect(page.getByRole("searchbox")).toHaveValue(`">${seeded.markup}`);
+  await page.goto(`/flows?${new URLSearchParams({ kind: `">${seeded.markup}` })}`);
+  await expectText("select[name=kind]", `">${seeded.markup}`);
+
+  await openDeadLetter(page, seeded.hostile);
+  await expectText("#message pre", seeded.markup);
+  await act(page, "Redrive", seeded.markup);
+  await expect(page.locator("#state")).toHaveText("Finished with failures");
+  await expectText("#progress", seeded.markup);
+  await expectText("#failures", seeded.markup);
+  await expectAccessible(page);
+});
+
 test("filters and pages are in the address, and new flows are offered", { tag: "@shop" }, async ({ page }) => {
   await page.goto("/");
   const count = await page.locator("#tile-completed strong").innerText();
@@ -92,7 +123,7 @@ test("filters and pages are in the address, and new flows are offered", { tag: "
   await expect(page.locator("#content")).toContainText("cursor");
 });
 
-// The shop's step is late after 30 s. Other tests use that time.
+// The shop's step is late after 30 s. The checks of all pages use that time, and no more: at 120 s the order is cancelled.
 test.describe("while a service is stopped", () => {
   const { pid } = dev.services[project.worker][0];
   /** @type {Page} It stays open, and is never reloaded, while the other pages are checked. */
@@ -118,37 +149,6 @@ test.describe("while a service is stopped", () => {
     await page.goto("/services");
     await expect(page.locator(`#service-${project.lanes[0]} header .badge`)).toHaveText("Up");
     await expect(page.locator(`#service-${project.worker} header .badge`)).toHaveText("Down");
-  });
-
-  test("markup in keys, bodies, errors, searches and reasons is shown as text", { tag: "@shop" }, async ({ page }) => {
-    /** @param {string} selector @param {string} text */
-    const expectText = async (selector, text) => {
-      await expect(page.locator(selector).first()).toContainText(text);
-      await expect(page.locator("main :is(script, img, b)")).toHaveCount(0);
-    };
-    await search(page, seeded.key);
-    await expectText("h1", seeded.key);
-    await page.locator("#events summary").first().click();
-    await expectText("#events pre", seeded.markup);
-    await expectText("#why", seeded.markup);
-    await page.goto("/flows");
-    await expectText(`#flow-${seeded.hostile}`, seeded.key);
-    await page.goto("/dead");
-    await expectText("#content", seeded.key);
-    await expectText("#content", seeded.markup);
-    await search(page, `">${seeded.markup}`);
-    await expectText("#content", `">${seeded.markup}`);
-    await expect(page.getByRole("searchbox")).toHaveValue(`">${seeded.markup}`);
-    await page.goto(`/flows?${new URLSearchParams({ kind: `">${seeded.markup}` })}`);
-    await expectText("select[name=kind]", `">${seeded.markup}`);
-
-    await openDeadLetter(page, seeded.hostile);
-    await expectText("#message pre", seeded.markup);
-    await act(page, "Redrive", seeded.markup);
-    await expect(page.locator("#state")).toHaveText("Finished with failures");
-    await expectText("#progress", seeded.markup);
-    await expectText("#failures", seeded.markup);
-    await expectAccessible(page);
   });
 
   test("every page is accessible in both themes and fits 360 px", { tag: "@shop" }, async ({ page }) => {
