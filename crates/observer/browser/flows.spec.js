@@ -60,6 +60,8 @@ test("the downloaded capture replays", async ({ page }, { outputDir }) => {
 });
 
 test("a dead letter is redriven through the preview, and its flow goes on", async ({ page }) => {
+  await page.goto("/graph");
+  await expect(page.locator(".graph .rate.failing").first()).toContainText("dead");
   await openDeadLetter(page, seeded.repaired);
   await act(page, "Redrive", "the body is repaired");
   await expect(page.locator("#state")).toHaveText("Finished");
@@ -145,7 +147,6 @@ test.describe("while a service is stopped", () => {
   test("the graph and the services are those of the project", async ({ page }) => {
     await page.goto("/graph");
     for (const event of project.events) await expect(page.locator(".graph .type", { hasText: event })).toBeVisible();
-    await expect(page.locator(".graph .rate.failing").first()).toContainText("dead");
     await page.goto("/services");
     await expect(page.locator(`#service-${project.lanes[0]} header .badge`)).toHaveText("Up");
     await expect(page.locator(`#service-${project.worker} header .badge`)).toHaveText("Down");
