@@ -64,6 +64,10 @@ fn expressions() -> Result<Vec<(String, String)>> {
     for folder in ["mesh/files/alerts", "service/files/alerts", "mesh/files/dashboards"] {
         for file in fs::read_dir(charts.join(folder))? {
             let path = file?.path();
+            // These rules read the observer's metrics, not a service's.
+            if path.ends_with("alerts/observer") {
+                continue;
+            }
             let text = fs::read_to_string(&path)?;
             let origin = path.file_name().context("a file without a name")?.to_string_lossy().into_owned();
             if let Some(rule) = text.lines().find_map(|line| line.strip_prefix("expr: ")) {
