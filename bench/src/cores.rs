@@ -74,13 +74,13 @@ pub(crate) fn name_and_fields(stat: &str) -> Option<(&str, SplitWhitespace<'_>)>
 }
 
 /// Field 2, and the sum of fields 14 to 17: the time of a process and of its children that have ended.
-fn name_and_ticks(stat: &str) -> Option<(&str, u64)> {
+pub(crate) fn name_and_ticks(stat: &str) -> Option<(&str, u64)> {
     let (name, fields) = name_and_fields(stat)?;
     let ticks = fields.skip(11).take(4).map(|field| field.parse::<u64>().ok());
     Some((name, ticks.sum::<Option<u64>>()?))
 }
 
-fn duration(ticks: u64) -> Duration {
+pub(crate) fn duration(ticks: u64) -> Duration {
     Duration::from_millis(ticks * 1_000 / TICKS_PER_SECOND)
 }
 

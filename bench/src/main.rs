@@ -7,7 +7,6 @@ mod consume;
 mod cores;
 mod drain;
 mod fact;
-mod flows;
 mod growth;
 mod latency;
 mod limit;
@@ -15,6 +14,7 @@ mod machine;
 mod memory;
 mod observer;
 mod occupancy;
+mod orders;
 mod page;
 mod peers;
 mod plot;
@@ -23,20 +23,31 @@ mod raw;
 mod replay;
 mod report;
 mod rig;
+mod sagas;
 mod shop;
 mod snapshot;
 mod soak;
 mod textbook;
 mod verify;
 
+use std::num::NonZeroUsize;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
+use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 
 use crate::broker::Copies;
 use crate::report::Report;
 use crate::rig::Sync;
+use crate::sagas::Sagas;
+use crate::sagas::overload::Overload;
+
+/// Measured runs of a benchmark that has no default of its own.
+const RUNS: usize = 5;
+/// Chooses between the pinned servers and those on the `PATH`.
+const SERVERS: &str = "TESTKIT_SERVERS";
 
 /// As in every service.
 #[global_allocator]
@@ -58,16 +69,24 @@ struct Arguments {
 /// How much is measured.
 #[derive(Debug, Clone, Copy, Args)]
 struct Size {
-    /// Measured runs of each benchmark, after one that warms up
-    #[arg(long, global = true, default_value_t = 5)]
-    runs: usize,
+    /// Measured runs of each benchmark, after a warm-up [default: 5; 3 for sagas and overload]
+    #[arg(long, global = true)]
+    runs: Option<NonZeroUsize>,
     /// Facts in the backlog that is drained or consumed
     #[arg(long, global = true, default_value_t = 200_000)]
     rows: usize,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Subcommand)]
+#[derive(Debug, Clone, PartialEq, Subcommand)]
 enum What {
+    /// Whole sagas on the shop, Restate and DBOS, goal: ahead of Restate; and the memory of the services (P10)
+    #[command(visible_aliases = ["p6", "p10"])]
+    Sagas(Sagas),
+    /// The shop at three times its capacity, goals: 80 % of its best throughput, 64 MiB, quick refusals
+    Overload(Overload),
+    /// One system of `sagas` or `overload`, inside its network namespace
+    #[command(hide = true)]
+    Trial(sagas::trial::Child),
     /// Relay against bare publishing, goals: 85 % of atomic batches and 7 times pipelined singles
     P1,
     /// The same with three servers and a copy of the stream on each, goal: 85 % of the better bare way
@@ -81,8 +100,6 @@ enum What {
     P4,
     /// Consumer against the textbook consumer, goals: at least 8 and 25 times
     P5,
-    /// Whole flows through the shop, goal: 500 a second; and the memory of its services (P10)
-    P6(flows::Load),
     /// Relay while a snapshot is held, goal: at least 80 % of its speed without
     P7,
     /// Relay over backlogs and consumer over inboxes of growing size, goal: within 15 %
@@ -92,7 +109,7 @@ enum What {
     Filled(growth::Filled),
     /// Relay against outboxes of other projects, goal: ahead of every one; needs Python 3.11 and Node.js 20
     P9,
-    /// P1 to P10
+    /// Sagas, overload, and P1 to P10
     All,
     /// Whole flows at 70 % of the most for 20 minutes: nothing grows that should not
     Soak(soak::Soak),
@@ -102,7 +119,7 @@ enum What {
     Observer(observer::Size),
     /// Take over what `pure` has measured last, for the file of results
     Criterion,
-    /// Write tables and plots of docs/performance.md from docs/performance/results.json
+    /// Write the tables of docs/performance.md, and docs/performance/details.md with its plots, from docs/performance/results.json
     Page,
 }
 
@@ -111,6 +128,11 @@ async fn main() -> anyhow::Result<ExitCode> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     if arguments.first().is_some_and(|first| first == "meshctl") {
         return replay::as_meshctl(arguments).await;
+    }
+    // Figures compare only on the same servers. A process cannot safely set its own variables, so it replaces itself.
+    if std::env::var_os(SERVERS).is_none() {
+        let error = Command::new(std::env::current_exe()?).args(arguments).env(SERVERS, "pinned").exec();
+        return Err(error).context("cannot restart with the pinned servers");
     }
     run().await.map(|()| ExitCode::SUCCESS)
 }
@@ -121,11 +143,14 @@ async fn run() -> anyhow::Result<()> {
     match what {
         What::Page => return page::write(),
         What::Filled(filled) => return filled.measure().await,
+        What::Trial(child) => return child.run().await,
         What::All => {
             for one in [What::P1, What::P1Replicated, What::P2, What::P3, What::P4, What::P5] {
                 one.measure(&mut report, size).await?;
             }
-            for one in [What::P6(flows::Load::default()), What::P7, What::P8, What::P9] {
+            for one in
+                [What::P7, What::P8, What::P9, What::Sagas(Sagas::default()), What::Overload(Overload::default())]
+            {
                 one.measure(&mut report, size).await?;
             }
         }
@@ -136,14 +161,17 @@ async fn run() -> anyhow::Result<()> {
 
 impl What {
     async fn measure(self, report: &mut Report, Size { runs, rows }: Size) -> anyhow::Result<()> {
+        let default = if matches!(self, Self::Sagas(_) | Self::Overload(_)) { sagas::RUNS } else { RUNS };
+        let runs = runs.map_or(default, NonZeroUsize::get);
         match self {
+            Self::Sagas(sagas) => sagas.measure(report, runs).await,
+            Self::Overload(overload) => overload.measure(report, runs).await,
             Self::P1 => limit::against_bare(report, runs, rows, Copies::One, Sync::Always).await,
             Self::P1Replicated => limit::against_bare(report, runs, rows, Copies::Three, Sync::Always).await,
             Self::P2 => limit::against_bare(report, runs, rows, Copies::One, Sync::Default).await,
             Self::P3 => drain::against_textbook(report, runs, rows).await,
             Self::P4 => latency::commit_to_stored(report, runs).await,
             Self::P5 => consume::against_textbook(report, runs, rows).await,
-            Self::P6(load) => flows::through_the_shop(report, runs, load).await,
             Self::P7 => snapshot::held(report, runs, rows).await,
             Self::P8 => growth::against_size(report, runs).await,
             Self::P9 => peers::against_peers(report, runs, rows).await,
@@ -152,7 +180,7 @@ impl What {
             Self::Observer(size) => size.measure(report, runs).await,
             Self::Criterion => pure::measured(report),
             // None is a benchmark of its own.
-            Self::All | Self::Filled(_) | Self::Page => Ok(()),
+            Self::All | Self::Filled(_) | Self::Trial(_) | Self::Page => Ok(()),
         }
     }
 }

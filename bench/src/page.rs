@@ -1,4 +1,6 @@
-//! What `docs/performance.md` shows of the results: tables and plots, made from the file of results and from nothing else.
+//! Writes the summary in `docs/performance.md`, and the page of all figures and plots, from the file of results alone.
+
+mod summary;
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -11,6 +13,9 @@ use crate::report::{Figure, Results, Section, Timeline};
 /// The part of the page that is made here lies between these.
 const BEGIN: &str = "<!-- results: written by `cargo xtask bench page` -->";
 const END: &str = "<!-- end of the results -->";
+const DETAILS: &str = "details.md";
+const DETAILS_HEAD: &str = "# All benchmark figures\n\n<!-- written by `cargo xtask bench page` -->\n\n\
+                            [Performance](../performance.md) has the method and the figures of whole sagas.";
 
 /// The page, its results and its plots.
 #[derive(Debug)]
@@ -19,11 +24,11 @@ struct Place {
     folder: PathBuf,
 }
 
-/// Text of the page, and the plots by the names of their files.
+/// Text of the page, and the other files by their names.
 #[derive(Debug, PartialEq)]
 struct Made {
     text: String,
-    plots: Vec<(String, String)>,
+    files: Vec<(String, String)>,
 }
 
 impl Place {
@@ -38,20 +43,29 @@ impl Place {
         let page = std::fs::read_to_string(&self.page)?;
         let (before, rest) = page.split_once(BEGIN).with_context(|| format!("the page has no line {BEGIN}"))?;
         let (_, after) = rest.split_once(END).with_context(|| format!("the page has no line {END}"))?;
-        let mut plots = Vec::new();
-        let mut text = format!("{before}{BEGIN}\n\n{}.\n", results.machine);
-        let mut benchmarks: Vec<_> = results.benchmarks.iter().collect();
+        let mut benchmarks: Vec<_> =
+            results.benchmarks.iter().map(|(name, section)| (name.as_str(), section)).collect();
         benchmarks.sort_by_key(|(name, _)| place(name));
-        for (name, section) in benchmarks {
-            write!(text, "\n### {name}: {}\n\n", section.title)?;
-            for (file, plot) in plots_of(name, section) {
-                write!(text, "![{name}](performance/{file})\n\n")?;
-                plots.push((file, plot));
-            }
-            table(&mut text, section)?;
+        let (sagas, others): (Vec<_>, Vec<_>) = benchmarks.into_iter().partition(|(name, _)| saga_rank(name).is_some());
+
+        let mut text = format!("{before}{BEGIN}\n\n{}.\n", results.machine);
+        for (name, section) in sagas {
+            summary::side_by_side(&mut text, name, section)?;
         }
-        write!(text, "\n{END}{after}")?;
-        Ok(Made { text, plots })
+        summary::goals(&mut text, &others)?;
+        write!(text, "\n[All figures and plots](performance/{DETAILS})\n\n{END}{after}")?;
+
+        let (mut details, mut files) = (format!("{DETAILS_HEAD}\n\n{}.\n", results.machine), Vec::new());
+        for (name, section) in others {
+            write!(details, "\n## {name}: {}\n\n", section.title)?;
+            for (file, plot) in plots_of(name, section) {
+                write!(details, "![{name}]({file})\n\n")?;
+                files.push((file, plot));
+            }
+            table(&mut details, &section.figures)?;
+        }
+        files.push((DETAILS.to_owned(), details));
+        Ok(Made { text, files })
     }
 }
 
@@ -59,31 +73,40 @@ impl Place {
 pub(crate) fn write() -> anyhow::Result<()> {
     let place = Place::ours();
     let made = place.made()?;
-    for (file, plot) in made.plots {
-        std::fs::write(place.folder.join(file), plot)?;
+    for (file, text) in made.files {
+        std::fs::write(place.folder.join(file), text)?;
     }
     std::fs::write(&place.page, made.text)?;
     Ok(())
 }
 
-/// `P2` before `P10`, and what has no number last.
-fn place(name: &str) -> (u32, String) {
-    let number = name.strip_prefix('P').and_then(|rest| rest.split(' ').next()?.parse().ok());
-    (number.unwrap_or(u32::MAX), name.to_owned())
+/// The position among the benchmarks of whole sagas, for one of those.
+fn saga_rank(name: &str) -> Option<usize> {
+    ["Sagas", "Overload"].iter().position(|first| name.starts_with(first))
 }
 
-fn table(text: &mut String, section: &Section) -> std::fmt::Result {
+/// Sagas first, `P2` before `P10`, and what has no number last.
+fn place(name: &str) -> (usize, u32, String) {
+    let number = name.strip_prefix('P').and_then(|rest| rest.split(' ').next()?.parse().ok());
+    (saga_rank(name).unwrap_or(usize::MAX), number.unwrap_or(u32::MAX), name.to_owned())
+}
+
+fn table<'a>(text: &mut String, figures: impl IntoIterator<Item = &'a Figure>) -> std::fmt::Result {
     writeln!(text, "| | median | range | runs | goal |\n|---|---|---|---|---|")?;
-    for Figure { name, median, min, max, runs, goal, holds } in &section.figures {
+    for figure @ Figure { name, median, min, max, runs, .. } in figures {
         let range = if runs.len() > 1 { format!("{} - {}", number(*min), number(*max)) } else { String::new() };
-        let goal = match (goal, holds) {
-            (Some(goal), Some(true)) => format!("{goal}: holds"),
-            (Some(goal), _) => format!("{goal}: **missed**"),
-            (None, _) => String::new(),
-        };
-        writeln!(text, "| {name} | {} | {range} | {} | {goal} |", number(*median), runs.len())?;
+        writeln!(text, "| {name} | {} | {range} | {} | {} |", number(*median), runs.len(), verdict(figure))?;
     }
     Ok(())
+}
+
+fn verdict(Figure { goal, holds, aim, .. }: &Figure) -> String {
+    let Some(goal) = goal else { return String::new() };
+    let must = format!("{goal}: {}", if *holds == Some(true) { "holds" } else { "**missed**" });
+    match aim {
+        Some(aim) => format!("{must}; aim {}: {}", aim.goal, if aim.holds { "reached" } else { "not reached" }),
+        None => must,
+    }
 }
 
 /// Rates as bars; what was seen over time as lines, one plot for each kind of thing.
@@ -117,15 +140,15 @@ mod tests {
         let made = place.made().unwrap();
         let stale = "run `cargo xtask bench page`";
         assert_eq!(std::fs::read_to_string(&place.page).unwrap(), made.text, "{stale}");
-        for (file, plot) in made.plots {
-            assert_eq!(std::fs::read_to_string(place.folder.join(&file)).unwrap(), plot, "{file}: {stale}");
+        for (file, text) in made.files {
+            assert_eq!(std::fs::read_to_string(place.folder.join(&file)).unwrap(), text, "{file}: {stale}");
         }
     }
 
     #[test]
-    fn benchmarks_are_in_the_order_of_their_numbers() {
-        let mut names = ["Soak", "P10", "P4 sync always", "P2", "P4 default sync"];
+    fn sagas_come_first_and_the_others_in_the_order_of_their_numbers() {
+        let mut names = ["Soak", "P10", "Overload", "P4 sync always", "Sagas", "P2", "P4 default sync"];
         names.sort_by_key(|name| super::place(name));
-        assert_eq!(names, ["P2", "P4 default sync", "P4 sync always", "P10", "Soak"]);
+        assert_eq!(names, ["Sagas", "Overload", "P2", "P4 default sync", "P4 sync always", "P10", "Soak"]);
     }
 }

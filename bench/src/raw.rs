@@ -86,14 +86,6 @@ pub(crate) async fn pipelined(rig: &Rig, messages: usize) -> anyhow::Result<f64>
     Ok(messages as f64 / begun.elapsed().as_secs_f64())
 }
 
-/// Publishes one message and waits until it is stored.
-pub(crate) async fn one(jetstream: &jetstream::Context, subject: String, n: usize) -> anyhow::Result<()> {
-    let message = Message::numbered(3, n);
-    let publish = PublishMessage::build().headers(message.headers).payload(message.payload.into());
-    jetstream.send_publish(subject, publish).await?.await?;
-    Ok(())
-}
-
 /// Moves every row of the outbox to `outbox_sent`, as the relay does but without its fence, by two connections.
 pub(crate) async fn move_all(rig: &Rig) -> anyhow::Result<()> {
     try_join_all([0_i16, 1].map(|half| {

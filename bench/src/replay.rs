@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::fact::Happened;
 use crate::memory;
 use crate::report::{Goal, Report, Series};
-use crate::shop::{GOODS, Shop};
+use crate::shop::Shop;
 
 /// Messages of an atomic batch: the server's limit.
 const BATCH: u64 = 1_000;
@@ -46,9 +46,9 @@ impl Size {
     pub(crate) async fn measure(self, report: &mut Report, runs: usize) -> anyhow::Result<()> {
         let Self { events, flows } = self;
         report.section(&format!("Replay: one flow before {events} other events, and {flows} flows at once"));
-        let (shop, folder) = (Shop::start(GOODS).await?, tempfile::tempdir()?);
+        let (shop, folder) = (Shop::start().await?, tempfile::tempdir()?);
         let (nats, file) = (shop.nats(), folder.path().join("flows.jsonl").display().to_string());
-        let flow = shop.send(1, RATE).await?.orders.first().context("no order")?.0.to_string();
+        let flow = shop.send(1, RATE).await?.orders.first().context("no order")?.to_string();
         shop.rest().await?;
         fill(&nats, events).await?;
 

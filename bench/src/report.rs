@@ -19,7 +19,15 @@ pub(crate) struct Series {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Goal {
     AtLeast(f64),
+    AtMost(f64),
     Under(f64),
+}
+
+/// A second, more ambitious goal. Missing it is no failure.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Aim {
+    pub(crate) goal: String,
+    pub(crate) holds: bool,
 }
 
 /// One line of a result.
@@ -35,6 +43,8 @@ pub(crate) struct Figure {
     pub(crate) goal: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) holds: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) aim: Option<Aim>,
 }
 
 /// How something went over the time of a run.
@@ -75,6 +85,10 @@ impl Series {
         Self { name: name.into(), values: Vec::new() }
     }
 
+    pub(crate) fn of(name: impl Into<String>, values: impl IntoIterator<Item = f64>) -> Self {
+        Self { name: name.into(), values: values.into_iter().collect() }
+    }
+
     pub(crate) fn push(&mut self, value: f64) {
         self.values.push(value);
     }
@@ -104,6 +118,7 @@ impl Series {
             runs: self.values.clone(),
             goal: goal.map(Goal::text),
             holds: goal.map(|goal| goal.holds(median)),
+            aim: None,
         }
     }
 }
@@ -112,6 +127,7 @@ impl Goal {
     fn holds(self, value: f64) -> bool {
         match self {
             Self::AtLeast(goal) => value >= goal,
+            Self::AtMost(goal) => value <= goal,
             Self::Under(goal) => value < goal,
         }
     }
@@ -119,6 +135,7 @@ impl Goal {
     fn text(self) -> String {
         match self {
             Self::AtLeast(goal) => format!("at least {goal}"),
+            Self::AtMost(goal) => format!("at most {goal}"),
             Self::Under(goal) => format!("under {}", (goal * 100.0).round() / 100.0),
         }
     }
@@ -135,6 +152,12 @@ impl Report {
     /// The ratio of each run, with its goal.
     pub(crate) fn ratio(&mut self, name: &str, over: &Series, under: &Series, goal: Goal) {
         self.add(Series::ratio(name, over, under).figure(Some(goal)));
+    }
+
+    /// The same with a goal that must hold and one that is aimed at.
+    pub(crate) fn ratio_with_aim(&mut self, name: &str, over: &Series, under: &Series, must: Goal, aim: Goal) {
+        let figure = Series::ratio(name, over, under).figure(Some(must));
+        self.add(Figure { aim: Some(Aim { goal: aim.text(), holds: aim.holds(figure.median) }), ..figure });
     }
 
     /// A ratio that is no goal: what the machine allows, so that a missed goal can be told from a goal out of reach.
@@ -158,17 +181,26 @@ impl Report {
     }
 
     fn add(&mut self, figure: Figure) {
-        let Figure { name, median, min, max, goal, holds, .. } = &figure;
+        let Figure { name, median, min, max, goal, holds, aim, .. } = &figure;
         let verdict = match (goal, holds) {
             (Some(goal), Some(true)) => format!("  goal {goal}: holds"),
             (Some(goal), _) => format!("  goal {goal}: MISSED"),
             (None, _) => String::new(),
         };
-        println!("  {name:<58} {median:>10.2}  ({min:.2} - {max:.2}){verdict}");
+        let aim = match aim {
+            Some(Aim { goal, holds }) => format!("; aim {goal}: {}", if *holds { "reached" } else { "not reached" }),
+            None => String::new(),
+        };
+        println!("  {name:<66} {median:>10.2}  ({min:.2} - {max:.2}){verdict}{aim}");
         self.missed += usize::from(*holds == Some(false));
         if let Some((_, section)) = self.sections.last_mut() {
             section.figures.push(figure);
         }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn figures(&self) -> impl Iterator<Item = &Figure> {
+        self.sections.iter().flat_map(|(_, section)| &section.figures)
     }
 
     /// Writes the results into the file, in place of the earlier ones of the same benchmarks.

@@ -1,6 +1,6 @@
 //! The whole shop as the processes that it is made of, customers and goods for it, and orders at a steady pace.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,13 +9,13 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use async_nats::jetstream;
 use async_nats::jetstream::consumer::{DeliverPolicy, pull};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::StreamExt;
 use meshctl::broker::Broker;
 use meshctl::dev::SERVICES;
 use meshctl::dev::mesh::{DevMesh, Options};
 use meshctl::permissions::OPERATOR;
-use meshctl::shop::{NewLine, NewOrder, Shop as Client};
 use meshctl::streams::Folders;
+use reqwest::Method;
 use sqlx::PgPool;
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
@@ -23,21 +23,14 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
+use crate::orders::{self, Client, Workload};
 use crate::verify;
 
-/// Enough for orders to rarely wait for each other.
-const CUSTOMERS: u64 = 1_000;
-/// Likewise.
-pub(crate) const GOODS: u64 = 1_000;
-/// Minor units for one piece.
-const PRICE: i64 = 1_999;
-/// On each account and on each shelf: enough for every run.
-const PLENTY: i64 = 1_000_000_000;
-const CURRENCY: &str = "EUR";
+const WORKLOAD: Workload = Workload::SPREAD;
 /// Requests that are under way at most. When so many are, the pace falls behind.
 const AT_ONCE: usize = 256;
-/// The facts of an order that ends well: created, paid, reserved, confirmed.
-const FACTS_OF_AN_ORDER: usize = 4;
+/// The events of an order that ends well: created, paid, reserved, confirmed.
+pub(crate) const EVENTS_OF_AN_ORDER: usize = 4;
 /// How long the shop may take to come to rest.
 const REST_WITHIN: Duration = Duration::from_secs(300);
 
@@ -48,7 +41,6 @@ pub(crate) struct Shop {
     ends: Ends,
     /// Of each service that has one.
     pub(crate) databases: Vec<(String, PgPool)>,
-    goods: u64,
     placed: Arc<AtomicU64>,
     // Dropped before its logs.
     mesh: DevMesh,
@@ -57,8 +49,7 @@ pub(crate) struct Shop {
 
 /// Orders that were placed at a pace.
 pub(crate) struct Sent {
-    /// Each with the moment of its request.
-    pub(crate) orders: Vec<(Uuid, Instant)>,
+    pub(crate) orders: Vec<Uuid>,
     /// From the first request to the last answer.
     pub(crate) took: Duration,
 }
@@ -70,8 +61,8 @@ pub(crate) struct Progress {
     seen: Seen,
 }
 
-/// When the confirmation of each order could be read from the stream.
-type Seen = Arc<Mutex<HashMap<Uuid, Instant>>>;
+/// The orders whose confirmation was read from the stream.
+type Seen = Arc<Mutex<HashSet<Uuid>>>;
 
 /// Reads the confirmations.
 struct Ends {
@@ -80,8 +71,8 @@ struct Ends {
 }
 
 impl Shop {
-    /// Starts servers and services, opens accounts and fills the shelves with so many goods.
-    pub(crate) async fn start(goods: u64) -> anyhow::Result<Self> {
+    /// Starts servers and services, opens accounts and fills the stock.
+    pub(crate) async fn start() -> anyhow::Result<Self> {
         let logs = tempfile::tempdir()?;
         let options = Options {
             data: None,
@@ -99,23 +90,10 @@ impl Shop {
                 databases.push((service, PgPool::connect(&url).await?));
             }
         }
-        let client = Client::of(mesh.target())?;
+        let (client, target) = (Client::new()?, mesh.target());
         let ends = Ends::read(&broker.jetstream).await?;
-        let shop = Self { client, broker, ends, databases, goods, placed: Arc::default(), mesh, _logs: logs };
-        shop.furnish().await?;
-        Ok(shop)
-    }
-
-    async fn furnish(&self) -> anyhow::Result<()> {
-        let account = |number| async move {
-            let customer = customer(number);
-            self.client.open_account(customer, CURRENCY, &format!("open-{number}")).await?;
-            self.client.deposit(customer, PLENTY, &format!("deposit-{number}")).await
-        };
-        let shelf =
-            |number| async move { self.client.set_stock(&sku(number), PLENTY, &format!("stock-{number}")).await };
-        stream::iter(0..CUSTOMERS).map(account).buffer_unordered(16).try_collect::<()>().await?;
-        stream::iter(0..self.goods).map(shelf).buffer_unordered(16).try_collect().await
+        WORKLOAD.seed(&client, target.http_url("payments")?, target.http_url("inventory")?).await?;
+        Ok(Self { client, broker, ends, databases, placed: Arc::default(), mesh, _logs: logs })
     }
 
     /// Where its broker is.
@@ -134,8 +112,9 @@ impl Shop {
         Progress { placed: Arc::clone(&self.placed), seen: Arc::clone(&self.ends.seen) }
     }
 
-    /// Places so many orders, so many in a second, whatever becomes of those before.
+    /// Places so many orders, so many in a second, whatever becomes of those before. A refused order is repeated.
     pub(crate) async fn send(&self, count: u64, rate: f64) -> anyhow::Result<Sent> {
+        let url = format!("{}/orders", self.mesh.target().http_url("orders")?);
         let room = Arc::new(Semaphore::new(AT_ONCE));
         let begun = Instant::now();
         let mut requests = JoinSet::new();
@@ -143,12 +122,12 @@ impl Shop {
             sleep_until(begun + Duration::from_secs_f64(turn as f64 / rate)).await;
             let permit = Arc::clone(&room).acquire_owned().await?;
             let number = self.placed.fetch_add(1, Ordering::Relaxed);
-            let (client, order, key) = (self.client.clone(), order(number, self.goods), format!("order-{number}"));
+            let (client, url) = (self.client.clone(), url.clone());
             requests.spawn(async move {
-                let at = Instant::now();
-                let placed = client.place(&order, &key).await;
+                let placed =
+                    client.insist(Method::POST, &url, &format!("order-{number}"), &WORKLOAD.order(number)).await;
                 drop(permit);
-                anyhow::Ok((placed?.order_id, at))
+                orders::order_id(&placed?)
             });
         }
         let mut orders = Vec::new();
@@ -188,21 +167,11 @@ impl Shop {
         Ok(open)
     }
 
-    /// From the request to the end of each of these orders.
-    pub(crate) fn times_to_end(&self, sent: &Sent) -> anyhow::Result<Vec<Duration>> {
-        let ends = self.ends.seen();
-        let time = |(order, begun): &(Uuid, Instant)| {
-            let end = ends.get(order).with_context(|| format!("order {order} has no end"))?;
-            anyhow::Ok(end.saturating_duration_since(*begun))
-        };
-        sent.orders.iter().map(time).collect()
-    }
-
     /// No figure without this: every order was confirmed once, and the stream holds the facts of all of them, once and in
     /// their order.
     pub(crate) async fn verify(&self) -> anyhow::Result<()> {
         let placed = usize::try_from(self.placed.load(Ordering::Relaxed))?;
-        verify::stream_holds(&self.broker.jetstream, placed * FACTS_OF_AN_ORDER).await?;
+        verify::stream_holds(&self.broker.jetstream, placed * EVENTS_OF_AN_ORDER).await?;
         for (service, database) in &self.databases {
             let letters: i64 = sqlx::query_scalar("select count(*) from mesh.dead_letter").fetch_one(database).await?;
             ensure!(letters == 0, "{service} gave up {letters} deliveries");
@@ -241,19 +210,15 @@ impl Ends {
                 let message = message?;
                 let order = message.headers.as_ref().and_then(|headers| headers.get("ce-partitionkey"));
                 let order: Uuid = order.context("a fact without a key")?.as_str().parse()?;
-                lock(&noted).entry(order).or_insert_with(Instant::now);
+                lock(&noted).insert(order);
             }
             Ok(())
         });
         Ok(Self { seen, reading })
     }
-
-    fn seen(&self) -> MutexGuard<'_, HashMap<Uuid, Instant>> {
-        lock(&self.seen)
-    }
 }
 
-fn lock(seen: &Seen) -> MutexGuard<'_, HashMap<Uuid, Instant>> {
+fn lock(seen: &Seen) -> MutexGuard<'_, HashSet<Uuid>> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -261,18 +226,4 @@ impl Drop for Ends {
     fn drop(&mut self) {
         self.reading.abort();
     }
-}
-
-fn customer(number: u64) -> Uuid {
-    Uuid::from_u128(u128::from(number % CUSTOMERS) + 1)
-}
-
-fn sku(number: u64) -> String {
-    format!("bench-{number}")
-}
-
-/// One piece of one of the goods for one customer.
-fn order(number: u64, goods: u64) -> NewOrder {
-    let line = NewLine { sku: sku(number % goods), quantity: 1, unit_price: PRICE };
-    NewOrder { customer_id: customer(number), currency: CURRENCY.to_owned(), lines: vec![line] }
 }

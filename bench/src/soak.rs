@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::report::{Goal, Report, Series, Timeline};
-use crate::shop::{GOODS, Shop};
+use crate::shop::Shop;
 use sample::{Kind, Sample};
 
 /// The first pace that is tried, in flows a second, and how much faster each next one is.
@@ -39,7 +39,7 @@ pub(crate) struct Soak {
 impl Soak {
     /// Sends the load and tests every line for a slope.
     pub(crate) async fn run(self, report: &mut Report) -> anyhow::Result<()> {
-        let shop = Shop::start(GOODS).await?;
+        let shop = Shop::start().await?;
         let most = limit(&shop).await?;
         let rate = self.rate.unwrap_or(most * SHARE).floor();
         eprintln!("soak: {most:.0} flows/s are kept up with, {rate} flows/s for {} minutes", self.minutes);

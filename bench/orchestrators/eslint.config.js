@@ -1,0 +1,8 @@
+// `cargo xtask scripts` supplies these two packages, at the versions that crates/observer pins.
+import js from "@eslint/js";
+import globals from "globals";
+
+export default [
+  js.configs.recommended,
+  { languageOptions: { globals: globals.node }, rules: { eqeqeq: "error", "no-var": "error", "prefer-const": "error" } },
+];

@@ -1,0 +1,166 @@
+//! The orders that benchmarks place, and an HTTP client that repeats a refused request with the same idempotency key.
+
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use reqwest::header::RETRY_AFTER;
+use reqwest::{Method, StatusCode};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+/// The price of one unit, in minor units.
+pub(crate) const PRICE: i64 = 1_999;
+/// The opening balance of each account and the opening stock of each product. No run uses it up.
+pub(crate) const PLENTY: i64 = 1_000_000_000;
+const CURRENCY: &str = "EUR";
+/// How long one request is repeated before the benchmark fails.
+const PATIENCE: Duration = Duration::from_secs(120);
+/// The pause before a repeat doubles between these, so that refusals take little of the cores.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_millis(400);
+
+/// Who orders what. Order number `n` is one unit of product `n % goods` for customer `n % customers`.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Workload {
+    pub(crate) customers: u64,
+    pub(crate) goods: u64,
+}
+
+impl Workload {
+    /// Enough of both for orders to rarely wait for the same row.
+    pub(crate) const SPREAD: Self = Self { customers: 1_000, goods: 1_000 };
+
+    pub(crate) fn customer(self, number: u64) -> Uuid {
+        Uuid::from_u128(u128::from(number % self.customers) + 1)
+    }
+
+    pub(crate) fn sku(self, number: u64) -> String {
+        format!("bench-{}", number % self.goods)
+    }
+
+    pub(crate) fn order(self, number: u64) -> Value {
+        let line = json!({ "sku": self.sku(number), "quantity": 1, "unit_price": PRICE });
+        json!({ "customer_id": self.customer(number), "currency": CURRENCY, "lines": [line] })
+    }
+
+    /// Opens the accounts and fills the stock, through the shop's services at these URLs.
+    pub(crate) async fn seed(self, client: &Client, payments: &str, inventory: &str) -> anyhow::Result<()> {
+        let account = |number| async move {
+            let (customer, accounts) = (self.customer(number), format!("{payments}/accounts"));
+            let opening = json!({ "customer_id": customer, "currency": CURRENCY });
+            client.insist(Method::POST, &accounts, &format!("open-{number}"), &opening).await?;
+            let (deposits, deposit) = (format!("{accounts}/{customer}/deposits"), json!({ "amount": PLENTY }));
+            client.insist(Method::POST, &deposits, &format!("deposit-{number}"), &deposit).await.map(drop)
+        };
+        let product = |number| async move {
+            let (url, stock) = (format!("{inventory}/stock/{}", self.sku(number)), json!({ "on_hand": PLENTY }));
+            client.insist(Method::PUT, &url, &format!("stock-{number}"), &stock).await.map(drop)
+        };
+        stream::iter(0..self.customers).map(account).buffer_unordered(16).try_collect::<()>().await?;
+        stream::iter(0..self.goods).map(product).buffer_unordered(16).try_collect().await
+    }
+}
+
+/// The id in the shop's answer to an order.
+pub(crate) fn order_id(answer: &[u8]) -> anyhow::Result<Uuid> {
+    #[derive(Deserialize)]
+    struct Placed {
+        order_id: Uuid,
+    }
+    Ok(serde_json::from_slice::<Placed>(answer).context("the answer has no order_id")?.order_id)
+}
+
+/// A 503.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Refusal {
+    pub(crate) took: Duration,
+    pub(crate) has_retry_after: bool,
+}
+
+/// What became of a request and its repeats.
+#[derive(Debug, Default)]
+pub(crate) struct Exchange {
+    /// The body of the successful answer; none when the request was dropped after a refusal.
+    pub(crate) accepted: Option<Vec<u8>>,
+    pub(crate) refusals: Vec<Refusal>,
+    /// Tries that may or may not have had an effect: no answer, another server error, or the key was still in flight.
+    pub(crate) failures: usize,
+}
+
+enum Answer {
+    Accepted(Vec<u8>),
+    Refused(Refusal),
+    Failed(String),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Client {
+    pub(crate) http: reqwest::Client,
+}
+
+impl Client {
+    pub(crate) fn new() -> anyhow::Result<Self> {
+        Ok(Self { http: reqwest::Client::builder().no_proxy().timeout(PATIENCE / 4).build()? })
+    }
+
+    /// Repeats a request until it is accepted, and returns the body of the answer.
+    pub(crate) async fn insist(&self, method: Method, url: &str, key: &str, body: &Value) -> anyhow::Result<Vec<u8>> {
+        self.send(method, url, key, body, None).await?.accepted.context("the request was dropped")
+    }
+
+    /// Repeats a request until it is accepted, or is refused too late to be repeated before `drop_at`.
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        url: &str,
+        key: &str,
+        body: &Value,
+        drop_at: Option<Instant>,
+    ) -> anyhow::Result<Exchange> {
+        let (begun, mut pause, mut exchange) = (Instant::now(), PAUSE_MIN, Exchange::default());
+        loop {
+            let problem = match self.once(method.clone(), url, key, body).await? {
+                Answer::Accepted(body) => return Ok(Exchange { accepted: Some(body), ..exchange }),
+                Answer::Refused(refusal) => {
+                    exchange.refusals.push(refusal);
+                    // After a failure the order may exist, and only a successful repeat tells its id.
+                    if exchange.failures == 0 && drop_at.is_some_and(|at| Instant::now() + pause > at) {
+                        return Ok(exchange);
+                    }
+                    StatusCode::SERVICE_UNAVAILABLE.to_string()
+                }
+                Answer::Failed(problem) => {
+                    exchange.failures += 1;
+                    problem
+                }
+            };
+            ensure!(begun.elapsed() < PATIENCE, "{url} did not accept a request in {PATIENCE:?}: {problem}");
+            // Jitter, or the requests that were refused together would come back together.
+            sleep(pause.mul_f64(0.5 + fastrand::f64() / 2.0)).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    async fn once(&self, method: Method, url: &str, key: &str, body: &Value) -> anyhow::Result<Answer> {
+        let begun = Instant::now();
+        let answered = async {
+            let response = self.http.request(method, url).header("Idempotency-Key", key).json(body).send().await?;
+            let (status, has_retry_after) = (response.status(), response.headers().contains_key(RETRY_AFTER));
+            reqwest::Result::Ok((status, has_retry_after, response.bytes().await?))
+        };
+        let (status, has_retry_after, body) = match answered.await {
+            Ok(answered) => answered,
+            Err(error) => return Ok(Answer::Failed(format!("{:#}", anyhow::Error::new(error)))),
+        };
+        let text = || format!("{status} {}", String::from_utf8_lossy(&body));
+        Ok(match status {
+            StatusCode::SERVICE_UNAVAILABLE => Answer::Refused(Refusal { took: begun.elapsed(), has_retry_after }),
+            _ if status.is_success() => Answer::Accepted(body.to_vec()),
+            _ if status.is_server_error() || has_retry_after => Answer::Failed(text()),
+            _ => bail!("{url} rejected a request: {}", text()),
+        })
+    }
+}

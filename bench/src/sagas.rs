@@ -1,0 +1,139 @@
+//! Whole order sagas on the shop, on Restate and on DBOS, in turn and under the same load generator.
+//!
+//! Each measurement is a [`Trial`]: one system on fresh servers, in a process and a network namespace of its own.
+
+mod books;
+mod cpu;
+mod databases;
+mod figures;
+mod load;
+mod namespace;
+mod orchestrator;
+pub(crate) mod overload;
+mod packages;
+mod phase;
+mod shop;
+mod statements;
+mod system;
+pub(crate) mod trial;
+
+use clap::{Args, Parser, value_parser};
+
+use crate::orders::Workload;
+use crate::report::Report;
+use figures::Runs;
+use load::{Pace, Step};
+use packages::Packages;
+use system::Kind;
+use trial::Trial;
+
+/// Fewer than for the other benchmarks, because a run of all systems takes minutes.
+pub(crate) const RUNS: usize = 3;
+/// Sagas in flight during the warm-up: enough to open every connection and to have V8 compile the orchestrators' code.
+const WARM_UP_IN_FLIGHT: usize = 32;
+
+/// The flags of `sagas`.
+#[derive(Debug, Clone, PartialEq, Parser)]
+pub(crate) struct Sagas {
+    /// The systems to run, separated by commas [default: all; with several replicas, the two shops]
+    #[arg(long, value_delimiter = ',')]
+    systems: Vec<Kind>,
+    /// Sagas a second in the steady phase
+    #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(1..))]
+    rate: u32,
+    /// Sagas between request and confirmation in the saturated phase
+    #[arg(long, default_value_t = 256, value_parser = value_parser!(u16).range(1..))]
+    in_flight: u16,
+    /// Products that are ordered; with few of them, orders wait for the same rows of stock
+    #[arg(long, default_value_t = Workload::SPREAD.goods, value_parser = value_parser!(u64).range(1..))]
+    goods: u64,
+    #[command(flatten)]
+    setup: Setup,
+}
+
+/// The flags that `sagas` and `overload` share.
+#[derive(Debug, Clone, Copy, PartialEq, Args)]
+struct Setup {
+    /// Seconds of load before anything is measured
+    #[arg(long, default_value_t = 10, value_parser = value_parser!(u32).range(1..))]
+    warm_up: u32,
+    /// Seconds of each measured phase
+    #[arg(long, default_value_t = 12, value_parser = value_parser!(u32).range(1..))]
+    seconds: u32,
+    /// Processes of each of the shop's services; with more than one, each service also gets its own PostgreSQL server
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u16).range(1..=16))]
+    replicas: u16,
+    /// Print the shop's pg_stat_statements after each measured phase; collecting them slows the shop down
+    #[arg(long)]
+    statements: bool,
+    /// Use the services' existing binaries instead of building them
+    #[arg(long)]
+    no_build: bool,
+}
+
+impl Default for Sagas {
+    fn default() -> Self {
+        Self::parse_from(["sagas"])
+    }
+}
+
+impl Sagas {
+    pub(crate) async fn measure(&self, report: &mut Report, runs: usize) -> anyhow::Result<()> {
+        let (setup, systems) = (self.setup, self.systems());
+        setup.prepare(&systems).await?;
+        let packages = if systems.iter().all(|kind| kind.is_shop()) { None } else { Some(Packages::install().await?) };
+        let workload = Workload { goods: self.goods, ..Workload::SPREAD };
+        let steps = [Pace::PerSecond(self.rate.into()), Pace::InFlight(self.in_flight.into())]
+            .map(|pace| Step { pace, seconds: setup.seconds.into() });
+        let mut measured: Vec<Runs> = systems.into_iter().map(|kind| Runs { kind, outcomes: Vec::new() }).collect();
+        // The systems take turns, so that a machine that drifts does so for all of them.
+        for run in 1..=runs {
+            for Runs { kind, outcomes } in &mut measured {
+                eprintln!("sagas run {run} of {runs}: {}", kind.name());
+                let trial = Trial { packages: packages.clone(), ..setup.trial(*kind, workload, steps.to_vec()) };
+                outcomes.push(trial.run_isolated().await?);
+            }
+        }
+        let Self { rate, in_flight, goods, .. } = self;
+        let load =
+            format!("{} s at {rate}/s, then as long with {in_flight} in flight; {goods} products", setup.seconds);
+        report.section(&setup.title("Sagas", &load));
+        figures::comparison(report, &measured, *rate);
+        if let Some(shop) = measured.iter().find(|runs| runs.kind == Kind::ShopFull && setup.replicas == 1) {
+            report.section("P10: peak memory of each service of the saturated shop");
+            figures::memory(report, "", &shop.outcomes);
+        }
+        Ok(())
+    }
+
+    fn systems(&self) -> Vec<Kind> {
+        let is_default = |kind: &Kind| self.systems.is_empty() && (self.setup.replicas == 1 || kind.is_shop());
+        Kind::ALL.into_iter().filter(|kind| self.systems.contains(kind) || is_default(kind)).collect()
+    }
+}
+
+impl Setup {
+    /// Does what needs the network, which a trial does not have.
+    async fn prepare(self, systems: &[Kind]) -> anyhow::Result<()> {
+        namespace::check().await?;
+        eprintln!("{}", crate::machine::Machine::this().await?);
+        if !self.no_build && systems.iter().any(|kind| kind.is_shop()) {
+            shop::build().await?;
+        }
+        Ok(())
+    }
+
+    fn trial(self, system: Kind, workload: Workload, steps: Vec<Step>) -> Trial {
+        let warm_up = Step { pace: Pace::InFlight(WARM_UP_IN_FLIGHT), seconds: self.warm_up.into() };
+        let statements = self.statements && system.is_shop();
+        Trial { system, replicas: self.replicas, workload, warm_up, steps, statements, packages: None }
+    }
+
+    /// Results with replicas have their own name, so that they do not replace the others in the file of results.
+    fn title(self, name: &str, load: &str) -> String {
+        match self.replicas {
+            1 => format!("{name}: {load}"),
+            replicas => format!("{name} with {replicas} replicas: a PostgreSQL server for each service; {load}"),
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! The PostgreSQL servers of a trial. Every system gets them from here, so all have the same build and settings.
+
+use futures_util::future::try_join_all;
+use sqlx::{Connection, PgConnection};
+use testkit::{Postgres, PostgresOptions};
+
+use super::cpu::Part;
+
+/// The databases that every system has.
+pub(super) const BUSINESS: [&str; 3] = ["orders", "payments", "inventory"];
+
+pub(super) struct Databases {
+    /// One for all, or one for each name.
+    pub(super) servers: Vec<Postgres>,
+    names: Vec<&'static str>,
+}
+
+impl Databases {
+    /// Creates an empty database and a role for each name.
+    pub(super) async fn start(names: Vec<&'static str>, separate: bool, statements: bool) -> anyhow::Result<Self> {
+        // 128 MB is PostgreSQL's default, which the test kit lowers. A saga ends at the timestamp of a commit.
+        let mut options =
+            PostgresOptions::new().setting("shared_buffers", "128MB").setting("track_commit_timestamp", "on");
+        if statements {
+            options = super::statements::enable(options).await?;
+        }
+        let count = if separate { names.len() } else { 1 };
+        let servers = try_join_all((0..count).map(|_| Postgres::start(options.clone()))).await?;
+        let databases = Self { servers, names };
+        for name in &databases.names {
+            databases.server(name).create_role_database(name, name).await?;
+        }
+        Ok(databases)
+    }
+
+    fn server(&self, name: &str) -> &Postgres {
+        let index = self.names.iter().position(|known| *known == name).unwrap_or_default();
+        &self.servers[index % self.servers.len()]
+    }
+
+    /// The URL for the database's owner.
+    pub(super) fn url(&self, name: &str) -> String {
+        self.server(name).url_for(name, name)
+    }
+
+    /// The benchmark connects as the superuser, which tells its statements from those of the system.
+    pub(super) async fn connect(&self, name: &str) -> sqlx::Result<PgConnection> {
+        PgConnection::connect(&self.server(name).url(name)).await
+    }
+
+    pub(super) fn parts(&self) -> Vec<Part> {
+        match &self.servers[..] {
+            [only] => vec![Part::new("PostgreSQL", only.pid())],
+            servers => {
+                let part = |(server, name): (&Postgres, _)| Part::new(format!("PostgreSQL of {name}"), server.pid());
+                servers.iter().zip(&self.names).map(part).collect()
+            }
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! The load generator, the same for every system.
+//!
+//! A saga begins with its first request and ends at the commit timestamp of the order's confirmation. PostgreSQL records that
+//! moment, so it does not matter when the generator looks, and no system has to announce anything.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, ensure};
+use mesh::clock::Clock;
+use reqwest::Method;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use sqlx::PgConnection;
+use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use uuid::Uuid;
+
+use super::cpu::{GENERATOR, Part, Usage};
+use super::phase::{Phase, Tally};
+use super::system::{Ingress, System};
+use crate::orders::{self, Client, Exchange, Workload};
+
+/// The trial fails when no order is confirmed for so long, or the system is still busy so long after the last.
+const STALL: Duration = Duration::from_secs(90);
+/// The pause between two looks at the open orders, or at a busy system.
+const POLL: Duration = Duration::from_millis(50);
+/// The oldest so many open orders are looked up, so that a backlog does not make a look more expensive.
+const LOOKED_UP: usize = 512;
+/// CPU time is counted for this long after a phase, for work that a system defers.
+const AFTERMATH: Duration = Duration::from_millis(500);
+
+const SETTLED: &str = "
+    select order_id, status, extract(epoch from pg_xact_commit_timestamp(xmin))::float8
+    from orders where order_id = any($1) and status <> 'pending'";
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) enum Pace {
+    /// Closed loop: so many sagas between request and confirmation. A refused request is repeated until the phase ends.
+    InFlight(usize),
+    /// Open loop: so many a second, whatever becomes of the earlier ones. A refused request is repeated.
+    PerSecond(f64),
+    /// Open loop at this multiple of the best throughput of the earlier steps. A refused request is dropped.
+    TimesBest(f64),
+}
+
+impl fmt::Display for Pace {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::InFlight(count) => write!(out, "{count} in flight"),
+            Self::PerSecond(rate) => write!(out, "{rate}/s"),
+            Self::TimesBest(factor) => write!(out, "{factor} times the best"),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Step {
+    pub(super) pace: Pace,
+    pub(super) seconds: f64,
+}
+
+/// A request whose last answer has come.
+struct Answered {
+    number: u64,
+    /// Seconds since the epoch, at the first try.
+    begun: f64,
+    /// None for a dropped request.
+    order_id: Option<Uuid>,
+    exchange: Exchange,
+    /// Its place in a closed loop, free again when this is dropped.
+    _slot: Option<OwnedSemaphorePermit>,
+}
+
+type Answers = UnboundedSender<anyhow::Result<Answered>>;
+
+pub(super) struct Generator<'a, S> {
+    system: &'a S,
+    sender: Sender,
+    orders: PgConnection,
+    parts: Vec<Part>,
+    /// The numbers of all orders that were accepted and confirmed so far.
+    pub(super) confirmed: Vec<u64>,
+}
+
+struct Sender {
+    client: Client,
+    ingress: Ingress,
+    workload: Workload,
+    sent: u64,
+}
+
+impl<'a, S: System> Generator<'a, S> {
+    pub(super) async fn new(system: &'a S, workload: Workload) -> anyhow::Result<Self> {
+        let mut orders = system.databases().connect("orders").await?;
+        // The look-up is planned while the table is empty, and has to stay cheap when it is not.
+        sqlx::raw_sql("set enable_seqscan = off").execute(&mut orders).await?;
+        let backend: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut orders).await?;
+        let own = [std::process::id(), u32::try_from(backend)?].map(|pid| Part::new(GENERATOR, pid));
+        let parts = system.databases().parts().into_iter().chain(system.parts()).chain(own).collect();
+        let sender = Sender { client: Client::new()?, ingress: system.ingress(), workload, sent: 0 };
+        Ok(Self { system, sender, orders, parts, confirmed: Vec::new() })
+    }
+
+    /// Offers the load, and waits until the system has finished everything that it accepted. `best` is in sagas a second.
+    pub(super) async fn run(&mut self, step: Step, best: f64) -> anyhow::Result<Phase> {
+        let (usage, begun) = (Usage::now(&self.parts)?, wall_clock());
+        let (answers, answered) = mpsc::unbounded_channel();
+        let ((), mut tally) = tokio::try_join!(
+            self.sender.offer(step, best, answers),
+            watch(&mut self.orders, step, answered, &mut self.confirmed),
+        )?;
+        let confirmed = Instant::now();
+        loop {
+            let asked = wall_clock();
+            if !self.system.is_busy(self.confirmed.len()).await? {
+                break;
+            }
+            tally.ended = asked;
+            ensure!(confirmed.elapsed() < STALL, "still busy {STALL:?} after the last confirmation");
+            sleep(POLL).await;
+        }
+        sleep(AFTERMATH).await;
+        tally.phase(begun, step.seconds, usage.elapsed(&self.parts)?)
+    }
+}
+
+impl Sender {
+    async fn offer(&mut self, Step { pace, seconds }: Step, best: f64, answers: Answers) -> anyhow::Result<()> {
+        let begun = Instant::now();
+        let (rate, drop_at) = match pace {
+            Pace::PerSecond(rate) => (rate, None),
+            Pace::TimesBest(factor) => (best * factor, Some(begun)),
+            Pace::InFlight(count) => {
+                let (slots, end) = (Arc::new(Semaphore::new(count)), begun + Duration::from_secs_f64(seconds));
+                while Instant::now() < end
+                    && let Ok(slot) = timeout_at(end, Arc::clone(&slots).acquire_owned()).await
+                {
+                    self.send(Some(end), Some(slot?), answers.clone());
+                }
+                return Ok(());
+            }
+        };
+        for turn in 0..(rate * seconds).ceil() as u64 {
+            sleep_until(begun + Duration::from_secs_f64(turn as f64 / rate)).await;
+            self.send(drop_at, None, answers.clone());
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, drop_at: Option<Instant>, slot: Option<OwnedSemaphorePermit>, answers: Answers) {
+        // Time-ordered like the shop's own ids, which is the best case for the orchestrators' indexes.
+        let (number, key) = (self.sent, mesh::clock::System.draw_id());
+        self.sent += 1;
+        let Ingress { urls, assigns_ids } = &self.ingress;
+        let (client, url, assigns_ids) =
+            (self.client.clone(), urls[number as usize % urls.len()].clone(), *assigns_ids);
+        let mut order = self.workload.order(number);
+        if !assigns_ids {
+            order["order_id"] = json!(key);
+        }
+        let begun = wall_clock();
+        let request = async move {
+            let mut exchange = client.send(Method::POST, &url, &key.to_string(), &order, drop_at).await?;
+            let id = |body: Vec<u8>| if assigns_ids { orders::order_id(&body) } else { Ok(key) };
+            let order_id = exchange.accepted.take().map(id).transpose()?;
+            anyhow::Ok(Answered { number, begun, order_id, exchange, _slot: slot })
+        };
+        // Nobody listens once the phase has failed.
+        tokio::spawn(async move { drop(answers.send(request.await)) });
+    }
+}
+
+/// Follows every answered request to its confirmation.
+async fn watch(
+    orders: &mut PgConnection,
+    step: Step,
+    mut answered: UnboundedReceiver<anyhow::Result<Answered>>,
+    confirmed: &mut Vec<u64>,
+) -> anyhow::Result<Tally> {
+    let pause = match step.pace {
+        // A slot stays taken until the next look, so few slots need frequent looks, or the generator would be the limit.
+        Pace::InFlight(count) => Duration::from_millis(count as u64 / 5).clamp(POLL / 10, POLL),
+        // An open loop waits for nothing, so the system is left alone while it lasts.
+        Pace::PerSecond(_) | Pace::TimesBest(_) => {
+            sleep(Duration::from_secs_f64(step.seconds)).await;
+            POLL
+        }
+    };
+    let (mut tally, mut progressed) = (Tally::default(), Instant::now());
+    let mut open: VecDeque<(Uuid, Answered)> = VecDeque::new();
+    while !(answered.is_closed() && answered.is_empty() && open.is_empty()) {
+        while let Ok(request) = answered.try_recv() {
+            let request = request?;
+            tally.answered(&request.exchange);
+            open.extend(request.order_id.map(|id| (id, request)));
+        }
+        let ids: Vec<Uuid> = open.iter().take(LOOKED_UP).map(|(id, _)| *id).collect();
+        let ends = confirmations(orders, &ids).await?;
+        open.retain(|(id, request)| {
+            let Some(end) = ends.get(id) else { return true };
+            tally.confirmed(request.begun, *end);
+            confirmed.push(request.number);
+            progressed = Instant::now();
+            false
+        });
+        ensure!(progressed.elapsed() < STALL, "nothing was confirmed for {STALL:?}; {} orders are open", open.len());
+        if ends.len() < LOOKED_UP {
+            sleep(pause).await;
+        }
+    }
+    Ok(tally)
+}
+
+/// The commit timestamps of those orders that are confirmed, in seconds since the epoch.
+async fn confirmations(orders: &mut PgConnection, ids: &[Uuid]) -> anyhow::Result<BTreeMap<Uuid, f64>> {
+    let rows: Vec<(Uuid, String, Option<f64>)> = sqlx::query_as(SETTLED).bind(ids).fetch_all(orders).await?;
+    let end = |(id, status, committed): (Uuid, String, Option<f64>)| {
+        ensure!(status == "confirmed", "order {id} is {status}");
+        Ok((id, committed.with_context(|| format!("order {id} has no commit timestamp"))?))
+    };
+    rows.into_iter().map(end).collect()
+}
+
+/// Seconds since the epoch.
+#[expect(clippy::disallowed_methods, reason = "compared with commit timestamps, and `Clock` has only milliseconds")]
+fn wall_clock() -> f64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
+}

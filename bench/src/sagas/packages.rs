@@ -1,0 +1,79 @@
+//! Installs Restate, DBOS and their applications into the target directory.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+use serde::{Deserialize, Serialize};
+use tokio::process::Command;
+
+const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/orchestrators");
+/// Copied, because Node.js looks for packages beside the file that imports them.
+const APPLICATIONS: [&str; 4] = ["steps.js", "restate.js", "dbos.js", "restate.toml"];
+const SERVER: &str = "restate-server";
+const LOCK: &str = "package-lock.json";
+/// A copy of the lock file, written once its packages are complete.
+const INSTALLED: &str = "node_modules/.installed";
+
+/// Where the orchestrators are installed.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Packages {
+    pub(super) node: PathBuf,
+    pub(super) folder: PathBuf,
+}
+
+impl Packages {
+    pub(super) async fn install() -> anyhow::Result<Self> {
+        let own = std::env::current_exe()?;
+        let target = own.ancestors().nth(2).context("this program is not in a target directory")?;
+        let packages = Self { node: testkit::install::node().await?, folder: target.join("orchestrators") };
+        for package in ["", SERVER] {
+            packages.npm_ci(&Path::new(SOURCES).join(package), &packages.folder.join(package)).await?;
+        }
+        for file in APPLICATIONS {
+            copy(&Path::new(SOURCES).join(file), &packages.folder.join(file))?;
+        }
+        Ok(packages)
+    }
+
+    /// The server itself. The package's launcher would keep a Node.js process beside it.
+    pub(super) fn restate_server(&self) -> PathBuf {
+        let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "x64" };
+        let package = format!("node_modules/@restatedev/restate-server-linux-{architecture}");
+        self.folder.join(SERVER).join(package).join("bin/restate-server")
+    }
+
+    async fn npm_ci(&self, source: &Path, place: &Path) -> anyhow::Result<()> {
+        let lock =
+            fs::read(source.join(LOCK)).with_context(|| format!("cannot read {LOCK} in {}", source.display()))?;
+        if fs::read(place.join(INSTALLED)).is_ok_and(|installed| installed == lock) {
+            return Ok(());
+        }
+        eprintln!("installing Node.js packages into {}", place.display());
+        fs::create_dir_all(place).with_context(|| format!("cannot create {}", place.display()))?;
+        for file in ["package.json", LOCK] {
+            copy(&source.join(file), &place.join(file))?;
+        }
+        let mut npm = self.npm();
+        // An install script of Restate's would report the installation to a third party.
+        npm.args(["ci", "--ignore-scripts", "--omit=dev", "--no-audit", "--no-fund", "--loglevel=error"]);
+        let output = npm.current_dir(place).output().await.context("cannot run npm")?;
+        ensure!(output.status.success(), "npm ci failed:\n{}", String::from_utf8_lossy(&output.stderr));
+        copy(&source.join(LOCK), &place.join(INSTALLED))
+    }
+
+    /// The npm that came with this Node.js, which need not be on the `PATH`.
+    fn npm(&self) -> Command {
+        let script = self.node.with_file_name("../lib/node_modules/npm/bin/npm-cli.js");
+        if !script.is_file() {
+            return Command::new("npm");
+        }
+        let mut node = Command::new(&self.node);
+        node.arg(script);
+        node
+    }
+}
+
+fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+    fs::copy(from, to).map(drop).with_context(|| format!("cannot copy {} to {}", from.display(), to.display()))
+}

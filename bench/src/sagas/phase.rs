@@ -1,0 +1,149 @@
+//! The figures of one phase of load.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use anyhow::ensure;
+use serde::{Deserialize, Serialize};
+
+use super::cpu::{ELSEWHERE, GENERATOR};
+use crate::orders::{Exchange, Refusal};
+
+/// Collects what happens during a phase. Moments are seconds since the epoch.
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    requests: usize,
+    refusals: Vec<Refusal>,
+    failures: usize,
+    latencies_ms: Vec<f64>,
+    /// The last confirmation, or the last moment at which the system was seen to be busy.
+    pub(super) ended: f64,
+}
+
+/// In milliseconds; 0 when there are no samples.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Percentiles {
+    pub(super) p50: f64,
+    pub(super) p99: f64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Phase {
+    /// Without repeats.
+    pub(super) requests: usize,
+    pub(super) sagas: usize,
+    /// Sagas a second, from the first request until the system has nothing left to do.
+    pub(super) throughput: f64,
+    /// Seconds that the system went on after the load had stopped.
+    pub(super) drain: f64,
+    pub(super) latency: Percentiles,
+    /// Answers with 503.
+    pub(super) refusals: usize,
+    pub(super) refusals_without_retry_after: usize,
+    pub(super) refusal_time: Percentiles,
+    /// Tries that got neither a success nor a 503.
+    pub(super) failures: usize,
+    /// Milliseconds per saga, by part.
+    pub(super) cpu: BTreeMap<String, f64>,
+    pub(super) statements: Option<String>,
+}
+
+impl Tally {
+    pub(super) fn answered(&mut self, exchange: &Exchange) {
+        self.requests += 1;
+        self.refusals.extend(&exchange.refusals);
+        self.failures += exchange.failures;
+    }
+
+    pub(super) fn confirmed(&mut self, begun: f64, committed: f64) {
+        self.latencies_ms.push((committed - begun) * 1_000.0);
+        self.ended = self.ended.max(committed);
+    }
+
+    /// `seconds` is how long the load was offered.
+    pub(super) fn phase(self, begun: f64, seconds: f64, cpu: BTreeMap<String, Duration>) -> anyhow::Result<Phase> {
+        let (sagas, took) = (self.latencies_ms.len(), self.ended - begun);
+        ensure!(sagas > 0, "all {} requests were refused", self.requests);
+        Ok(Phase {
+            requests: self.requests,
+            sagas,
+            // A system that stops accepting early does not get a shorter phase for it.
+            throughput: sagas as f64 / took.max(seconds),
+            drain: (took - seconds).max(0.0),
+            latency: Percentiles::of(self.latencies_ms),
+            refusals: self.refusals.len(),
+            refusals_without_retry_after: self.refusals.iter().filter(|refusal| !refusal.has_retry_after).count(),
+            refusal_time: Percentiles::of(self.refusals.iter().map(|refusal| milliseconds(refusal.took)).collect()),
+            failures: self.failures,
+            cpu: cpu.into_iter().map(|(part, time)| (part, milliseconds(time) / sagas as f64)).collect(),
+            statements: None,
+        })
+    }
+}
+
+impl Percentiles {
+    /// By nearest rank: the smallest sample that so many percent of all do not exceed.
+    fn of(mut samples: Vec<f64>) -> Self {
+        samples.sort_by(f64::total_cmp);
+        let rank = |percent: usize| (samples.len() * percent).div_ceil(100).saturating_sub(1);
+        let at = |percent| samples.get(rank(percent)).copied().unwrap_or_default();
+        Self { p50: at(50), p99: at(99) }
+    }
+}
+
+impl Phase {
+    /// CPU milliseconds per saga of each part of the system itself.
+    pub(super) fn own_cpu(&self) -> impl Iterator<Item = (&str, f64)> {
+        let parts = self.cpu.iter().map(|(part, time)| (part.as_str(), *time));
+        parts.filter(|(part, _)| ![GENERATOR, ELSEWHERE].contains(part))
+    }
+
+    pub(super) fn total_cpu(&self) -> f64 {
+        self.own_cpu().map(|(_, time)| time).sum()
+    }
+}
+
+impl fmt::Display for Phase {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { throughput, latency: Percentiles { p50, p99 }, drain, refusals, failures, .. } = self;
+        write!(out, "{throughput:.0} sagas/s, p50 {p50:.1} ms, p99 {p99:.1} ms, drained in {drain:.1} s, ")?;
+        write!(out, "{refusals} refused, {failures} failed; CPU ms per saga {:.2}", self.total_cpu())?;
+        self.cpu.iter().try_for_each(|(part, time)| write!(out, ", {part} {time:.2}"))
+    }
+}
+
+fn milliseconds(time: Duration) -> f64 {
+    time.as_secs_f64() * 1_000.0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percentiles_are_nearest_ranks() {
+        let of = |count: u32| Percentiles::of((1..=count).rev().map(f64::from).collect());
+        assert_eq!(of(200), Percentiles { p50: 100.0, p99: 198.0 });
+        assert_eq!(of(3), Percentiles { p50: 2.0, p99: 3.0 });
+        assert_eq!(of(1), Percentiles { p50: 1.0, p99: 1.0 });
+        assert_eq!(of(0), Percentiles::default());
+    }
+
+    #[test]
+    fn the_drain_counts_against_throughput_and_the_generator_not_as_cpu() {
+        let mut tally = Tally::default();
+        tally.confirmed(100.0, 104.0);
+        tally.confirmed(100.5, 101.0);
+        let cpu = [("orders", 6), ("PostgreSQL", 4), (GENERATOR, 50), (ELSEWHERE, 50)];
+        let cpu = cpu.map(|(part, time)| (part.to_owned(), Duration::from_secs(time))).into();
+        let phase = tally.phase(100.0, 1.0, cpu).unwrap();
+        assert_eq!((phase.throughput, phase.drain, phase.total_cpu()), (0.5, 3.0, 5_000.0));
+        assert_eq!(phase.latency, Percentiles { p50: 500.0, p99: 4_000.0 });
+    }
+
+    #[test]
+    fn a_phase_without_a_saga_has_no_figures() {
+        assert!(Tally::default().phase(0.0, 1.0, BTreeMap::new()).is_err());
+    }
+}

@@ -1,0 +1,115 @@
+//! One system under a series of loads, in a child process that has no network.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use serde::{Deserialize, Serialize};
+use testkit::ChildProcess;
+
+use super::books::Books;
+use super::load::{Generator, Step};
+use super::orchestrator::Orchestrator;
+use super::packages::Packages;
+use super::phase::Phase;
+use super::shop::{Health, Shop};
+use super::system::{Kind, System};
+use super::{namespace, statements};
+use crate::orders::Workload;
+
+/// What a trial may take beyond its load: starting, draining and checking.
+const SLACK: Duration = Duration::from_secs(900);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Trial {
+    pub(super) system: Kind,
+    pub(super) replicas: u16,
+    pub(super) workload: Workload,
+    pub(super) warm_up: Step,
+    pub(super) steps: Vec<Step>,
+    pub(super) statements: bool,
+    /// For an orchestrator.
+    pub(super) packages: Option<Packages>,
+}
+
+/// The figures of a trial whose money and stock were right.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Outcome {
+    /// One for each step.
+    pub(super) phases: Vec<Phase>,
+    /// Empty for an orchestrator.
+    pub(super) health: Health,
+}
+
+/// The arguments of the child process.
+#[derive(Debug, Clone, PartialEq, clap::Args)]
+pub(crate) struct Child {
+    /// The trial, as JSON
+    trial: String,
+    /// The file for its outcome
+    outcome: PathBuf,
+}
+
+impl Child {
+    pub(crate) async fn run(&self) -> anyhow::Result<()> {
+        namespace::ensure_inside()?;
+        let outcome = serde_json::from_str::<Trial>(&self.trial)?.run().await?;
+        std::fs::write(&self.outcome, serde_json::to_vec(&outcome)?).context("cannot write the outcome")
+    }
+}
+
+impl Trial {
+    /// Runs the trial in its child process, and prints each phase.
+    pub(super) async fn run_isolated(&self) -> anyhow::Result<Outcome> {
+        let folder = testkit::scratch::dir("trial")?;
+        let file = folder.path().join("outcome.json");
+        let program = namespace::isolated("trial", &std::env::current_exe()?)?;
+        let child = ChildProcess::spawn(program.arg("trial").arg(serde_json::to_string(self)?).arg(&file))?;
+        let load: f64 = self.steps.iter().chain([&self.warm_up]).map(|step| step.seconds).sum();
+        let status = child.wait_exit(Duration::from_secs_f64(load) + SLACK).await?;
+        ensure!(status.success(), "the trial of {} ended with {status}:\n{}", self.system.name(), child.log_tail(80));
+        let outcome: Outcome = serde_json::from_slice(&std::fs::read(&file)?)?;
+        for (step, phase) in self.steps.iter().zip(&outcome.phases) {
+            eprintln!("  {}: {phase}", step.pace);
+            phase.statements.iter().for_each(|table| println!("{table}"));
+        }
+        Ok(outcome)
+    }
+
+    async fn run(&self) -> anyhow::Result<Outcome> {
+        if !self.system.is_shop() {
+            let packages = self.packages.as_ref().context("the orchestrators are not installed")?;
+            let orchestrator = Orchestrator::start(self.system, packages, self.workload).await?;
+            return Ok(Outcome { phases: self.measure(&orchestrator).await?.0, ..Outcome::default() });
+        }
+        let shop = Shop::start(self).await?;
+        let (measured, health) = (self.measure(&shop).await, shop.health().await);
+        let (phases, sagas) = measured.with_context(|| format!("{health:?}{}", shop.logs()))?;
+        shop.verify(sagas).await?;
+        Ok(Outcome { phases, health: health? })
+    }
+
+    /// The phases, and the number of sagas with those of the warm-up.
+    async fn measure<S: System>(&self, system: &S) -> anyhow::Result<(Vec<Phase>, usize)> {
+        let (databases, mut generator) = (system.databases(), Generator::new(system, self.workload).await?);
+        generator.run(self.warm_up, 0.0).await.context("in the warm-up")?;
+        let mut phases = Vec::new();
+        for &step in &self.steps {
+            if self.statements {
+                statements::reset(databases).await?;
+            }
+            let mut phase = generator.run(step, best(&phases)).await.with_context(|| format!("at {}", step.pace))?;
+            if self.statements {
+                phase.statements = Some(statements::table(databases, phase.sagas).await?);
+            }
+            phases.push(phase);
+        }
+        Books::read(databases, S::BALANCES).await?.check(self.workload, &generator.confirmed)?;
+        Ok((phases, generator.confirmed.len()))
+    }
+}
+
+/// The highest throughput among these phases.
+pub(super) fn best(phases: &[Phase]) -> f64 {
+    phases.iter().map(|phase| phase.throughput).fold(0.0, f64::max)
+}
