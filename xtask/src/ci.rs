@@ -18,10 +18,12 @@ use summary::Summary;
 /// What one step does.
 type Work = fn() -> anyhow::Result<()>;
 
-/// The steps that only analyse the source. Each selects the third-party features of the whole workspace, so that no dependency is
+/// What a build with `.ci/rustc-linted` does as well.
+const CLIPPY: (&str, Work) = ("lints", || clippy("--workspace --all-targets"));
+
+/// The other steps that only analyse the source. Each selects the third-party features of the whole workspace, so that no dependency is
 /// checked twice.
 const LINTS: &[(&str, Work)] = &[
-    ("lints", || clippy("--workspace --all-targets")),
     // This is also the runtime as a team's service has it: without `testing` and `failpoints`.
     ("lints without the shop", || {
         clippy("-p meshctl -p mesh -p released-api --no-default-features --features shared-features")
@@ -40,17 +42,20 @@ const STEPS: &[(&str, Work)] = &[
 ];
 
 /// Runs the steps until one fails, then the tests beside the lints. Returns whether both passed.
-pub(crate) fn run() -> anyhow::Result<bool> {
+pub(crate) fn run(build_lints: bool) -> anyhow::Result<bool> {
     run_steps(STEPS)?;
     println!("\n== the tests");
     std::thread::scope(|scope| {
-        let lints = scope.spawn(lints_in_the_background);
+        let lints = scope.spawn(|| lints_in_the_background(build_lints));
         tests(|| lints.join().map_err(|_| anyhow::anyhow!("the lints panicked"))?)
     })
 }
 
 /// Runs the lints until one fails.
-pub(crate) fn lint() -> anyhow::Result<()> {
+pub(crate) fn lint(build_lints: bool) -> anyhow::Result<()> {
+    if !build_lints {
+        run_steps(&[CLIPPY])?;
+    }
     run_steps(LINTS)
 }
 
@@ -66,10 +71,11 @@ fn run_steps(steps: &[(&str, Work)]) -> anyhow::Result<()> {
 
 /// The tests mostly wait for servers, so the lints run at the lowest priority in the time that is left. They have their own target
 /// directory, because some tests call Cargo and would wait for its lock.
-fn lints_in_the_background() -> anyhow::Result<Output> {
+fn lints_in_the_background(build_lints: bool) -> anyhow::Result<Output> {
     let program = std::env::current_exe().context("cannot find this program's own file")?;
     let mut nice = Command::new("nice");
-    nice.args(["-n", "19"]).arg(program).arg("lint").env("CARGO_TARGET_DIR", tree::target().join("lints"));
+    nice.args(["-n", "19"]).arg(program).arg("lint").args(build_lints.then_some("--build-lints"));
+    nice.env("CARGO_TARGET_DIR", tree::target().join("lints")).env_remove("RUSTC_WORKSPACE_WRAPPER");
     nice.current_dir(tree::root()).output().context("cannot run the lints")
 }
 
@@ -78,9 +84,9 @@ fn clippy(selection: &str) -> anyhow::Result<()> {
     tree::run(clippy.args(selection.split(' ')).args(["--", "-D", "warnings"]))
 }
 
-/// `meshctl sync --check`. With `--tests` the programs get the features of the tests' build, so only they are compiled.
+/// `meshctl sync --check`. With all targets the programs get the features of the tests' build, and what that left out is linted.
 fn sync() -> anyhow::Result<()> {
-    tree::run(&mut tree::cargo(&["build", "--workspace", "--bins", "--tests", "--locked", "--quiet"]))?;
+    tree::run(&mut tree::cargo(&["build", "--workspace", "--all-targets", "--locked", "--quiet"]))?;
     let meshctl = std::env::current_exe().context("cannot find this program's own file")?.with_file_name("meshctl");
     tree::run(Command::new(meshctl).args(["sync", "--check", "--no-build"]).current_dir(tree::root()))
 }

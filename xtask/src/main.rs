@@ -45,9 +45,17 @@ enum Verb {
     /// Lint and type-check the observer's JavaScript
     Scripts,
     /// Run clippy, the checks of the JavaScript and that of the query metadata
-    Lint,
+    Lint {
+        /// Leave out clippy for the whole workspace, because the build runs it
+        #[arg(long)]
+        build_lints: bool,
+    },
     /// Everything that continuous integration checks, in its order
-    Ci,
+    Ci {
+        /// As for `lint`
+        #[arg(long)]
+        build_lints: bool,
+    },
 }
 
 #[cfg(test)]
@@ -64,8 +72,10 @@ fn main() -> ExitCode {
         Verb::Dist(dist) => dist.run().map(|()| ExitCode::SUCCESS),
         Verb::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
         Verb::Scripts => ci::scripts::check().map(|()| ExitCode::SUCCESS),
-        Verb::Lint => ci::lint().map(|()| ExitCode::SUCCESS),
-        Verb::Ci => ci::run().map(|passed| if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }),
+        Verb::Lint { build_lints } => ci::lint(build_lints).map(|()| ExitCode::SUCCESS),
+        Verb::Ci { build_lints } => {
+            ci::run(build_lints).map(|passed| if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+        }
     };
     ended.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");

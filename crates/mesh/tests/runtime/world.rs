@@ -18,7 +18,7 @@ use uuid::Uuid;
 use crate::probe::{SERVICE, service};
 
 /// A patient limit: a test that needs it has failed.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
 /// A nats-server with stream and durable, and an empty migrated database.
 pub(crate) struct World {

@@ -1,5 +1,7 @@
 //! Facts that were cut off again and again, of which one may be the cause.
 
+use std::time::Duration;
+
 use mesh::{Retry, RetryCause, Verdict};
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -31,7 +33,7 @@ async fn a_suspect_is_neither_run_nor_counted_beside_another_and_everything_else
     left(pool, 2, 9, json!([])).await;
     left(pool, 3, 3, json!([{ "attempt": 1, "error": "once" }])).await;
     let subscriber = AnswerOpened::script(|heard| if heard.event.id.as_u128() == 1 { Act::Lock } else { Act::Answer });
-    let subscriber = subscriber.policy(|policy| (policy.attempts_max, policy.timeout) = (10, PATIENCE));
+    let subscriber = subscriber.policy(|policy| (policy.attempts_max, policy.timeout) = (10, Duration::from_secs(20)));
     let bed = bed(&database, &subscriber);
     let deliver = async |key, is_redelivery| bed.deliver_message(fact(key, 1), is_redelivery).await[0].1.clone();
     let mut holder = pool.begin().await.unwrap();
