@@ -2,6 +2,7 @@
 
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
+use futures_util::future::BoxFuture;
 
 use crate::base::outcome::{EXIT_CODES, Outcome};
 use crate::base::output::Format;
@@ -97,6 +98,16 @@ impl Cli {
     /// # Errors
     /// Any error of the subcommand; see [`crate::base::outcome::exit_code`].
     pub async fn run(self) -> anyhow::Result<Outcome> {
+        self.boxed().await
+    }
+
+    /// An `async fn` is compiled again in every crate that awaits it. Behind this box the commands are compiled once.
+    #[inline(never)]
+    fn boxed(self) -> BoxFuture<'static, anyhow::Result<Outcome>> {
+        Box::pin(self.dispatch())
+    }
+
+    async fn dispatch(self) -> anyhow::Result<Outcome> {
         let format = if self.json { Format::Json } else { Format::Text };
         let selection = self.selection;
         match self.verb {

@@ -3,6 +3,8 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use super::description::{Declarations, describe};
 use super::startup;
 use crate::base::clock::SharedClock;
@@ -55,7 +57,13 @@ impl KvService {
 
     /// Runs the subcommand given on the command line until it finishes or is stopped. `--help` lists the exit codes.
     pub async fn main(self) -> ExitCode {
-        startup::main(self).await
+        self.boxed_main().await
+    }
+
+    /// Compiles the runtime in this crate, as for [`Service`](crate::Service).
+    #[inline(never)]
+    fn boxed_main(self) -> BoxFuture<'static, ExitCode> {
+        Box::pin(startup::main(self))
     }
 
     /// Returns the service's subscribers and buckets, as `describe` prints them.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::Router;
 use contracts::{Contract, Flow, publishes};
+use futures_util::future::BoxFuture;
 use sqlx::migrate::Migrator;
 
 use super::description::{Declarations, describe};
@@ -181,7 +182,14 @@ impl Service {
 
     /// Runs the subcommand given on the command line until it finishes or is stopped. `--help` lists the exit codes.
     pub async fn main(self) -> ExitCode {
-        startup::main(self).await
+        self.boxed_main().await
+    }
+
+    /// An `async fn` is compiled again in every crate that awaits it, with all that it calls. Behind this box the runtime is
+    /// compiled once, and not at every build of a service.
+    #[inline(never)]
+    fn boxed_main(self) -> BoxFuture<'static, ExitCode> {
+        Box::pin(startup::main(self))
     }
 
     /// Returns the service's subscribers, events and flows, as `describe` prints them.

@@ -13,6 +13,7 @@ use std::time::Duration;
 use anyhow::Context;
 use axum::Router;
 use envelope::{Event, EventType, Metadata, RawMessage, Subject, Timestamp, decode, encode, headers};
+use futures_util::future::BoxFuture;
 use sqlx::PgPool;
 use uuid::Uuid;
 
@@ -76,11 +77,15 @@ impl Running {
         startup::check(service, config).await
     }
 
-    async fn start_as(service: Service, config: Config, role: Role) -> anyhow::Result<Self> {
-        let process = Process::new(&service, role);
-        let (address, mesh) = startup::start(service, &config, &process).await?;
-        let mesh = mesh.context("the service has no database")?;
-        Ok(Self { mesh, lifecycle: process.lifecycle, address, drain: config.process.drain })
+    /// Boxed, so that the runtime is not compiled again in every test program.
+    #[inline(never)]
+    fn start_as(service: Service, config: Config, role: Role) -> BoxFuture<'static, anyhow::Result<Self>> {
+        Box::pin(async move {
+            let process = Process::new(&service, role);
+            let (address, mesh) = startup::start(service, &config, &process).await?;
+            let mesh = mesh.context("the service has no database")?;
+            Ok(Self { mesh, lifecycle: process.lifecycle, address, drain: config.process.drain })
+        })
     }
 
     /// The address of the HTTP server.
