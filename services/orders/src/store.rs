@@ -13,6 +13,7 @@ use uuid::Uuid;
 use crate::domain::{Order, Placement, Status};
 use row::{OrderRow, select_orders};
 
+pub(crate) use flow::is_backlogged;
 pub use flow::{OverdueFlow, close_flow, count_overdue, lock_overdue};
 pub use list::{Filter, list};
 

@@ -14,7 +14,9 @@ use super::{Finding, rust};
 use crate::tree::{self, Tree};
 
 /// Files and folders whose functions run inside a transaction of their caller.
-pub(super) const INSIDE: [&str; 19] = [
+pub(super) const INSIDE: [&str; 21] = [
+    "crates/mesh/src/http/call.rs",
+    "crates/mesh/src/http/shared.rs",
     "crates/mesh/src/handler/tx/mod.rs",
     "crates/mesh/src/store/postgres/claims.rs",
     "crates/mesh/src/store/postgres/dead_letter/mod.rs",

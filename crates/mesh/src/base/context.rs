@@ -64,6 +64,11 @@ impl Wake {
     /// Raised after a commit returned, never before.
     pub(crate) fn facts_committed(&self) {
         self.relay.notify_one();
+        self.tell_peers();
+    }
+
+    /// The same when the relay of this process has the events already.
+    pub(crate) fn tell_peers(&self) {
         if !self.alone.load(Ordering::Relaxed) {
             self.peers.notify_one();
         }

@@ -4,6 +4,9 @@
 //! after the other, which is the wrong thing when handlers wait for something. How long a message took does not tell the two
 //! apart: on busy cores quick handlers take as long as they have company. So both ways are measured, and the one that gets
 //! more done is used when more waits than a few can do at once.
+//!
+//! Before there is a backlog, quick handlers share early: messages that arrive during a transaction wait for its end, and then
+//! take the next one together. More transactions at once would cost a commit each and compete for the same cores.
 
 use std::time::Duration;
 
@@ -30,6 +33,12 @@ const FADING: (u32, u32) = (255, 256);
 /// Most messages of a transaction in which every handler takes many facts by one call.
 const BATCH_MAX: usize = 256;
 
+/// How long messages wait for each transaction in progress before they start another beside it.
+const LINGER: Duration = Duration::from_millis(10);
+
+/// Handlers that have lately taken no longer than this share early.
+const QUICK: Duration = Duration::from_millis(25);
+
 /// Decides by what it measures.
 #[derive(Debug)]
 pub(super) struct Sharing {
@@ -39,6 +48,21 @@ pub(super) struct Sharing {
     single: Duration,
     /// Its part of the time of a group, smoothed.
     grouped: Duration,
+    /// The time of a message either way. It rises at once and falls slowly.
+    lately: Duration,
+}
+
+/// What waits and what runs.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Load {
+    /// Messages of different keys that may start.
+    pub(super) ready: usize,
+    /// How long there have been any.
+    pub(super) waited: Duration,
+    pub(super) singles: usize,
+    pub(super) groups: usize,
+    /// Most transactions at once.
+    pub(super) workers: usize,
 }
 
 /// What to start next.
@@ -50,6 +74,8 @@ pub(super) enum Start {
     Shared(usize),
     /// Nothing until a worker is done.
     Wait,
+    /// The same, but for this long at most.
+    Linger(Duration),
 }
 
 impl Sharing {
@@ -57,16 +83,33 @@ impl Sharing {
     pub(super) fn new(batches: bool) -> Self {
         let most = if batches { BATCH_MAX } else { PARTS_MAX };
         // The first group is a small one, and is tried before many single messages.
-        Self { most, single: BUDGET / 2, grouped: BUDGET / 8 }
+        Self { most, single: BUDGET / 2, grouped: BUDGET / 8, lately: SLOW }
     }
 
     /// For deliveries that cannot share: each has a transaction of its own.
     pub(super) fn none() -> Self {
-        Self { most: 1, single: BUDGET, grouped: BUDGET }
+        Self { most: 1, single: BUDGET, grouped: BUDGET, lately: SLOW }
     }
 
-    /// What to start while `ready` messages of different keys wait, `singles` and `groups` run, and `workers` may.
-    pub(super) fn next(&self, ready: usize, singles: usize, groups: usize, workers: usize) -> Start {
+    pub(super) fn start(&self, load: Load) -> Start {
+        let Load { ready, waited, singles, groups, workers } = load;
+        let running = singles + groups;
+        let is_early = self.most > 1 && self.lately <= QUICK && waited < BUDGET;
+        if !is_early || ready == 0 || running >= workers {
+            return self.next(ready, singles, groups, workers);
+        }
+        let due = if running >= GROUPS_MAX { BUDGET } else { LINGER * u32::try_from(running).unwrap_or(1) };
+        match ready {
+            _ if waited < due && (ready < self.share() || running >= GROUPS_MAX) => {
+                Start::Linger(due.saturating_sub(waited))
+            }
+            1 => Start::Single,
+            _ => Start::Shared(self.share().min(ready)),
+        }
+    }
+
+    /// What to start under a backlog, or while handlers are not known to be quick.
+    fn next(&self, ready: usize, singles: usize, groups: usize, workers: usize) -> Start {
         if ready == 0 || singles + groups >= workers {
             return Start::Wait;
         }
@@ -95,6 +138,7 @@ impl Sharing {
 
     /// Takes in how long a message took by itself.
     pub(super) fn single_took(&mut self, took: Duration) {
+        self.message_took(took);
         self.single = smoothed(self.single, took);
         self.grouped = self.grouped * FADING.0 / FADING.1;
     }
@@ -103,6 +147,11 @@ impl Sharing {
     /// that get in each other's way, at rows that everyone wants, are soon no groups any more.
     pub(super) fn group_took(&mut self, settled: usize, took: Duration) {
         self.grouped = smoothed(self.grouped, took / count(settled));
+        self.message_took(took / count(settled));
+    }
+
+    fn message_took(&mut self, took: Duration) {
+        self.lately = smoothed(self.lately, took).max(took);
     }
 }
 
@@ -134,6 +183,26 @@ mod tests {
         assert_eq!(sharing.next(3, 7, 0, 14), Start::Wait, "one of the seven has ended before three are more");
         assert!(matches!(sharing.next(500, 0, 0, 14), Start::Shared(20..)));
         assert_eq!(sharing.next(0, 0, 0, 14), Start::Wait);
+    }
+
+    #[test]
+    fn quick_messages_wait_for_the_transaction_in_progress_and_share_the_next() {
+        let load = |ready, singles, millis| Load {
+            ready,
+            waited: Duration::from_millis(millis),
+            singles,
+            groups: 0,
+            workers: 14,
+        };
+        let mut sharing = quick();
+        assert_eq!(sharing.start(load(1, 0, 0)), Start::Single);
+        assert_eq!(sharing.start(load(2, 1, 4)), Start::Linger(Duration::from_millis(6)));
+        assert_eq!(sharing.start(load(2, 0, 5)), Start::Shared(2));
+        assert_eq!(sharing.start(load(2, 1, 10)), Start::Shared(2), "the one in progress may be stuck");
+        assert_eq!(sharing.start(load(1, 7, 50)), Start::Single, "and so may many");
+        sharing.single_took(Duration::from_millis(200));
+        assert_eq!(sharing.start(load(2, 1, 0)), Start::Single, "nobody waits for a slow handler");
+        assert_eq!(Sharing::new(false).start(load(2, 1, 0)), Start::Single, "nor for an unknown one");
     }
 
     #[test]

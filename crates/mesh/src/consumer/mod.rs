@@ -110,13 +110,14 @@ impl<I: Inbox> Consumer<I> {
             let warm_at = self.lanes.warm_up(Instant::now());
             self.delivery.held.are(self.lanes.held());
             self.start_workers();
+            let due = self.workers.due;
             metrics::consumer_in_flight(self.lanes.running() as u64);
             self.delivery.context.ops.in_flight(self.lanes.running() as u64);
             tokio::select! {
                 () = soft.cancelled() => {}
                 next = next(&mut self.pull, &self.broker) => self.follow(next).await,
                 Some(ended) = self.workers.next() => self.take_back(ended, &soft).await,
-                () = sleep_until(warm_at) => {}
+                () = sleep_until(warm_at.into_iter().chain(due).min()) => {}
                 () = self.gate.opened(), if !self.gate.is_open() => {}
                 _ = progress.tick() => self.keep_alive().await,
                 _ = watchdog.tick() => self.watch().await,

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Consumer;
-use super::batching::Start;
+use super::batching::{Load, Start};
 use super::message::{KeepAlive, Pending};
 use super::work::{Answer, work, work_together};
 use crate::base::failpoints;
@@ -25,6 +25,10 @@ pub(super) struct Workers<Context> {
     /// Tasks that have several messages.
     groups: usize,
     most: usize,
+    /// Since when messages have been ready without a break.
+    ready_since: Option<Instant>,
+    /// When to decide again about messages that wait for a transaction in progress.
+    pub(super) due: Option<Instant>,
 }
 
 /// A worker's end.
@@ -40,7 +44,7 @@ type Ended<Context> = Result<(Id, Done<Context>), JoinError>;
 impl<Context: 'static> Workers<Context> {
     /// At most `most` at the same time.
     pub(super) fn new(most: usize) -> Self {
-        Self { tasks: JoinSet::new(), work: HashMap::new(), groups: 0, most }
+        Self { tasks: JoinSet::new(), work: HashMap::new(), groups: 0, most, ready_since: None, due: None }
     }
 
     /// The next one that is done; none when none runs.
@@ -80,6 +84,7 @@ async fn deliver<I: Inbox>(delivery: Delivery<I>, messages: Messages<I::Context>
 
 impl<I: Inbox> Consumer<I> {
     pub(super) fn start_workers(&mut self) {
+        self.workers.due = None;
         while self.gate.is_open() {
             let messages = self.next_messages();
             if messages.is_empty() {
@@ -98,10 +103,16 @@ impl<I: Inbox> Consumer<I> {
         if let Some(alone) = self.lanes.start_alone() {
             return vec![alone];
         }
-        let groups = self.workers.groups;
-        let lanes = &mut self.lanes;
-        match self.sharing.next(lanes.ready(), running - groups, groups, self.workers.most) {
+        let (lanes, workers, now) = (&mut self.lanes, &mut self.workers, Instant::now());
+        workers.ready_since = (lanes.ready() > 0).then(|| workers.ready_since.unwrap_or(now));
+        let (waited, groups) = (now - workers.ready_since.unwrap_or(now), workers.groups);
+        let load = Load { ready: lanes.ready(), waited, singles: running - groups, groups, workers: workers.most };
+        match self.sharing.start(load) {
             Start::Wait => Vec::new(),
+            Start::Linger(time) => {
+                workers.due = Some(now + time);
+                Vec::new()
+            }
             Start::Single => lanes.start().into_iter().collect(),
             Start::Shared(messages) => std::iter::from_fn(|| lanes.start()).take(messages).collect(),
         }

@@ -6,7 +6,7 @@ use sqlx::PgPool;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use super::tx::Tx;
+use super::tx::{Database, Tx};
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
 
@@ -28,20 +28,20 @@ use crate::base::lifecycle::Lifecycle;
 /// ```
 #[derive(Debug, Clone)]
 pub struct Mesh {
-    pool: PgPool,
+    pub(crate) database: Database,
     context: Arc<ServiceContext>,
     lifecycle: Lifecycle,
 }
 
 impl Mesh {
-    pub(crate) fn new(pool: PgPool, context: Arc<ServiceContext>, lifecycle: Lifecycle) -> Self {
-        Self { pool, context, lifecycle }
+    pub(crate) fn new(database: impl Into<Database>, context: Arc<ServiceContext>, lifecycle: Lifecycle) -> Self {
+        Self { database: database.into(), context, lifecycle }
     }
 
     /// The database pool, for reads. Use an [`http::Operation`](crate::http::Operation) to change state.
     #[must_use]
     pub fn pool(&self) -> &PgPool {
-        &self.pool
+        self.database.pool()
     }
 
     /// The identity, clock and signals of the process.
@@ -62,6 +62,11 @@ impl Mesh {
 
     /// Begins a transaction for a request from outside; its first fact will carry `root_id`.
     pub(crate) async fn begin(&self, operation: &str, root_id: Uuid) -> sqlx::Result<Tx> {
-        Tx::begin_root(&self.pool, &self.context, operation, root_id).await
+        Tx::begin_root(&self.database, &self.context, operation, root_id).await
+    }
+
+    /// Begins a transaction for several requests.
+    pub(crate) async fn begin_shared(&self) -> sqlx::Result<Tx> {
+        Tx::begin_shared(&self.database, &self.context).await
     }
 }

@@ -98,7 +98,7 @@ pub(crate) async fn tick<T: Timer>(
     context: Arc<ServiceContext>,
 ) -> Result<Progress, Failure> {
     // A tick that never names its flow would start one; the drawn root keeps even that fact unique.
-    let mut tx = Tx::begin_root(&pool, &context, T::NAME, context.clock.draw_id()).await?;
+    let mut tx = Tx::begin_root(&pool.into(), &context, T::NAME, context.clock.draw_id()).await?;
     match timer.tick(&mut tx).await {
         Ok(progress) => {
             tx.commit().await?;

@@ -4,6 +4,8 @@
 //! transaction stores with its reply. So a second request while the first runs sees the lock, one after it sees the row,
 //! and one after a failure sees neither.
 
+use std::collections::HashSet;
+
 use axum::extract::RawPathParams;
 use axum::http::{HeaderMap, StatusCode};
 use bytes::Bytes;
@@ -21,7 +23,7 @@ const HEADER: &str = "idempotency-key";
 const KEY_LEN_MAX: usize = 255;
 
 /// The key that a client chose.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Key(String);
 
 /// A key and what it is used for.
@@ -44,6 +46,13 @@ pub(super) enum Found {
     Running,
     /// It was used for a request that said something else.
     OtherRequest,
+}
+
+impl Claim {
+    /// The name of its advisory lock.
+    fn lock(&self) -> String {
+        format!("mesh/http\u{1f}{}\u{1f}{}", self.operation, self.key.0)
+    }
 }
 
 impl Found {
@@ -109,7 +118,7 @@ pub(super) fn fingerprint(method: &str, operation: &str, path: &RawPathParams, c
 
 /// Takes the key for this transaction, or says why not.
 pub(super) async fn claim(tx: &mut Tx, claim: &Claim) -> sqlx::Result<Found> {
-    let lock = format!("mesh/http\u{1f}{}\u{1f}{}", claim.operation, claim.key.0);
+    let lock = claim.lock();
     let held = sqlx::query_scalar!(r#"select pg_try_advisory_xact_lock(hashtextextended($1, 0)) as "held!""#, lock)
         .fetch_one(&mut **tx)
         .await?;
@@ -153,6 +162,64 @@ pub(super) async fn store(tx: &mut Tx, claim: &Claim, root_id: Uuid, reply: &Ren
         status,
         headers,
         &reply.body[..],
+    )
+    .execute(&mut **tx)
+    .await?;
+    Ok(())
+}
+
+/// Takes many keys as [`claim`] does, and returns those that are neither held by another transaction nor used.
+pub(super) async fn claim_new(tx: &mut Tx, operation: &str, claims: &[&Claim]) -> sqlx::Result<HashSet<Key>> {
+    if claims.is_empty() {
+        return Ok(HashSet::new());
+    }
+    let (keys, locks): (Vec<&str>, Vec<String>) = claims.iter().map(|claim| (&*claim.key.0, claim.lock())).unzip();
+    let held = sqlx::query_scalar!(
+        r#"
+        select key as "key!" from unnest($1::text[], $2::text[]) as c (key, name)
+        where pg_try_advisory_xact_lock(hashtextextended(name, 0))
+        "#,
+        &keys as &[&str],
+        &locks,
+    );
+    let held = held.fetch_all(&mut **tx).await?;
+    // A look-up for each key: a join could scan a table that has grown since it was last analysed.
+    let unused = sqlx::query_scalar!(
+        r#"
+        select c.key as "key!" from unnest($2::text[]) as c (key)
+        where (select status from mesh.idempotency where operation = $1 and key = c.key) is null
+        "#,
+        operation,
+        &held,
+    );
+    Ok(unused.fetch_all(&mut **tx).await?.into_iter().map(Key).collect())
+}
+
+/// Keeps many replies, each with its key and its root id.
+pub(super) async fn store_all(tx: &mut Tx, operation: &str, done: &[(&Claim, Uuid, &Rendered)]) -> Result<(), Problem> {
+    if done.is_empty() {
+        return Ok(());
+    }
+    let (mut keys, mut fingerprints, mut root_ids) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut statuses, mut headers, mut bodies) = (Vec::new(), Vec::new(), Vec::new());
+    for &(claim, root_id, reply) in done {
+        keys.push(claim.key.0.as_str());
+        fingerprints.push(&claim.fingerprint[..]);
+        root_ids.push(root_id);
+        statuses.push(i16::try_from(reply.status).map_err(Problem::internal)?);
+        headers.push(serde_json::to_string(&reply.headers).map_err(Problem::internal)?);
+        bodies.push(&reply.body[..]);
+    }
+    sqlx::query!(
+        "insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body)
+         select $1, * from unnest($2::text[], $3::bytea[], $4::uuid[], $5::smallint[], $6::text[], $7::bytea[])",
+        operation,
+        &keys as &[&str],
+        &fingerprints as &[&[u8]],
+        &root_ids,
+        &statuses,
+        &headers,
+        &bodies as &[&[u8]],
     )
     .execute(&mut **tx)
     .await?;

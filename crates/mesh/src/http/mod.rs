@@ -1,9 +1,12 @@
 //! The HTTP API: operations with idempotency keys, problem details, cursor pagination and admin endpoints.
 
 mod admin;
+mod admission;
 mod bearer;
 mod body;
+mod call;
 mod cursor;
+mod gather;
 mod idempotency;
 mod layers;
 mod locate;
@@ -14,7 +17,9 @@ mod path;
 mod problem;
 mod query;
 mod reply;
+mod route;
 mod server;
+mod shared;
 mod transaction;
 
 pub use bearer::BearerToken;
@@ -27,8 +32,8 @@ pub use path::Path;
 pub use problem::{FieldError, Problem};
 pub use query::Query;
 pub use reply::Reply;
+pub use route::{post, put};
 pub(crate) use server::{router, serve};
-pub use transaction::{post, put};
 
 /// Largest request body, in bytes.
 pub const BODY_BYTES_MAX: usize = 256 * 1024;

@@ -3,6 +3,7 @@
 use std::future::Future;
 
 use serde::de::DeserializeOwned;
+use sqlx::PgPool;
 
 use super::{Problem, Reply};
 use crate::{Publishes, Tx};
@@ -60,6 +61,13 @@ pub trait Operation: Send + Sync + 'static {
     /// [`Service::operation`](crate::Service::operation).
     const PUBLISHES: Publishes = Publishes::UNSTATED;
 
+    /// Whether requests that arrive at the same time may share a transaction and its commit, as deliveries do. They run one after
+    /// the other. When one of them fails, all are rolled back and run again alone.
+    ///
+    /// Turn it on for a busy operation that is quick and rarely refuses. Leave it off when `execute` depends on having the
+    /// transaction to itself, for example through `set local` or `now()`.
+    const SHARES_TRANSACTIONS: bool = false;
+
     /// The parameters of the route: `()` for none, a type for one, a tuple or a struct for several.
     type Path: DeserializeOwned + Clone + Send + Sync + 'static;
 
@@ -73,4 +81,12 @@ pub trait Operation: Send + Sync + 'static {
         path: Self::Path,
         body: Self::Body,
     ) -> impl Future<Output = Result<Reply, Problem>> + Send;
+
+    /// Whether the flows that this operation has started are piling up. While they are, its requests get 503 with
+    /// `Retry-After`. Starting a flow is cheaper than finishing it, so without this an overloaded mesh only grows its backlog.
+    ///
+    /// It is asked in the background, at most ten times a second while requests arrive. An error counts as no.
+    fn is_backlogged(&self, _pool: &PgPool) -> impl Future<Output = sqlx::Result<bool>> + Send {
+        async { Ok(false) }
+    }
 }

@@ -1,4 +1,4 @@
-//! The one statement that turns staged facts into outbox rows.
+//! Turns staged events into outbox rows.
 
 use std::collections::HashMap;
 
@@ -6,15 +6,51 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::StagedFact;
+use super::handover::Position;
 
-/// Inserts the facts of one transaction, in order.
+/// Inserts the events of one transaction, in order. Returns their positions, in the same order.
 ///
 /// The upsert of `key_version` takes the row lock of each key (in key order, so that two transactions cannot deadlock on
 /// it) before any `seq` is drawn; the sort by position comes after that join. For one key, `seq` order is therefore lock
 /// order, which is commit order.
-pub(crate) async fn insert(connection: &mut PgConnection, facts: &[StagedFact]) -> sqlx::Result<()> {
-    let columns = Columns::from_facts(facts);
-    sqlx::query!(
+pub(crate) async fn insert(connection: &mut PgConnection, events: &[StagedFact]) -> sqlx::Result<Vec<Position>> {
+    match events {
+        [event] => insert_one(connection, event).await,
+        _ => insert_many(connection, events).await,
+    }
+}
+
+/// The server plans the statement over arrays anew for every short array, which takes longer than inserting one row.
+async fn insert_one(connection: &mut PgConnection, event: &StagedFact) -> sqlx::Result<Vec<Position>> {
+    sqlx::query_as!(
+        Position,
+        r#"
+        with bumped as (
+            insert into mesh.key_version as k (partition_key, version) values ($5, 1)
+            on conflict (partition_key) do update set version = k.version + 1
+            returning version
+        )
+        insert into mesh.outbox
+            (bucket_group, event_id, subject, event_type, partition_key, key_version, headers, payload)
+        select $1, $2, $3, $4, $5, version, $6, $7 from bumped
+        returning seq, key_version, occurred_at
+        "#,
+        event.bucket_group,
+        event.event_id,
+        event.subject,
+        event.event_type,
+        event.key,
+        event.headers,
+        event.payload,
+    )
+    .fetch_all(connection)
+    .await
+}
+
+async fn insert_many(connection: &mut PgConnection, events: &[StagedFact]) -> sqlx::Result<Vec<Position>> {
+    let columns = Columns::from_facts(events);
+    let mut positions = sqlx::query_as!(
+        Position,
         r#"
         with staged as (
             select *
@@ -32,6 +68,7 @@ pub(crate) async fn insert(connection: &mut PgConnection, facts: &[StagedFact]) 
         select s.bucket_group, s.event_id, s.subject, s.event_type, s.partition_key, b.version - s.later, s.headers, s.payload
         from staged s join bumped b on b.partition_key = s.partition_key
         order by s.position
+        returning seq, key_version, occurred_at
         "#,
         &columns.groups,
         &columns.ids,
@@ -42,9 +79,11 @@ pub(crate) async fn insert(connection: &mut PgConnection, facts: &[StagedFact]) 
         &columns.headers as &[&str],
         &columns.payloads as &[&[u8]],
     )
-    .execute(connection)
+    .fetch_all(connection)
     .await?;
-    Ok(())
+    // `seq` is drawn in the order of the events; RETURNING promises no order.
+    positions.sort_unstable_by_key(|position| position.seq);
+    Ok(positions)
 }
 
 /// The facts as one array per column.

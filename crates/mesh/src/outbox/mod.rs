@@ -1,5 +1,6 @@
 //! The transactional outbox: staging, and the statements on its tables. No publishing here; that is the relay's.
 
+pub(crate) mod handover;
 mod insert;
 pub(crate) mod reconcile;
 pub(crate) mod relay;

@@ -4,5 +4,6 @@ pub(crate) mod errors;
 mod outage;
 pub(crate) mod pools;
 pub(crate) mod schema;
+pub(crate) mod sessions;
 pub(crate) mod stranded;
 pub(crate) mod task_lease;

@@ -12,13 +12,16 @@ use crate::base::context::ServiceContext;
 use crate::base::errors::Refused;
 use crate::delivery::Registry;
 use crate::handler::mesh::Mesh;
+use crate::handler::tx::Database;
 use crate::maintenance::janitor::{self, Janitor};
 use crate::maintenance::{upkeep, vacuum};
 use crate::nats::Broker;
+use crate::outbox::handover::Handover;
 use crate::outbox::reconcile::{self, Reconciler};
 use crate::outbox::relay::Relay;
 use crate::outbox::wake;
 use crate::postgres::pools::{self, Pools};
+use crate::postgres::sessions::Sessions;
 use crate::postgres::{schema, stranded};
 use crate::store::postgres::SqlInbox;
 use crate::store::postgres::dead_letter::Redriver;
@@ -88,9 +91,12 @@ impl Backend for Service {
 
     fn spawn(self, config: &Config, pools: Pools, process: &Process, broker: &Arc<Broker>) -> Parts<Redriver> {
         let Process { role, context, lifecycle } = process;
-        let (mesh, soft) = (Mesh::new(pools.work.clone(), Arc::clone(context), lifecycle.clone()), lifecycle.soft());
+        let (handover, handed) = Handover::new();
+        let database = Database { sessions: Sessions::of(pools.work.clone()), handover };
+        let (mesh, soft) = (Mesh::new(database.clone(), Arc::clone(context), lifecycle.clone()), lifecycle.soft());
+        lifecycle.spawn_essential("sessions", database.sessions.clone().keep(soft.clone()));
         if relays(*role, config) {
-            let relay = Relay::new(pools.relay.clone(), Arc::clone(context), Arc::clone(broker), soft.clone());
+            let relay = Relay::new(pools.relay.clone(), Arc::clone(context), Arc::clone(broker), handed, soft.clone());
             lifecycle.spawn_essential("relay", relay.run());
         }
         lifecycle.spawn_essential("wake", wake::run(Arc::clone(broker), Arc::clone(context), soft.clone()));
@@ -106,7 +112,7 @@ impl Backend for Service {
         }
         let routes = if *role == Role::Relay { axum::Router::new() } else { self.routes };
         Parts {
-            inbox: SqlInbox::new(pools.work, Arc::clone(context)),
+            inbox: SqlInbox::new(database, Arc::clone(context)),
             replayer,
             routes: routes.with_state(mesh.clone()),
             openapi: self.openapi.filter(|_| *role == Role::Serve),

@@ -5,6 +5,7 @@
 
 mod idempotency;
 mod races;
+mod shared;
 mod shop;
 mod surface;
 mod trace;

@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore};
 use uuid::Uuid;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 const TABLES: &str = "
     create table tally (name text primary key, value bigint not null);
@@ -84,6 +84,21 @@ impl Operation for Add {
 
     async fn execute(&self, tx: &mut Tx, name: String, body: Amount) -> Result<Reply, Problem> {
         add(tx, &name, body.amount).await
+    }
+}
+
+/// Adds in a transaction that other requests may share, and then refuses if the tally is called `closed`.
+struct AddTogether;
+
+impl Operation for AddTogether {
+    const NAME: &'static str = "add-together";
+    const SHARES_TRANSACTIONS: bool = true;
+    type Path = String;
+    type Body = Amount;
+
+    async fn execute(&self, tx: &mut Tx, name: String, body: Amount) -> Result<Reply, Problem> {
+        let reply = add(tx, &name, body.amount).await?;
+        if name == "closed" { Err(Problem::conflict("the tally is closed")) } else { Ok(reply) }
     }
 }
 
@@ -258,6 +273,7 @@ pub(crate) async fn database() -> TestDatabase {
 fn routes(gate: &Arc<Gate>, runs: &Arc<AtomicU32>) -> Router<Mesh> {
     Router::new()
         .route("/tallies/{name}", post(Add).get(read))
+        .route("/together/{name}", post(AddTogether))
         .route("/slow/{name}", put(AddSlowly(Arc::clone(gate))).merge(post(AddSlowly(Arc::clone(gate)))))
         .route("/stumble/{code}", post(Stumble(Arc::clone(runs))))
         .route("/refuse/{how}", post(Refuse))

@@ -4,6 +4,7 @@ mod broker_faults;
 pub(crate) mod burst;
 mod crowd;
 mod database_faults;
+mod handover;
 mod late_commits;
 mod latency;
 mod method;

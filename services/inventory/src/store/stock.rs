@@ -57,6 +57,10 @@ pub async fn lock(connection: &mut PgConnection, sku: &Sku) -> sqlx::Result<Opti
 /// # Errors
 /// Those of [`find`].
 pub async fn lock_demanded(connection: &mut PgConnection, demand: &Demand) -> sqlx::Result<Vec<Stock>> {
+    // Statements over short arrays are planned at every call, which costs more than running them.
+    if let [line] = demand.lines() {
+        return Ok(lock(connection, &line.sku).await?.into_iter().collect());
+    }
     let (skus, _) = columns(demand);
     let rows = sqlx::query_as!(
         StockRow,
@@ -80,6 +84,14 @@ pub async fn lock_demanded(connection: &mut PgConnection, demand: &Demand) -> sq
 /// When the statement fails: the table refuses to set aside more than there is. [`sqlx::Error::RowNotFound`] when a SKU is
 /// not kept.
 pub async fn reserve(connection: &mut PgConnection, demand: &Demand) -> sqlx::Result<()> {
+    if let [line] = demand.lines() {
+        let reserve = sqlx::query!(
+            "update stock set reserved = reserved + $2, version = version + 1, updated_at = now() where sku = $1",
+            line.sku.as_str(),
+            i64::from(line.quantity),
+        );
+        return changed(reserve.execute(connection).await?.rows_affected(), 1);
+    }
     let (skus, quantities) = columns(demand);
     let done = sqlx::query!(
         r#"

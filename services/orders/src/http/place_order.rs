@@ -6,10 +6,14 @@ use axum::routing::MethodRouter;
 use events::OrderCreated;
 use mesh::http::{FieldError, Operation, Problem, Reply, post};
 use mesh::{Mesh, Publishes, Tx, publishes};
+use sqlx::PgPool;
 
 use super::view::OrderView;
 use crate::domain::{Draft, Placement, Violation};
 use crate::store;
+
+/// Orders that may have waited for more than a second before new ones are refused.
+const BACKLOG_MAX: i64 = 1_000;
 
 /// Places an order and publishes `OrderCreated`.
 #[derive(Debug)]
@@ -33,6 +37,7 @@ pub(super) fn route(flow_deadline: Duration) -> MethodRouter<Mesh> {
 impl Operation for PlaceOrder {
     const NAME: &'static str = "place-order";
     const PUBLISHES: Publishes = publishes![OrderCreated];
+    const SHARES_TRANSACTIONS: bool = true;
     type Path = ();
     type Body = Draft;
 
@@ -44,6 +49,10 @@ impl Operation for PlaceOrder {
         let created_event_id = tx.publish(&created)?;
         let order = store::insert(tx, order_id, placement, created_event_id, self.flow_deadline).await?;
         Ok(Reply::created(format!("/orders/{order_id}"), &OrderView::from(&order)))
+    }
+
+    async fn is_backlogged(&self, pool: &PgPool) -> sqlx::Result<bool> {
+        store::is_backlogged(pool, BACKLOG_MAX).await
     }
 }
 

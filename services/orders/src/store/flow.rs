@@ -1,6 +1,6 @@
 //! Deadlines of flows, by the clock of the database.
 
-use sqlx::PgConnection;
+use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use crate::domain::Order;
@@ -62,4 +62,19 @@ pub async fn count_overdue(connection: &mut PgConnection) -> sqlx::Result<i64> {
     sqlx::query_scalar!(r#"select count(*) as "count!" from flow_state where stage = 'open' and deadline_at <= now()"#)
         .fetch_one(connection)
         .await
+}
+
+/// Whether more than `most` orders have been pending for over a second although orders are being confirmed. When none are, a
+/// service is down, and orders are taken and wait for it.
+pub(crate) async fn is_backlogged(pool: &PgPool, most: i64) -> sqlx::Result<bool> {
+    let found = sqlx::query_scalar!(
+        r#"
+        select (select updated_at from orders where status = 'confirmed' order by order_id desc limit 1)
+                   > now() - interval '2 seconds'
+           and (select created_at from orders where status = 'pending' order by order_id offset $1 limit 1)
+                   < now() - interval '1 second'
+        "#,
+        most,
+    );
+    Ok(found.fetch_one(pool).await?.unwrap_or(false))
 }

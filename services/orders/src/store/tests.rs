@@ -6,7 +6,7 @@ use sqlx::{PgConnection, Postgres, Transaction};
 use testkit::TestDatabase;
 use uuid::Uuid;
 
-use super::{Filter, OverdueFlow, count_overdue, find, insert, list, lock, lock_overdue, settle};
+use super::{Filter, OverdueFlow, count_overdue, find, insert, is_backlogged, list, lock, lock_overdue, settle};
 use crate::domain::{Order, Status};
 use crate::testing::{database, placement};
 
@@ -56,6 +56,27 @@ async fn an_order_is_settled_once_and_its_flow_with_it() {
             assert!(matches!(again, Err(sqlx::Error::RowNotFound)), "{again:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_backlog_is_many_waiting_orders_while_others_are_confirmed() {
+    let database = database().await;
+    let connection = &mut database.pool().acquire().await.unwrap();
+    let mut orders = Vec::new();
+    for n in 1..=4 {
+        orders.push(placed(connection, n, ALICE, LATER).await);
+    }
+    let change = async |set: &'static str| sqlx::query(set).execute(database.pool()).await.unwrap();
+    let backlogged = async |most| is_backlogged(database.pool(), most).await.unwrap();
+    change("update orders set created_at = now() - interval '1 minute'").await;
+    assert!(!backlogged(2).await, "nothing is confirmed, so this is an outage");
+
+    settle(connection, orders.remove(0), Status::Confirmed).await.unwrap();
+    // Ahead of the clock, so that it stays recent however slow the test is.
+    change("update orders set updated_at = now() + interval '1 minute'").await;
+    assert_eq!([backlogged(2).await, backlogged(3).await], [true, false]);
+    change("update orders set created_at = now() + interval '1 minute'").await;
+    assert!(!backlogged(2).await, "they have not waited");
 }
 
 /// A transaction that does not wait for locks.

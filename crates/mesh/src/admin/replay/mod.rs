@@ -159,7 +159,8 @@ impl<I: Records> Replayer<I> {
     async fn redo(&self, event: &StoredEvent) -> anyhow::Result<Reply> {
         let Some((state, pool)) = self.state() else { return Ok(Reply::Unknown) };
         let metadata = event.metadata();
-        let mut tx = Tx::begin_root(pool, &self.delivery.context, event.emitter(), event.occurrence()).await?;
+        let database = pool.clone().into();
+        let mut tx = Tx::begin_root(&database, &self.delivery.context, event.emitter(), event.occurrence()).await?;
         if let Some(event_id) = metadata.causation_id {
             let hops = metadata.hops.saturating_sub(1);
             tx.continue_flow(Cause { event_id, correlation_id: metadata.correlation_id, hops });

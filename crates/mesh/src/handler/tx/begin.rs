@@ -1,9 +1,11 @@
-//! What belongs to the beginning of a transaction, whoever it is for.
+//! Where transactions come from, and the statements that begin them.
 
-use sqlx::{Postgres, Transaction};
+use sqlx::PgPool;
 use tokio::time::Instant;
 
 use crate::base::metrics;
+use crate::outbox::handover::Handover;
+use crate::postgres::sessions::{Begin, Session, Sessions};
 
 /// The inbox and the outbox rest on row locks and fresh reads. Under a stricter default of the database, transactions about
 /// unrelated keys would fail each other.
@@ -12,7 +14,6 @@ macro_rules! begin_read_committed {
         "begin isolation level read committed"
     };
 }
-pub(super) use begin_read_committed;
 
 /// Begins a transaction, whatever the default of the database is.
 pub(crate) const BEGIN: &str = begin_read_committed!();
@@ -21,20 +22,52 @@ pub(crate) const BEGIN: &str = begin_read_committed!();
 /// would keep its claim for good, and each further attempt would wait for that with another connection, until none is left.
 ///
 /// A minute is the grace of an execution that took too long. Set for the transaction, it also passes a pooler.
-macro_rules! limit_statements {
-    () => {
-        "select set_config('statement_timeout', '60s', true) where current_setting('statement_timeout') = '0'"
+macro_rules! begin_limited {
+    ($settings:literal) => {
+        Begin {
+            general: concat!(
+                begin_read_committed!(),
+                $settings,
+                "; select set_config('statement_timeout', '60s', true) where current_setting('statement_timeout') = '0'"
+            ),
+            without_timeout: concat!(begin_read_committed!(), $settings, "; set local statement_timeout = '60s'"),
+        }
     };
 }
-pub(super) use limit_statements;
 
-/// Waits for a transaction and measures the wait, most of all one that was in vain: nothing else shows that the connections
-/// are used up.
-pub(super) async fn begun(
-    beginning: impl Future<Output = sqlx::Result<Transaction<'static, Postgres>>>,
-) -> sqlx::Result<Transaction<'static, Postgres>> {
-    let since = Instant::now();
-    let begun = beginning.await;
-    metrics::pool_wait(since.elapsed());
-    begun
+pub(super) const ROOT: Begin = Begin { general: BEGIN, without_timeout: BEGIN };
+
+pub(super) const REACTION: Begin = begin_limited!("");
+
+/// Two shared transactions that lock the same rows in different orders would wait for the deadlock detector, with all that they
+/// hold. A part that gives up on a lock runs alone instead, and then waits as long as it takes.
+pub(super) const SHARED: Begin = begin_limited!("; set local lock_timeout = '100ms'");
+
+/// A service's database, with the shortcuts that a running process has.
+#[derive(Debug, Clone)]
+pub(crate) struct Database {
+    pub(crate) sessions: Sessions,
+    pub(crate) handover: Handover,
+}
+
+impl Database {
+    pub(crate) fn pool(&self) -> &PgPool {
+        self.sessions.pool()
+    }
+
+    /// Waits for a transaction and measures the wait, most of all one that was in vain: nothing else shows that the connections
+    /// are used up.
+    pub(super) async fn begin(&self, begin: Begin) -> sqlx::Result<Session> {
+        let since = Instant::now();
+        let begun = self.sessions.begin(begin).await;
+        metrics::pool_wait(since.elapsed());
+        begun
+    }
+}
+
+impl From<PgPool> for Database {
+    /// Without the shortcuts.
+    fn from(pool: PgPool) -> Self {
+        Self { sessions: Sessions::of(pool), handover: Handover::default() }
+    }
 }

@@ -8,17 +8,19 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use envelope::{Event, EventType, Metadata, SubjectError, Timestamp, TraceContext, ids};
-use sqlx::{PgConnection, PgPool, Postgres, Transaction};
+use sqlx::PgConnection;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::base::context::ServiceContext;
 use crate::base::metrics;
+use crate::outbox::handover::Committed;
 use crate::outbox::{self, PublishError, StagedFact};
 use crate::postgres::errors::is_outage;
-use begin::{begin_read_committed, begun, limit_statements};
+use crate::postgres::sessions::Session;
 use origin::Lineage;
 
-pub(crate) use begin::BEGIN;
+pub(crate) use begin::{BEGIN, Database};
 pub use origin::Cause;
 pub(crate) use origin::Origin;
 
@@ -50,7 +52,8 @@ pub(crate) use origin::Origin;
 /// ```
 #[derive(Debug)]
 pub struct Tx {
-    inner: Transaction<'static, Postgres>,
+    inner: Session,
+    database: Database,
     context: Arc<ServiceContext>,
     /// Name of the subscriber, operation or timer: part of every derived id, so durable.
     emitter: String,
@@ -68,34 +71,29 @@ pub struct Tx {
 impl Tx {
     /// Begins a transaction for a request from outside. `root_id` is the id that the first published fact will carry.
     pub(crate) async fn begin_root(
-        pool: &PgPool,
+        database: &Database,
         context: &Arc<ServiceContext>,
         operation: &str,
         root_id: Uuid,
     ) -> sqlx::Result<Self> {
         let origin = Origin::Root { id: root_id, first: None };
-        Ok(Self::around(begun(pool.begin_with(BEGIN)).await?, context, operation, origin))
+        Ok(Self::around(database.begin(begin::ROOT).await?, database, context, operation, origin))
     }
 
     /// Begins a transaction that reacts to a fact.
     pub(crate) async fn begin_reaction(
-        pool: &PgPool,
+        database: &Database,
         context: &Arc<ServiceContext>,
         name: &str,
         heard: &Metadata,
     ) -> sqlx::Result<Self> {
-        let begin = concat!(begin_read_committed!(), "; ", limit_statements!());
-        Ok(Self::around(begun(pool.begin_with(begin)).await?, context, name, Origin::from(heard)))
+        Ok(Self::around(database.begin(begin::REACTION).await?, database, context, name, Origin::from(heard)))
     }
 
-    fn around(
-        inner: Transaction<'static, Postgres>,
-        context: &Arc<ServiceContext>,
-        name: &str,
-        origin: Origin,
-    ) -> Self {
+    fn around(inner: Session, database: &Database, context: &Arc<ServiceContext>, name: &str, origin: Origin) -> Self {
         Self {
             inner,
+            database: database.clone(),
             emitter: format!("{}/{name}", context.name),
             context: Arc::clone(context),
             origin,
@@ -255,20 +253,25 @@ impl Tx {
         self.undone.push(action);
     }
 
-    /// Inserts the staged facts and commits; then wakes the relay.
+    /// Inserts the staged events and commits; then hands them to the relay.
     ///
     /// An error of the COMMIT itself leaves the outcome *unknown*: the work is repeated, and the inbox or the idempotency
     /// key decides.
     pub(crate) async fn commit(mut self) -> sqlx::Result<()> {
         if self.staged.is_empty() {
-            // A statement that failed, and whose error the handler swallowed, has aborted the transaction. COMMIT would roll
-            // it back and still report success; any other statement says so.
-            sqlx::query!("select 1 as sound").fetch_one(&mut *self.inner).await?;
-            self.inner.commit().await?;
+            self.database.sessions.commit(self.inner, false).await?;
         } else {
-            outbox::insert(&mut self.inner, &self.staged).await?;
-            self.inner.commit().await?;
-            self.context.wake.facts_committed();
+            let positions = outbox::insert(&mut self.inner, &self.staged).await?;
+            // A trigger may have dropped rows.
+            let is_whole = positions.len() == self.staged.len();
+            let rows = self.staged.into_iter().zip(positions).collect();
+            let committed = Committed { rows, visible_after: Instant::now() };
+            self.database.sessions.commit(self.inner, true).await?;
+            if is_whole && self.database.handover.offer(committed) {
+                self.context.wake.tell_peers();
+            } else {
+                self.context.wake.facts_committed();
+            }
         }
         self.undone.into_iter().for_each(metrics::compensated);
         Ok(())
@@ -326,15 +329,10 @@ impl Tx {
     }
 }
 
-/// How long a part waits for a row that another transaction holds. Two shared transactions that lock the same rows in
-/// different orders would otherwise wait for the deadlock detector, with all that they hold; a part that gives up here
-/// runs alone instead, and then waits as long as it takes.
-const BEGIN_BATCH: &str = concat!(begin_read_committed!(), "; set local lock_timeout = '100ms'; ", limit_statements!());
-
 impl Tx {
     /// Begins a transaction for several handlings. What it does before [`Tx::begin_parts`] belongs to all of them.
-    pub(crate) async fn begin_shared(pool: &PgPool, context: &Arc<ServiceContext>) -> sqlx::Result<Self> {
-        Ok(Self::around(begun(pool.begin_with(BEGIN_BATCH)).await?, context, "", Origin::Batch))
+    pub(crate) async fn begin_shared(database: &Database, context: &Arc<ServiceContext>) -> sqlx::Result<Self> {
+        Ok(Self::around(database.begin(begin::SHARED).await?, database, context, "", Origin::Batch))
     }
 
     /// Begins the first part.

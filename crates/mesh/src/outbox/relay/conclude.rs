@@ -43,6 +43,7 @@ impl Relay {
         let mut remembered = Vec::new();
         let mut given_back = Vec::new();
         let now = self.context.clock.now().as_offset();
+        self.reader.remember(rows, &round.outcomes);
         for (row, outcome) in rows.iter().zip(round.outcomes) {
             match outcome {
                 Outcome::Stored(sequence) => {

@@ -2,7 +2,7 @@
 //!
 //! The loop owns no transaction across a network call: a claim is one statement, the publish happens outside the database,
 //! the move is one statement fenced by the lease's epoch. While one round is being published, the next is read and the
-//! one before it is moved.
+//! one before it is moved. Rows that this process commits are handed over in memory, and need no claim.
 
 mod ahead;
 mod blocked;
@@ -14,6 +14,7 @@ mod leases;
 mod outcome;
 mod publish;
 mod reader;
+mod recent;
 mod row;
 mod session;
 mod settle;
@@ -24,9 +25,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sqlx::PgPool;
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::handover::Committed;
 use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
@@ -38,12 +41,17 @@ use conclude::RoundEnd;
 use keeper::{Held, Shared};
 use publish::Publisher;
 use reader::Reader;
+use row::Row;
 use settle::StreamIdentity;
 use settler::Settler;
 
 /// The poll that is the truth behind all wake-ups. A commit of this process always wakes the relay, so that it finds only what
 /// others have written and could not tell.
 const POLL: Backoff = Backoff { first: Duration::from_millis(25), longest: Duration::from_millis(100) };
+
+/// After so many polls in a row that found nothing, about half a minute, the relay polls less often.
+const POLLS_BEFORE_REST: u32 = 300;
+const POLL_AT_REST: Duration = Duration::from_millis(400);
 
 /// Pauses after the database or the broker failed as a whole.
 const PAUSE: Backoff = Backoff { first: Duration::from_millis(100), longest: Duration::from_secs(1) };
@@ -66,7 +74,11 @@ pub(crate) struct Relay {
     stream: Option<(StreamIdentity, u64, Instant)>,
     /// Read while the last round was published.
     ahead: Ahead,
+    handover: mpsc::Receiver<Committed>,
+    /// Taken from the handover by the last wait.
+    handed: Vec<Committed>,
     held: Held,
+    last_claim: Instant,
     idle_polls: u32,
     failures: u32,
     dead_keys_due: Instant,
@@ -90,6 +102,7 @@ impl Relay {
         pool: PgPool,
         context: Arc<ServiceContext>,
         broker: Arc<Broker>,
+        handover: mpsc::Receiver<Committed>,
         soft: CancellationToken,
     ) -> Self {
         let settler = Settler::new(pool.clone(), context.instance, Arc::clone(&context.clock), soft.clone());
@@ -104,7 +117,10 @@ impl Relay {
             settler,
             stream: None,
             ahead: Ahead::default(),
+            handover,
+            handed: Vec::new(),
             held: Held::default(),
+            last_claim: Instant::now(),
             idle_polls: 0,
             failures: 0,
             dead_keys_due: Instant::now(),
@@ -164,15 +180,14 @@ impl Relay {
         self.follow_unmoved(identity).await?;
         self.reader.advance_floors().await?;
         let Ahead { mut rows, prepared } = std::mem::take(&mut self.ahead).still_publishable(&mut self.reader);
-        if rows.is_empty() && !self.reader.has_read_all {
-            rows = self.reader.claim().await?;
+        if rows.is_empty() {
+            rows = self.next_rows().await?;
         }
         if rows.is_empty() {
             metrics::relay_state(RelayState::Idle);
             self.wait_for_facts(soft).await;
             return Ok(());
         }
-        self.idle_polls = 0;
         failpoints::hit("relay.after_claim");
         if self.held.deadline.is_none_or(|deadline| Instant::now() >= deadline) {
             self.reader.give_back(rows.iter().map(|row| row.seq));
@@ -181,6 +196,21 @@ impl Relay {
         }
         metrics::relay_state(RelayState::Publishing);
         self.round(identity, Ahead { rows, prepared }).await
+    }
+
+    /// The rows that were handed over, or those of the outbox when something else may be there. A claim sees the handed rows too.
+    async fn next_rows(&mut self) -> sqlx::Result<Vec<Row>> {
+        let mut handed = std::mem::take(&mut self.handed);
+        if !handed.is_empty() || !self.reader.has_read_all {
+            handed.extend(std::iter::from_fn(|| self.handover.try_recv().ok()));
+        }
+        if let Some(rows) = self.reader.adopt(handed) {
+            return Ok(rows);
+        }
+        self.last_claim = Instant::now();
+        let rows = self.reader.claim().await?;
+        self.idle_polls = if rows.is_empty() { self.idle_polls.saturating_add(1) } else { 0 };
+        Ok(rows)
     }
 
     /// Publishes a round; prepares the next one meanwhile when this one was full enough to promise more.
@@ -252,6 +282,7 @@ impl Relay {
         let stream = info.map_err(|error| TurnError::Broker(format!("stream {STREAM}: {error}")))?;
         let identity = StreamIdentity { created: stream.cached_info().created };
         self.stream = Some((identity, disconnects, Instant::now()));
+        self.reader.forget_recent();
         Ok(identity)
     }
 
@@ -265,14 +296,16 @@ impl Relay {
     }
 
     async fn wait_for_facts(&mut self, soft: &CancellationToken) {
-        self.idle_polls = self.idle_polls.saturating_add(1);
-        let now = Instant::now();
-        let poll = now + POLL.delay(self.idle_polls);
-        let until = self.reader.blocked.next_due(now).map_or(poll, |due| due.min(poll));
+        let pause = if self.idle_polls < POLLS_BEFORE_REST { POLL.delay(self.idle_polls.max(1)) } else { POLL_AT_REST };
+        let poll = self.last_claim + pause;
+        let until = self.reader.blocked.next_due(Instant::now()).map_or(poll, |due| due.min(poll));
+        // In this order, so that a steady handover starves neither the other processes' rows nor the poll.
         tokio::select! {
+            biased;
+            () = soft.cancelled() => {}
             () = self.context.wake.for_relay() => self.idle_polls = 0,
             () = tokio::time::sleep_until(until) => {}
-            () = soft.cancelled() => {}
+            Some(committed) = self.handover.recv() => return self.handed.push(committed),
         }
         self.reader.has_read_all = false;
     }

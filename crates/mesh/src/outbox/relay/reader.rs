@@ -11,9 +11,12 @@ use super::blocked::BlockedKeys;
 use super::claim::{self, Range};
 use super::floor::{self, Drawn, Evidence};
 use super::leases::Lease;
+use super::outcome::Outcome;
+use super::recent::RecentKeys;
 use super::row::Row;
 use super::session::Session;
 use crate::nats::method::BATCH_MAX;
+use crate::outbox::handover::Committed;
 
 /// Most bytes of one round.
 const ROUND_BYTES_MAX: usize = 8 * 1_024 * 1_024;
@@ -44,6 +47,7 @@ pub(super) struct Reader {
     pub(super) blocked: BlockedKeys,
     /// Claimed and neither settled nor given back: sequence and group.
     in_flight: HashMap<i64, i16>,
+    recent: RecentKeys,
     evidence: Option<Evidence>,
     /// Every row up to this sequence is committed or will never be.
     proven: i64,
@@ -64,6 +68,7 @@ impl Reader {
             groups: Vec::new(),
             blocked: BlockedKeys::default(),
             in_flight: HashMap::new(),
+            recent: RecentKeys::new(now),
             evidence: None,
             proven: 0,
             floors_seen: now,
@@ -79,6 +84,10 @@ impl Reader {
         for &lease in leases {
             let same = known.iter().find(|group| group.lease == lease);
             self.groups.push(same.copied().unwrap_or(Group { lease, floor: 0, taken: 0 }));
+        }
+        if leases.iter().any(|lease| known.iter().all(|group| group.lease != *lease)) {
+            // Another relay may have published in the group.
+            self.forget_recent();
         }
         if self.groups.iter().any(|group| group.floor == 0) {
             self.settled_up_to = None;
@@ -102,6 +111,51 @@ impl Reader {
         self.settled_up_to = None;
         self.evidence = None;
         self.proven = 0;
+        self.forget_recent();
+    }
+
+    pub(super) fn forget_recent(&mut self) {
+        self.recent = RecentKeys::new(Instant::now());
+    }
+
+    /// Notes which versions of their keys a round has published. A backlog is read from the outbox anyway.
+    pub(super) fn remember(&mut self, rows: &[Row], outcomes: &[Outcome]) {
+        if rows.len() >= BATCH_MAX / 2 {
+            return self.forget_recent();
+        }
+        let now = Instant::now();
+        for (row, _) in rows.iter().zip(outcomes).filter(|(_, outcome)| matches!(outcome, Outcome::Stored(_))) {
+            self.recent.published(&row.key, row.key_version, now);
+        }
+    }
+
+    /// Takes rows that were handed over as the next round. None when a claim has to read it: there may be other rows, or one of
+    /// these is not known to be the next of its key.
+    pub(super) fn adopt(&mut self, handed: Vec<Committed>) -> Option<Vec<Row>> {
+        let rows = self.has_read_all.then(|| self.in_order(handed)).flatten();
+        self.has_read_all = rows.is_some();
+        let rows = rows?;
+        self.claimed += rows.len();
+        self.in_flight.extend(rows.iter().map(|row| (row.seq, row.bucket_group)));
+        Some(rows)
+    }
+
+    fn in_order(&self, handed: Vec<Committed>) -> Option<Vec<Row>> {
+        let (mut rows, now) = (Vec::<Row>::new(), Instant::now());
+        for Committed { rows: committed, visible_after } in handed {
+            for (event, position) in committed {
+                let group = self.groups.iter().find(|group| group.lease.bucket_group == event.bucket_group);
+                // Another relay's, or a claim was quicker.
+                let Some(group) = group.filter(|_| !self.in_flight.contains_key(&position.seq)) else { continue };
+                let is_next = self.recent.is_next(&event.key, position.key_version, visible_after)
+                    || rows.iter().any(|row| row.key_version + 1 == position.key_version && row.key == event.key);
+                if !is_next || self.blocked.is_held(&event.key, now) || rows.len() >= BATCH_MAX / 2 {
+                    return None;
+                }
+                rows.push(Row::handed(event, position, group.lease.epoch));
+            }
+        }
+        Some(rows)
     }
 
     pub(super) fn holds_nothing(&self) -> bool {

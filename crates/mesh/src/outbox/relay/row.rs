@@ -11,6 +11,8 @@ use uuid::Uuid;
 
 use crate::base::failpoints;
 use crate::nats::{STREAM, batch};
+use crate::outbox::StagedFact;
+use crate::outbox::handover::Position;
 
 /// A committed fact that the relay has read.
 #[derive(Debug, Clone)]
@@ -46,6 +48,26 @@ pub(super) enum RowError {
 struct Pair<'a>(#[serde(borrow)] Cow<'a, str>, #[serde(borrow)] Cow<'a, str>);
 
 impl Row {
+    /// The row that a claim under the lease of `epoch` would read.
+    pub(super) fn handed(event: StagedFact, position: Position, epoch: i64) -> Self {
+        let StagedFact { bucket_group, event_id, subject, key, headers, payload, .. } = event;
+        let Position { seq, key_version, occurred_at } = position;
+        Self {
+            bucket_group,
+            seq,
+            event_id,
+            subject,
+            key,
+            key_version,
+            headers,
+            payload: payload.into(),
+            occurred_at,
+            attempts: 0,
+            lost_sequence: None,
+            epoch,
+        }
+    }
+
     /// The headers on the wire: those stored, the two from columns, the id for the duplicate window, and the stream that
     /// must answer.
     ///

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use sqlx::{PgConnection, PgPool};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -22,6 +23,13 @@ const BACKOFF: Backoff = Backoff { first: Duration::from_millis(200), longest: D
 /// Moves that run at the same time, at most.
 const MOVES_MAX: usize = 2;
 
+/// How long a move waits for the rows of further rounds. Each move is a commit, and no saga waits for it. After a crash the rows
+/// are published again, and the stream drops them as duplicates.
+const GATHER_FOR: Duration = Duration::from_millis(100);
+
+/// So many rows are moved without waiting.
+const GATHER_MAX: usize = 256;
+
 /// Runs the moves.
 #[derive(Debug)]
 pub(super) struct Settler {
@@ -30,6 +38,10 @@ pub(super) struct Settler {
     clock: SharedClock,
     stop: CancellationToken,
     running: VecDeque<Moving>,
+    /// Adds rows to the last of the running moves while it waits for more.
+    gathering: Option<(StreamIdentity, mpsc::UnboundedSender<Vec<Acknowledged>>)>,
+    /// Whether the last round was large. The rest of a backlog has nothing to wait for.
+    was_large: bool,
     /// The connections of finished moves.
     sessions: Vec<Session>,
 }
@@ -59,16 +71,33 @@ impl Settler {
     /// `stop` ends waiting for a database that is away; rows that were not moved are published again by whoever comes
     /// next.
     pub(super) fn new(pool: PgPool, owner: Uuid, clock: SharedClock, stop: CancellationToken) -> Self {
-        Self { pool, owner, clock, stop, running: VecDeque::new(), sessions: Vec::new() }
+        Self {
+            pool,
+            owner,
+            clock,
+            stop,
+            running: VecDeque::new(),
+            gathering: None,
+            was_large: false,
+            sessions: Vec::new(),
+        }
     }
 
-    /// Starts a move; returns those that had to end first.
+    /// Starts a move, or adds the rows to one that waits. Returns the moves that had to end first.
     pub(super) async fn start(&mut self, identity: StreamIdentity, rows: Vec<Acknowledged>) -> Vec<Moved> {
+        let is_large = rows.len() >= GATHER_MAX;
+        let gathers = !std::mem::replace(&mut self.was_large, is_large) && !is_large;
+        if self.add(identity, &rows) {
+            return Vec::new();
+        }
         let finished = self.finish(MOVES_MAX - 1).await;
+        let (sender, more) = mpsc::unbounded_channel();
+        self.gathering = gathers.then_some((identity, sender));
         let sequences = rows.iter().map(|row| row.seq).collect();
         let mut session = self.sessions.pop().unwrap_or_else(|| Session::of(self.pool.clone()));
         let (owner, clock, stop) = (self.owner, self.clock.clone(), self.stop.clone());
         let task = tokio::spawn(async move {
+            let rows = gather(rows, more).await;
             let ended = move_rows(&mut session, owner, &clock, &stop, identity, &rows).await;
             (ended, session)
         });
@@ -76,8 +105,24 @@ impl Settler {
         finished
     }
 
+    /// Whether the last move has taken the rows.
+    fn add(&mut self, identity: StreamIdentity, rows: &[Acknowledged]) -> bool {
+        let Some(((stream, more), (sequences, _))) = self.gathering.take().zip(self.running.back_mut()) else {
+            return false;
+        };
+        if stream != identity || more.send(rows.to_vec()).is_err() {
+            return false;
+        }
+        sequences.extend(rows.iter().map(|row| row.seq));
+        self.gathering = (sequences.len() < GATHER_MAX).then_some((stream, more));
+        true
+    }
+
     /// Waits until at most `most` moves are running; returns those that ended.
     pub(super) async fn finish(&mut self, most: usize) -> Vec<Moved> {
+        if self.running.len() > most {
+            self.gathering = None;
+        }
         let mut finished = Vec::new();
         while self.running.len() > most || self.running.front().is_some_and(|(_, task)| task.is_finished()) {
             let Some((sequences, task)) = self.running.pop_front() else { break };
@@ -94,6 +139,23 @@ impl Settler {
             finished.push(Moved { sequences, complete, stayed });
         }
         finished
+    }
+}
+
+/// Adds what comes until the time is over or the sender is dropped. Every successful send is part of the result.
+async fn gather(
+    mut rows: Vec<Acknowledged>,
+    mut more: mpsc::UnboundedReceiver<Vec<Acknowledged>>,
+) -> Vec<Acknowledged> {
+    let mut over = std::pin::pin!(tokio::time::sleep(GATHER_FOR));
+    loop {
+        tokio::select! {
+            next = more.recv() => match next {
+                Some(next) => rows.extend(next),
+                None => return rows,
+            },
+            () = &mut over, if !more.is_closed() => more.close(),
+        }
     }
 }
 

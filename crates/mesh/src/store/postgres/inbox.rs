@@ -101,7 +101,7 @@ impl Execution<Letter> {
             Ok(metadata) => metadata,
             Err(error) => return Ended::Undecodable(error.clone()),
         };
-        let mut tx = match Tx::begin_reaction(&inbox.pool, &inbox.context, self.name, heard).await {
+        let mut tx = match Tx::begin_reaction(&inbox.database, &inbox.context, self.name, heard).await {
             Ok(tx) => tx,
             Err(error) => return Ended::Outage(error.to_string()),
         };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use sqlx::PgPool;
 
 use crate::base::context::ServiceContext;
+use crate::handler::tx::Database;
 use batch::savepoints::Care;
 
 pub(crate) mod attempts;
@@ -18,12 +19,14 @@ pub(crate) mod inbox;
 #[derive(Debug, Clone)]
 pub(crate) struct SqlInbox {
     pub(crate) pool: PgPool,
+    database: Database,
     pub(crate) context: Arc<ServiceContext>,
     pub(super) care: Arc<Care>,
 }
 
 impl SqlInbox {
-    pub(crate) fn new(pool: PgPool, context: Arc<ServiceContext>) -> Self {
-        Self { pool, context, care: Arc::default() }
+    pub(crate) fn new(database: impl Into<Database>, context: Arc<ServiceContext>) -> Self {
+        let database: Database = database.into();
+        Self { pool: database.pool().clone(), database, context, care: Arc::default() }
     }
 }

@@ -14,7 +14,7 @@ use crate::probe::{Opened, service};
 use crate::world::{PATIENCE, World, elapse};
 
 /// Inserts a fact as the commit of a service does, in a transaction that stays open.
-async fn insert(connection: &mut PgConnection, id: Uuid) {
+pub(super) async fn insert(connection: &mut PgConnection, id: Uuid) {
     let fact = message(&Opened { id, n: 1 }, id).unwrap();
     let headers: Vec<_> = fact.headers.iter().filter(|(name, _)| name != "ce-time" && name != "ce-sequence").collect();
     let bucket: i16 = fact.subject.rsplit('.').next().unwrap().parse().unwrap();

@@ -42,7 +42,8 @@ async fn the_key_of_a_row_that_was_put_aside_is_held_though_the_answer_is_lost()
     // Nothing is published here.
     let nowhere = BrokerOptions { url: "nats://127.0.0.1:1".to_owned(), credentials: None, tls: NatsTls::default() };
     let broker = Broker::connect(nowhere, Arc::clone(&context)).await.unwrap();
-    let mut relay = Relay::new(pool, context, broker, CancellationToken::new());
+    let mut relay =
+        Relay::new(pool, context, broker, crate::outbox::handover::Handover::new().1, CancellationToken::new());
     // From the second time on the statement is prepared: the first answer that is lost is that of its execution.
     relay.refuse(&rows[0], "never").await.unwrap();
     proxy.cut_after(Direction::ToClient, 0);

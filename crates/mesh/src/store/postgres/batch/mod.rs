@@ -79,7 +79,7 @@ pub(crate) async fn transaction(inbox: &SqlInbox, units: &[Unit]) -> Result<Vec<
 }
 
 async fn attempt(inbox: &SqlInbox, units: &[Unit], undo: Undo) -> Result<Vec<Option<Verdict>>, Broken> {
-    let mut tx = Tx::begin_shared(&inbox.pool, &inbox.context).await?;
+    let mut tx = Tx::begin_shared(&inbox.database, &inbox.context).await?;
     match in_transaction(&mut tx, units, undo, inbox).await {
         Ok(verdicts) if verdicts.iter().any(Option::is_some) => {
             failpoints::hit("consume.before_commit");

@@ -1,0 +1,41 @@
+//! A validated request, and its execution in a transaction.
+
+use std::panic::AssertUnwindSafe;
+
+use futures_util::FutureExt;
+use uuid::Uuid;
+
+use super::Problem;
+use super::idempotency::Claim;
+use super::operation::Operation;
+use super::reply::Rendered;
+use crate::Tx;
+
+#[derive(Debug)]
+pub(super) struct Call<O: Operation> {
+    pub(super) path: O::Path,
+    pub(super) body: O::Body,
+    /// The idempotency key with what it was used for; none when the client sent none.
+    pub(super) claim: Option<Claim>,
+    /// The id of its first event, the same in every run.
+    pub(super) root_id: Uuid,
+}
+
+impl<O: Operation> Call<O> {
+    /// A panic is caught here and not with the task, so that the rollback is awaited and the key is free when the client hears.
+    pub(super) async fn execute(&self, operation: &O, tx: &mut Tx) -> Result<Rendered, Problem> {
+        let execution = AssertUnwindSafe(operation.execute(tx, self.path.clone(), self.body.clone()));
+        execution.catch_unwind().await.unwrap_or_else(|panic| Err(Problem::panicked(panic)))?.render()
+    }
+}
+
+/// What a client without a key is told when the answer to the COMMIT was lost.
+pub(super) const MAY_BE_DONE: &str = "the connection to the database was lost during the commit, so the request may have been \
+     done; with an Idempotency-Key it can be repeated safely";
+
+/// Waits for the rollback, so that the connection returns clean to its pool. When that fails the connection is closed.
+pub(super) async fn undo(tx: Tx) {
+    if let Err(error) = tx.rollback().await {
+        tracing::debug!(%error, "a rollback failed; the server undoes the transaction with its connection");
+    }
+}

@@ -1,0 +1,75 @@
+//! Gathers the requests that arrive while a transaction is in progress, so that they can share the next one.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+
+/// Most requests of one transaction.
+const GROUP_MAX: usize = 32;
+
+/// How long a group waits for the transaction before it, which may be stuck on a lock.
+const TURN_WITHIN: Duration = Duration::from_millis(25);
+
+/// The first request of a group leads it, and the others hand themselves to the leader.
+#[derive(Debug)]
+pub(super) struct Gathering<M> {
+    forming: Mutex<Option<mpsc::Sender<M>>>,
+    turn: Semaphore,
+}
+
+/// The members that a leader has to serve, itself first. The next group waits until this is dropped.
+#[derive(Debug)]
+pub(super) struct Group<'a, M> {
+    pub(super) members: Vec<M>,
+    _turn: Option<SemaphorePermit<'a>>,
+}
+
+impl<M> Gathering<M> {
+    pub(super) fn new() -> Self {
+        Self { forming: Mutex::new(None), turn: Semaphore::new(1) }
+    }
+
+    /// Joins the group that is forming and returns nothing, or leads a new one and returns it when it is due.
+    pub(super) async fn join(&self, member: M) -> Option<Group<'_, M>> {
+        let (leader, mut followers) = self.lead_or_follow(member)?;
+        let turn = tokio::time::timeout(TURN_WITHIN, self.turn.acquire()).await.ok().and_then(Result::ok);
+        followers.close();
+        let mut members = vec![leader];
+        while let Some(follower) = followers.recv().await {
+            members.push(follower);
+        }
+        Some(Group { members, _turn: turn })
+    }
+
+    fn lead_or_follow(&self, member: M) -> Option<(M, mpsc::Receiver<M>)> {
+        let mut forming = self.forming.lock().unwrap_or_else(PoisonError::into_inner);
+        let leader = match forming.as_ref() {
+            Some(group) => group.try_send(member).err().map(TrySendError::into_inner)?,
+            None => member,
+        };
+        let (group, followers) = mpsc::channel(GROUP_MAX - 1);
+        *forming = Some(group);
+        Some((leader, followers))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_lone_request_does_not_wait_and_those_behind_it_form_groups() {
+        let gathering = Gathering::new();
+        let first = gathering.join(0).await.unwrap();
+        assert_eq!(first.members, [0]);
+
+        // The first is still in progress, so these go ahead without their turn.
+        let groups = join_all((1..=GROUP_MAX + 2).map(|member| gathering.join(member))).await;
+        let groups: Vec<Vec<usize>> = groups.into_iter().flatten().map(|group| group.members).collect();
+        assert_eq!(groups, [(1..=GROUP_MAX).collect(), vec![GROUP_MAX + 1, GROUP_MAX + 2]]);
+    }
+}

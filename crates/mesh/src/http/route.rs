@@ -1,0 +1,90 @@
+//! The route of an operation: admits a request, validates it, and hands it to a transaction.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+use axum::extract::{RawPathParams, Request, State};
+use axum::response::Response;
+use axum::routing::{MethodFilter, MethodRouter, on};
+use futures_util::FutureExt;
+use tokio::time::Instant;
+use tracing::Instrument;
+
+use super::admission::Admission;
+use super::call::Call;
+use super::gather::Gathering;
+use super::idempotency::{Claim, Key, fingerprint};
+use super::operation::Operation;
+use super::shared::{self, Member};
+use super::{Path, Problem, body, transaction};
+use crate::Mesh;
+
+/// What the requests to one route have in common.
+struct Route<O: Operation> {
+    operation: O,
+    admission: Admission,
+    gathering: Gathering<Member<O>>,
+}
+
+/// A route that runs `operation` on `POST`.
+pub fn post<O: Operation>(operation: O) -> MethodRouter<Mesh> {
+    route(MethodFilter::POST, operation)
+}
+
+/// A route that runs `operation` on `PUT`.
+pub fn put<O: Operation>(operation: O) -> MethodRouter<Mesh> {
+    route(MethodFilter::PUT, operation)
+}
+
+fn route<O: Operation>(method: MethodFilter, operation: O) -> MethodRouter<Mesh> {
+    let route = Arc::new(Route { operation, admission: Admission::default(), gathering: Gathering::new() });
+    on(method, move |State(mesh): State<Mesh>, Path(path): Path<O::Path>, raw: RawPathParams, request: Request| {
+        accept(Arc::clone(&route), mesh, path, raw, request)
+    })
+}
+
+async fn accept<O: Operation>(
+    route: Arc<Route<O>>,
+    mesh: Mesh,
+    path: O::Path,
+    raw: RawPathParams,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (parts, body) = request.into_parts();
+    // Read first, so that slow clients take no places and a refusal leaves the connection usable.
+    let bytes = body::read(body).await?;
+    if route.admission.begin_asking(Instant::now()) {
+        tokio::spawn(ask_about_backlog(Arc::clone(&route), mesh.clone()));
+    }
+    let admitted = route.admission.admit(Instant::now());
+    let admitted = admitted.ok_or_else(|| Problem::unavailable("the service has more work than it can do"))?;
+    let key = Key::from_headers(&parts.headers)?;
+    let body = body::parse::<O::Body>(&parts.headers, &bytes)?;
+    let claim = key.map(|key| Claim {
+        operation: O::NAME,
+        key,
+        fingerprint: fingerprint(parts.method.as_str(), O::NAME, &raw, &body.canonical),
+    });
+    let call = Call { path, body: body.value, claim, root_id: mesh.context().clock.draw_id() };
+    let tasks = mesh.tasks().clone();
+    let settle = async move {
+        let _admitted = admitted;
+        if O::SHARES_TRANSACTIONS {
+            shared::settle(&route.operation, &route.gathering, &mesh, call).await
+        } else {
+            transaction::settle(&route.operation, &mesh, &call).await
+        }
+    };
+    // The server drops a handler when its client disconnects. A transaction must not be dropped half-way, least of all
+    // during BEGIN or COMMIT, so it has a task of its own, which a drain waits for.
+    tasks.spawn(settle.in_current_span()).await.unwrap_or_else(|error| Err(Problem::internal(error)))
+}
+
+async fn ask_about_backlog<O: Operation>(route: Arc<Route<O>>, mesh: Mesh) {
+    // After a panic nobody would ever ask again.
+    let answer = AssertUnwindSafe(route.operation.is_backlogged(mesh.pool())).catch_unwind().await;
+    if let Ok(Err(error)) = &answer {
+        tracing::warn!(operation = O::NAME, %error, "the backlog is unknown; requests are admitted");
+    }
+    route.admission.answered(Instant::now(), matches!(answer, Ok(Ok(true))));
+}

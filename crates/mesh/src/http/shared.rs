@@ -1,0 +1,115 @@
+//! Several requests, one transaction, for an operation that allows it.
+//!
+//! A shared transaction only ever answers with success. A request whose key is known or taken, and every request of a
+//! transaction in which something failed, runs alone afterwards and gets its answer there.
+
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+use tracing::{Instrument, Span};
+
+use super::call::{Call, MAY_BE_DONE, undo};
+use super::gather::Gathering;
+use super::idempotency::{self, Claim, Found};
+use super::operation::Operation;
+use super::reply::Rendered;
+use super::{Problem, transaction};
+use crate::base::{failpoints, metrics};
+use crate::handler::tx::Origin;
+use crate::postgres::errors::is_outage;
+use crate::{Mesh, Tx};
+
+/// A request in a group.
+pub(super) struct Member<O: Operation> {
+    call: Arc<Call<O>>,
+    span: Span,
+    ended: oneshot::Sender<Ended>,
+}
+
+/// How a shared transaction ended for one request.
+enum Ended {
+    Done(Rendered),
+    /// It has to run alone.
+    Open,
+    /// Nobody knows whether it was committed, and it has no key to find out with.
+    InDoubt,
+}
+
+/// Runs the request with those that arrive at the same time.
+pub(super) async fn settle<O: Operation>(
+    operation: &O,
+    gathering: &Gathering<Member<O>>,
+    mesh: &Mesh,
+    call: Call<O>,
+) -> Result<axum::response::Response, Problem> {
+    let (call, (ended, outcome)) = (Arc::new(call), oneshot::channel());
+    if let Some(mut group) = gathering.join(Member { call: Arc::clone(&call), span: Span::current(), ended }).await {
+        if group.members.len() == 1 {
+            return transaction::settle(operation, mesh, &call).await;
+        }
+        let ends = run(operation, mesh, &group.members).await;
+        for (member, ended) in group.members.drain(..).zip(ends) {
+            // Members wait in tasks that only the end of the process cancels.
+            let _ = member.ended.send(ended);
+        }
+    }
+    match outcome.await.map_err(Problem::internal)? {
+        Ended::Done(reply) => Ok(reply.into_response()),
+        Ended::Open => transaction::settle(operation, mesh, &call).await,
+        Ended::InDoubt => Err(Problem::unavailable(MAY_BE_DONE)),
+    }
+}
+
+async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) -> Vec<Ended> {
+    let all_open = || members.iter().map(|_| Ended::Open).collect();
+    let Ok(mut tx) = mesh.begin_shared().await else { return all_open() };
+    let replies = match work(operation, &mut tx, members).await {
+        Ok(replies) => replies,
+        Err(problem) => {
+            tracing::debug!(operation = O::NAME, %problem, "a shared transaction is rolled back; its requests run alone");
+            undo(tx).await;
+            return all_open();
+        }
+    };
+    failpoints::hit("api.before_commit");
+    let committed = tx.commit().await;
+    if committed.is_ok() {
+        failpoints::hit("api.after_commit_before_reply");
+    }
+    let end = |(member, reply): (&Member<O>, Option<Rendered>)| match (&committed, reply, &member.call.claim) {
+        (Ok(()), Some(reply), claim) => {
+            claim.iter().for_each(|_| metrics::idempotent_request(O::NAME, Found::Nothing.outcome()));
+            Ended::Done(reply)
+        }
+        (Err(error), Some(_), None) if is_outage(error) => Ended::InDoubt,
+        _ => Ended::Open,
+    };
+    members.iter().zip(replies).map(end).collect()
+}
+
+/// The reply to each request, or none where its key is not new.
+async fn work<O: Operation>(
+    operation: &O,
+    tx: &mut Tx,
+    members: &[Member<O>],
+) -> Result<Vec<Option<Rendered>>, Problem> {
+    let claims: Vec<&Claim> = members.iter().filter_map(|member| member.call.claim.as_ref()).collect();
+    let mut new_keys = idempotency::claim_new(tx, O::NAME, &claims).await?;
+    let mut replies = Vec::with_capacity(members.len());
+    for Member { call, span, .. } in members {
+        // Taken out as it is used: a second request with the same key is a repeat.
+        if call.claim.as_ref().is_some_and(|claim| !new_keys.remove(&claim.key)) {
+            replies.push(None);
+            continue;
+        }
+        span.in_scope(|| tx.turn_to(O::NAME, Origin::Root { id: call.root_id, first: None }));
+        replies.push(Some(call.execute(operation, tx).instrument(span.clone()).await?));
+    }
+    let done: Vec<_> = members
+        .iter()
+        .zip(&replies)
+        .filter_map(|(member, reply)| Some((member.call.claim.as_ref()?, member.call.root_id, reply.as_ref()?)))
+        .collect();
+    idempotency::store_all(tx, O::NAME, &done).await?;
+    Ok(replies)
+}

@@ -1,0 +1,47 @@
+//! Hands committed events to the relay of the same process, so that it does not have to read them back.
+//!
+//! Only a shortcut: the rows are in the outbox, and whatever is not handed over or not taken is read from there.
+
+use time::OffsetDateTime;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::StagedFact;
+
+/// Transactions that wait for the relay, and the bytes of each. Together they bound the memory while the broker is away.
+const WAITING_MAX: usize = 64;
+const BYTES_MAX: usize = 128 * 1_024;
+
+/// The columns of an outbox row that the database fills in.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Position {
+    pub(crate) seq: i64,
+    pub(crate) key_version: i64,
+    pub(crate) occurred_at: OffsetDateTime,
+}
+
+/// The outbox rows of one transaction, in order.
+#[derive(Debug)]
+pub(crate) struct Committed {
+    pub(crate) rows: Vec<(StagedFact, Position)>,
+    /// No relay could see the rows before this.
+    pub(crate) visible_after: Instant,
+}
+
+/// The transactions' end of the handover. The default has no relay.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Handover(Option<mpsc::Sender<Committed>>);
+
+impl Handover {
+    /// Both ends.
+    pub(crate) fn new() -> (Self, mpsc::Receiver<Committed>) {
+        let (sender, receiver) = mpsc::channel(WAITING_MAX);
+        (Self(Some(sender)), receiver)
+    }
+
+    /// False when the relay has to read the rows.
+    pub(crate) fn offer(&self, committed: Committed) -> bool {
+        let bytes: usize = committed.rows.iter().map(|(event, _)| event.headers.len() + event.payload.len()).sum();
+        bytes <= BYTES_MAX && self.0.as_ref().is_some_and(|relay| relay.try_send(committed).is_ok())
+    }
+}

@@ -1,0 +1,157 @@
+//! Begins and ends transactions, and keeps a few busy connections out of the pool between them.
+//!
+//! The pool tests every returned connection with a round trip, and hands connections out in turn, so each transaction meets a
+//! backend whose caches have gone cold. A kept connection skips the test, and the one that was used last is used first.
+
+use std::ops::{Deref, DerefMut};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use sqlx::{PgConnection, PgPool, Postgres, Transaction};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+/// Most connections that are kept. They are also at most a quarter of the pool, which serves everything else.
+const KEPT_MAX: u32 = 4;
+
+/// How long a kept connection may be unused.
+const IDLE_MAX: Duration = Duration::from_millis(250);
+
+/// How long a connection is kept before the pool sees it again, and can retire it.
+const KEPT_FOR: Duration = Duration::from_secs(60);
+
+/// The statements that begin one kind of transaction.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Begin {
+    /// For any session.
+    pub(crate) general: &'static str,
+    /// The same for a session that is known to have no `statement_timeout`. The server does not have to plan it.
+    pub(crate) without_timeout: &'static str,
+}
+
+/// A pool, and the connections that are kept out of it.
+#[derive(Debug, Clone)]
+pub(crate) struct Sessions {
+    pool: PgPool,
+    places: Arc<Semaphore>,
+    /// With the time of their last use, oldest first.
+    idle: Arc<Mutex<Vec<(Session, Instant)>>>,
+}
+
+/// A connection in a transaction. Dropping it rolls back, and returns the connection to the pool.
+#[derive(Debug)]
+pub(crate) struct Session {
+    /// A kept connection stays inside this value, so sqlx goes on making savepoints of a handler's nested transactions.
+    transaction: Transaction<'static, Postgres>,
+    kept: Option<Kept>,
+}
+
+#[derive(Debug)]
+struct Kept {
+    _place: OwnedSemaphorePermit,
+    since: Instant,
+    /// Whether the role or the database sets a `statement_timeout`. Asked at the second use.
+    has_timeout: Option<bool>,
+}
+
+impl Sessions {
+    /// Keeps no connection.
+    pub(crate) fn of(pool: PgPool) -> Self {
+        Self { pool, places: Arc::new(Semaphore::new(0)), idle: Arc::default() }
+    }
+
+    pub(crate) fn pool(&self) -> &PgPool {
+        &self.pool
+    }
+
+    /// Keeps connections until `stop`, and returns idle ones to the pool.
+    pub(crate) async fn keep(self, stop: CancellationToken) {
+        self.places.add_permits(KEPT_MAX.min(self.pool.options().get_max_connections() / 4) as usize);
+        while stop.run_until_cancelled(tokio::time::sleep(IDLE_MAX / 2)).await.is_some() {
+            self.release(IDLE_MAX);
+        }
+        self.places.close();
+        self.release(Duration::ZERO);
+    }
+
+    fn release(&self, idle_for: Duration) {
+        for (session, _) in self.idle().extract_if(.., |(_, since)| since.elapsed() >= idle_for) {
+            tokio::spawn(session.release());
+        }
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<(Session, Instant)>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) async fn begin(&self, begin: Begin) -> sqlx::Result<Session> {
+        let last = self.idle().pop();
+        if let Some((mut session, _)) = last {
+            match session.begin_again(begin).await {
+                Ok(()) => return Ok(session),
+                Err(error) => tracing::debug!(%error, "a kept connection failed; the pool provides another"),
+            }
+        }
+        let transaction = self.pool.begin_with(begin.general).await?;
+        let place = Arc::clone(&self.places).try_acquire_owned().ok();
+        let kept = place.map(|place| Kept { _place: place, since: Instant::now(), has_timeout: None });
+        Ok(Session { transaction, kept })
+    }
+
+    /// Commits. After a failed statement COMMIT rolls back and still reports success, while any other statement is an error. So
+    /// one goes first, unless the caller `has_checked` that its last statement succeeded.
+    pub(crate) async fn commit(&self, mut session: Session, has_checked: bool) -> sqlx::Result<()> {
+        let is_kept = session.kept.as_ref().is_some_and(|kept| kept.since.elapsed() < KEPT_FOR);
+        if !is_kept || self.places.is_closed() {
+            if !has_checked {
+                sqlx::query!("select 1 as sound").fetch_one(&mut *session).await?;
+            }
+            return session.transaction.commit().await;
+        }
+        sqlx::raw_sql(if has_checked { "commit" } else { "select; commit" }).execute(&mut *session).await?;
+        self.idle().push((session, Instant::now()));
+        Ok(())
+    }
+}
+
+impl Session {
+    async fn begin_again(&mut self, begin: Begin) -> sqlx::Result<()> {
+        let connection = &mut *self.transaction;
+        if let Some(Kept { has_timeout: unknown @ None, .. }) = &mut self.kept {
+            let asked = sqlx::query_scalar("select current_setting('statement_timeout') <> '0'");
+            *unknown = Some(asked.fetch_one(&mut *connection).await?);
+        }
+        let has_none = self.kept.as_ref().is_some_and(|kept| kept.has_timeout == Some(false));
+        sqlx::raw_sql(if has_none { begin.without_timeout } else { begin.general }).execute(connection).await?;
+        Ok(())
+    }
+
+    /// sqlx rolls back what it takes for an open transaction, and without one the server would log a warning.
+    async fn release(mut self) {
+        if let Err(error) = sqlx::raw_sql("begin").execute(&mut *self).await {
+            tracing::debug!(%error, "a kept connection was lost");
+        }
+    }
+
+    pub(crate) async fn rollback(self) -> sqlx::Result<()> {
+        self.transaction.rollback().await
+    }
+}
+
+impl Deref for Session {
+    type Target = PgConnection;
+
+    fn deref(&self) -> &PgConnection {
+        &self.transaction
+    }
+}
+
+impl DerefMut for Session {
+    fn deref_mut(&mut self) -> &mut PgConnection {
+        &mut self.transaction
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,78 @@
+//! Requests that share a transaction get the answers that they would get alone, and too many are refused.
+
+use std::collections::HashSet;
+
+use futures_util::future::join_all;
+use reqwest::{RequestBuilder, StatusCode};
+use serde_json::{Value, json};
+use testkit::wait;
+
+use crate::shop::{PATIENCE, Shop};
+
+/// Sends all at once. Returns each status and body.
+async fn at_once(requests: impl Iterator<Item = RequestBuilder>) -> Vec<(StatusCode, Value)> {
+    let answer = async |request: RequestBuilder| {
+        let response = request.send().await.unwrap();
+        (response.status(), response.json().await.unwrap())
+    };
+    join_all(requests.map(answer)).await
+}
+
+#[tokio::test]
+async fn requests_share_commits_and_each_has_its_own_event_and_stored_reply() {
+    let shop = Shop::open().await;
+    let requests = || (0..40).map(|n| shop.add(&format!("/together/t{n}"), &format!("k-{n}")));
+    let answers = at_once(requests()).await;
+    assert!(answers.iter().all(|(status, _)| *status == StatusCode::CREATED), "{answers:?}");
+    let ids: HashSet<String> = answers.iter().map(|(_, body)| body["change_id"].to_string()).collect();
+    assert_eq!((ids.len(), shop.published().await, shop.stored_replies().await), (40, 40, 40));
+    let commits = sqlx::query_scalar("select count(distinct xmin::text) from tally").fetch_one(shop.bed.pool());
+    let commits: i64 = commits.await.unwrap();
+    assert!(commits < 40, "{commits} commits");
+
+    assert_eq!(at_once(requests()).await, answers, "repeats get the first replies");
+    assert_eq!(shop.published().await, 40);
+}
+
+#[tokio::test]
+async fn one_key_has_one_effect_within_a_shared_transaction() {
+    let shop = Shop::open().await;
+    let answers = at_once((0..40).map(|n| shop.add("/together/a", &format!("k-{}", n / 4)))).await;
+    let is_expected = |status| [StatusCode::CREATED, StatusCode::CONFLICT].contains(status);
+    assert!(answers.iter().all(|(status, _)| is_expected(status)), "{answers:?}");
+    for n in 0..10 {
+        shop.add("/together/a", &format!("k-{n}")).send().await.unwrap().error_for_status().unwrap();
+    }
+    assert_eq!((shop.value("a").await, shop.published().await), (10, 10));
+}
+
+#[tokio::test]
+async fn a_refused_request_leaves_nothing_and_its_company_is_done_once() {
+    let shop = Shop::open().await;
+    let name = |n| if n % 8 == 7 { "closed" } else { "a" };
+    let request = |n| shop.post(&format!("/together/{}", name(n))).json(&json!({ "amount": 1 }));
+    for (n, (status, _)) in (0..).zip(at_once((0..40).map(request)).await) {
+        assert_eq!(status, if name(n) == "closed" { StatusCode::CONFLICT } else { StatusCode::CREATED });
+    }
+    assert_eq!((shop.value("a").await, shop.value("closed").await, shop.published().await), (35, 0, 35));
+}
+
+#[tokio::test]
+async fn a_standing_queue_is_refused_with_retry_after_and_other_operations_go_on() {
+    let shop = Shop::open().await;
+    let slow = |_| tokio::spawn(shop.post("/slow/a").json(&json!({ "amount": 1 })).send());
+    let sent: Vec<_> = (0..260).map(slow).collect();
+    let refusal = wait::until("a refusal", PATIENCE, || {
+        // Validation follows admission, so this is a 400 for as long as there is room.
+        let probe = shop.post("/slow/a").json(&json!({})).send();
+        async {
+            let response = probe.await.unwrap();
+            if response.status() == StatusCode::SERVICE_UNAVAILABLE { Ok(response) } else { Err(response.status()) }
+        }
+    });
+    assert!(refusal.await.unwrap().headers().contains_key("retry-after"));
+    let other = shop.post("/tallies/b").json(&json!({})).send().await.unwrap();
+    assert!(other.status().is_client_error(), "{}", other.status());
+    shop.gate.open.add_permits(1);
+    join_all(sent).await;
+}
