@@ -24,7 +24,7 @@ use crate::http::{self, Operation};
 use crate::store::postgres::SqlInbox;
 
 /// Starts a timer once the process runs.
-pub(crate) type TimerStart = Box<dyn FnOnce(&Mesh) + Send>;
+pub(crate) type TimerStart = Box<dyn FnOnce(&Mesh) + Send + Sync>;
 
 /// The builder of a service with a PostgreSQL database. Add subscribers, operations and timers, then call [`Service::main`].
 ///
