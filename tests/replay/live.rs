@@ -153,18 +153,19 @@ impl Mesh {
         order
     }
 
+    async fn as_orders(&self) -> async_nats::Client {
+        let creds = self.record.nats.operator_creds.with_file_name("orders.creds");
+        let orders = async_nats::ConnectOptions::with_credentials_file(creds).await.unwrap();
+        orders.custom_inbox_prefix("_INBOX_orders").connect(&self.record.nats.url).await.unwrap()
+    }
+
     /// An order for nothing, which the HTTP interface refuses and payments rejects.
     async fn free_order(&self) -> Uuid {
         let (order_id, total) = (Uuid::from_u128(0xf4ee), Money::new(0, Currency::parse("EUR").unwrap()).unwrap());
         let lines = vec![OrderLine { sku: Sku::parse(PLENTY).unwrap(), quantity: 1, unit_price: total }];
         let created = OrderCreated { order_id, customer_id: RICH, total, lines };
         let raw = mesh::testing::message(&created, Uuid::from_u128(0xf4ee1)).unwrap();
-        let creds = self.record.nats.operator_creds.with_file_name("orders.creds");
-        let orders = async_nats::ConnectOptions::with_credentials_file(creds)
-            .await
-            .unwrap()
-            .custom_inbox_prefix("_INBOX_orders");
-        let orders = async_nats::jetstream::new(orders.connect(&self.record.nats.url).await.unwrap());
+        let orders = async_nats::jetstream::new(self.as_orders().await);
         let mut headers = async_nats::HeaderMap::new();
         raw.headers.iter().for_each(|(name, value)| headers.append(name.as_str(), value.as_str()));
         orders.publish_with_headers(raw.subject, headers, raw.body.into()).await.unwrap().await.unwrap();
@@ -225,6 +226,7 @@ async fn flows_are_captured_after_the_state_has_moved_on_and_replay_the_same_wit
     let tail = ["flows", "tail", "--json", "--all", "--count", "4", "--state-dir", "state", "--flow"];
     let (log, _) = ended_with(0, mesh.project.command(&tail).arg(flows[0].1.to_string()));
     what_is_missing_is_refused_or_named(&mesh, flows[4].1).await;
+    a_cancellation_far_down_the_stream_is_found(&mesh).await;
     mesh.run(0, &["dev", "stop"]);
 
     // The committed captures are written by this test when `BLESS_FLOWS` names their folder.
@@ -281,6 +283,40 @@ async fn what_is_missing_is_refused_or_named(mesh: &Mesh, out_of_stock: Uuid) {
     let printed = mesh.run(0, &["capture", &out_of_stock.to_string(), "-o", "expired.jsonl"]);
     assert!(printed.contains("the cause of payments.payment_processed.v1 has expired"), "{printed}");
     assert_eq!(lines(&mesh.project.path("expired.jsonl"), "capture")[0]["gaps"][0]["cause"], "expired");
+}
+
+/// The cancellation is a second request, so no outbox finds it by the first one's id.
+async fn a_cancellation_far_down_the_stream_is_found(mesh: &Mesh) {
+    let still = mesh.hold("inventory");
+    let order = mesh.place(RICH, PLENTY, 1_999, "EUR").await;
+    mesh.until(order, "payments.payment_processed").await;
+    let client = mesh.as_orders().await;
+    for batch in 0..21 {
+        for place in 1..=1_000 {
+            let mut headers = async_nats::HeaderMap::new();
+            headers.insert("Nats-Batch-Id", batch.to_string());
+            headers.insert("Nats-Batch-Sequence", place.to_string());
+            let subject = "evt.orders.unheard.v1.0";
+            if place < 1_000 {
+                client.publish_with_headers(subject, headers, "".into()).await.unwrap();
+            } else {
+                headers.insert("Nats-Batch-Commit", "1");
+                let stored = client.request_with_headers(subject, headers, "".into()).await.unwrap();
+                assert_eq!(serde_json::from_slice::<Value>(&stored.payload).unwrap()["count"], 1_000);
+            }
+        }
+    }
+    mesh.shop.cancel(order, &order.to_string()).await.unwrap();
+    drop(still);
+    mesh.rest().await;
+    let ids = |flags: &[&str]| {
+        mesh.run(0, &[&["capture", &order.to_string(), "-o", "far.jsonl"], flags].concat());
+        let events = lines(&mesh.project.path("far.jsonl"), "event");
+        each(&events.iter().map(|event| event["headers"].clone()).collect(), "ce-id")
+    };
+    let all = ids(&["--all"]);
+    assert!(all.len() >= 4, "created, charged, cancelled and refunded: {all:?}");
+    assert_eq!(ids(&[]), all);
 }
 
 fn a_fix_finishes_the_flow_and_becomes_what_is_expected(file: &str) {

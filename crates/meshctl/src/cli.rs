@@ -2,7 +2,7 @@
 
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
-use futures_util::future::BoxFuture;
+use futures_util::future::LocalBoxFuture;
 
 use crate::base::outcome::{EXIT_CODES, Outcome};
 use crate::base::output::Format;
@@ -103,7 +103,7 @@ impl Cli {
 
     /// An `async fn` is compiled again in every crate that awaits it. Behind this box the commands are compiled once.
     #[inline(never)]
-    fn boxed(self) -> BoxFuture<'static, anyhow::Result<Outcome>> {
+    fn boxed(self) -> LocalBoxFuture<'static, anyhow::Result<Outcome>> {
         Box::pin(self.dispatch())
     }
 

@@ -44,6 +44,9 @@ pub struct Part {
     pub deliveries: Vec<(Delivery, Option<i64>)>,
     /// Its events in the flow, as far as its outbox still has them.
     pub published: Vec<Published>,
+    /// The last `ce-sequence` that it has given to the key of the flow's first event, or 0. It tells whether the stream can have
+    /// further events of this service about that key.
+    pub last_sequence: Option<u64>,
 }
 
 /// An event as its publisher's outbox remembers it.

@@ -96,7 +96,11 @@ impl Backend for Service {
         let (mesh, soft) = (Mesh::new(database.clone(), Arc::clone(context), lifecycle.clone()), lifecycle.soft());
         lifecycle.spawn_essential("sessions", database.sessions.clone().keep(soft.clone()));
         if relays(*role, config) {
-            let relay = Relay::new(pools.relay.clone(), Arc::clone(context), Arc::clone(broker), handed, soft.clone());
+            let mut relay =
+                Relay::new(pools.relay.clone(), Arc::clone(context), Arc::clone(broker), handed, soft.clone());
+            if *role == Role::Sandbox {
+                relay.move_at_once();
+            }
             lifecycle.spawn_essential("relay", relay.run());
         }
         lifecycle.spawn_essential("wake", wake::run(Arc::clone(broker), Arc::clone(context), soft.clone()));

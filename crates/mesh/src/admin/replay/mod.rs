@@ -3,11 +3,12 @@
 mod records;
 pub(crate) mod sandbox;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use replay::protocol::{CaptureReply, CaptureRequest, Description, Part, Reply, Request};
+use replay::protocol::{CaptureReply, CaptureRequest, Description, Part, Published, Reply, Request};
 use replay::{Ending, StoredEvent};
 use serde_json::Value;
 use sqlx::PgPool;
@@ -22,6 +23,8 @@ use crate::store::Records;
 
 /// The pause before a delivery that could not begin is tried again.
 const PAUSE: Duration = Duration::from_millis(20);
+/// How long a capture waits for the outbox to list an event that the stream has just stored.
+const RECORDED_WITHIN: Duration = Duration::from_millis(500);
 /// What a handler needs and a sandbox does not have will not come.
 const OUTAGE_PATIENCE: Duration = Duration::from_secs(1);
 /// An execution that outlasted its time-out may still commit.
@@ -66,7 +69,8 @@ impl<I: Records> Replayer<I> {
         let wanted: Vec<Vec<(Uuid, &'static str)>> =
             request.flows.iter().map(|flow| self.deliveries_of(flow)).collect();
         let mut recorded = self.recorded(wanted.concat()).await?.into_iter();
-        let mut published = records::published(self.delivery.inbox.pool(), &request.flows).await?;
+        let mut published = self.published(&request.flows).await?;
+        let last_sequences = records::last_sequences(self.delivery.inbox.pool(), &request.flows).await?;
         let mut flows = Vec::new();
         for (index, (flow, wanted)) in request.flows.iter().zip(wanted).enumerate() {
             let (state, state_error) = match self.export(flow).await {
@@ -79,10 +83,30 @@ impl<I: Records> Replayer<I> {
                 state_error,
                 deliveries,
                 published: published.remove(&index).unwrap_or_default(),
+                last_sequence: last_sequences.get(index).copied(),
             });
         }
         let subscribers = self.registry.iter().map(|subscriber| subscriber.name().to_owned()).collect();
         Ok(CaptureReply { build: self.delivery.context.build.to_owned(), subscribers, flows })
+    }
+
+    /// The relay records what it has published with a delay, so the service's newest events are waited for.
+    async fn published(&self, flows: &[Vec<StoredEvent>]) -> sqlx::Result<HashMap<usize, Vec<Published>>> {
+        let context = &self.delivery.context;
+        let recently = context.clock.now().as_offset() - RECORDED_WITHIN;
+        let is_new = |event: &&StoredEvent| {
+            event.metadata().event_type.domain == context.name && event.stored_at().as_offset() > recently
+        };
+        let new: Vec<Uuid> = flows.iter().flatten().filter(is_new).map(StoredEvent::id).collect();
+        let until = Instant::now() + RECORDED_WITHIN;
+        loop {
+            let published = records::published(self.delivery.inbox.pool(), flows).await?;
+            let is_listed = |id: &Uuid| published.values().flatten().any(|row| row.id == *id);
+            if new.iter().all(is_listed) || Instant::now() >= until {
+                return Ok(published);
+            }
+            tokio::time::sleep(RECORDED_WITHIN / 10).await;
+        }
     }
 
     /// Each occurrence of a flow with each subscriber that reads it.

@@ -107,3 +107,18 @@ pub(super) async fn published(
     }
     Ok(found)
 }
+
+/// For each flow, the last `ce-sequence` of the key of its first event. A service without a database has published nothing.
+pub(super) async fn last_sequences(pool: Option<&PgPool>, flows: &[Vec<StoredEvent>]) -> sqlx::Result<Vec<u64>> {
+    let Some(pool) = pool else { return Ok(vec![0; flows.len()]) };
+    let keys: Vec<&str> = flows.iter().map(|flow| flow.first().map_or("", |event| &event.metadata().key)).collect();
+    let versions = sqlx::query_scalar!(
+        r#"
+        select coalesce((select version from mesh.key_version where partition_key = k.key), 0) as "version!"
+        from unnest($1::text[]) with ordinality as k (key, position)
+        order by k.position
+        "#,
+        &keys as &[&str],
+    );
+    Ok(versions.fetch_all(pool).await?.into_iter().map(i64::unsigned_abs).collect())
+}

@@ -127,6 +127,11 @@ impl Relay {
         }
     }
 
+    /// Moves acknowledged rows at once, for a process in which somebody waits for the outbox to be empty.
+    pub(crate) fn move_at_once(&mut self) {
+        self.settler.gathers = false;
+    }
+
     /// Publishes until the soft token; then ends the round in hand and gives up the leases.
     pub(crate) async fn run(mut self) {
         // Without its keeper the relay would wait for leases for ever. It ends with it, and so does the process.

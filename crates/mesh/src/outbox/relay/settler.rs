@@ -38,6 +38,8 @@ pub(super) struct Settler {
     clock: SharedClock,
     stop: CancellationToken,
     running: VecDeque<Moving>,
+    /// Whether moves wait for more rows.
+    pub(super) gathers: bool,
     /// Adds rows to the last of the running moves while it waits for more.
     gathering: Option<(StreamIdentity, mpsc::UnboundedSender<Vec<Acknowledged>>)>,
     /// Whether the last round was large. The rest of a backlog has nothing to wait for.
@@ -77,6 +79,7 @@ impl Settler {
             clock,
             stop,
             running: VecDeque::new(),
+            gathers: true,
             gathering: None,
             was_large: false,
             sessions: Vec::new(),
@@ -86,7 +89,7 @@ impl Settler {
     /// Starts a move, or adds the rows to one that waits. Returns the moves that had to end first.
     pub(super) async fn start(&mut self, identity: StreamIdentity, rows: Vec<Acknowledged>) -> Vec<Moved> {
         let is_large = rows.len() >= GATHER_MAX;
-        let gathers = !std::mem::replace(&mut self.was_large, is_large) && !is_large;
+        let gathers = !std::mem::replace(&mut self.was_large, is_large) && !is_large && self.gathers;
         if self.add(identity, &rows) {
             return Vec::new();
         }

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use envelope::{HOPS_MAX, ids};
 use futures_util::future::join_all;
 use replay::protocol::{CAPTURE, CaptureReply, CaptureRequest, Part};
-use replay::{Ending, GapCause, StoredEvent};
+use replay::{Ending, Flow, GapCause, StoredEvent};
 
-use super::spool::{Found, event_at};
+use super::spool::{Found, Searched, event_at};
 use crate::client::broker::{Broker, RequestError};
 use crate::client::{control, services};
 
@@ -38,13 +38,20 @@ impl Services {
         batch: &mut [Found],
         builds: &mut BTreeMap<String, String>,
     ) -> anyhow::Result<()> {
-        let mut answers = self.ask_all(broker, batch).await;
-        // An event that an outbox adds has deliveries of its own, and those may lead to further events.
-        for _ in 0..HOPS_MAX {
-            if !fetch_published(broker, batch, &answers).await? {
-                break;
+        let mut answers = self.ask_until_whole(broker, batch).await?;
+        let mut has_searched = false;
+        for (index, found) in batch.iter_mut().enumerate() {
+            let mut services = self.answering.iter().zip(&answers);
+            let is_whole = self.others.is_empty()
+                && found.flow.orphans().next().is_none()
+                && services.all(|(service, answers)| has_all_of(&found.flow, service, &answers[index]));
+            if found.searched == Searched::Beginning && !is_whole {
+                found.search_own_key(broker).await?;
+                has_searched = true;
             }
-            answers = self.ask_all(broker, batch).await;
+        }
+        if has_searched {
+            answers = self.ask_until_whole(broker, batch).await?;
         }
         for (index, found) in batch.iter_mut().enumerate() {
             let answers: Vec<(&String, &Answer)> =
@@ -64,6 +71,18 @@ impl Services {
             }
         }
         Ok(())
+    }
+
+    /// An event that an outbox adds has deliveries of its own, and those may lead to further events.
+    async fn ask_until_whole(&self, broker: &Broker, batch: &mut [Found]) -> anyhow::Result<Vec<Vec<Answer>>> {
+        let mut answers = self.ask_all(broker, batch).await;
+        for _ in 0..HOPS_MAX {
+            if !fetch_published(broker, batch, &answers).await? {
+                break;
+            }
+            answers = self.ask_all(broker, batch).await;
+        }
+        Ok(answers)
     }
 
     /// For each service, an answer for each flow.
@@ -101,6 +120,18 @@ async fn ask(broker: &Broker, service: &str, flows: &[Vec<StoredEvent>]) -> Resu
 
 fn parts<'a>(answers: impl IntoIterator<Item = &'a Answer>) -> impl Iterator<Item = &'a Part> {
     answers.into_iter().flatten().flat_map(|reply| &reply.flows)
+}
+
+/// Whether the flow has every event that the service has published about the flow's own key.
+fn has_all_of(flow: &Flow, service: &str, answer: &Answer) -> bool {
+    let key = flow.events.first().map(|first| &first.metadata().key);
+    let own = flow
+        .events
+        .iter()
+        .map(StoredEvent::metadata)
+        .filter(|it| Some(&it.key) == key && it.event_type.domain == service);
+    let count = own.count() as u64;
+    parts([answer]).next().is_some_and(|part| part.last_sequence == Some(count))
 }
 
 /// Fetches the events that an outbox lists and a flow lacks. Tells whether there were any.
@@ -152,7 +183,7 @@ fn note_missing_events(found: &mut Found, answers: &[(&String, &Answer)], all_an
     }
     // Outboxes that still list all that was found would list the rest as well.
     let outboxes_know = all_answer && flow.events.iter().all(|event| listed.iter().any(|row| row.id == event.id()));
-    if found.is_own_key_only && !outboxes_know {
+    if found.searched != Searched::All && !outboxes_know {
         let detail = "events about other keys than the flow's own may be missing; --all reads the whole stream";
         found.gaps.push((GapCause::Unread, None, detail.to_owned()));
     }

@@ -1,16 +1,17 @@
 //! Which flows are wanted, and where in the stream to look for them.
 
 use std::fmt;
+use std::time::Duration;
 
 use ::control::Endpoint;
 use ::control::dead::{Details, ShowRequest};
 use async_nats::jetstream::consumer::DeliverPolicy;
-use envelope::{RawMessage, Timestamp, bucket, ids};
+use envelope::{RawMessage, Timestamp, ids};
 use replay::StoredEvent;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::spool::Spool;
+use super::spool::{Searched, Spool, own_subjects};
 use crate::base::outcome::Failure;
 use crate::client::broker::{Broker, RequestError};
 use crate::client::control::{self, Received};
@@ -21,6 +22,8 @@ const EVERYTHING: &str = "evt.>";
 /// So many messages since a flow began are read for its events about other keys: a fraction of a second. Beyond that the
 /// services' outboxes say where those are.
 const READ_FOR_OTHER_KEYS: u64 = 20_000;
+/// How long before the time in a flow's id the search for its beginning starts. A clock that is further off costs only time.
+const BEFORE_THE_ID: Duration = Duration::from_secs(2);
 /// For more flows than this, one pass over the stream is quicker than a pass over each one's bucket.
 const BUCKET_PASSES_MAX: usize = 32;
 
@@ -63,19 +66,17 @@ async fn named(broker: &Broker, flows: &[String], dead: &[String], all: bool) ->
         letters.push(letter);
     }
     let mut spool = Spool::new(wanted.iter().map(|(flow, _)| *flow))?;
-    if wanted.len() <= BUCKET_PASSES_MAX {
+    if all || wanted.len() > BUCKET_PASSES_MAX {
+        spool.read(broker, EVERYTHING, DeliverPolicy::All, u64::MAX).await?;
+    } else {
+        let mut others = Vec::new();
         for (flow, key) in &wanted {
-            spool.read(broker, &format!("evt.*.*.*.{}", bucket(key)), read::since(*flow), u64::MAX).await?;
+            if !read_beginning(broker, &mut spool, *flow).await? {
+                spool.read(broker, &own_subjects(key), read::since(*flow), u64::MAX).await?;
+                others.push(*flow);
+            }
         }
-    }
-    // A flow of which nothing was found under its key may be anywhere.
-    let firsts: Option<Vec<u64>> = wanted.iter().map(|(flow, _)| spool.first(*flow)).collect();
-    let (from, most) = match firsts.and_then(|firsts| firsts.into_iter().min()) {
-        Some(start_sequence) if !all => (DeliverPolicy::ByStartSequence { start_sequence }, READ_FOR_OTHER_KEYS),
-        _ => (DeliverPolicy::All, u64::MAX),
-    };
-    if !spool.read(broker, EVERYTHING, from, most).await? {
-        wanted.iter().for_each(|(flow, _)| spool.mark_own_key_only(*flow));
+        read_other_keys(broker, &mut spool, &others).await?;
     }
     // A dead letter outlives its event's time in the stream.
     letters.into_iter().filter_map(into_event).try_for_each(|event| spool.add(&event))?;
@@ -85,6 +86,30 @@ async fn named(broker: &Broker, flows: &[String], dead: &[String], all: bool) ->
         }
         None => Ok(spool),
     }
+}
+
+/// Looks for a flow where its id says that it began. To filter by subject, the server would load the whole stream from there on.
+async fn read_beginning(broker: &Broker, spool: &mut Spool, flow: Uuid) -> anyhow::Result<bool> {
+    let Some(from) = read::before(flow, BEFORE_THE_ID) else { return Ok(false) };
+    let is_all = spool.read_first(broker, EVERYTHING, from, READ_FOR_OTHER_KEYS).await?;
+    if spool.has_root(flow) && !is_all {
+        spool.mark(flow, Searched::Beginning);
+    }
+    Ok(spool.has_root(flow))
+}
+
+/// Continues for flows whose own keys were searched.
+async fn read_other_keys(broker: &Broker, spool: &mut Spool, flows: &[Uuid]) -> anyhow::Result<()> {
+    // A flow of which nothing was found under its key may be anywhere, and None is the least.
+    let (from, most) = match flows.iter().map(|flow| spool.first(*flow)).min() {
+        None => return Ok(()),
+        Some(Some(start_sequence)) => (DeliverPolicy::ByStartSequence { start_sequence }, READ_FOR_OTHER_KEYS),
+        Some(None) => (DeliverPolicy::All, u64::MAX),
+    };
+    if !spool.read(broker, EVERYTHING, from, most).await? {
+        flows.iter().for_each(|flow| spool.mark(*flow, Searched::OwnKey));
+    }
+    Ok(())
 }
 
 async fn dead_letter(broker: &Broker, name: &str) -> anyhow::Result<(Uuid, Details)> {

@@ -8,7 +8,7 @@ use anyhow::Context;
 use async_nats::HeaderMap;
 use async_nats::jetstream::consumer::DeliverPolicy;
 use async_nats::jetstream::stream::RawMessageErrorKind;
-use envelope::{RawMessage, Timestamp, headers};
+use envelope::{RawMessage, Timestamp, headers, ids};
 use replay::protocol::FLOWS_MAX;
 use replay::{Flow, GapCause, StoredEvent};
 use uuid::Uuid;
@@ -24,17 +24,49 @@ const BATCH_BYTES: usize = 256 << 10;
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) flow: Flow,
-    /// Whether only events about its own key were looked for in the stream.
-    pub(super) is_own_key_only: bool,
+    pub(super) searched: Searched,
     /// Cause, service and detail.
     pub(super) gaps: Vec<(GapCause, Option<String>, String)>,
+}
+
+/// How much of the stream was searched for a flow's events.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Searched {
+    #[default]
+    All,
+    /// The subjects of its own key.
+    OwnKey,
+    /// The messages right after it began.
+    Beginning,
+}
+
+impl Found {
+    /// Reads the subjects of its own key, from its first event to the end of the stream.
+    pub(super) async fn search_own_key(&mut self, broker: &Broker) -> anyhow::Result<()> {
+        let Some(first) = self.flow.events.first() else { return Ok(()) };
+        let (mut spool, from) =
+            (Spool::new([self.flow.id])?, DeliverPolicy::ByStartSequence { start_sequence: first.sequence() });
+        spool.read(broker, &own_subjects(&first.metadata().key), from, u64::MAX).await?;
+        self.flow.events.iter().try_for_each(|event| spool.add(event))?;
+        spool.close();
+        self.flow.events = spool.next_batch()?.into_iter().flatten().flat_map(|found| found.flow.events).collect();
+        self.searched = Searched::OwnKey;
+        Ok(())
+    }
+}
+
+/// The subjects that events about a key have.
+pub(super) fn own_subjects(key: &str) -> String {
+    format!("evt.*.*.*.{}", envelope::bucket(key))
 }
 
 #[derive(Debug, Default)]
 struct Entry {
     /// Stream sequence, offset in the file and length of each event.
     events: Vec<(u64, u64, usize)>,
-    is_own_key_only: bool,
+    searched: Searched,
+    /// Whether the first event about the flow's own key is among them.
+    has_root: bool,
 }
 
 #[derive(Debug)]
@@ -62,8 +94,12 @@ impl Spool {
         self.entries.get(&flow)?.events.iter().map(|(sequence, ..)| *sequence).min()
     }
 
-    pub(super) fn mark_own_key_only(&mut self, flow: Uuid) {
-        self.entries.entry(flow).or_default().is_own_key_only = true;
+    pub(super) fn has_root(&self, flow: Uuid) -> bool {
+        self.entries.get(&flow).is_some_and(|entry| entry.has_root)
+    }
+
+    pub(super) fn mark(&mut self, flow: Uuid, searched: Searched) {
+        self.entries.entry(flow).or_default().searched = searched;
     }
 
     /// Keeps an event of a wanted flow, unless it is here already.
@@ -73,6 +109,9 @@ impl Spool {
             let bytes = serde_json::to_vec(event)?;
             self.file.write_all_at(&bytes, self.end).context("cannot write a temporary file")?;
             entry.events.push((event.sequence(), self.end, bytes.len()));
+            let metadata = event.metadata();
+            entry.has_root |=
+                (metadata.hops, metadata.sequence) == (0, 1) && ids::flow(&metadata.key) == metadata.correlation_id;
             self.end += bytes.len() as u64;
         }
         Ok(())
@@ -88,8 +127,29 @@ impl Spool {
     ) -> anyhow::Result<bool> {
         let consumer = read::open(broker, filter, from).await?;
         let total = consumer.cached_info().num_pending;
-        if total == 0 || total > most {
-            return Ok(total == 0);
+        if total <= most {
+            self.take(consumer, total).await?;
+        }
+        Ok(total <= most)
+    }
+
+    /// Reads the first `most` messages of these subjects. True when there are no more.
+    pub(super) async fn read_first(
+        &mut self,
+        broker: &Broker,
+        filter: &str,
+        from: DeliverPolicy,
+        most: u64,
+    ) -> anyhow::Result<bool> {
+        let consumer = read::open(broker, filter, from).await?;
+        let total = consumer.cached_info().num_pending;
+        self.take(consumer, total.min(most)).await?;
+        Ok(total <= most)
+    }
+
+    async fn take(&mut self, consumer: read::Ordered, total: u64) -> anyhow::Result<()> {
+        if total == 0 {
+            return Ok(());
         }
         let (mut messages, mut progress) = (consumer.messages().await?, Progress::new("reading the stream", total));
         // What is published meanwhile is not waited for: on a busy mesh the end would never come.
@@ -107,7 +167,7 @@ impl Spool {
                 break;
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Decided by one header, since most messages are of other flows.
@@ -130,7 +190,7 @@ impl Spool {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while bytes < BATCH_BYTES && batch.len() < FLOWS_MAX {
             let Some(id) = self.order.pop_front() else { break };
-            let Entry { mut events, is_own_key_only } = self.entries.remove(&id).unwrap_or_default();
+            let Entry { mut events, searched, .. } = self.entries.remove(&id).unwrap_or_default();
             events.sort_unstable();
             let mut flow = Flow { id, ..Flow::default() };
             for (_, offset, length) in events {
@@ -143,7 +203,7 @@ impl Spool {
                     bytes += length;
                 }
             }
-            batch.push(Found { flow, is_own_key_only, gaps: Vec::new() });
+            batch.push(Found { flow, searched, gaps: Vec::new() });
         }
         Ok((!batch.is_empty()).then_some(batch))
     }

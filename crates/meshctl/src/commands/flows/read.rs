@@ -207,11 +207,12 @@ fn broken_off(error: &pull::OrderedError) -> anyhow::Error {
 
 /// A time-ordered id was made when its flow began, and no fact of it is older.
 pub(crate) fn since(flow_id: Uuid) -> DeliverPolicy {
-    let began = i128::from(ids::millis(flow_id)) * 1_000_000;
-    match OffsetDateTime::from_unix_timestamp_nanos(began) {
-        Ok(began) if matches!(flow_id.get_version_num(), 7 | 8) => {
-            DeliverPolicy::ByStartTime { start_time: Timestamp::from_offset(began - CLOCK_OFFSET).as_offset() }
-        }
-        _ => DeliverPolicy::All,
-    }
+    before(flow_id, CLOCK_OFFSET).unwrap_or(DeliverPolicy::All)
+}
+
+/// From `margin` before the time in an id, if it has one.
+pub(crate) fn before(id: Uuid, margin: Duration) -> Option<DeliverPolicy> {
+    let made = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ids::millis(id)) * 1_000_000).ok()?;
+    let start_time = Timestamp::from_offset(made - margin).as_offset();
+    matches!(id.get_version_num(), 7 | 8).then_some(DeliverPolicy::ByStartTime { start_time })
 }
