@@ -5,8 +5,9 @@
 //! apart: on busy cores quick handlers take as long as they have company. So both ways are measured, and the one that gets
 //! more done is used when more waits than a few can do at once.
 //!
-//! Before there is a backlog, quick handlers share early: messages that arrive during a transaction wait for its end, and then
-//! take the next one together. More transactions at once would cost a commit each and compete for the same cores.
+//! Handlers that have been quick without company skip that comparison, because a crowd of single messages wins it by taking the
+//! cores from other services. Their messages wait for the transaction in progress, and take the next one together. Another
+//! transaction starts beside it only for a backlog, and many do only while that makes none of them slower.
 
 use std::time::Duration;
 
@@ -33,11 +34,14 @@ const FADING: (u32, u32) = (255, 256);
 /// Most messages of a transaction in which every handler takes many facts by one call.
 const BATCH_MAX: usize = 256;
 
-/// How long messages wait for each transaction in progress before they start another beside it.
-const LINGER: Duration = Duration::from_millis(10);
-
-/// Handlers that have lately taken no longer than this share early.
+/// Handlers that take no longer than this are quick.
 const QUICK: Duration = Duration::from_millis(25);
+
+/// A transaction is overdue after this, and three times what its messages usually take. Nobody waits for it then.
+const PATIENCE: Duration = Duration::from_millis(100);
+
+/// Groups that run one at a time after one has left messages undone, as happens when groups want the same row.
+const AFTER_CONTENTION: u32 = 128;
 
 /// Decides by what it measures.
 #[derive(Debug)]
@@ -48,8 +52,10 @@ pub(super) struct Sharing {
     single: Duration,
     /// Its part of the time of a group, smoothed.
     grouped: Duration,
-    /// The time of a message either way. It rises at once and falls slowly.
-    lately: Duration,
+    /// How long a message takes while no other transaction of this consumer runs.
+    unloaded: Duration,
+    /// Groups that are still to run one at a time.
+    contended: u32,
 }
 
 /// What waits and what runs.
@@ -57,12 +63,21 @@ pub(super) struct Sharing {
 pub(super) struct Load {
     /// Messages of different keys that may start.
     pub(super) ready: usize,
-    /// How long there have been any.
-    pub(super) waited: Duration,
     pub(super) singles: usize,
     pub(super) groups: usize,
+    /// Whether one of them has outlasted its [`Sharing::patience`].
+    pub(super) is_overdue: bool,
     /// Most transactions at once.
     pub(super) workers: usize,
+}
+
+/// A transaction that has ended.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Sample {
+    pub(super) messages: usize,
+    pub(super) settled: usize,
+    pub(super) took: Duration,
+    pub(super) had_company: bool,
 }
 
 /// What to start next.
@@ -74,8 +89,6 @@ pub(super) enum Start {
     Shared(usize),
     /// Nothing until a worker is done.
     Wait,
-    /// The same, but for this long at most.
-    Linger(Duration),
 }
 
 impl Sharing {
@@ -83,32 +96,58 @@ impl Sharing {
     pub(super) fn new(batches: bool) -> Self {
         let most = if batches { BATCH_MAX } else { PARTS_MAX };
         // The first group is a small one, and is tried before many single messages.
-        Self { most, single: BUDGET / 2, grouped: BUDGET / 8, lately: SLOW }
+        Self { most, single: BUDGET / 2, grouped: BUDGET / 8, unloaded: SLOW, contended: 0 }
     }
 
     /// For deliveries that cannot share: each has a transaction of its own.
     pub(super) fn none() -> Self {
-        Self { most: 1, single: BUDGET, grouped: BUDGET, lately: SLOW }
+        Self { most: 1, single: BUDGET, grouped: BUDGET, unloaded: SLOW, contended: 0 }
     }
 
     pub(super) fn start(&self, load: Load) -> Start {
-        let Load { ready, waited, singles, groups, workers } = load;
+        let Load { ready, singles, groups, is_overdue, workers } = load;
         let running = singles + groups;
-        let is_early = self.most > 1 && self.lately <= QUICK && waited < BUDGET;
-        if !is_early || ready == 0 || running >= workers {
+        let is_quick = self.most > 1 && self.unloaded.max(self.grouped) <= QUICK;
+        if !is_quick || is_overdue || ready == 0 || running >= workers {
             return self.next(ready, singles, groups, workers);
         }
-        let due = if running >= GROUPS_MAX { BUDGET } else { LINGER * u32::try_from(running).unwrap_or(1) };
-        match ready {
-            _ if waited < due && (ready < self.share() || running >= GROUPS_MAX) => {
-                Start::Linger(due.saturating_sub(waited))
-            }
-            1 => Start::Single,
-            _ => Start::Shared(self.share().min(ready)),
+        let share = self.fitting(self.unloaded);
+        let is_slowed = self.grouped > self.unloaded * 3 / 2;
+        let has_room = match running {
+            0 => true,
+            _ if self.contended > 0 => false,
+            _ if is_slowed => running < GROUPS_MAX && ready >= running * PARTS_MAX,
+            _ => ready >= share.min(PARTS_MAX),
+        };
+        match (has_room, ready) {
+            (false, _) => Start::Wait,
+            (true, 1) => Start::Single,
+            (true, _) => Start::Shared(share.min(ready)),
         }
     }
 
-    /// What to start under a backlog, or while handlers are not known to be quick.
+    /// How long a transaction of so many messages is waited for.
+    pub(super) fn patience(&self, messages: usize) -> Duration {
+        PATIENCE + self.grouped.min(QUICK) * 3 * count(messages)
+    }
+
+    pub(super) fn measured(&mut self, Sample { messages, settled, took, had_company }: Sample) {
+        if settled < messages && had_company && self.contended == 0 {
+            // One at a time they may do well, so this says nothing about sharing.
+            self.contended = AFTER_CONTENTION;
+            return;
+        }
+        let each = took / count(settled);
+        self.unloaded = if had_company { self.unloaded } else { smoothed(self.unloaded, each) }.min(each);
+        if messages == 1 {
+            self.single_took(took);
+        } else {
+            self.contended = self.contended.saturating_sub(1);
+            self.group_took(settled, took);
+        }
+    }
+
+    /// What to start while handlers are not known to be quick.
     fn next(&self, ready: usize, singles: usize, groups: usize, workers: usize) -> Start {
         if ready == 0 || singles + groups >= workers {
             return Start::Wait;
@@ -119,7 +158,7 @@ impl Sharing {
             return if groups > 0 && pays { Start::Wait } else { Start::Single };
         }
         // What a transaction costs by itself is shared by its messages: while others run, a small one waits to grow.
-        let share = self.share();
+        let share = self.fitting(self.grouped);
         let is_small = (singles > 0 && ready < SHARED_MIN) || (groups > 0 && ready < share / 2);
         if is_small || groups >= GROUPS_MAX.min(workers) { Start::Wait } else { Start::Shared(share.min(ready)) }
     }
@@ -131,27 +170,21 @@ impl Sharing {
     }
 
     /// Messages that fit the budget.
-    fn share(&self) -> usize {
-        let fit = BUDGET.as_nanos() / self.grouped.as_nanos().max(1);
+    fn fitting(&self, each: Duration) -> usize {
+        let fit = BUDGET.as_nanos() / each.as_nanos().max(1);
         usize::try_from(fit).unwrap_or(usize::MAX).clamp(SHARED_MIN, self.most)
     }
 
     /// Takes in how long a message took by itself.
-    pub(super) fn single_took(&mut self, took: Duration) {
-        self.message_took(took);
+    fn single_took(&mut self, took: Duration) {
         self.single = smoothed(self.single, took);
         self.grouped = self.grouped * FADING.0 / FADING.1;
     }
 
     /// Takes in how long a group took and how many of its messages it settled. What it leaves to others is its loss: groups
     /// that get in each other's way, at rows that everyone wants, are soon no groups any more.
-    pub(super) fn group_took(&mut self, settled: usize, took: Duration) {
+    fn group_took(&mut self, settled: usize, took: Duration) {
         self.grouped = smoothed(self.grouped, took / count(settled));
-        self.message_took(took / count(settled));
-    }
-
-    fn message_took(&mut self, took: Duration) {
-        self.lately = smoothed(self.lately, took).max(took);
     }
 }
 
@@ -185,24 +218,46 @@ mod tests {
         assert_eq!(sharing.next(0, 0, 0, 14), Start::Wait);
     }
 
+    fn load(ready: usize, groups: usize) -> Load {
+        Load { ready, singles: 0, groups, is_overdue: false, workers: 14 }
+    }
+
+    /// Many groups of ten, in which each message takes so long.
+    fn measure(sharing: &mut Sharing, millis: u64, had_company: bool) {
+        let took = Duration::from_millis(10 * millis);
+        (0..20).for_each(|_| sharing.measured(Sample { messages: 10, settled: 10, took, had_company }));
+    }
+
     #[test]
     fn quick_messages_wait_for_the_transaction_in_progress_and_share_the_next() {
-        let load = |ready, singles, millis| Load {
-            ready,
-            waited: Duration::from_millis(millis),
-            singles,
-            groups: 0,
-            workers: 14,
-        };
-        let mut sharing = quick();
-        assert_eq!(sharing.start(load(1, 0, 0)), Start::Single);
-        assert_eq!(sharing.start(load(2, 1, 4)), Start::Linger(Duration::from_millis(6)));
-        assert_eq!(sharing.start(load(2, 0, 5)), Start::Shared(2));
-        assert_eq!(sharing.start(load(2, 1, 10)), Start::Shared(2), "the one in progress may be stuck");
-        assert_eq!(sharing.start(load(1, 7, 50)), Start::Single, "and so may many");
-        sharing.single_took(Duration::from_millis(200));
-        assert_eq!(sharing.start(load(2, 1, 0)), Start::Single, "nobody waits for a slow handler");
-        assert_eq!(Sharing::new(false).start(load(2, 1, 0)), Start::Single, "nor for an unknown one");
+        let mut sharing = Sharing::new(false);
+        let beside_one = Load { singles: 1, ..load(2, 0) };
+        assert_eq!(sharing.start(beside_one), Start::Single, "nobody waits for an unknown handler");
+        measure(&mut sharing, 2, false);
+        assert_eq!(sharing.start(load(1, 0)), Start::Single);
+        assert_eq!(sharing.start(beside_one), Start::Wait);
+        assert_eq!(sharing.start(load(2, 0)), Start::Shared(2));
+        assert_eq!(sharing.start(Load { is_overdue: true, ..beside_one }), Start::Single, "nor for a stuck one");
+        measure(&mut sharing, 200, false);
+        assert_eq!(sharing.start(beside_one), Start::Single, "nor for a slow one");
+    }
+
+    #[test]
+    fn a_backlog_gets_more_groups_until_they_slow_each_other_down() {
+        let mut sharing = Sharing::new(false);
+        measure(&mut sharing, 2, false);
+        assert_eq!([24, 25].map(|ready| sharing.start(load(ready, 10))), [Start::Wait, Start::Shared(25)]);
+        measure(&mut sharing, 6, true);
+        assert_eq!([119, 120].map(|ready| sharing.start(load(ready, 2))), [Start::Wait, Start::Shared(25)]);
+        assert_eq!(sharing.start(load(1_000, GROUPS_MAX)), Start::Wait);
+    }
+
+    #[test]
+    fn groups_that_want_the_same_row_run_one_at_a_time() {
+        let mut sharing = Sharing::new(false);
+        measure(&mut sharing, 2, false);
+        sharing.measured(Sample { messages: 25, settled: 0, took: Duration::from_millis(200), had_company: true });
+        assert_eq!([0, 1].map(|groups| sharing.start(load(500, groups))), [Start::Shared(25), Start::Wait]);
     }
 
     #[test]

@@ -107,10 +107,11 @@ impl<I: Inbox> Consumer<I> {
         progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         watchdog.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while !soft.is_cancelled() {
-            let warm_at = self.lanes.warm_up(Instant::now());
+            let now = Instant::now();
+            let warm_at = self.lanes.warm_up(now);
             self.delivery.held.are(self.lanes.held());
             self.start_workers();
-            let due = self.workers.due;
+            let due = self.workers.overdue_at().filter(|at| *at > now && self.lanes.ready() > 0);
             metrics::consumer_in_flight(self.lanes.running() as u64);
             self.delivery.context.ops.in_flight(self.lanes.running() as u64);
             tokio::select! {

@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Consumer;
-use super::batching::{Load, Start};
+use super::batching::{Load, Sample, Start};
 use super::message::{KeepAlive, Pending};
 use super::work::{Answer, work, work_together};
 use crate::base::failpoints;
@@ -25,10 +26,8 @@ pub(super) struct Workers<Context> {
     /// Tasks that have several messages.
     groups: usize,
     most: usize,
-    /// Since when messages have been ready without a break.
-    ready_since: Option<Instant>,
-    /// When to decide again about messages that wait for a transaction in progress.
-    pub(super) due: Option<Instant>,
+    /// When each task is overdue, and whether another has run beside it.
+    timing: HashMap<Id, (Instant, bool)>,
 }
 
 /// A worker's end.
@@ -44,7 +43,7 @@ type Ended<Context> = Result<(Id, Done<Context>), JoinError>;
 impl<Context: 'static> Workers<Context> {
     /// At most `most` at the same time.
     pub(super) fn new(most: usize) -> Self {
-        Self { tasks: JoinSet::new(), work: HashMap::new(), groups: 0, most, ready_since: None, due: None }
+        Self { tasks: JoinSet::new(), work: HashMap::new(), groups: 0, most, timing: HashMap::new() }
     }
 
     /// The next one that is done; none when none runs.
@@ -57,15 +56,28 @@ impl<Context: 'static> Workers<Context> {
         self.work.values().flatten().map(|(_, message)| message)
     }
 
-    fn start<I: Inbox<Context = Context>>(&mut self, delivery: Delivery<I>, messages: Messages<Context>) {
+    /// When the first of the running tasks is overdue.
+    pub(super) fn overdue_at(&self) -> Option<Instant> {
+        self.timing.values().map(|(at, _)| *at).min()
+    }
+
+    fn start<I: Inbox<Context = Context>>(
+        &mut self,
+        delivery: Delivery<I>,
+        messages: Messages<Context>,
+        patience: Duration,
+    ) {
         let work: Vec<_> = messages.iter().map(|(key, pending)| (key.clone(), pending.keep_alive())).collect();
         self.groups += usize::from(work.len() > 1);
         let task = self.tasks.spawn(deliver(delivery, messages));
+        self.timing.values_mut().for_each(|(_, had_company)| *had_company = true);
+        self.timing.insert(task.id(), (Instant::now() + patience, !self.work.is_empty()));
         self.work.insert(task.id(), work);
     }
 
     /// The lanes of a task that has ended.
     fn ended(&mut self, id: Id) -> Vec<(String, KeepAlive)> {
+        self.timing.remove(&id);
         let work = self.work.remove(&id).unwrap_or_default();
         self.groups -= usize::from(work.len() > 1);
         work
@@ -84,13 +96,13 @@ async fn deliver<I: Inbox>(delivery: Delivery<I>, messages: Messages<I::Context>
 
 impl<I: Inbox> Consumer<I> {
     pub(super) fn start_workers(&mut self) {
-        self.workers.due = None;
         while self.gate.is_open() {
             let messages = self.next_messages();
             if messages.is_empty() {
                 return;
             }
-            self.workers.start(self.delivery.clone(), messages);
+            let patience = self.sharing.patience(messages.len());
+            self.workers.start(self.delivery.clone(), messages, patience);
         }
     }
 
@@ -103,16 +115,11 @@ impl<I: Inbox> Consumer<I> {
         if let Some(alone) = self.lanes.start_alone() {
             return vec![alone];
         }
-        let (lanes, workers, now) = (&mut self.lanes, &mut self.workers, Instant::now());
-        workers.ready_since = (lanes.ready() > 0).then(|| workers.ready_since.unwrap_or(now));
-        let (waited, groups) = (now - workers.ready_since.unwrap_or(now), workers.groups);
-        let load = Load { ready: lanes.ready(), waited, singles: running - groups, groups, workers: workers.most };
-        match self.sharing.start(load) {
+        let (lanes, groups, workers) = (&mut self.lanes, self.workers.groups, self.workers.most);
+        let is_overdue = self.workers.overdue_at().is_some_and(|at| at <= Instant::now());
+        match self.sharing.start(Load { ready: lanes.ready(), singles: running - groups, groups, is_overdue, workers })
+        {
             Start::Wait => Vec::new(),
-            Start::Linger(time) => {
-                workers.due = Some(now + time);
-                Vec::new()
-            }
             Start::Single => lanes.start().into_iter().collect(),
             Start::Shared(messages) => std::iter::from_fn(|| lanes.start()).take(messages).collect(),
         }
@@ -122,8 +129,8 @@ impl<I: Inbox> Consumer<I> {
     pub(super) async fn take_back(&mut self, ended: Ended<I::Context>, soft: &CancellationToken) {
         match ended {
             Ok((id, done)) => {
+                self.measure(&done, self.workers.timing.get(&id).is_some_and(|(_, had_company)| *had_company));
                 self.workers.ended(id);
-                self.measure(&done);
                 for ((key, pending), answer) in done.messages.into_iter().zip(done.answers) {
                     self.conclude(&key, pending, answer, soft).await;
                 }
@@ -139,14 +146,11 @@ impl<I: Inbox> Consumer<I> {
     }
 
     /// Lets the decision about sharing learn from a worker that was kept up by nothing but its work.
-    fn measure(&mut self, done: &Done<I::Context>) {
+    fn measure(&mut self, done: &Done<I::Context>, had_company: bool) {
         let settled = done.answers.iter().filter(|answer| **answer == Answer::Acknowledge).count();
-        match done.answers[..] {
-            [Answer::Acknowledge] => self.sharing.single_took(done.begun.elapsed()),
-            [_, _, ..] if !done.answers.contains(&Answer::Outage) => {
-                self.sharing.group_took(settled, done.begun.elapsed());
-            }
-            _ => {}
+        let messages = done.answers.len();
+        if !done.answers.contains(&Answer::Outage) && (messages > 1 || settled == 1) {
+            self.sharing.measured(Sample { messages, settled, took: done.begun.elapsed(), had_company });
         }
     }
 

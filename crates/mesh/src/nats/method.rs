@@ -18,6 +18,9 @@ const BATCH_ASSUMED: usize = 20;
 /// Every how many rounds of a class the slower way is measured again.
 const EXPLORE_EVERY: u32 = 256;
 
+/// In which round the other way is first measured, for sizes at which either may win.
+const EXPLORE_FIRST: u32 = 8;
+
 /// How to publish a round of messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Method {
@@ -54,7 +57,10 @@ impl MethodChoice {
             _ if messages >= BATCH_ASSUMED => Method::Batch,
             _ => Method::Pipelined,
         };
-        match (class.rounds.is_multiple_of(EXPLORE_EVERY), faster) {
+        let is_assumed = class.pipelined.is_none() || class.batch.is_none();
+        let explores = class.rounds.is_multiple_of(EXPLORE_EVERY)
+            || (is_assumed && class.rounds == EXPLORE_FIRST && messages < 2 * BATCH_ASSUMED);
+        match (explores, faster) {
             (false, faster) => faster,
             (true, Method::Batch) => Method::Pipelined,
             (true, Method::Pipelined) => Method::Batch,
