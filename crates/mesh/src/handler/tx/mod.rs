@@ -221,7 +221,7 @@ impl Tx {
     /// uses [`Tx::derive_id_for`]: its events have no common cause, so this method would return the same id for all of them.
     #[must_use]
     pub fn derive_id(&self, label: &str) -> Uuid {
-        let seed = self.origin.seed().unwrap_or(Uuid::nil());
+        let seed = self.origin.seed().unwrap_or_default();
         ids::derive_named(seed, &self.emitter, label)
     }
 
