@@ -1,16 +1,35 @@
-//! A database goes back in time, and `docs/operate.md` says what to do then.
+//! A database goes back in time, and nobody has to do anything.
 
 use acceptance::shop::{End, Flow, Service, Shop, Workload};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use crate::mail_letters::meshctl;
 use crate::{run, shop};
 
-const PAGE: &str = include_str!("../../docs/operate.md");
-
 /// Orders that are placed at a time, as many of each flow.
 const WAVE: usize = 12;
+
+#[test]
+fn a_replica_that_lags_is_promoted_under_load_and_every_order_ends_once() -> Result<()> {
+    run(async {
+        let shop = shop("failover").own_postgres().start().await?;
+        let workload = Workload::prepare(&shop).await?;
+        let pids = shop.pids().await?;
+        for service in Service::ALL {
+            let mut ended = Ok(());
+            let lag = async { ended = async { shop.end(&workload.place_many(&shop, WAVE, 4).await?).await }.await };
+            let (_, meanwhile) =
+                tokio::try_join!(shop.fail_over(service, lag), workload.place_many(&shop, 3 * WAVE, 1))?;
+            ended?;
+            shop.end(&meanwhile).await?;
+            shop.end(&workload.place_each(&shop).await?).await?;
+            ensure!(shop.lost_by(service).await? >= 6, "{service} has not noticed what it lost");
+        }
+        ensure!(shop.pids().await? == pids, "a service was restarted");
+        shop.finish().await
+    })
+}
 
 #[test]
 fn a_database_from_a_backup_catches_up_with_the_stream_and_charges_nobody_twice() -> Result<()> {
@@ -18,27 +37,25 @@ fn a_database_from_a_backup_catches_up_with_the_stream_and_charges_nobody_twice(
         let shop = shop("restore").start().await?;
         let workload = Workload::prepare(&shop).await?;
         shop.end(&workload.place_many(&shop, WAVE, 4).await?).await?;
-        shop.quiet().await?;
         back_up(&shop, Service::Payments).await?;
         shop.end(&workload.place_many(&shop, WAVE, 4).await?).await?;
         shop.quiet().await?;
+        ensure!(shop.metric(Service::Payments, "database_rolled_back").await? == 0);
 
         go_back(&shop, Service::Payments).await?;
-        let charged = "select count(*) from payment";
-        let known = shop.servers().count(Service::Payments, charged).await?;
-        let payments = shop.replica(Service::Payments);
-        payments.up();
-        payments.ready().await?;
+        shop.replica(Service::Payments).up();
+        shop.end(&[workload.place(&shop, Flow::OutOfStock).await?]).await?;
 
-        let after = workload.place(&shop, Flow::OutOfStock).await?;
-        shop.end(&[after]).await?;
-        shop.quiet().await?;
-        let all = shop.servers().count(Service::Payments, charged).await?;
-        ensure!(all > known + 1, "{known} payments are known to the backup, {all} in the end");
+        ensure!(shop.metric(Service::Payments, "database_rolled_back").await? == 1);
+        // What `doctor` shows of a service.
+        let status = shop.nats().admin().await?.request("mesh.ctl.payments.status", "".into()).await?;
+        let status = String::from_utf8_lossy(&status.payload);
+        ensure!(status.contains("the database went back in time"), "{status}");
         shop.finish().await
     })
 }
 
+/// The consumer is made anew, as at another site.
 #[test]
 fn orders_that_are_open_in_a_backup_end_again_as_they_did_and_not_by_their_deadlines() -> Result<()> {
     run(async {
@@ -48,24 +65,26 @@ fn orders_that_are_open_in_a_backup_end_again_as_they_did_and_not_by_their_deadl
         let (orders, payments) = (shop.replica(Service::Orders), shop.replica(Service::Payments));
         // Without payments no order ends, unless its customer cancels it.
         payments.down().await?;
-        let placed = workload.place_many(&shop, WAVE, 4).await?;
+        let mut placed = workload.place_many(&shop, WAVE, 4).await?;
+        let open = placed.iter().filter(|order| order.end != End::Cancelled("customer")).count();
         back_up(&shop, Service::Orders).await?;
         payments.up();
+        placed.extend(workload.place_many(&shop, WAVE, 4).await?);
         shop.end(&placed).await?;
         shop.quiet().await?;
 
         go_back(&shop, Service::Orders).await?;
+        let answer = shop.nats().admin().await?.request("$JS.API.CONSUMER.DELETE.EVT.orders", "".into()).await?;
+        ensure!(serde_json::from_slice::<Value>(&answer.payload)?["success"] == true, "{answer:?}");
+        meshctl(&shop, &["streams", "apply"]).await?;
         let servers = shop.servers();
         // As in a backup that is older than the deadlines, which are an hour long in this shop.
         let age = "update flow_state set deadline_at = deadline_at - interval '1 day' where stage = 'open'";
         servers.execute(Service::Orders, age.to_owned()).await?;
         let overdue = "select count(*) from flow_state where stage = 'open' and deadline_at <= now()";
         let overdue = usize::try_from(servers.count(Service::Orders, overdue).await?)?;
-        let open = placed.iter().filter(|order| order.end != End::Cancelled("customer")).count();
         ensure!(open > 0 && overdue == open, "{open} orders were open, {overdue} are overdue in the backup");
-        servers.execute(Service::Orders, deadlines_put_off()?.to_owned()).await?;
         orders.up();
-        orders.ready().await?;
 
         shop.end(&placed).await?;
         shop.end(&workload.place_each(&shop).await?).await?;
@@ -82,22 +101,10 @@ async fn back_up(shop: &Shop, service: Service) -> Result<()> {
     replica.ready().await
 }
 
-/// The first two steps of the page: the service is down, its database is the copy, and its durable begins anew.
+/// Stops a service, and puts the copy in the place of its database.
 async fn go_back(shop: &Shop, service: Service) -> Result<()> {
     shop.replica(service).down().await?;
     let postgres = shop.servers().postgres(service)?;
     postgres.execute(&format!("drop database {service} with (force)")).await?;
-    postgres.execute(&format!("create database {service} template backup owner {service}")).await?;
-    // What it had acknowledged since then comes again only to a durable that begins anew.
-    let deletion = format!("$JS.API.CONSUMER.DELETE.EVT.{service}");
-    let answer = shop.nats().admin().await?.request(deletion, "".into()).await?;
-    let answer: Value = serde_json::from_slice(&answer.payload)?;
-    ensure!(answer["success"] == true, "{answer}");
-    meshctl(shop, &["streams", "apply"]).await.map(drop)
-}
-
-/// The third step, word for word.
-fn deadlines_put_off() -> Result<&'static str> {
-    let mut statements = PAGE.split("```").filter_map(|part| part.strip_prefix("sql"));
-    statements.find(|sql| sql.contains("deadline_at")).context("the page puts off no deadlines")
+    Ok(postgres.execute(&format!("create database {service} template backup owner {service}")).await?)
 }

@@ -4,6 +4,8 @@ use envelope::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::status::Rollback;
+
 /// The state of one process. Positions are null when the NATS server could not be asked.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Heartbeat {
@@ -27,6 +29,9 @@ pub struct Heartbeat {
     pub outbox: Option<Outbox>,
     /// Null without a database.
     pub database: Option<Reach>,
+    /// Left out unless the database has lately gone back in time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<Rollback>,
     /// Whether NATS answers.
     pub nats: Reach,
     /// The clock of the process minus that of the NATS server.

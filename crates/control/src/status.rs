@@ -1,7 +1,9 @@
 //! The endpoint `status`, which every replica answers.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
+use envelope::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The state of one process.
@@ -35,4 +37,34 @@ pub struct CheckReport {
     /// Why it fails.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
+}
+
+/// A database that has gone back in time. It is reported until an hour after its recovery, and while anything is held.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rollback {
+    /// The database has all that was committed before this.
+    pub lost_since: Timestamp,
+    /// Events of the service that the stream holds and the database had lost.
+    pub lost_events: u64,
+    /// Deliveries that the database had no record of.
+    pub lost_deliveries: u64,
+    /// When all of them were redone or held; null until then.
+    pub recovered_at: Option<Timestamp>,
+    /// Dead letters with the reason `diverged`.
+    pub held: u64,
+}
+
+impl fmt::Display for Rollback {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { lost_since, lost_events, lost_deliveries, .. } = self;
+        write!(
+            f,
+            "the database went back in time to after {lost_since}, and lost {lost_events} events and {lost_deliveries} deliveries; "
+        )?;
+        match (self.recovered_at, self.held) {
+            (None, _) => write!(f, "they are being redone"),
+            (Some(_), 0) => write!(f, "they were redone, but changes that published no event are lost"),
+            (Some(_), held) => write!(f, "{held} wait for a person: `meshctl dead list --reason diverged`"),
+        }
+    }
 }

@@ -62,6 +62,7 @@ mod maintenance;
 mod nats;
 mod outbox;
 mod postgres;
+mod recovery;
 mod runtime;
 mod store;
 #[cfg(feature = "testing")]

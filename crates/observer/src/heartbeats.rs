@@ -38,6 +38,7 @@ pub(crate) struct Details {
     pub(crate) started_at: Option<Timestamp>,
     pub(crate) outbox: Option<Outbox>,
     pub(crate) database: Option<Reach>,
+    pub(crate) rollback: Option<control::status::Rollback>,
     pub(crate) nats: Option<Reach>,
     pub(crate) clock_offset_ms: Option<i64>,
     pub(crate) in_flight: u64,

@@ -32,12 +32,14 @@ mod database;
 mod launcher;
 mod options;
 mod pooler;
+mod replica;
 
 use data::SUPERUSER;
 pub use database::{TestDatabase, database};
 use launcher::Launcher;
 pub use options::PostgresOptions;
 pub use pooler::Pooler;
+pub use replica::PostgresReplica;
 
 /// How long a server may take to stop.
 const STOP_LIMIT: Duration = Duration::from_secs(30);

@@ -57,6 +57,8 @@ struct Links {
     to_client: Lane,
     accepted: AtomicU64,
     open: AtomicU64,
+    /// How many of the first connections are silent for good.
+    forgotten: watch::Sender<u64>,
 }
 
 impl Proxy {
@@ -83,6 +85,7 @@ impl Proxy {
             to_client: Lane::new(),
             accepted: AtomicU64::new(0),
             open: AtomicU64::new(0),
+            forgotten: watch::Sender::new(0),
         };
         let resets = watch::Sender::new(0);
         let proxy = Proxy { port, links: Arc::new(links), accepting: Mutex::new(None), resets };
@@ -109,6 +112,11 @@ impl Proxy {
     /// packets, what was sent arrives after [`heal`](Proxy::heal); after [`reset`](Proxy::reset) it is lost.
     pub fn blackhole(&self, direction: Direction) {
         self.lane(direction).change(|faults| faults.silent = true);
+    }
+
+    /// The connections that exist stay open and carry nothing any more, as behind a firewall that has lost its state. New ones work.
+    pub fn forget(&self) {
+        self.links.forgotten.send_replace(self.accepted());
     }
 
     /// Lets so many bytes per second arrive, per connection.
@@ -214,8 +222,16 @@ impl Links {
             let _ = (client.set_nodelay(true), server.set_nodelay(true));
             let lanes = [&self.to_server, &self.to_client];
             let is_reset = async { while resets.changed().await.is_ok() && earlier < *resets.borrow() {} };
+            let mut forgotten = self.forgotten.subscribe();
+            let carried = async {
+                tokio::select! {
+                    carried = link::carry(&mut client, &mut server, lanes) => return carried,
+                    _ = forgotten.wait_for(|forgotten| earlier < *forgotten) => {}
+                }
+                std::future::pending().await
+            };
             let finished = tokio::select! {
-                carried = link::carry(&mut client, &mut server, lanes) => carried.is_ok(),
+                carried = carried => carried.is_ok(),
                 () = is_reset => false,
             };
             if !finished {

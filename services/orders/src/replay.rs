@@ -1,4 +1,4 @@
-//! How the requests and the deadline of a captured order are done again. The handlers read nothing but the order itself.
+//! How the requests and the deadline of an order are done again, in a replay or after a rollback. The handlers read nothing but the order itself.
 
 use events::{OrderCreated, OrderLine};
 use mesh::http::{NoBody, Operation};
@@ -20,9 +20,9 @@ impl Replay for Requests {
         match (event.emitter(), event.decode::<OrderCreated>(), event.metadata().causation_id) {
             // Any other id was not placed here, and production has no row for it either.
             (PlaceOrder::NAME, Some(created), None) if order_id == tx.derive_id("order") => {
-                PlaceOrder { flow_deadline: self.0.flow_deadline }.execute(tx, (), draft(&created)).await?;
+                PlaceOrder { flow_deadline: self.0.flow_deadline }.execute(tx, (), draft(&created)).await?.restore(tx);
             }
-            (CancelOrder::NAME, _, None) => drop(CancelOrder.execute(tx, order_id, NoBody {}).await?),
+            (CancelOrder::NAME, _, None) => CancelOrder.execute(tx, order_id, NoBody {}).await?.restore(tx),
             (OrderDeadline::NAME, _, Some(created_event_id)) => {
                 let ended = deadline::end(tx, &OverdueFlow { order_id, created_event_id }).await;
                 ended.map_err(|failure| anyhow::anyhow!("{failure}"))?;

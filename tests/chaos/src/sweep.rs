@@ -180,6 +180,9 @@ fn stores(lists: &mut Lists) {
         ("the broker forgets", Fault::StoreRolledBack { millis: 800 }),
         ("the stream is made anew", Fault::StreamRecreated),
         ("PostgreSQL is killed", Fault::DatabaseCrash { service: Service::Payments, millis: 1_000 }),
+        ("PostgreSQL of orders fails over", Fault::DatabaseFailover { service: Service::Orders, millis: 2_000 }),
+        ("PostgreSQL of payments fails over", Fault::DatabaseFailover { service: Service::Payments, millis: 2_000 }),
+        ("PostgreSQL of inventory fails over", Fault::DatabaseFailover { service: Service::Inventory, millis: 2_000 }),
         ("PostgreSQL is restarted", Fault::DatabaseRestart { service: Service::Payments }),
         (
             "the disk of PostgreSQL is full",

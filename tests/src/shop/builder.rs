@@ -183,7 +183,19 @@ impl ShopBuilder {
         let http = reqwest::Client::builder().timeout(REQUEST_LIMIT).build()?;
         let (record, expected, answers) = (Mutex::default(), Mutex::default(), Mutex::default());
         let (names, turns) = (AtomicU64::new(1), Default::default());
-        let shop = Shop { replicas, mails, servers, http, record, expected, answers, names, turns, logs };
+        let shop = Shop {
+            replicas,
+            mails,
+            servers,
+            http,
+            record,
+            expected,
+            answers,
+            unheard: Mutex::default(),
+            names,
+            turns,
+            logs,
+        };
         shop.ready().await?;
         Ok(shop)
     }

@@ -136,11 +136,21 @@ impl Shop {
         let reply = wait::until(&awaited, PATIENCE, || async {
             match self.send(request).await {
                 Ok(reply) if reply.may_change() => Err(format!("{}: {}", reply.status, reply.text)),
+                Ok(_) if self.is_answer_lost(request) => Err("the answer was lost".to_owned()),
                 Ok(reply) => Ok(reply),
                 Err(error) => Err(format!("{error:#}")),
             }
         });
         Ok(reply.await?)
+    }
+
+    pub(super) fn lose_answers(&self, of: &[Service]) {
+        *self.unheard.lock().unwrap_or_else(PoisonError::into_inner) = of.to_vec();
+    }
+
+    fn is_answer_lost(&self, request: &Request) -> bool {
+        request.method != Method::GET
+            && self.unheard.lock().unwrap_or_else(PoisonError::into_inner).contains(&request.service)
     }
 
     /// A metric of the first replica of a service, summed over its labels.

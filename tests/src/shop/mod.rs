@@ -17,6 +17,7 @@ mod broker;
 mod builder;
 mod client;
 mod control;
+mod failover;
 mod forge;
 mod load;
 mod logs;
@@ -109,6 +110,8 @@ pub struct Shop {
     expected: Mutex<Expected>,
     /// How many replies had which status.
     answers: Mutex<BTreeMap<u16, usize>>,
+    /// The services whose answers to changes are lost on their way.
+    unheard: Mutex<Vec<Service>>,
     names: AtomicU64,
     /// Requests to each service. Counted together, those that come in a fixed rhythm would all meet one replica.
     turns: [AtomicUsize; Service::ALL.len()],

@@ -18,6 +18,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
             "testing",
             "runtime",
             "admin",
+            "recovery",
             "http",
             "maintenance",
             "consumer",

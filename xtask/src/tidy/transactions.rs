@@ -14,7 +14,11 @@ use super::{Finding, rust};
 use crate::tree::{self, Tree};
 
 /// Files and folders whose functions run inside a transaction of their caller.
-pub(super) const INSIDE: [&str; 21] = [
+pub(super) const INSIDE: [&str; 25] = [
+    "crates/mesh/src/recovery/hold.rs",
+    "crates/mesh/src/recovery/sent.rs",
+    "crates/mesh/src/outbox/held.rs",
+    "crates/mesh/src/store/postgres/held.rs",
     "crates/mesh/src/http/call.rs",
     "crates/mesh/src/http/shared.rs",
     "crates/mesh/src/handler/tx/mod.rs",

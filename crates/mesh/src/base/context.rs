@@ -2,13 +2,19 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::background::Background;
 use super::clock::SharedClock;
+use super::history::History;
+use super::links::Links;
 use super::ops::Ops;
+
+/// How long waits may go on whose connections lead to a server that is gone or replaced.
+pub(crate) const GRACE: Duration = Duration::from_secs(10);
 
 /// Identity and shared signals of one service process.
 #[derive(Debug)]
@@ -27,6 +33,10 @@ pub struct ServiceContext {
     pub ops: Ops,
     /// Raised by whoever finds a connection to the database dead.
     pub(crate) database_doubted: Notify,
+    /// The connections to the database.
+    pub(crate) links: Links,
+    /// Whether the database agrees with the stream.
+    pub(crate) history: History,
     /// Which background tasks are failing.
     pub(crate) background: Background,
 }
@@ -44,8 +54,17 @@ impl ServiceContext {
             wake: Wake::default(),
             ops: Ops::default(),
             database_doubted: Notify::new(),
+            links: Links::default(),
+            history: History::default(),
             background: Background::default(),
         })
+    }
+
+    /// Records which incarnation of the database a connection leads to. Older connections may still lead to the one before.
+    pub(crate) fn saw_database(&self, incarnation: &str) {
+        if self.history.saw(incarnation) {
+            self.links.give_up(GRACE);
+        }
     }
 }
 

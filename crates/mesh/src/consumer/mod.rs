@@ -12,6 +12,7 @@ mod message;
 mod pin;
 mod puller;
 mod pulling;
+mod resting;
 mod work;
 mod workers;
 
@@ -70,6 +71,8 @@ pub(crate) struct Consumer<I: Inbox> {
     last_message: Instant,
     /// Pulls in a row that were opened and yielded nothing before they failed.
     fruitless: u32,
+    /// The database is away, so nothing is pulled.
+    is_resting: bool,
 }
 
 impl<I: Inbox> Consumer<I> {
@@ -97,6 +100,7 @@ impl<I: Inbox> Consumer<I> {
             pin: None,
             last_message: Instant::now(),
             fruitless: 0,
+            is_resting: false,
         }
     }
 
@@ -106,8 +110,9 @@ impl<I: Inbox> Consumer<I> {
         let mut watchdog = interval(WATCHDOG_EVERY);
         progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         watchdog.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let context = Arc::clone(&self.delivery.context);
         while !soft.is_cancelled() {
-            let now = Instant::now();
+            let (now, is_verified) = (Instant::now(), context.history.is_verified());
             let warm_at = self.lanes.warm_up(now);
             self.delivery.held.are(self.lanes.held());
             self.start_workers();
@@ -116,11 +121,16 @@ impl<I: Inbox> Consumer<I> {
             self.delivery.context.ops.in_flight(self.lanes.running() as u64);
             tokio::select! {
                 () = soft.cancelled() => {}
-                next = next(&mut self.pull, &self.broker) => self.follow(next).await,
+                next = next(&mut self.pull, &self.broker), if !self.is_resting => self.follow(next).await,
                 Some(ended) = self.workers.next() => self.take_back(ended, &soft).await,
                 () = sleep_until(warm_at.into_iter().chain(due).min()) => {}
                 () = self.gate.opened(), if !self.gate.is_open() => {}
-                _ = progress.tick() => self.keep_alive().await,
+                () = context.history.verified(), if !is_verified => {}
+                () = context.links.back(), if self.is_resting => (self.is_resting, self.last_message) = (false, Instant::now()),
+                _ = progress.tick() => {
+                    self.keep_alive().await;
+                    self.follow_database().await;
+                }
                 _ = watchdog.tick() => self.watch().await,
             }
         }

@@ -152,7 +152,7 @@ impl<I: Inbox> Consumer<I> {
         // It ends by itself, with the time limit of a request.
         tokio::spawn(puller.acks.probe(self.name));
         let silent = self.last_message.elapsed() >= WATCHDOG_EVERY && self.lanes.len() == 0;
-        if waiting > 0 && is_expected && silent {
+        if waiting > 0 && is_expected && silent && !self.is_resting {
             let detail = format!("{waiting} messages wait at the server and none comes");
             self.rebuild(&Trouble { reason: "stalled", detail });
         }

@@ -96,7 +96,7 @@ async fn deliver<I: Inbox>(delivery: Delivery<I>, messages: Messages<I::Context>
 
 impl<I: Inbox> Consumer<I> {
     pub(super) fn start_workers(&mut self) {
-        while self.gate.is_open() {
+        while self.gate.is_open() && self.delivery.context.history.is_verified() {
             let messages = self.next_messages();
             if messages.is_empty() {
                 return;

@@ -28,7 +28,12 @@ impl<I: Inbox> Delivery<I> {
         let plain = incoming.metadata().is_ok_and(|metadata| {
             metadata.hops <= HOPS_MAX && metadata.event_type.major <= subscriber.event_type().major
         });
-        I::SHARES && plain && next == Next::First && !self.running.contains(incoming.id(), subscriber.name())
+        let is_held = self.context.history.held().keys.contains(incoming.key());
+        I::SHARES
+            && plain
+            && !is_held
+            && next == Next::First
+            && !self.running.contains(incoming.id(), subscriber.name())
     }
 
     /// Delivers the units in one transaction. None for each that has to be delivered alone.

@@ -82,7 +82,7 @@ pub(crate) fn abort_late<T: Send + 'static>(task: JoinHandle<T>) {
     });
 }
 
-fn panicked(error: JoinError) -> anyhow::Error {
+pub(crate) fn panicked(error: JoinError) -> anyhow::Error {
     let Ok(panic) = error.try_into_panic() else { return anyhow::anyhow!("the handler's task was cancelled") };
     let text = panic.downcast_ref::<&str>().copied().map(str::to_owned);
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());

@@ -131,9 +131,13 @@ impl<I: Inbox> Delivery<I> {
     /// would let later facts of the key go first; a kept one is before them, whoever receives them. False when the message
     /// has to go back to the broker all the same.
     pub(crate) async fn leave(&self, subscriber: &'static str, incoming: &Incoming, attempt: u32) -> bool {
-        let detail = "the process stopped before the next try".to_owned();
-        let outcome = Outcome::Parked(ParkReason::Retrying(Duration::ZERO), detail);
-        I::KEEPS_AT_STOP && self.keep(subscriber, incoming, attempt, &outcome).await.is_settled()
+        I::KEEPS_AT_STOP && self.park(subscriber, incoming, attempt, "the process stopped before the next try").await
+    }
+
+    /// Parks a delivery, which is then tried again by itself. False when that cannot be written.
+    pub(crate) async fn park(&self, subscriber: &'static str, incoming: &Incoming, attempt: u32, why: &str) -> bool {
+        let outcome = Outcome::Parked(ParkReason::Retrying(Duration::ZERO), why.to_owned());
+        self.keep(subscriber, incoming, attempt, &outcome).await.is_settled()
     }
 
     /// Runs the handler for a delivery that was kept; the caller has counted the execution and keeps what does not settle.

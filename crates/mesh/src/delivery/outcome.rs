@@ -4,15 +4,17 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::dead_letter::State;
+use super::dead_letter::{DIVERGED, State};
 use super::{DeadReason, ParkReason, Verdict};
-use crate::handler::failure::publish_error;
+use crate::handler::failure::{is_diverged, publish_error};
 use crate::outbox::PublishError;
 
 /// A delivery that ends as a dead letter, with the words that are kept.
 pub(super) enum Outcome {
     Parked(ParkReason, String),
     Dead(DeadReason, String),
+    /// Its key is held. Programs match on [`DeadReason`] exhaustively, so to them this is a rejection.
+    Diverged(String),
 }
 
 impl Outcome {
@@ -21,6 +23,7 @@ impl Outcome {
         let detail = format!("{error:#}");
         match publish_error(error) {
             Some(PublishError::TooManyHops { .. }) => Self::Parked(ParkReason::Loop, detail),
+            _ if is_diverged(error) => Self::Diverged(detail),
             _ => Self::Dead(DeadReason::Rejected, detail),
         }
     }
@@ -30,6 +33,7 @@ impl Outcome {
         match self {
             Self::Parked(reason, detail) => (State::Parked, reason.code(), detail),
             Self::Dead(reason, detail) => (State::Dead, reason.code(), detail),
+            Self::Diverged(detail) => (State::Dead, DIVERGED, detail),
         }
     }
 
@@ -38,6 +42,7 @@ impl Outcome {
         match self {
             Self::Parked(reason, _) => Verdict::Parked(reason.clone()),
             Self::Dead(reason, _) => Verdict::Dead(*reason),
+            Self::Diverged(_) => Verdict::Dead(DeadReason::Rejected),
         }
     }
 

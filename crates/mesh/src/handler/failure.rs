@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::nats::bucket::KvError;
 use crate::outbox::PublishError;
+use crate::outbox::held::Diverged;
 use crate::postgres::errors::{database_error, is_cancelled, is_conflict, is_outage};
 
 /// The error of a handler, which decides what happens to the delivery.
@@ -68,6 +69,11 @@ fn kv_error(error: &anyhow::Error) -> Option<&KvError> {
 /// Why a fact was refused, likewise.
 pub(crate) fn publish_error(error: &anyhow::Error) -> Option<&PublishError> {
     error.chain().find_map(|cause| cause.downcast_ref())
+}
+
+/// Whether a delivery was refused so that what the stream holds stays true.
+pub(crate) fn is_diverged(error: &anyhow::Error) -> bool {
+    error.is::<Diverged>() || matches!(publish_error(error), Some(PublishError::Held { .. }))
 }
 
 impl fmt::Display for Failure {

@@ -6,7 +6,7 @@ use sqlx::PgPool;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use super::tx::{Database, Tx};
+use super::tx::{Database, Tx, Worker};
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
 
@@ -35,7 +35,7 @@ pub struct Mesh {
 
 impl Mesh {
     pub(crate) fn new(database: impl Into<Database>, context: Arc<ServiceContext>, lifecycle: Lifecycle) -> Self {
-        Self { database: database.into(), context, lifecycle }
+        Self { database: Database { worker: Worker::Requests, ..database.into() }, context, lifecycle }
     }
 
     /// The database pool, for reads. Use an [`http::Operation`](crate::http::Operation) to change state.

@@ -57,6 +57,9 @@ pub trait Replay: Send + Sync + 'static {
 
     /// Repeats the request or timer tick that published `event`; [`StoredEvent::emitter`] names it. Events published and ids
     /// derived through `tx` get their original ids. Call the same code as the request or timer, so that a replay tests it.
+    ///
+    /// This also runs in production, when the database has gone back in time and lost the transaction. It is then committed only
+    /// if it publishes what the stream holds. Pass a request's reply to [`Reply::restore`](crate::http::Reply::restore).
     fn redo(&self, _tx: &mut Tx, _event: &StoredEvent) -> impl Future<Output = anyhow::Result<Redo>> + Send {
         std::future::ready(Ok(Redo::Unknown))
     }

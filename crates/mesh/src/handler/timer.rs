@@ -71,9 +71,11 @@ pub(crate) async fn run<T: Timer>(
     soft: CancellationToken,
 ) {
     let mut failures = 0;
-    while !soft.is_cancelled() {
+    // A database that has gone back in time has deadlines of flows that ended long ago.
+    while soft.run_until_cancelled(context.history.verified()).await.is_some() {
         // A task of its own: a panic ends the tick, not the timer, and nothing cancels the transaction.
-        let ticked = tokio::spawn(tick(Arc::clone(&timer), pool.clone(), Arc::clone(&context))).await;
+        let ticking = tick(Arc::clone(&timer), pool.clone(), Arc::clone(&context));
+        let ticked = tokio::spawn(context.links.bound(ticking)).await;
         let ticked = match ticked {
             Ok(ticked) => ticked.map_err(|failure| failure.to_string()),
             Err(panicked) => Err(panicked.to_string()),

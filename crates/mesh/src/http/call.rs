@@ -24,6 +24,7 @@ pub(super) struct Call<O: Operation> {
 impl<O: Operation> Call<O> {
     /// A panic is caught here and not with the task, so that the rollback is awaited and the key is free when the client hears.
     pub(super) async fn execute(&self, operation: &O, tx: &mut Tx) -> Result<Rendered, Problem> {
+        tx.repeat.request_digest = self.claim.as_ref().map(Claim::digest);
         let execution = AssertUnwindSafe(operation.execute(tx, self.path.clone(), self.body.clone()));
         execution.catch_unwind().await.unwrap_or_else(|panic| Err(Problem::panicked(panic)))?.render()
     }

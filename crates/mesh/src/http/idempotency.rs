@@ -3,17 +3,21 @@
 //! The key is claimed by an advisory lock of the transaction that does the work, and found by the row that this
 //! transaction stores with its reply. So a second request while the first runs sees the lock, one after it sees the row,
 //! and one after a failure sees neither.
+//!
+//! A request's first event carries a digest of its key. When the database has lost the request, recovery stores a row under that.
 
 use std::collections::HashSet;
 
 use axum::extract::RawPathParams;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, header};
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::Problem;
-use super::problem::Kind;
+use super::problem::{Kind, MEDIA_TYPE};
 use super::reply::Rendered;
 use crate::Tx;
 
@@ -53,6 +57,21 @@ impl Claim {
     fn lock(&self) -> String {
         format!("mesh/http\u{1f}{}\u{1f}{}", self.operation, self.key.0)
     }
+
+    /// `<digest of the key>.<digest of key and request>`. Every service can read the stream, so it shows neither the key nor
+    /// anything that a body could be guessed from.
+    pub(super) fn digest(&self) -> String {
+        format!("{}.{}", self.hashed(&[]), self.hashed(&self.fingerprint))
+    }
+
+    fn hashed(&self, with: &[u8]) -> String {
+        BASE64_URL_SAFE_NO_PAD.encode(&Sha256::new().chain_update(self.lock()).chain_update(with).finalize()[..16])
+    }
+}
+
+/// The key of a row that was restored from a digest. No client's key has a space.
+fn restored(key_digest: &str) -> String {
+    format!("restored {key_digest}")
 }
 
 impl Found {
@@ -127,14 +146,15 @@ pub(super) async fn claim(tx: &mut Tx, claim: &Claim) -> sqlx::Result<Found> {
     }
     // A statement of its own: its snapshot is younger than the lock, so it sees what the last holder committed.
     let stored = sqlx::query!(
-        "select fingerprint, status, headers, body from mesh.idempotency where operation = $1 and key = $2",
+        "select fingerprint, status, headers, body from mesh.idempotency where operation = $1 and key in ($2, $3)",
         claim.operation,
         claim.key.0,
+        restored(&claim.hashed(&[])),
     )
     .fetch_optional(&mut **tx)
     .await?;
     let Some(row) = stored else { return Ok(Found::Nothing) };
-    if row.fingerprint != claim.fingerprint {
+    if row.fingerprint != claim.fingerprint && row.fingerprint != claim.hashed(&claim.fingerprint).as_bytes() {
         return Ok(Found::OtherRequest);
     }
     let undecodable = |source: Box<dyn std::error::Error + Send + Sync>| sqlx::Error::ColumnDecode {
@@ -150,14 +170,41 @@ pub(super) async fn claim(tx: &mut Tx, claim: &Claim) -> sqlx::Result<Found> {
 
 /// Keeps the reply for the next request with this key.
 pub(super) async fn store(tx: &mut Tx, claim: &Claim, root_id: Uuid, reply: &Rendered) -> Result<(), Problem> {
-    let status = i16::try_from(reply.status).map_err(Problem::internal)?;
-    let headers = serde_json::to_string(&reply.headers).map_err(Problem::internal)?;
+    Ok(insert(tx, (claim.operation, &claim.key.0), &claim.fingerprint, root_id, reply).await?)
+}
+
+/// Restores the key of a request that the database has lost, from the digest on its first event.
+pub(crate) async fn restore(tx: &mut Tx, operation: &str, root_id: Uuid, digest: &str) -> sqlx::Result<()> {
+    let Some((key, request)) = digest.split_once('.').filter(|_| digest.len() <= KEY_LEN_MAX) else { return Ok(()) };
+    let key = restored(key);
+    let reply = tx.repeat.reply.take().unwrap_or_else(|| {
+        let problem = Problem::conflict("the request was done, and its reply was lost with a rollback of the database");
+        let headers = vec![(header::CONTENT_TYPE.as_str().to_owned(), MEDIA_TYPE.to_owned())];
+        let body = serde_json::to_vec(&problem.document()).unwrap_or_default().into();
+        Rendered { status: problem.status().as_u16(), headers, body }
+    });
+    // A key may be used again once it has expired.
+    sqlx::query!("delete from mesh.idempotency where operation = $1 and key = $2", operation, key)
+        .execute(&mut **tx)
+        .await?;
+    insert(tx, (operation, &key), request.as_bytes(), root_id, &reply).await
+}
+
+async fn insert(
+    tx: &mut Tx,
+    (operation, key): (&str, &str),
+    fingerprint: &[u8],
+    root_id: Uuid,
+    reply: &Rendered,
+) -> sqlx::Result<()> {
+    let status = i16::try_from(reply.status).map_err(|error| sqlx::Error::Encode(error.into()))?;
+    let headers = serde_json::to_string(&reply.headers).map_err(|error| sqlx::Error::Encode(error.into()))?;
     sqlx::query!(
         "insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body)
          values ($1, $2, $3, $4, $5, $6, $7)",
-        claim.operation,
-        claim.key.0,
-        &claim.fingerprint[..],
+        operation,
+        key,
+        fingerprint,
         root_id,
         status,
         headers,
@@ -183,14 +230,20 @@ pub(super) async fn claim_new(tx: &mut Tx, operation: &str, claims: &[&Claim]) -
         &locks,
     );
     let held = held.fetch_all(&mut **tx).await?;
+    let held: HashSet<String> = held.into_iter().collect();
+    let held = claims.iter().filter(|claim| held.contains(&claim.key.0));
+    let (held, digests): (Vec<&str>, Vec<String>) =
+        held.map(|claim| (&*claim.key.0, restored(&claim.hashed(&[])))).unzip();
     // A look-up for each key: a join could scan a table that has grown since it was last analysed.
     let unused = sqlx::query_scalar!(
         r#"
-        select c.key as "key!" from unnest($2::text[]) as c (key)
+        select c.key as "key!" from unnest($2::text[], $3::text[]) as c (key, restored)
         where (select status from mesh.idempotency where operation = $1 and key = c.key) is null
+          and (select status from mesh.idempotency where operation = $1 and key = c.restored) is null
         "#,
         operation,
-        &held,
+        &held as &[&str],
+        &digests,
     );
     Ok(unused.fetch_all(&mut **tx).await?.into_iter().map(Key).collect())
 }

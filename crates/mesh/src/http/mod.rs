@@ -6,8 +6,9 @@ mod bearer;
 mod body;
 mod call;
 mod cursor;
+mod database;
 mod gather;
-mod idempotency;
+pub(crate) mod idempotency;
 mod layers;
 mod locate;
 #[cfg(feature = "openapi")]
@@ -25,6 +26,7 @@ mod transaction;
 pub use bearer::BearerToken;
 pub use body::NoBody;
 pub use cursor::{Cursor, Limit, Page};
+pub(crate) use database::guard;
 #[cfg(feature = "openapi")]
 pub use openapi::openapi;
 pub use operation::Operation;
@@ -33,7 +35,7 @@ pub use problem::{FieldError, Problem};
 pub use query::Query;
 pub use reply::Reply;
 pub use route::{post, put};
-pub(crate) use server::{router, serve};
+pub(crate) use server::{router, serve, serve_while_starting};
 
 /// Largest request body, in bytes.
 pub const BODY_BYTES_MAX: usize = 256 * 1024;

@@ -7,6 +7,8 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::Problem;
+pub(super) use crate::handler::tx::StoredReply as Rendered;
+use crate::handler::tx::Tx;
 
 /// A successful response. It is stored with its idempotency key in the transaction that did the work.
 #[derive(Debug)]
@@ -38,6 +40,12 @@ impl Reply {
         Self { status: StatusCode::NO_CONTENT, location: None, body: None }
     }
 
+    /// For [`Replay::redo`](crate::Replay::redo): makes this the answer to a client that repeats the redone request with its
+    /// `Idempotency-Key`. Without it the client gets a 409 that says that the request was done.
+    pub fn restore(self, tx: &mut Tx) {
+        tx.repeat.reply = self.render().ok();
+    }
+
     fn json(status: StatusCode, resource: &impl Serialize) -> Self {
         Self { status, location: None, body: Some(serde_json::to_vec(resource)) }
     }
@@ -60,14 +68,6 @@ impl Reply {
         }
         Ok(Rendered { status: self.status.as_u16(), headers, body })
     }
-}
-
-/// A reply as it is stored.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Rendered {
-    pub(super) status: u16,
-    pub(super) headers: Vec<(String, String)>,
-    pub(super) body: Bytes,
 }
 
 impl Rendered {

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tracing::Instrument;
 
 use super::admission::Admission;
-use super::call::Call;
+use super::call::{Call, MAY_BE_DONE};
 use super::gather::Gathering;
 use super::idempotency::{Claim, Key, fingerprint};
 use super::operation::Operation;
@@ -69,11 +69,15 @@ async fn accept<O: Operation>(
     let tasks = mesh.tasks().clone();
     let settle = async move {
         let _admitted = admitted;
-        if O::SHARES_TRANSACTIONS {
-            shared::settle(&route.operation, &route.gathering, &mesh, call).await
-        } else {
-            transaction::settle(&route.operation, &mesh, &call).await
-        }
+        let settled = async {
+            if O::SHARES_TRANSACTIONS {
+                Ok(shared::settle(&route.operation, &route.gathering, &mesh, call).await)
+            } else {
+                Ok(transaction::settle(&route.operation, &mesh, &call).await)
+            }
+        };
+        let in_doubt = |error: sqlx::Error| Err(Problem::from(error).with_detail(MAY_BE_DONE));
+        mesh.context().links.bound(settled).await.unwrap_or_else(in_doubt)
     };
     // The server drops a handler when its client disconnects. A transaction must not be dropped half-way, least of all
     // during BEGIN or COMMIT, so it has a task of its own, which a drain waits for.
@@ -82,7 +86,8 @@ async fn accept<O: Operation>(
 
 async fn ask_about_backlog<O: Operation>(route: Arc<Route<O>>, mesh: Mesh) {
     // After a panic nobody would ever ask again.
-    let answer = AssertUnwindSafe(route.operation.is_backlogged(mesh.pool())).catch_unwind().await;
+    let answer =
+        AssertUnwindSafe(mesh.context().links.bound(route.operation.is_backlogged(mesh.pool()))).catch_unwind().await;
     if let Ok(Err(error)) = &answer {
         tracing::warn!(operation = O::NAME, %error, "the backlog is unknown; requests are admitted");
     }

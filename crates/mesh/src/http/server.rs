@@ -1,5 +1,6 @@
 //! The server of a process.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tower_http::catch_panic::CatchPanicLayer;
 
 use super::admin::Admin;
-use super::{BODY_BYTES_MAX, layers};
+use super::{BODY_BYTES_MAX, Problem, layers};
 use crate::base::lifecycle::{Lifecycle, Readiness};
 use crate::base::metrics::Exposition;
 
@@ -27,6 +28,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// How long a connection may be open without the whole head of its next request. Longer than proxies keep an idle connection,
 /// so that they close it and not the server, just when the next request comes.
 const HEAD_WAIT_MAX: Duration = Duration::from_secs(75);
+
+/// How long connections wait for a start before they are answered without the service's routes.
+const QUICK_START: Duration = Duration::from_millis(500);
 
 /// The service's own routes and those of every service, with what happens around each request.
 pub(crate) fn router(readiness: &Readiness, routes: Router, openapi: Option<Value>, metrics: Exposition) -> Router {
@@ -62,6 +66,28 @@ pub(crate) async fn serve(listener: TcpListener, router: Router, lifecycle: Life
     tokio::select! {
         () = connections.shutdown() => {}
         () = lifecycle.hard().cancelled() => {}
+    }
+}
+
+/// Answers probes while a start waits for its servers, so that nobody restarts the process for their outage.
+pub(crate) async fn serve_while_starting(
+    listener: &TcpListener,
+    readiness: &Readiness,
+    metrics: Exposition,
+) -> Infallible {
+    tokio::time::sleep(QUICK_START).await;
+    let starting = Router::new().fallback(async || Problem::unavailable("the service is starting"));
+    let router = router(readiness, starting, None, metrics);
+    let mut http = http1::Builder::new();
+    // The next request may be one for the started service.
+    http.keep_alive(false).timer(TokioTimer::new()).header_read_timeout(HEAD_WAIT_MAX);
+    loop {
+        match listener.accept().await {
+            Ok((stream, _)) => {
+                tokio::spawn(http.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router.clone())));
+            }
+            Err(_) => tokio::time::sleep(QUICK_START).await,
+        }
     }
 }
 

@@ -53,7 +53,8 @@ pub(super) async fn settle<O: Operation>(
             let _ = member.ended.send(ended);
         }
     }
-    match outcome.await.map_err(Problem::internal)? {
+    // Without an answer, the leader's connection was given up.
+    match outcome.await.unwrap_or(Ended::InDoubt) {
         Ended::Done(reply) => Ok(reply.into_response()),
         Ended::Open => transaction::settle(operation, mesh, &call).await,
         Ended::InDoubt => Err(Problem::unavailable(MAY_BE_DONE)),

@@ -27,9 +27,6 @@ const PARTITIONS_AGAIN: Duration = Duration::from_secs(60);
 /// How often it is checked that the tables are still the service's own.
 const TABLES_EVERY: Duration = Duration::from_secs(30);
 
-/// How long the database may be silent before its connections are taken for half-open.
-const DATABASE_SILENCE_MAX: Duration = Duration::from_secs(60);
-
 /// Partitions ready before their day comes: a week, so that days of failing DDL do not matter.
 const PARTITION_DAYS_AHEAD: i32 = 7;
 
@@ -45,13 +42,12 @@ pub(crate) async fn run(mesh: Mesh, broker: Arc<Broker>, tables: Tables) {
             () = lifecycle.soft().cancelled() => return,
         }
         if Instant::now() >= partitions_due {
-            let made = mesh.context().background.record("partitions", ensure_partitions(mesh.pool()).await);
+            let made = mesh.context().links.bound(ensure_partitions(mesh.pool())).await;
+            let made = mesh.context().background.record("partitions", made);
             partitions_due = Instant::now() + if made.is_some() { PARTITIONS_EVERY } else { PARTITIONS_AGAIN };
         }
         check_broker(&broker, &lifecycle).await;
-        if !answers_in_time(&mesh, &lifecycle).await {
-            return;
-        }
+        check_database(mesh.pool(), &lifecycle, mesh.context()).await;
         if Instant::now() >= tables_due {
             tables_due = Instant::now() + TABLES_EVERY;
             check_tables(&mesh, &tables).await;
@@ -95,28 +91,15 @@ pub(crate) async fn check_broker(broker: &Broker, lifecycle: &Lifecycle) {
     }
 }
 
-/// Asks the database, and ends the process when it gives neither answer nor error: its connections are half-open, and only
-/// new ones help. What was in flight is delivered again.
-async fn answers_in_time(mesh: &Mesh, lifecycle: &Lifecycle) -> bool {
-    let mut check = tokio::spawn(check_database(mesh.pool().clone(), lifecycle.clone(), Arc::clone(mesh.context())));
-    if tokio::time::timeout(DATABASE_SILENCE_MAX, &mut check).await.is_ok() {
-        return true;
-    }
-    tracing::error!(silence = ?DATABASE_SILENCE_MAX, "the database gives neither answer nor error; ending the process");
-    lifecycle.kill();
-    false
-}
-
-/// Asks whether the database answers, and takes the gauges of the outbox and of the dead letters. Somebody may have locked those
-/// tables for long: that is no reason to end anything.
-async fn check_database(pool: PgPool, lifecycle: Lifecycle, context: Arc<ServiceContext>) {
+/// Asks whether the database answers, and takes the gauges of the outbox and of the dead letters.
+async fn check_database(pool: &PgPool, lifecycle: &Lifecycle, context: &ServiceContext) {
     metrics::pool_connections(pool.size(), u32::try_from(pool.num_idle()).unwrap_or(u32::MAX));
-    if let Err(error) = ping(&pool).await {
+    if let Err(error) = context.links.bound(ping(pool)).await {
         context.database_doubted.notify_one();
         return lifecycle.readiness().fails(Check::Database, format!("the database does not answer: {error}"));
     }
     lifecycle.readiness().holds(Check::Database);
-    if let Some(gauges) = context.background.record("gauges", status::gauges(&pool).await) {
+    if let Some(gauges) = context.background.record("gauges", context.links.bound(status::gauges(pool)).await) {
         context.ops.outbox(gauges);
         metrics::outbox_pending(gauges.pending, gauges.oldest);
         metrics::outbox_failed(gauges.failed);

@@ -45,7 +45,7 @@ pub(crate) async fn watch(pool: PgPool, context: Arc<ServiceContext>, soft: Canc
     let mut seen = None;
     while soft.run_until_cancelled(tokio::time::sleep(EVERY)).await.is_some() {
         let looked = async { Ok::<_, sqlx::Error>((dead_tuples(&pool).await?, holder(&pool).await?)) };
-        if let Some((dead, holder)) = context.background.record("dead rows", looked.await) {
+        if let Some((dead, holder)) = context.background.record("dead rows", context.links.bound(looked).await) {
             metrics::outbox_dead_tuples(dead, follow(&mut seen, holder, Instant::now()));
         }
     }

@@ -1,6 +1,7 @@
 //! The transactional outbox: staging, and the statements on its tables. No publishing here; that is the relay's.
 
 pub(crate) mod handover;
+pub(crate) mod held;
 mod insert;
 pub(crate) mod reconcile;
 pub(crate) mod relay;

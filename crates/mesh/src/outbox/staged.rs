@@ -41,6 +41,14 @@ pub enum PublishError {
         /// The limit that was broken.
         limit: usize,
     },
+    /// The database has gone back in time, and lacks the effects of an event of this key that the stream holds.
+    #[error(
+        "the key `{key}` is held after a rollback of the database; settle `meshctl dead list --reason diverged` first"
+    )]
+    Held {
+        /// The key.
+        key: String,
+    },
     /// The body breaks the JSON profile.
     #[error(transparent)]
     Body(#[from] EncodeError),

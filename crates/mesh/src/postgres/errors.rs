@@ -23,11 +23,16 @@ pub(crate) fn is_cancelled(error: &sqlx::Error) -> bool {
     error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some("57014")
 }
 
+/// True when the server is there, and has no room for another connection.
+pub(super) fn is_full(error: &sqlx::Error) -> bool {
+    error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some("53300")
+}
+
 /// True when the database could not be reached or was going away, so that nothing can be said about the work itself.
 ///
 /// Classes 08 (connection), 53 (resources) and 57P (operator intervention) of the PostgreSQL error codes, the session's own
-/// limits (25P03 and 25P04, which a process meets that was stopped for a while), and the errors of the connection or the
-/// pool. Protocol errors are none: that is how the client reports a statement that can never be sent.
+/// limits (25P03 and 25P04, which a process meets that was stopped for a while), a database that is read-only (25006), and the
+/// errors of the connection or the pool. Protocol errors are none: that is how the client reports a statement that can never be sent.
 pub(crate) fn is_outage(error: &sqlx::Error) -> bool {
     match error {
         sqlx::Error::Io(_)
@@ -38,7 +43,7 @@ pub(crate) fn is_outage(error: &sqlx::Error) -> bool {
         sqlx::Error::Database(database) => database.code().is_some_and(|code| {
             let class = ["08", "53", "57P"].iter().any(|class| code.starts_with(class));
             // 53400 is a limit of the configuration: it does not pass.
-            (class && code != "53400") || code == "25P03" || code == "25P04"
+            (class && code != "53400") || matches!(&*code, "25P03" | "25P04" | "25006")
         }),
         _ => false,
     }

@@ -4,6 +4,7 @@ pub(crate) mod errors;
 mod outage;
 pub(crate) mod pools;
 pub(crate) mod schema;
+mod sentinel;
 pub(crate) mod sessions;
 pub(crate) mod stranded;
 pub(crate) mod task_lease;

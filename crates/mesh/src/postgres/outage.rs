@@ -14,17 +14,18 @@ use sqlx::postgres::PgConnectOptions;
 use sqlx::{ConnectOptions, Connection, PgConnection, PgPool};
 use tokio_util::sync::CancellationToken;
 
-use super::errors::is_outage;
+use super::errors::{is_full, is_outage};
+use super::sentinel;
 use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::config::DatabaseUrl;
 use crate::base::context::ServiceContext;
 
 /// Pauses between tries; jittered down to half of it, so at most one a second when it takes longer.
-const ASK: Backoff = Backoff { first: Duration::from_millis(250), longest: Duration::from_secs(2) };
+pub(super) const ASK: Backoff = Backoff { first: Duration::from_millis(250), longest: Duration::from_secs(2) };
 
 /// How long the server may take to let somebody in.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 /// How long new connections may go on with certificates that were replaced.
 const CERTIFICATES_KEPT: Duration = Duration::from_secs(1);
@@ -91,9 +92,13 @@ impl Outages {
                 tracing::warn!(%error, "the database is away");
                 self.lead_nowhere();
             }
+            // Where only new connections are refused, the old ones still do the work.
+            let links = &self.context.links;
+            links.set_away(!is_full(&error) && !links.has_answered_within(2 * sentinel::EVERY));
             failures += 1;
             tokio::time::sleep(jittered(ASK.delay(failures), &*self.context.clock)).await;
         }
+        self.context.links.set_away(false);
         if failures > 0 {
             tracing::info!(failures, "the database is back");
         }
@@ -101,12 +106,7 @@ impl Outages {
 
     async fn ask(&self) -> sqlx::Result<()> {
         let Some((_, place)) = self.pools.first() else { return Ok(()) };
-        let asked = async {
-            let mut connection = self.url.with_current_files(place).connect().await?;
-            refuse_standby(&mut connection).await?;
-            connection.close().await
-        };
-        tokio::time::timeout(ANSWER_WITHIN, asked).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
+        ask(&self.url.with_current_files(place)).await
     }
 
     fn lead_nowhere(&self) {
@@ -123,11 +123,24 @@ impl Outages {
     }
 }
 
-/// What is done with a new connection. After a failover an address may lead to a standby for a while, and would for as long as
-/// the connection lives.
-pub(super) async fn refuse_standby(connection: &mut PgConnection) -> sqlx::Result<()> {
-    match sqlx::query_scalar("select pg_is_in_recovery()").fetch_one(connection).await? {
-        true => Err(sqlx::Error::Io(std::io::Error::other("the server is a standby"))),
-        false => Ok(()),
-    }
+/// Tries one connection.
+pub(super) async fn ask(place: &PgConnectOptions) -> sqlx::Result<()> {
+    let asked = async {
+        let mut connection = place.connect().await?;
+        refuse_read_only(&mut connection).await?;
+        connection.close().await
+    };
+    tokio::time::timeout(ANSWER_WITHIN, asked).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
+}
+
+/// Returns the server's process of a connection that can write. After a failover an address may lead to a standby for a while, and
+/// a hosted database with a full disk is made read-only. A session would stay so for as long as it lives.
+pub(super) async fn refuse_read_only(connection: &mut PgConnection) -> sqlx::Result<i32> {
+    let asked = "select pg_is_in_recovery(), current_setting('transaction_read_only')::boolean, pg_backend_pid()";
+    let why = match sqlx::query_as(asked).fetch_one(connection).await? {
+        (true, _, _) => "the server is a standby",
+        (false, true, _) => "the database is read-only",
+        (false, false, backend) => return Ok(backend),
+    };
+    Err(sqlx::Error::Io(std::io::Error::other(why)))
 }

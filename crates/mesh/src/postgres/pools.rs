@@ -1,17 +1,18 @@
 //! Connections to the database.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::future::BoxFuture;
 use sqlx::migrate::Migrator;
-use sqlx::postgres::PgPoolOptions;
+use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use sqlx::{Connection, PgConnection, PgPool};
 
 use super::errors::{database_error, is_outage};
-use super::outage::{Outages, refuse_standby};
+use super::outage::{self, Outages};
 use super::schema::{self, Tables};
+use super::sentinel::{self, Examiner, Sentinel};
 use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::config::{Config, DatabaseUrl};
@@ -28,11 +29,19 @@ const WORK_PATIENCE: Duration = Duration::from_secs(5);
 /// The same for the relay, which nobody competes with: a longer wait means that the database is away.
 const RELAY_PATIENCE: Duration = Duration::from_secs(2);
 
-/// How long a start waits for a database that cannot be reached.
-const DATABASE_PATIENCE: Duration = Duration::from_secs(30);
+/// How long one step of the start may take. No sentinel watches it yet.
+const STEP_MAX: Duration = Duration::from_secs(20);
 
 /// Pauses between tries to reach the database at the start.
-const CONNECT: Backoff = Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(2) };
+const CONNECT: Backoff = Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(5) };
+
+/// Has the server end the sessions of a process that is cut off, so that other replicas get their locks.
+const KEEPALIVES: [(&str, &str); 4] = [
+    ("tcp_keepalives_idle", "5"),
+    ("tcp_keepalives_interval", "3"),
+    ("tcp_keepalives_count", "3"),
+    ("tcp_user_timeout", "14000"),
+];
 
 /// The relay's statements have one right plan each: the rows that it names, one by one through the primary key. The planner
 /// cannot know that. Its statistics are those of an outbox that was empty or full a while ago, and by them it would read
@@ -60,29 +69,38 @@ const TESTED_AFTER: Duration = Duration::from_millis(250);
 pub(crate) struct Pools {
     pub(crate) work: PgPool,
     pub(crate) relay: PgPool,
+    examiner: Arc<Examiner>,
 }
 
 impl Pools {
-    /// Makes them, and waits for the database.
-    pub(crate) async fn connect(config: &Config, context: &Arc<ServiceContext>) -> anyhow::Result<Self> {
-        let options = |url: &DatabaseUrl, name: &str| url.connect_options(&format!("{} {name}", context.name));
-        let pool = |options, most: u32, patience| {
-            let pool = PgPoolOptions::new().max_connections(most).acquire_timeout(patience);
-            let pool = pool.after_connect(|connection, _| Box::pin(refuse_standby(connection)));
-            let context = Arc::clone(context);
-            pool.test_before_acquire(false)
-                .before_acquire(move |connection, meta| test_rested(connection, meta.idle_for, Arc::clone(&context)))
-                .connect_lazy_with(options)
+    /// Makes them, and waits for the database. A process that `follows_history` works only on a database that `recovery` has verified.
+    pub(crate) async fn connect(
+        config: &Config,
+        context: &Arc<ServiceContext>,
+        follows_history: bool,
+    ) -> anyhow::Result<Self> {
+        let options = |url: &DatabaseUrl, name: &str| {
+            url.connect_options(&format!("{} {name}", context.name)).options(KEEPALIVES)
         };
+        let examiner = Examiner { context: Arc::clone(context), follows_history, backends: Mutex::default() };
+        let examiner = Arc::new(examiner);
         let relay_url = config.relay_database_url.as_ref().unwrap_or(&config.database_url);
-        let relay = options(relay_url, "relay").options(RELAY_PLANS);
-        let pools = Self {
-            work: pool(options(&config.database_url, "work"), config.database_connections_max, WORK_PATIENCE),
-            relay: pool(relay, RELAY_CONNECTIONS, RELAY_PATIENCE),
-        };
-        let reach = || async { Ok(pools.work.acquire().await.map(drop)?) };
+        let (work, relay) = (options(&config.database_url, "work"), options(relay_url, "relay").options(RELAY_PLANS));
+        let reach = || async { Ok(outage::ask(&work).await?) };
         patiently(context, reach).await.with_context(|| format!("reach the database {:?}", config.database_url))?;
-        Ok(pools)
+        Ok(Self {
+            work: pool(work, config.database_connections_max, WORK_PATIENCE, &examiner),
+            relay: pool(relay, RELAY_CONNECTIONS, RELAY_PATIENCE, &examiner),
+            examiner,
+        })
+    }
+
+    /// One for each address.
+    pub(crate) fn sentinels(&self, config: &Config) -> Vec<Sentinel> {
+        let of =
+            |pool: &PgPool, is_main| Sentinel { pool: pool.clone(), examiner: Arc::clone(&self.examiner), is_main };
+        let apart = config.relay_database_url.as_ref().map(|_| of(&self.relay, false));
+        [of(&self.work, true)].into_iter().chain(apart).collect()
     }
 
     /// What sits outages out. An address that is the relay's own is left to it: whether somebody answers there says nothing
@@ -136,31 +154,66 @@ impl Pools {
     }
 }
 
+fn pool(options: PgConnectOptions, most: u32, patience: Duration, examiner: &Arc<Examiner>) -> PgPool {
+    let (examiner, rested, returned) =
+        (Arc::clone(examiner), Arc::clone(&examiner.context), Arc::clone(&examiner.context));
+    PgPoolOptions::new()
+        .max_connections(most)
+        .acquire_timeout(patience)
+        .after_connect(move |connection, _| {
+            let examiner = Arc::clone(&examiner);
+            Box::pin(async move { examiner.admit(connection).await })
+        })
+        .test_before_acquire(false)
+        .before_acquire(move |connection, meta| test_rested(connection, meta.age, meta.idle_for, Arc::clone(&rested)))
+        .after_release(move |connection, meta| test_returned(connection, meta.age, Arc::clone(&returned)))
+        .connect_lazy_with(options)
+}
+
 /// What a pool does with a connection before it is used again.
 fn test_rested(
     connection: &mut PgConnection,
+    age: Duration,
     idle_for: Duration,
     context: Arc<ServiceContext>,
 ) -> BoxFuture<'_, sqlx::Result<bool>> {
     Box::pin(async move {
+        if !context.links.trusts(age) {
+            return Ok(false);
+        }
         if idle_for >= TESTED_AFTER {
-            connection.ping().await.inspect_err(|_| context.database_doubted.notify_one())?;
+            context.links.bound(connection.ping()).await.inspect_err(|_| context.database_doubted.notify_one())?;
         }
         Ok(true)
     })
 }
 
-/// Does a step of the start again while the database is away, or goes away in the middle of it. A wrong password or a missing
-/// database is no reason to wait.
+/// The pool tests a returned connection without a time limit, and a silent one would keep its place for good. So while the sentinel
+/// is overdue, a test goes first that can be ended.
+fn test_returned(
+    connection: &mut PgConnection,
+    age: Duration,
+    context: Arc<ServiceContext>,
+) -> BoxFuture<'_, sqlx::Result<bool>> {
+    Box::pin(async move {
+        let links = &context.links;
+        Ok(links.trusts(age)
+            && (links.has_answered_within(sentinel::EVERY.mul_f32(1.25))
+                || links.bound(connection.ping()).await.is_ok()))
+    })
+}
+
+/// Does a step of the start again for as long as the database is away: a restart of the process would not bring it back. A wrong
+/// password or a missing database is no reason to wait.
 pub(crate) async fn patiently<F>(context: &ServiceContext, step: impl Fn() -> F) -> anyhow::Result<()>
 where
     F: Future<Output = anyhow::Result<()>>,
 {
-    let begun = tokio::time::Instant::now();
     let mut failures = 0;
     loop {
-        match step().await {
-            Err(error) if database_error(&error).is_some_and(is_outage) && begun.elapsed() < DATABASE_PATIENCE => {
+        let ended = tokio::time::timeout(STEP_MAX, step()).await;
+        match ended.unwrap_or_else(|_| Err(sqlx::Error::PoolTimedOut.into())) {
+            Err(error) if database_error(&error).is_some_and(is_outage) => {
                 failures += 1;
                 tracing::warn!(error = describe(&*error), "the database cannot be reached yet");
                 tokio::time::sleep(jittered(CONNECT.delay(failures), &*context.clock)).await;

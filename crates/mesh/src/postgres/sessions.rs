@@ -12,6 +12,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::base::links::Links;
+
 /// Most connections that are kept. They are also at most a quarter of the pool, which serves everything else.
 const KEPT_MAX: u32 = 4;
 
@@ -34,6 +36,7 @@ pub(crate) struct Begin {
 #[derive(Debug, Clone)]
 pub(crate) struct Sessions {
     pool: PgPool,
+    links: Links,
     places: Arc<Semaphore>,
     /// With the time of their last use, oldest first.
     idle: Arc<Mutex<Vec<(Session, Instant)>>>,
@@ -58,7 +61,12 @@ struct Kept {
 impl Sessions {
     /// Keeps no connection.
     pub(crate) fn of(pool: PgPool) -> Self {
-        Self { pool, places: Arc::new(Semaphore::new(0)), idle: Arc::default() }
+        Self::over(pool, Links::default())
+    }
+
+    /// The same, for a pool whose connections may be given up.
+    pub(crate) fn over(pool: PgPool, links: Links) -> Self {
+        Self { pool, links, places: Arc::new(Semaphore::new(0)), idle: Arc::default() }
     }
 
     pub(crate) fn pool(&self) -> &PgPool {
@@ -77,8 +85,14 @@ impl Sessions {
 
     fn release(&self, idle_for: Duration) {
         for (session, _) in self.idle().extract_if(.., |(_, since)| since.elapsed() >= idle_for) {
-            tokio::spawn(session.release());
+            if self.trusts(&session) {
+                tokio::spawn(self.links.bound(session.release()));
+            }
         }
+    }
+
+    fn trusts(&self, session: &Session) -> bool {
+        session.kept.as_ref().is_some_and(|kept| self.links.trusts(kept.since.elapsed()))
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(Session, Instant)>> {
@@ -87,15 +101,16 @@ impl Sessions {
 
     pub(crate) async fn begin(&self, begin: Begin) -> sqlx::Result<Session> {
         let last = self.idle().pop();
-        if let Some((mut session, _)) = last {
+        if let Some((mut session, _)) = last.filter(|(session, _)| self.trusts(session)) {
             match session.begin_again(begin).await {
                 Ok(()) => return Ok(session),
                 Err(error) => tracing::debug!(%error, "a kept connection failed; the pool provides another"),
             }
         }
+        let since = Instant::now();
         let transaction = self.pool.begin_with(begin.general).await?;
         let place = Arc::clone(&self.places).try_acquire_owned().ok();
-        let kept = place.map(|place| Kept { _place: place, since: Instant::now(), has_timeout: None });
+        let kept = place.map(|place| Kept { _place: place, since, has_timeout: None });
         Ok(Session { transaction, kept })
     }
 
@@ -128,10 +143,8 @@ impl Session {
     }
 
     /// sqlx rolls back what it takes for an open transaction, and without one the server would log a warning.
-    async fn release(mut self) {
-        if let Err(error) = sqlx::raw_sql("begin").execute(&mut *self).await {
-            tracing::debug!(%error, "a kept connection was lost");
-        }
+    async fn release(mut self) -> sqlx::Result<()> {
+        sqlx::raw_sql("begin").execute(&mut *self).await.map(drop)
     }
 
     pub(crate) async fn rollback(self) -> sqlx::Result<()> {

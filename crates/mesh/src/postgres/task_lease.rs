@@ -19,6 +19,8 @@ pub(crate) enum Task {
     Reconcile,
     /// Removing what is no longer needed.
     Janitor,
+    /// Comparing a new incarnation of the database with the stream, and redoing what it has lost.
+    Recovery,
 }
 
 impl Task {
@@ -26,6 +28,7 @@ impl Task {
         match self {
             Self::Reconcile => "reconcile",
             Self::Janitor => "janitor",
+            Self::Recovery => "recovery",
         }
     }
 }

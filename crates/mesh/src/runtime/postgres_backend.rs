@@ -12,7 +12,8 @@ use crate::base::context::ServiceContext;
 use crate::base::errors::Refused;
 use crate::delivery::Registry;
 use crate::handler::mesh::Mesh;
-use crate::handler::tx::Database;
+use crate::handler::tx::{Database, Worker};
+use crate::http;
 use crate::maintenance::janitor::{self, Janitor};
 use crate::maintenance::{upkeep, vacuum};
 use crate::nats::Broker;
@@ -23,6 +24,7 @@ use crate::outbox::wake;
 use crate::postgres::pools::{self, Pools};
 use crate::postgres::sessions::Sessions;
 use crate::postgres::{schema, stranded};
+use crate::recovery::Recovery;
 use crate::store::postgres::SqlInbox;
 use crate::store::postgres::dead_letter::Redriver;
 
@@ -74,7 +76,7 @@ impl Backend for Service {
     }
 
     async fn connect(&self, config: &Config, Process { role, context, lifecycle }: &Process) -> anyhow::Result<Pools> {
-        let pools = Pools::connect(config, context).await?;
+        let pools = Pools::connect(config, context, *role != Role::Sandbox).await?;
         pools::patiently(context, || pools.check_schema(self.name, &self.migrations, lifecycle)).await?;
         if relays(*role, config) {
             pools.check_relay(context).await?;
@@ -92,7 +94,8 @@ impl Backend for Service {
     fn spawn(self, config: &Config, pools: Pools, process: &Process, broker: &Arc<Broker>) -> Parts<Redriver> {
         let Process { role, context, lifecycle } = process;
         let (handover, handed) = Handover::new();
-        let database = Database { sessions: Sessions::of(pools.work.clone()), handover };
+        let sessions = Sessions::over(pools.work.clone(), context.links.clone());
+        let database = Database { sessions, handover, worker: Worker::Runtime };
         let (mesh, soft) = (Mesh::new(database.clone(), Arc::clone(context), lifecycle.clone()), lifecycle.soft());
         lifecycle.spawn_essential("sessions", database.sessions.clone().keep(soft.clone()));
         if relays(*role, config) {
@@ -106,6 +109,11 @@ impl Backend for Service {
         lifecycle.spawn_essential("wake", wake::run(Arc::clone(broker), Arc::clone(context), soft.clone()));
         if *role != Role::Sandbox {
             spawn_maintenance(config, &mesh, broker);
+            let recovery = Recovery::new(&mesh, broker, config, self.registry.clone(), self.replay.clone());
+            lifecycle.spawn_essential("recovery", recovery.run());
+        }
+        for sentinel in pools.sentinels(config) {
+            lifecycle.spawn_essential("sentinel", sentinel.watch(soft.clone()));
         }
         lifecycle.spawn_essential("outages", pools.outages(config, context).watch(soft.clone()));
         let tables = schema::Tables::of(self.name, &self.migrations);
@@ -118,7 +126,7 @@ impl Backend for Service {
         Parts {
             inbox: SqlInbox::new(database, Arc::clone(context)),
             replayer,
-            routes: routes.with_state(mesh.clone()),
+            routes: http::guard(routes.with_state(mesh.clone()), context),
             openapi: self.openapi.filter(|_| *role == Role::Serve),
             mesh: Some(mesh),
         }

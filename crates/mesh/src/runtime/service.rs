@@ -55,7 +55,7 @@ pub struct Service {
     pub(crate) timers: Vec<TimerStart>,
     pub(crate) clock: SharedClock,
     declared: Declarations,
-    replay: Option<Arc<dyn ErasedReplay>>,
+    pub(super) replay: Option<Arc<dyn ErasedReplay>>,
     timer_names: Vec<&'static str>,
 }
 
@@ -159,7 +159,7 @@ impl Service {
     }
 
     /// Registers a [`Replay`], so that captures include the state that handlers read, and replays repeat requests and timer
-    /// ticks.
+    /// ticks. So does the recovery of a database that has gone back in time.
     #[must_use]
     pub fn replay(mut self, replay: impl Replay) -> Self {
         self.replay = Some(Arc::new(replay));

@@ -31,6 +31,9 @@ use crate::store::DeadLetterStore;
 /// How long a start waits for NATS before it continues without. Events wait in the outbox meanwhile.
 pub(super) const BROKER_PATIENCE: Duration = Duration::from_secs(4);
 
+/// How long `check` waits for a database that cannot be reached. A start waits for as long as it takes.
+const CHECK_PATIENCE: Duration = Duration::from_secs(30);
+
 /// What a process is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -161,7 +164,9 @@ async fn run<B: Backend>(service: B, config: &B::Config, role: Role) -> anyhow::
 async fn until_stopped<B: Backend>(service: B, config: &B::Config, process: &Process) -> anyhow::Result<()> {
     let lifecycle = &process.lifecycle;
     lifecycle.listen_for_signals().context("listen for signals")?;
-    start(service, config, process).await?;
+    if let Some(started) = lifecycle.soft().run_until_cancelled(start(service, config, process)).await {
+        started?;
+    }
     lifecycle.soft().cancelled().await;
     lifecycle.drain(B::process_config(config).drain).await?;
     if let Some(task) = lifecycle.failed() {
@@ -186,14 +191,21 @@ pub(crate) async fn start<B: Backend>(
     let exposition = metrics::install()?;
     metrics::build_info(context.name, context.build, context.instance.to_string());
     service.registry().declare_metrics();
-    let connections = service.connect(config, process).await?;
-    let broker = Broker::connect(BrokerOptions::of(shared), Arc::clone(context)).await?;
-    if *role != Role::Relay {
-        check_consumer(process, service.registry(), &broker).await?;
-    }
-    service.verify(config, process, &broker, false).await?;
     let listener = TcpListener::bind(shared.listen).await.with_context(|| format!("listen on {}", shared.listen))?;
     let address = listener.local_addr().context("the address that was bound")?;
+    let connect = async {
+        let connections = service.connect(config, process).await?;
+        let broker = Broker::connect(BrokerOptions::of(shared), Arc::clone(context)).await?;
+        if *role != Role::Relay {
+            check_consumer(process, service.registry(), &broker).await?;
+        }
+        service.verify(config, process, &broker, false).await?;
+        anyhow::Ok((connections, broker))
+    };
+    let (connections, broker) = tokio::select! {
+        connected = connect => connected?,
+        never = http::serve_while_starting(&listener, process.lifecycle.readiness(), exposition.clone()) => match never {},
+    };
     tracing::info!(service = context.name, build = context.build, instance = %context.instance, %address, ?role, "starting");
     let registry = service.registry().clone();
     let parts = service.spawn(config, connections, process, &broker);
@@ -260,7 +272,8 @@ async fn check_consumer<C>(process: &Process, registry: &Registry<C>, broker: &B
 /// The subcommand `check`: verifies what `serve` needs and changes nothing. Unlike a start, it fails without NATS.
 pub(crate) async fn check<B: Backend>(service: &B, config: &B::Config) -> anyhow::Result<()> {
     let process = Process::new(service, Role::Serve);
-    let _connections = service.connect(config, &process).await?;
+    let connected = tokio::time::timeout(CHECK_PATIENCE, service.connect(config, &process)).await;
+    let _connections = connected.context("the database cannot be reached")??;
     let options = BrokerOptions::of(B::process_config(config));
     let broker = Broker::connect_now(options, Arc::clone(&process.context)).await?;
     if !service.registry().is_empty() {

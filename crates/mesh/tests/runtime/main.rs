@@ -12,6 +12,7 @@ mod database_settings;
 mod dead_letters;
 mod delivery;
 mod end_to_end;
+mod failover;
 mod janitor;
 mod ops;
 mod outbox;

@@ -95,8 +95,8 @@ fn service<'a>(entry: &ServiceEntry, stream: &str, buckets: impl Iterator<Item =
         // tells how long a settled fact may come again.
         publish.push(format!("$JS.API.STREAM.INFO.{stream}"));
     }
-    if !entry.facts.is_empty() {
-        // Whether a fact is still where the stream said it was. `nats/README.md` says why it is this and nothing less.
+    if has_outbox {
+        // To compare its database with the stream, in both directions. `nats/README.md` says why it is this and nothing less.
         publish.push(format!("$JS.API.STREAM.MSG.GET.{stream}"));
     }
     publish.extend(buckets);

@@ -79,6 +79,6 @@ fn instance(Beat { heartbeat, details, received }: &Beat) -> Instance {
         seen_ms_ago: u64::try_from(received.elapsed().as_millis()).unwrap_or(u64::MAX),
         in_flight: details.in_flight,
         clock_offset_ms: details.clock_offset_ms,
-        problems: unreachable.chain(failed).collect(),
+        problems: unreachable.chain(failed).chain(details.rollback.iter().map(ToString::to_string)).collect(),
     }
 }

@@ -15,7 +15,7 @@ use crate::tls::TlsFiles;
 pub(super) const SUPERUSER: &str = "postgres";
 
 /// Who may connect: over TCP with a password, over the socket, which lies in a closed directory, without.
-const HBA: &str = "local all all trust\nhost all all 127.0.0.1/32 password\n";
+const HBA: &str = "local all all trust\nlocal replication all trust\nhost all all 127.0.0.1/32 password\n";
 
 /// The same, with TLS and a certificate for every role but the one of the test bed.
 const HBA_WITH_TLS: &str = "\
@@ -94,7 +94,7 @@ fn template(programs: &PostgresPrograms, account: Option<&Account>) -> Result<Pa
 }
 
 /// Copies a data directory, giving every file to `account`.
-fn copy(from: &Path, to: &Path, account: Option<&Account>) -> std::io::Result<()> {
+pub(super) fn copy(from: &Path, to: &Path, account: Option<&Account>) -> std::io::Result<()> {
     fs::create_dir(to)?;
     own(to, account)?;
     for entry in fs::read_dir(from)? {

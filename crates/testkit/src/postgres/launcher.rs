@@ -35,11 +35,11 @@ const DATA: &str = "data";
 #[derive(Debug)]
 pub(super) struct Launcher {
     pub(super) programs: PostgresPrograms,
-    account: Option<Account>,
-    options: PostgresOptions,
+    pub(super) account: Option<Account>,
+    pub(super) options: PostgresOptions,
     pub(super) port: Port,
     /// Not in the home: the path of a socket must be short.
-    socket: TempDir,
+    pub(super) socket: TempDir,
     pub(super) disk: Option<SmallDisk>,
     pub(super) clock: Option<AdjustableClock>,
     home: Home,

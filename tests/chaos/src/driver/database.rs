@@ -35,6 +35,10 @@ impl Run<'_> {
         self.alone(service, async |postgres| Ok(postgres.restart().await?)).await
     }
 
+    pub(super) async fn fail_over(&self, service: Service, millis: u64) -> Result<()> {
+        self.alone(service, async |_| self.shop.fail_over(service.of_shop(), hold(millis)).await).await
+    }
+
     /// The server itself may die meanwhile: only what else puts its clock has to wait.
     pub(super) async fn wrong_database_clock(&self, service: Service, seconds: i64, millis: u64) -> Result<()> {
         let postgres = self.shop.servers().postgres(service.of_shop())?;

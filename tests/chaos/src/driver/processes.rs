@@ -42,6 +42,7 @@ impl Run<'_> {
             Fault::NodeDamaged { millis } => self.damage_node(*millis).await,
             Fault::NodesRolledBack { nodes, millis } => self.roll_back_nodes(*nodes, *millis).await,
             Fault::DatabaseCrash { service, millis } => self.crash_database(*service, *millis).await,
+            Fault::DatabaseFailover { service, millis } => self.fail_over(*service, *millis).await,
             Fault::DatabaseRestart { service } => self.restart_database(*service).await,
             Fault::DatabaseClock { service, seconds, millis } => {
                 self.wrong_database_clock(*service, *seconds, *millis).await

@@ -118,6 +118,8 @@ pub(crate) enum Fault {
     DatabaseCrash { service: Service, millis: u64 },
     /// A restart of a PostgreSQL server in order.
     DatabaseRestart { service: Service },
+    /// A PostgreSQL server is lost, and a replica is promoted that has got nothing for so long.
+    DatabaseFailover { service: Service, millis: u64 },
     /// The clock of a PostgreSQL server jumps by so many seconds, ahead or back, and is right again later.
     DatabaseClock { service: Service, seconds: i64, millis: u64 },
     /// Every session of a service at its database is ended.

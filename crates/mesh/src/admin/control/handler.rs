@@ -6,7 +6,7 @@ use bytes::Bytes;
 use control::dead::{self, Details, LIMIT_MAX, ListRequest, Page, Preview, PreviewRequest};
 use control::explain::{ASKED_MAX, ExplainRequest, Explained};
 use control::operation::{self, Action, Operations, StopRequest};
-use control::status::Status;
+use control::status::{CheckReport, Status};
 use control::{Endpoint, Reply};
 use replay::protocol::{CaptureRequest, FLOWS_MAX};
 use serde::Serialize;
@@ -82,7 +82,15 @@ impl<S: DeadLetterStore> Control<S> {
             ];
             counts.map(|(name, count)| (name.to_owned(), count)).into()
         });
-        Status { readiness: self.context.background.add_to(self.lifecycle.readiness().report()), database_connections }
+        let mut readiness = self.context.background.add_to(self.lifecycle.readiness().report());
+        if let Some(rollback) = &self.context.history.held().rollback {
+            readiness.checks.push(CheckReport {
+                name: "rollback".to_owned(),
+                ok: false,
+                detail: Some(rollback.to_string()),
+            });
+        }
+        Status { readiness, database_connections }
     }
 
     async fn explain(&self, ExplainRequest { events, keys }: ExplainRequest) -> Result<Explained, Refused> {

@@ -99,7 +99,8 @@ async fn answer_all<S: DeadLetterStore>(
     while let Some(Some(request)) = lifecycle.soft().run_until_cancelled(requests.next()).await {
         let (control, body) = (Arc::clone(control), request.message.payload.clone());
         // This future is dropped with its client, and a transaction must not be dropped half-way.
-        let answered = lifecycle.spawn("control request", async move { control.answer(endpoint, &body).await }).await;
+        let answering = async move { control.context.links.bound(control.answer(endpoint, &body)).await };
+        let answered = lifecycle.spawn("control request", answering).await;
         let answer = answered.unwrap_or_else(|error| Err(Refused::failed(&error)));
         respond(&request, answer.and_then(|answer| bounded(endpoint, answer, client))).await;
     }

@@ -50,6 +50,7 @@ pub(super) fn heartbeat(
         number,
         outbox: ops.outbox_now(),
         database,
+        rollback: context.history.held().rollback.clone(),
         nats,
         clock_offset_ms: position.and_then(|position| position.clock_offset_ms),
         in_flight: ops.in_flight_now(),

@@ -181,7 +181,9 @@ impl Counting {
         let context = Arc::clone(&beat.context);
         self.begun = Some(Instant::now());
         self.running = Some(tokio::spawn(async move {
-            if let Some(kept) = context.background.record("heartbeat counts", counts::look(&pool).await) {
+            if let Some(kept) =
+                context.background.record("heartbeat counts", context.links.bound(counts::look(&pool)).await)
+            {
                 context.ops.kept(kept);
             }
         }));

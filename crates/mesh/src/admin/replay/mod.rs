@@ -18,7 +18,7 @@ use uuid::Uuid;
 use crate::base::context::ServiceContext;
 use crate::delivery::{Delivery, ErasedSubscriber, Held, Incoming, Next, Registry, RetryCause, Verdict};
 use crate::handler::replayable::{ErasedReplay, Redo};
-use crate::handler::tx::{Cause, Tx};
+use crate::handler::tx::Tx;
 use crate::store::Records;
 
 /// The pause before a delivery that could not begin is tried again.
@@ -182,13 +182,7 @@ impl<I: Records> Replayer<I> {
 
     async fn redo(&self, event: &StoredEvent) -> anyhow::Result<Reply> {
         let Some((state, pool)) = self.state() else { return Ok(Reply::Unknown) };
-        let metadata = event.metadata();
-        let database = pool.clone().into();
-        let mut tx = Tx::begin_root(&database, &self.delivery.context, event.emitter(), event.occurrence()).await?;
-        if let Some(event_id) = metadata.causation_id {
-            let hops = metadata.hops.saturating_sub(1);
-            tx.continue_flow(Cause { event_id, correlation_id: metadata.correlation_id, hops });
-        }
+        let mut tx = Tx::begin_redo(&pool.clone().into(), &self.delivery.context, event).await?;
         let redone = state.redo(&mut tx, event).await;
         if matches!(redone, Ok(Redo::Done)) {
             tx.commit().await?;

@@ -62,6 +62,8 @@ pub(crate) struct Readiness(Arc<Mutex<State>>);
 #[derive(Debug)]
 struct State {
     draining: bool,
+    /// The database has gone back in time, and has not been recovered yet.
+    recovering: bool,
     /// In the order of [`Check::ALL`].
     checks: [Standing; Check::ALL.len()],
 }
@@ -70,7 +72,7 @@ impl Default for State {
     /// Of a service with a database.
     fn default() -> Self {
         let checks = Check::ALL.map(|check| Standing { applies: check != Check::Buckets, ..Standing::default() });
-        Self { draining: false, checks }
+        Self { draining: false, recovering: false, checks }
     }
 }
 
@@ -123,6 +125,10 @@ impl Readiness {
         self.lock().draining = true;
     }
 
+    pub(crate) fn set_recovering(&self, recovering: bool) {
+        self.lock().recovering = recovering;
+    }
+
     /// Every check as of now.
     pub(crate) fn report(&self) -> Report {
         let now = Instant::now();
@@ -140,7 +146,11 @@ impl Readiness {
                 detail: failure.map(|failure| failure.reason),
             });
         }
-        Report { ready, checks }
+        if state.recovering {
+            let detail = Some("the database has gone back in time; what it lost is being redone".to_owned());
+            checks.push(CheckReport { name: "recovery".to_owned(), ok: false, detail });
+        }
+        Report { ready: ready && !state.recovering, checks }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

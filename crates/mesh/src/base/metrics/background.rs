@@ -2,12 +2,18 @@
 
 use ::metrics::{counter, gauge};
 
-use super::name::BACKGROUND_FAILING;
+use super::name::{BACKGROUND_FAILING, ROLLBACK_HELD, ROLLED_BACK};
 use super::{JANITOR_FAILURES, Metric, add, exact, set};
 
 /// Sets whether a background task keeps failing.
 pub(crate) fn background_failing(task: &'static str, is_failing: bool) {
     gauge!(BACKGROUND_FAILING.name, "task" => task).set(f64::from(u8::from(is_failing)));
+}
+
+/// Sets whether there is a rollback of the database to report, by the dead letters that it has left.
+pub(crate) fn rolled_back(held: Option<u64>) {
+    gauge!(ROLLED_BACK.name).set(f64::from(u8::from(held.is_some())));
+    gauge!(ROLLBACK_HELD.name).set(exact(held.unwrap_or_default()));
 }
 
 /// Sets how much the last comparison of the outbox with the stream looked at, and how old its word is.

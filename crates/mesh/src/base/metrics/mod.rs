@@ -14,7 +14,7 @@ use std::time::Duration;
 use ::metrics::{counter, gauge, histogram};
 
 pub(crate) use background::{
-    background_failing, janitor_deleted, janitor_dropped, janitor_failed, reconcile_failed, reconciled,
+    background_failing, janitor_deleted, janitor_dropped, janitor_failed, reconcile_failed, reconciled, rolled_back,
 };
 pub use exposition::{Exposition, InstallError, install};
 pub use name::{Definition, Kind, Metric, definitions};

@@ -155,7 +155,26 @@ pub(super) const BACKGROUND_FAILING: Definition = Definition {
     help: "1 while a background task or a timer has failed three times or more in a row, else 0",
 };
 
+pub(super) const ROLLED_BACK: Definition = Definition {
+    name: "database_rolled_back",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "1 from when the database is found to have gone back in time until an hour after its recovery, and while deliveries are held",
+};
+
+pub(super) const ROLLBACK_HELD: Definition = Definition {
+    name: "database_rollback_held_count",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Dead letters with the reason `diverged`, which a person has to settle",
+};
+
 /// Every metric of the mesh.
 pub fn definitions() -> impl Iterator<Item = Definition> {
-    Metric::ALL.iter().map(|metric| metric.definition()).chain([ID_CONFLICTS, BACKGROUND_FAILING])
+    Metric::ALL.iter().map(|metric| metric.definition()).chain([
+        ID_CONFLICTS,
+        BACKGROUND_FAILING,
+        ROLLED_BACK,
+        ROLLBACK_HELD,
+    ])
 }

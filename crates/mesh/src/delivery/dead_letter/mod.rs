@@ -9,6 +9,9 @@ pub(crate) mod plan;
 pub(crate) mod refusal;
 pub(crate) mod signature;
 
+/// The reason of what a person has to settle after a rollback of the database.
+pub(crate) const DIVERGED: &str = "diverged";
+
 /// Everything about a delivery that is kept.
 #[derive(Debug, Clone)]
 pub(crate) struct DeadLetter<'a> {

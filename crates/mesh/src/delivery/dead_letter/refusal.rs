@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use super::DIVERGED;
 use super::signature::signature;
 use crate::delivery::{DeadReason, ParkReason};
-use crate::handler::failure::Failure;
+use crate::handler::failure::{Failure, is_diverged};
 use crate::handler::subscriber::Policy;
 
 /// Failures with the same signature in a row after which an operation stops by itself.
@@ -35,6 +36,10 @@ impl Refusal {
     pub(crate) fn as_kept(&self, subscriber: &str, reason_before: &str, attempts: u32, policy: Policy) -> Failed {
         let (state, reason, detail, retry_after) = match self {
             Self::Parked(reason, detail) => ("parked", reason.code(), detail.clone(), None),
+            // It stays on the list for as long as it holds its key.
+            Self::Failed(failure) if reason_before == DIVERGED || is_diverged(failure.error()) => {
+                ("dead", DIVERGED, failure.to_string(), None)
+            }
             Self::Failed(Failure::Reject(error)) => ("dead", DeadReason::Rejected.code(), format!("{error:#}"), None),
             Self::Failed(failure) => match going_on(reason_before) {
                 Some(reason) if attempts < policy.attempts_max => {

@@ -1,8 +1,12 @@
 //! Where transactions come from, and the statements that begin them.
 
-use sqlx::PgPool;
-use tokio::time::Instant;
+use std::time::Duration;
 
+use sqlx::PgPool;
+use tokio::time::{Instant, timeout};
+
+use crate::base::context::ServiceContext;
+use crate::base::history::Standing;
 use crate::base::metrics;
 use crate::outbox::handover::Handover;
 use crate::postgres::sessions::{Begin, Session, Sessions};
@@ -43,11 +47,24 @@ pub(super) const REACTION: Begin = begin_limited!("");
 /// hold. A part that gives up on a lock runs alone instead, and then waits as long as it takes.
 pub(super) const SHARED: Begin = begin_limited!("; set local lock_timeout = '100ms'");
 
+/// How long a request waits for the comparison of a restarted database with the stream.
+const VERDICT_WITHIN: Duration = Duration::from_secs(5);
+
+/// Who works on a database, which decides whether it has to be verified first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Worker {
+    /// Deliveries and timers.
+    Runtime,
+    Requests,
+    Recovery,
+}
+
 /// A service's database, with the shortcuts that a running process has.
 #[derive(Debug, Clone)]
 pub(crate) struct Database {
     pub(crate) sessions: Sessions,
     pub(crate) handover: Handover,
+    pub(crate) worker: Worker,
 }
 
 impl Database {
@@ -55,9 +72,30 @@ impl Database {
         self.sessions.pool()
     }
 
+    /// Begins a transaction, unless the database may have gone back in time. That shows with the connection, so it is asked after.
+    pub(super) async fn begin(&self, begin: Begin, context: &ServiceContext) -> sqlx::Result<Session> {
+        loop {
+            let session = self.begin_measured(begin).await?;
+            let standing = context.history.standing();
+            let is_admitted = match self.worker {
+                Worker::Runtime => standing == Standing::Verified,
+                Worker::Requests => standing.admits_requests(),
+                Worker::Recovery => true,
+            };
+            if is_admitted {
+                return Ok(session);
+            }
+            session.rollback().await?;
+            if self.worker == Worker::Runtime {
+                return Err(standing.refusal());
+            }
+            admit_request(context).await?;
+        }
+    }
+
     /// Waits for a transaction and measures the wait, most of all one that was in vain: nothing else shows that the connections
     /// are used up.
-    pub(super) async fn begin(&self, begin: Begin) -> sqlx::Result<Session> {
+    async fn begin_measured(&self, begin: Begin) -> sqlx::Result<Session> {
         let since = Instant::now();
         let begun = self.sessions.begin(begin).await;
         metrics::pool_wait(since.elapsed());
@@ -68,6 +106,16 @@ impl Database {
 impl From<PgPool> for Database {
     /// Without the shortcuts.
     fn from(pool: PgPool) -> Self {
-        Self { sessions: Sessions::of(pool), handover: Handover::default() }
+        Self { sessions: Sessions::of(pool), handover: Handover::default(), worker: Worker::Runtime }
     }
+}
+
+/// Fails while requests are not admitted. A restart of the database is soon found harmless, so that is waited for.
+pub(crate) async fn admit_request(context: &ServiceContext) -> sqlx::Result<()> {
+    let mut standing = context.history.standing();
+    if standing == Standing::Unverified {
+        let verdict = context.history.until(|standing| standing != Standing::Unverified);
+        standing = timeout(VERDICT_WITHIN, verdict).await.unwrap_or(standing);
+    }
+    if standing.admits_requests() { Ok(()) } else { Err(standing.refusal()) }
 }

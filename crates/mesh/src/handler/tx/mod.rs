@@ -2,6 +2,7 @@
 
 mod begin;
 mod origin;
+mod repeat;
 
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
@@ -19,10 +20,12 @@ use crate::outbox::{self, PublishError, StagedFact};
 use crate::postgres::errors::is_outage;
 use crate::postgres::sessions::Session;
 use origin::Lineage;
+use repeat::Repeat;
 
-pub(crate) use begin::{BEGIN, Database};
+pub(crate) use begin::{BEGIN, Database, Worker, admit_request};
 pub use origin::Cause;
 pub(crate) use origin::Origin;
+pub(crate) use repeat::{REQUEST_DIGEST, StoredReply};
 
 /// A transaction on a service's database that can also publish events. The runtime commits it when the handler succeeds;
 /// dropping it uncommitted rolls everything back.
@@ -66,6 +69,7 @@ pub struct Tx {
     told: HashMap<Uuid, u32>,
     /// Business effects that are undone if the transaction commits, by what is done for it.
     undone: Vec<&'static str>,
+    pub(crate) repeat: Repeat,
 }
 
 impl Tx {
@@ -77,7 +81,7 @@ impl Tx {
         root_id: Uuid,
     ) -> sqlx::Result<Self> {
         let origin = Origin::Root { id: root_id, first: None };
-        Ok(Self::around(database.begin(begin::ROOT).await?, database, context, operation, origin))
+        Ok(Self::around(database.begin(begin::ROOT, context).await?, database, context, operation, origin))
     }
 
     /// Begins a transaction that reacts to a fact.
@@ -87,7 +91,7 @@ impl Tx {
         name: &str,
         heard: &Metadata,
     ) -> sqlx::Result<Self> {
-        Ok(Self::around(database.begin(begin::REACTION).await?, database, context, name, Origin::from(heard)))
+        Ok(Self::around(database.begin(begin::REACTION, context).await?, database, context, name, Origin::from(heard)))
     }
 
     fn around(inner: Session, database: &Database, context: &Arc<ServiceContext>, name: &str, origin: Origin) -> Self {
@@ -102,6 +106,7 @@ impl Tx {
             staged_before: 0,
             told: HashMap::new(),
             undone: Vec::new(),
+            repeat: Repeat::default(),
         }
     }
 
@@ -122,8 +127,8 @@ impl Tx {
     ///
     /// # Errors
     /// [`PublishError`] when the event belongs to another service, violates the JSON profile or a size limit, has a key that
-    /// cannot be a header value, would be more than [`HOPS_MAX`](envelope::HOPS_MAX) hops from its root, or is published from
-    /// a batch (use [`Tx::publish_for`] there).
+    /// cannot be a header value, would be more than [`HOPS_MAX`](envelope::HOPS_MAX) hops from its root, is published from
+    /// a batch (use [`Tx::publish_for`] there), or has a key that is held after a rollback of the database.
     pub fn publish<E: Event>(&mut self, event: &E) -> Result<Uuid, PublishError> {
         let lineage = Lineage {
             origin: &self.origin,
@@ -171,6 +176,7 @@ impl Tx {
             staged.push(StagedFact::new(&metadata, twin.encode(event)?)?);
         }
         staged.push(StagedFact::new(&newest, envelope::encode(event)?)?);
+        self.refuse_held(&staged)?;
         Ok((newest.id, staged))
     }
 
@@ -197,6 +203,7 @@ impl Tx {
 
     fn metadata<E: Event>(&self, key: String, lineage: &Lineage<'_>) -> Result<Metadata, PublishError> {
         let place = lineage.place(&key)?;
+        let request = self.repeat.request_digest.as_ref().filter(|_| place.causation_id.is_none());
         Ok(Metadata {
             id: place.id::<E>(),
             source: format!("urn:mesh:{}", self.context.name),
@@ -212,7 +219,7 @@ impl Tx {
             hops: place.hops,
             trace: lineage.trace.clone(),
             occurrence_id: place.occurrence_id::<E>(),
-            extensions: Vec::new(),
+            extensions: request.map(|digest| (REQUEST_DIGEST.to_owned(), digest.clone())).into_iter().collect(),
         })
     }
 
@@ -302,7 +309,7 @@ impl DerefMut for Tx {
 }
 
 /// The name of the fact, in the domain of each service.
-const ROUTE_PROBED: &str = "route_probed";
+pub(crate) const ROUTE_PROBED: &str = "route_probed";
 
 impl Tx {
     /// Stages an event that nobody subscribes to, as the root of its own flow. It takes the same way as any other, and so tests it.
@@ -332,7 +339,7 @@ impl Tx {
 impl Tx {
     /// Begins a transaction for several handlings. What it does before [`Tx::begin_parts`] belongs to all of them.
     pub(crate) async fn begin_shared(database: &Database, context: &Arc<ServiceContext>) -> sqlx::Result<Self> {
-        Ok(Self::around(database.begin(begin::SHARED).await?, database, context, "", Origin::Batch))
+        Ok(Self::around(database.begin(begin::SHARED, context).await?, database, context, "", Origin::Batch))
     }
 
     /// Begins the first part.

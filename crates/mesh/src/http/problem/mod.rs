@@ -263,6 +263,10 @@ impl From<PublishError> for Problem {
                 let detail = "the request is too large to be told to other services";
                 Self::new(StatusCode::PAYLOAD_TOO_LARGE, Kind::TooLarge, detail).caused_by(error)
             }
+            PublishError::Held { .. } => {
+                Self::conflict("this is held after a rollback of the database, until an operator has settled it")
+                    .caused_by(error)
+            }
             _ => Self::internal(error),
         }
     }

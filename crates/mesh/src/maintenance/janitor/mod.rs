@@ -75,7 +75,7 @@ impl Janitor {
     pub(crate) async fn run(self) {
         let (mut is_reachable, mut failures) = (true, 0);
         while !self.soft.is_cancelled() {
-            let round = match self.round().await {
+            let round = match self.context.links.bound(self.round()).await {
                 Err(RoundError::NotOurs) => Ok(Removed::All),
                 round => round,
             };

@@ -114,8 +114,9 @@ impl Reconciler {
     pub(crate) async fn run(mut self) {
         let soft = self.soft.clone();
         let mut is_reachable = true;
+        let links = self.context.links.clone();
         while !soft.is_cancelled() {
-            let ticked = self.tick().await;
+            let ticked = links.bound(self.tick()).await;
             is_reachable = !matches!(ticked, Err(TickError::Database(_)));
             // A tick that waits out the pause after a failed comparison is no success.
             if ticked.is_err() || self.failures == 0 {

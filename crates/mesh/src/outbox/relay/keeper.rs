@@ -75,7 +75,8 @@ pub(super) async fn keep(pool: PgPool, context: Arc<ServiceContext>, shared: Arc
     let mut is_reachable = true;
     while !stop.is_cancelled() {
         let mut pause = RENEWAL;
-        let renewal = leases::renew(&pool, &context, &label, |group| shared.has_left(group)).await;
+        let renewal = leases::renew(&pool, &context, &label, |group| shared.has_left(group));
+        let renewal = context.links.bound(renewal).await;
         is_reachable = renewal.is_ok();
         match renewal {
             Ok(renewal) => {

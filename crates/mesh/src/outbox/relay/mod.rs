@@ -82,6 +82,8 @@ pub(crate) struct Relay {
     idle_polls: u32,
     failures: u32,
     dead_keys_due: Instant,
+    /// The generation of database connections that all this was learnt from.
+    generation: u64,
 }
 
 /// Why a turn ended early.
@@ -105,8 +107,9 @@ impl Relay {
         handover: mpsc::Receiver<Committed>,
         soft: CancellationToken,
     ) -> Self {
-        let settler = Settler::new(pool.clone(), context.instance, Arc::clone(&context.clock), soft.clone());
+        let settler = Settler::new(pool.clone(), Arc::clone(&context), soft.clone());
         Self {
+            generation: context.links.generation(),
             reader: Reader::new(pool.clone()),
             publisher: Publisher::new(Arc::clone(&broker), Arc::clone(&context)),
             shared: Arc::default(),
@@ -144,8 +147,9 @@ impl Relay {
             let _guard = ends_the_relay;
             keeper.await;
         });
-        while !soft.is_cancelled() {
-            match self.turn(&soft).await {
+        let context = Arc::clone(&self.context);
+        while soft.run_until_cancelled(context.history.verified()).await.is_some() {
+            match context.links.bound(self.turn(&soft)).await {
                 Ok(()) => self.failures = 0,
                 Err(error) => {
                     self.failures = self.failures.saturating_add(1);
@@ -172,6 +176,10 @@ impl Relay {
 
     /// One round, or one wait.
     async fn turn(&mut self, soft: &CancellationToken) -> Result<(), TurnError> {
+        if self.generation != self.context.links.generation() {
+            self.start_over().await;
+            return Ok(());
+        }
         let moved = self.settler.finish(usize::MAX).await;
         self.take_in(moved);
         self.follow_leases();
@@ -201,6 +209,21 @@ impl Relay {
         }
         metrics::relay_state(RelayState::Publishing);
         self.round(identity, Ahead { rows, prepared }).await
+    }
+
+    /// Forgets all that is in memory, as a new process would. The last turn may have been ended anywhere, and rows that were handed
+    /// over may be those of a server that has lost them.
+    async fn start_over(&mut self) {
+        let generation = self.context.links.generation();
+        // What is acknowledged would otherwise be published again.
+        self.settler.finish(0).await;
+        self.reader = Reader::new(self.pool.clone());
+        self.ahead = Ahead::default();
+        self.handed.clear();
+        while self.handover.try_recv().is_ok() {}
+        self.held = Held { renewal: self.held.renewal, ..Held::default() };
+        self.shared.doubt();
+        self.generation = generation;
     }
 
     /// The rows that were handed over, or those of the outbox when something else may be there. A claim sees the handed rows too.

@@ -219,6 +219,8 @@ impl Reader {
         self.session.keep(connection);
         let read = rows.len();
         cut(&mut rows);
+        // Recovery repeats lost transactions in the order of the stream, so that should be the order of their commits.
+        rows.sort_unstable_by_key(|row| row.seq);
         self.has_read_all = read < per_group && rows.len() == read;
         self.claimed += rows.len();
         self.in_flight.extend(rows.iter().map(|row| (row.seq, row.bucket_group)));

@@ -8,6 +8,8 @@ use sqlx::{PgPool, Postgres};
 use time::OffsetDateTime;
 use tokio::time::Instant;
 
+use crate::base::links::Links;
+
 /// How long one is kept before the pool sees it again, which renews those that have served long enough.
 const KEPT_FOR: Duration = Duration::from_secs(60);
 
@@ -50,6 +52,11 @@ impl Session {
         }
         self.since = Instant::now();
         Ok(connection)
+    }
+
+    /// Lets go of a kept connection that has been given up.
+    pub(super) fn follow(&mut self, links: &Links) {
+        self.kept.take_if(|_| !links.trusts(self.since.elapsed()));
     }
 
     /// True once after a connection to a process of the server that was not known. A server that has crashed and recovered has

@@ -1,6 +1,7 @@
 //! Moves acknowledged rows behind the relay's back, so that the next round is published meanwhile.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use sqlx::{PgConnection, PgPool};
@@ -12,7 +13,8 @@ use uuid::Uuid;
 use super::session::Session;
 use super::settle::{self, Acknowledged, Stayed, StreamIdentity};
 use crate::base::backoff::Backoff;
-use crate::base::clock::{SharedClock, jittered};
+use crate::base::clock::jittered;
+use crate::base::context::ServiceContext;
 use crate::base::failpoints;
 use crate::postgres::errors::{is_cancelled, is_conflict, is_outage};
 
@@ -34,8 +36,7 @@ const GATHER_MAX: usize = 256;
 #[derive(Debug)]
 pub(super) struct Settler {
     pool: PgPool,
-    owner: Uuid,
-    clock: SharedClock,
+    context: Arc<ServiceContext>,
     stop: CancellationToken,
     running: VecDeque<Moving>,
     /// Whether moves wait for more rows.
@@ -72,11 +73,10 @@ pub(super) struct Moved {
 impl Settler {
     /// `stop` ends waiting for a database that is away; rows that were not moved are published again by whoever comes
     /// next.
-    pub(super) fn new(pool: PgPool, owner: Uuid, clock: SharedClock, stop: CancellationToken) -> Self {
+    pub(super) fn new(pool: PgPool, context: Arc<ServiceContext>, stop: CancellationToken) -> Self {
         Self {
             pool,
-            owner,
-            clock,
+            context,
             stop,
             running: VecDeque::new(),
             gathers: true,
@@ -98,10 +98,10 @@ impl Settler {
         self.gathering = gathers.then_some((identity, sender));
         let sequences = rows.iter().map(|row| row.seq).collect();
         let mut session = self.sessions.pop().unwrap_or_else(|| Session::of(self.pool.clone()));
-        let (owner, clock, stop) = (self.owner, self.clock.clone(), self.stop.clone());
+        let (context, stop) = (Arc::clone(&self.context), self.stop.clone());
         let task = tokio::spawn(async move {
             let rows = gather(rows, more).await;
-            let ended = move_rows(&mut session, owner, &clock, &stop, identity, &rows).await;
+            let ended = move_rows(&mut session, &context, &stop, identity, &rows).await;
             (ended, session)
         });
         self.running.push_back((sequences, task));
@@ -164,8 +164,7 @@ async fn gather(
 
 async fn move_rows(
     session: &mut Session,
-    owner: Uuid,
-    clock: &SharedClock,
+    context: &ServiceContext,
     stop: &CancellationToken,
     identity: StreamIdentity,
     rows: &[Acknowledged],
@@ -173,7 +172,8 @@ async fn move_rows(
     let mut failures = 0;
     loop {
         failpoints::hit("relay.after_ack_before_mark");
-        match move_once(session, owner, identity, rows).await {
+        session.follow(&context.links);
+        match context.links.bound(move_once(session, context.instance, identity, rows)).await {
             Ok(ended) => {
                 failpoints::hit("relay.after_mark");
                 return ended;
@@ -184,7 +184,7 @@ async fn move_rows(
             }
         }
         tokio::select! {
-            () = tokio::time::sleep(jittered(BACKOFF.delay(failures), &**clock)) => {}
+            () = tokio::time::sleep(jittered(BACKOFF.delay(failures), &*context.clock)) => {}
             () = stop.cancelled() => return Ended::default(),
         }
     }

@@ -3,13 +3,14 @@
 use std::collections::HashSet;
 
 use control::explain::Delivered;
+use futures_util::FutureExt;
 use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::batch::{self};
 use super::claims::{self, Claim};
 use super::dead_letter::{self, Letter};
-use super::{SqlInbox, explain};
+use super::{SqlInbox, explain, held};
 use crate::base::failpoints;
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
@@ -29,21 +30,21 @@ impl Inbox for SqlInbox {
         // A claim of another process is a lock on a row, which its end releases.
         Ok(Begun::Attempt(match next {
             Next::First => 1,
-            Next::Count | Next::Failed(_) => super::attempts::begin(&self.pool, event_id, subscriber).await?,
+            Next::Count | Next::Failed(_) => self.ask(super::attempts::begin(&self.pool, event_id, subscriber)).await?,
             Next::Counted(attempt) => attempt,
         }))
     }
 
     async fn is_concluded(&self, event_id: Uuid, subscriber: &'static str) -> Result<bool, Outage> {
-        Ok(claims::is_concluded(&self.pool, event_id, subscriber).await?)
+        self.ask(claims::is_concluded(&self.pool, event_id, subscriber)).await
     }
 
     async fn content(&self, event_id: Uuid, subscriber: &'static str) -> Result<Option<Content>, Outage> {
-        Ok(claims::content(&self.pool, event_id, subscriber).await?)
+        self.ask(claims::content(&self.pool, event_id, subscriber)).await
     }
 
     async fn attempts(&self, event_id: Uuid, subscriber: &'static str) -> Result<Attempts, Outage> {
-        Ok(super::attempts::recorded(&self.pool, event_id, subscriber).await?)
+        self.ask(super::attempts::recorded(&self.pool, event_id, subscriber)).await
     }
 
     async fn record_failure(
@@ -53,7 +54,7 @@ impl Inbox for SqlInbox {
         attempt: u32,
         error: &str,
     ) -> Result<(), Outage> {
-        Ok(super::attempts::record_failure(&self.pool, event_id, subscriber, attempt, error).await?)
+        self.ask(super::attempts::record_failure(&self.pool, event_id, subscriber, attempt, error)).await
     }
 
     async fn note_last(&self, event_id: Uuid, subscriber: &'static str, attempt: u32, why: &str) -> Result<(), Outage> {
@@ -61,11 +62,12 @@ impl Inbox for SqlInbox {
     }
 
     async fn keep(&self, letter: &DeadLetter<'_>) -> Result<bool, Outage> {
-        Ok(dead_letter::keep(&self.pool, letter).await?)
+        self.ask(dead_letter::keep(&self.pool, letter)).await
     }
 
     async fn run(self, execution: Execution<Letter>, handler: Box<dyn Prepared>) -> Ended {
-        execution.transaction(&self, handler).await
+        let transaction = execution.transaction(&self, handler).map(Ok);
+        self.context.links.bound(transaction).await.unwrap_or_else(from_database)
     }
 
     const KEEPS_AT_STOP: bool = true;
@@ -73,11 +75,11 @@ impl Inbox for SqlInbox {
     const SHARES: bool = true;
 
     async fn run_together(self, units: Vec<Unit>) -> Result<Vec<Option<Verdict>>, BatchError> {
-        Ok(batch::transaction(&self, &units).await?)
+        Ok(self.context.links.bound(batch::transaction(&self, &units)).await?)
     }
 
     async fn probe(&self) -> Result<(), Outage> {
-        sqlx::query_scalar!("select 1 as one").fetch_one(&self.pool).await?;
+        self.ask(sqlx::query_scalar!("select 1 as one").fetch_one(&self.pool)).await?;
         Ok(())
     }
 }
@@ -105,7 +107,7 @@ impl Execution<Letter> {
             Ok(tx) => tx,
             Err(error) => return Ended::Outage(error.to_string()),
         };
-        match self.in_transaction(&mut tx, prepared).await {
+        match self.in_transaction(inbox, &mut tx, prepared).await {
             Ok(Step::Commit(verdict)) => {
                 failpoints::hit("consume.before_commit");
                 match tx.commit().await {
@@ -118,7 +120,12 @@ impl Execution<Letter> {
         }
     }
 
-    async fn in_transaction(&self, tx: &mut Tx, prepared: Box<dyn Prepared>) -> Result<Step, Failure> {
+    async fn in_transaction(
+        &self,
+        inbox: &SqlInbox,
+        tx: &mut Tx,
+        prepared: Box<dyn Prepared>,
+    ) -> Result<Step, Failure> {
         let event_id = self.incoming.id();
         let claim = match &self.letter {
             None => claims::claim(tx, event_id, self.name, self.incoming.key(), self.incoming.content()).await?,
@@ -136,7 +143,12 @@ impl Execution<Letter> {
             Claim::Elsewhere => return Ok(Step::Stop(Ended::Elsewhere)),
         }
         failpoints::hit("consume.after_inbox_insert");
-        let handled = prepared.run(tx).await?;
+        let is_redrive = self.letter.is_some();
+        let handled = if held::concerns(&inbox.context, &self.incoming, is_redrive) {
+            held::run(tx, self.name, &self.incoming, is_redrive, prepared).await?
+        } else {
+            prepared.run(tx).await?
+        };
         failpoints::hit("consume.after_effect_before_outbox");
         if self.attempt > 1 {
             super::attempts::forget(tx, event_id, self.name).await?;

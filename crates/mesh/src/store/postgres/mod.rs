@@ -5,6 +5,7 @@ use std::sync::Arc;
 use sqlx::PgPool;
 
 use crate::base::context::ServiceContext;
+use crate::delivery::Outage;
 use crate::handler::tx::Database;
 use batch::savepoints::Care;
 
@@ -13,6 +14,7 @@ pub(crate) mod batch;
 pub(crate) mod claims;
 pub(crate) mod dead_letter;
 pub(crate) mod explain;
+mod held;
 pub(crate) mod inbox;
 
 /// The tables of the schema `mesh`.
@@ -28,5 +30,10 @@ impl SqlInbox {
     pub(crate) fn new(database: impl Into<Database>, context: Arc<ServiceContext>) -> Self {
         let database: Database = database.into();
         Self { pool: database.pool().clone(), database, context, care: Arc::default() }
+    }
+
+    /// Runs statements outside a handler's transaction.
+    async fn ask<T>(&self, statements: impl Future<Output = sqlx::Result<T>>) -> Result<T, Outage> {
+        Ok(self.context.links.bound(statements).await?)
     }
 }

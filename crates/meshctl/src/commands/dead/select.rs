@@ -23,7 +23,7 @@ pub(super) struct Filter {
     /// Only this subscriber
     #[arg(long, value_name = "NAME")]
     subscriber: Option<String>,
-    /// Only this reason: rejected, attempts_exhausted, behind, newer_version, bad_body ...
+    /// Only this reason: rejected, attempts_exhausted, behind, diverged, newer_version, bad_body ...
     #[arg(long, value_name = "CODE")]
     reason: Option<String>,
     /// Only this state [default: parked and dead]

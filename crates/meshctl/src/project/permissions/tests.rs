@@ -43,14 +43,15 @@ fn nobody_may_say_anothers_fact_or_touch_anothers_durable() {
 }
 
 #[test]
-fn only_who_says_facts_may_look_for_them_by_their_sequence() {
+fn only_a_service_with_a_database_may_read_events_by_their_sequence() {
     let may_look = |entry: ServiceEntry| {
-        let user = users(&[entry], "EVT", &[]).users.swap_remove(0);
+        let user = users(&[entry], "EVT", &["inbox_notifications".to_owned()]).users.swap_remove(0);
         user.permissions.publish.allow.iter().any(|subject| subject == "$JS.API.STREAM.MSG.GET.EVT")
     };
     for entry in events::catalogue::services().unwrap() {
-        assert_eq!(may_look(entry.clone()), !entry.facts.is_empty(), "{}", entry.service);
-        assert!(!may_look(ServiceEntry { facts: Vec::new(), ..entry }), "it has nothing to look for");
+        let has_database = entry.service != "notifications";
+        assert_eq!(may_look(entry.clone()), has_database, "{}", entry.service);
+        assert_eq!(may_look(ServiceEntry { facts: Vec::new(), ..entry }), has_database, "it may have lost deliveries");
     }
 }
 

@@ -43,6 +43,9 @@ impl fmt::Display for Fault {
             Fault::DatabaseCrash { service, millis } => {
                 write!(out, "SIGKILL PostgreSQL of {}, down for {millis} ms", service.of_shop())
             }
+            Fault::DatabaseFailover { service, millis } => {
+                write!(out, "promote a replica of {} that is {millis} ms behind", service.of_shop())
+            }
             Fault::DatabaseRestart { service } => write!(out, "restart PostgreSQL of {}", service.of_shop()),
             Fault::DatabaseClock { service, seconds, millis } => {
                 write!(out, "clock of PostgreSQL of {} wrong by {seconds} s for {millis} ms", service.of_shop())

@@ -32,6 +32,11 @@ struct Locked {
 }
 
 impl Letter {
+    /// A letter that is run outside of any operation.
+    pub(crate) fn alone(id: i64) -> Self {
+        Self { id, item: None }
+    }
+
     /// Takes the letter and its row in the inbox away and claims the delivery in their place, all if this transaction commits.
     ///
     /// # Errors

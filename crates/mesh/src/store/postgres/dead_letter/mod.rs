@@ -13,7 +13,7 @@ mod record;
 pub(crate) mod redrive;
 mod release;
 
-use sqlx::PgPool;
+use sqlx::PgExecutor;
 
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
@@ -27,7 +27,7 @@ pub(crate) use redrive::Redriver;
 /// Keeps a delivery, and claims it in the inbox by the same statement: a delivery is either settled or kept, never both.
 /// Returns whether it was kept; if not, it was settled or kept before, or by somebody else just now. The history of its
 /// attempts moves along.
-pub(crate) async fn keep(pool: &PgPool, letter: &DeadLetter<'_>) -> sqlx::Result<bool> {
+pub(crate) async fn keep(executor: impl PgExecutor<'_>, letter: &DeadLetter<'_>) -> sqlx::Result<bool> {
     let headers = serde_json::to_string(&letter.raw.headers).map_err(|error| sqlx::Error::Encode(error.into()))?;
     let kept = sqlx::query!(
         r#"
@@ -69,7 +69,7 @@ pub(crate) async fn keep(pool: &PgPool, letter: &DeadLetter<'_>) -> sqlx::Result
         letter.retry_after.map(|after| after.as_secs_f64()),
         Content::of(letter.raw, letter.key).0,
     )
-    .execute(pool)
+    .execute(executor)
     .await?;
     Ok(kept.rows_affected() == 1)
 }

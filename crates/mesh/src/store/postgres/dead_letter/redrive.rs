@@ -357,7 +357,8 @@ impl Redriver {
 
     /// What there was to do. An error is nothing: the next look comes after the rest.
     pub(super) async fn tried<T: Default>(&self, task: &'static str, work: impl Future<Output = sqlx::Result<T>>) -> T {
-        self.delivery().context.background.record(task, work.await).unwrap_or_default()
+        let context = &self.delivery().context;
+        context.background.record(task, context.links.bound(work).await).unwrap_or_default()
     }
 
     pub(super) async fn rest(&self, woken: &Notify, soft: &CancellationToken) {

@@ -41,7 +41,7 @@ impl Redriver {
             at_work.retain(|_, task| !task.is_finished());
             let idle: Vec<String> = self.names().into_iter().filter(|name| !at_work.contains_key(name)).collect();
             let mut found: HashMap<String, Vec<First>> = HashMap::new();
-            let looked = self.free(&idle).await;
+            let looked = self.delivery().context.links.bound(self.free(&idle)).await;
             // A look that finds letters is no success yet: running them may fail each time.
             let is_work_left = looked.as_ref().is_ok_and(|free| !free.is_empty() || !at_work.is_empty());
             let free = if is_work_left { looked.ok() } else { self.delivery().context.background.record(FREE, looked) };

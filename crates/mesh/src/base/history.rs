@@ -1,0 +1,128 @@
+//! What a process knows about whether its database still has all that the stream shows. `recovery` finds that out.
+
+use std::collections::HashSet;
+use std::io;
+use std::sync::{PoisonError, RwLock, RwLockReadGuard};
+
+use control::status::Rollback;
+use tokio::sync::watch;
+use uuid::Uuid;
+
+/// Whether the database may be worked on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// It agrees with the stream.
+    #[default]
+    Verified,
+    /// It is another incarnation than the one that was compared with the stream.
+    Unverified,
+    /// The same, but it looks like a mere restart and the stream cannot be read. Requests go on, as in any outage of NATS.
+    Presumed,
+    /// It has gone back in time, and what it lost is being redone.
+    Recovering,
+}
+
+/// Events that the stream holds and whose effects the database lacks.
+#[derive(Debug, Default)]
+pub(crate) struct Held {
+    /// Their keys, until a person has settled them.
+    pub(crate) keys: HashSet<String>,
+    /// Their ids, also after a discard.
+    pub(crate) ids: HashSet<Uuid>,
+    /// The rollback that people should know of.
+    pub(crate) rollback: Option<Rollback>,
+}
+
+/// The state of one process. A process that never reports an incarnation is always verified.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    state: watch::Sender<State>,
+    held: RwLock<Held>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    incarnation: Option<String>,
+    standing: Standing,
+}
+
+impl Standing {
+    pub(crate) fn admits_requests(self) -> bool {
+        matches!(self, Self::Verified | Self::Presumed)
+    }
+
+    /// The outage that work meets which is not admitted.
+    pub(crate) fn refusal(self) -> sqlx::Error {
+        sqlx::Error::Io(io::Error::other(match self {
+            Self::Recovering => "the database has gone back in time and is being recovered from the stream",
+            _ => "the database was restarted or replaced, and has not been compared with the stream yet",
+        }))
+    }
+}
+
+impl History {
+    /// Records the incarnation that a connection leads to. True when it replaces another.
+    pub(super) fn saw(&self, incarnation: &str) -> bool {
+        let mut replaces = false;
+        self.state.send_if_modified(|state| {
+            if state.incarnation.as_deref() == Some(incarnation) {
+                return false;
+            }
+            replaces = state.incarnation.is_some();
+            *state = State { incarnation: Some(incarnation.to_owned()), standing: Standing::Unverified };
+            true
+        });
+        replaces
+    }
+
+    /// Records what was found out about an incarnation, unless another has been seen since.
+    pub(crate) fn set(&self, incarnation: &str, standing: Standing) {
+        self.state.send_if_modified(|state| {
+            state.incarnation.as_deref() == Some(incarnation)
+                && std::mem::replace(&mut state.standing, standing) != standing
+        });
+    }
+
+    pub(crate) fn standing(&self) -> Standing {
+        self.state.borrow().standing
+    }
+
+    pub(crate) fn is_verified(&self) -> bool {
+        self.standing() == Standing::Verified
+    }
+
+    /// Waits for a standing that `is_awaited`, and returns it.
+    pub(crate) async fn until(&self, is_awaited: impl Fn(Standing) -> bool) -> Standing {
+        let mut states = self.state.subscribe();
+        // The sender lives as long as `self`.
+        states.wait_for(|state| is_awaited(state.standing)).await.map_or(Standing::Unverified, |state| state.standing)
+    }
+
+    pub(crate) async fn verified(&self) {
+        self.until(|standing| standing == Standing::Verified).await;
+    }
+
+    pub(crate) fn held(&self) -> RwLockReadGuard<'_, Held> {
+        self.held.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_held(&self, held: Held) {
+        *self.held.write().unwrap_or_else(PoisonError::into_inner) = held;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_verdict_about_an_incarnation_that_was_replaced_opens_nothing() {
+        let history = History::default();
+        assert!(!history.saw("first"));
+        assert!(history.saw("second"));
+        history.set("first", Standing::Verified);
+        assert_eq!(history.standing(), Standing::Unverified);
+        history.set("second", Standing::Verified);
+        assert!(!history.saw("second") && history.is_verified());
+    }
+}

@@ -1,0 +1,68 @@
+//! A transaction that repeats one whose events are in the stream, or that touches the key of such an event.
+
+use bytes::Bytes;
+use replay::StoredEvent;
+use std::sync::Arc;
+
+use super::{Cause, Database, Tx};
+use crate::base::context::ServiceContext;
+use crate::outbox::held::{self, Diverged, Published};
+use crate::outbox::{PublishError, StagedFact};
+
+/// The header of a request's first event from which its `Idempotency-Key` can be restored.
+pub(crate) const REQUEST_DIGEST: &str = "ce-requestdigest";
+
+/// A reply as it is stored with an idempotency key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct StoredReply {
+    pub(crate) status: u16,
+    pub(crate) headers: Vec<(String, String)>,
+    pub(crate) body: Bytes,
+}
+
+/// What a transaction carries for the case that it has to be repeated, or because it is a repeat.
+#[derive(Debug, Default)]
+pub(crate) struct Repeat {
+    /// The value of [`REQUEST_DIGEST`] for the request that runs now.
+    pub(crate) request_digest: Option<String>,
+    /// The reply of a request that was redone.
+    pub(crate) reply: Option<StoredReply>,
+    /// Its events are compared with the held ones before the commit, so publishing does not refuse them.
+    pub(crate) is_compared: bool,
+}
+
+impl Tx {
+    /// Begins a transaction in which the request or timer tick that published `event` gives out the same ids again.
+    pub(crate) async fn begin_redo(
+        database: &Database,
+        context: &Arc<ServiceContext>,
+        event: &StoredEvent,
+    ) -> sqlx::Result<Self> {
+        let metadata = event.metadata();
+        let mut tx = Self::begin_root(database, context, event.emitter(), event.occurrence()).await?;
+        if let Some(event_id) = metadata.causation_id {
+            let hops = metadata.hops.saturating_sub(1);
+            tx.continue_flow(Cause { event_id, correlation_id: metadata.correlation_id, hops });
+        }
+        Ok(tx)
+    }
+
+    /// Checks that these events are staged, and leaves them out of the outbox.
+    pub(crate) fn take_published(&mut self, published: &[Published]) -> Result<(), Diverged> {
+        held::take(&mut self.staged, published)
+    }
+
+    pub(crate) fn staged_keys(&self) -> Vec<String> {
+        self.staged.iter().map(|event| event.key.clone()).collect()
+    }
+
+    /// Refuses at once and not at the commit, so that a timer can pass over the key and go on with others.
+    pub(super) fn refuse_held(&self, staged: &[StagedFact]) -> Result<(), PublishError> {
+        let held = self.context.history.held();
+        let is_held = |event: &&StagedFact| held.keys.contains(&event.key) || held.ids.contains(&event.event_id);
+        match staged.iter().find(is_held) {
+            Some(event) if !self.repeat.is_compared => Err(PublishError::Held { key: event.key.clone() }),
+            _ => Ok(()),
+        }
+    }
+}

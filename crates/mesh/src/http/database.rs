@@ -1,0 +1,34 @@
+//! Keeps a service's routes from answering out of a database that has gone back in time, and from waiting on a silent one.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
+use futures_util::FutureExt;
+
+use super::Problem;
+use crate::base::context::ServiceContext;
+use crate::handler::tx::admit_request;
+
+/// The same routes, guarded.
+pub(crate) fn guard(routes: Router, context: &Arc<ServiceContext>) -> Router {
+    routes.layer(from_fn_with_state(Arc::clone(context), guarded))
+}
+
+/// Operations are guarded by their transactions, which know whether a request may have been done.
+async fn guarded(
+    State(context): State<Arc<ServiceContext>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    if !request.method().is_safe() {
+        return Ok(next.run(request).await);
+    }
+    admit_request(&context).await?;
+    let response = context.links.bound(next.run(request).map(Ok::<_, sqlx::Error>)).await?;
+    // Its own connection may have been the first to the new server.
+    admit_request(&context).await?;
+    Ok(response)
+}

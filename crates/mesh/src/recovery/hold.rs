@@ -1,0 +1,114 @@
+//! Leaves a lost transaction to a person. Its events stand, and a dead letter says what is missing.
+
+use std::sync::Arc;
+
+use replay::StoredEvent;
+use uuid::Uuid;
+
+use super::RecoveryError;
+use super::sent::{self, Fence};
+use crate::base::context::ServiceContext;
+use crate::delivery::Incoming;
+use crate::delivery::dead_letter::{DIVERGED, DeadLetter, State};
+use crate::handler::tx::{Database, Tx};
+use crate::outbox::held::{self, Diverged};
+use crate::store::postgres::dead_letter;
+
+/// The delivery that the transaction was.
+pub(super) struct Blame {
+    pub(super) subscriber: &'static str,
+    pub(super) incoming: Arc<Incoming>,
+    /// Its dead letter, if it has one already.
+    pub(super) letter: Option<i64>,
+}
+
+/// Records the events, the dead letter and the hold in one transaction.
+pub(super) async fn hold(
+    database: Database,
+    context: Arc<ServiceContext>,
+    fence: Arc<Fence>,
+    events: Vec<StoredEvent>,
+    blame: Option<Blame>,
+    now: String,
+) -> Result<(), RecoveryError> {
+    let Some(first) = events.first() else { return Ok(()) };
+    let published: Vec<_> = events.iter().map(sent::published).collect();
+    let detail = Diverged::new(&published, now).to_string();
+    let mut tx = Tx::begin_redo(&database, &context, first).await?;
+    if !fence.holds(&mut tx).await? {
+        tx.rollback().await?;
+        return Err(RecoveryError::NotOurs);
+    }
+    for event in &events {
+        sent::record(&mut tx, &fence, event).await?;
+    }
+    let letter = keep(&mut tx, &context, first, blame.as_ref(), &detail).await?;
+    held::insert(&mut tx, letter, &published).await?;
+    sent::restore_key(&mut tx, first).await?;
+    tx.commit().await?;
+    tracing::error!(emitter = first.emitter(), key = first.metadata().key, detail, "a lost transaction is held");
+    Ok(())
+}
+
+/// Returns the event and the subscriber of the letter. Where there is no delivery to keep, it is the first event itself.
+async fn keep<'a>(
+    tx: &mut Tx,
+    context: &ServiceContext,
+    first: &'a StoredEvent,
+    blame: Option<&Blame>,
+    detail: &str,
+) -> sqlx::Result<(Uuid, &'a str)> {
+    if let Some(Blame { subscriber, incoming, letter }) = blame {
+        let is_kept = match letter {
+            Some(id) => mark(tx, *id, detail).await?,
+            None => insert(tx, context, subscriber, incoming, detail).await?,
+        };
+        if is_kept {
+            return Ok((incoming.id(), subscriber));
+        }
+    }
+    let incoming = Incoming::new(first.raw().clone(), first.sequence(), first.stored_at(), false);
+    insert(tx, context, first.emitter(), &incoming, detail).await?;
+    Ok((incoming.id(), first.emitter()))
+}
+
+async fn insert(
+    tx: &mut Tx,
+    context: &ServiceContext,
+    subscriber: &str,
+    incoming: &Incoming,
+    detail: &str,
+) -> sqlx::Result<bool> {
+    let letter = DeadLetter {
+        subscriber,
+        event_id: incoming.id(),
+        event_type: &incoming.event_type_text(),
+        key: incoming.key(),
+        correlation_id: incoming.metadata().ok().map(|metadata| metadata.correlation_id),
+        state: State::Dead,
+        reason: DIVERGED,
+        detail,
+        attempts: 1,
+        behind: None,
+        retry_after: None,
+        raw: incoming.raw(),
+        stream_sequence: incoming.stream_sequence(),
+        build: context.build,
+    };
+    dead_letter::keep(&mut **tx, &letter).await
+}
+
+async fn mark(tx: &mut Tx, letter: i64, detail: &str) -> sqlx::Result<bool> {
+    let marked = sqlx::query!(
+        r#"
+        update mesh.dead_letter
+        set state = 'dead', reason = $2, detail = $3, retry_at = null, discarded_at = null, discarded_by = null,
+            discard_reason = null
+        where id = $1
+        "#,
+        letter,
+        DIVERGED,
+        detail.replace('\0', "\u{fffd}"),
+    );
+    Ok(marked.execute(&mut **tx).await?.rows_affected() == 1)
+}

@@ -1,0 +1,274 @@
+//! Notices that the database has gone back in time, and redoes from the stream what it has lost.
+//!
+//! Every few seconds the service writes a checkpoint: where the stream and its consumer stand. Whatever is before those positions
+//! was committed before the checkpoint, so every copy of the database that has the one has the other. A connection to a new
+//! incarnation of the database stops all work, until one replica has compared the stream behind the checkpoint with it.
+
+mod checkpoint;
+mod hold;
+mod order;
+mod record;
+mod redo;
+mod sent;
+mod stream;
+mod survey;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sqlx::PgPool;
+use tokio::time::sleep;
+
+use crate::base::backoff::Backoff;
+use crate::base::clock::jittered;
+use crate::base::config::Config;
+use crate::base::context::ServiceContext;
+use crate::base::history::{Held, Standing};
+use crate::base::lifecycle::Lifecycle;
+use crate::base::metrics;
+use crate::delivery::{Delivery, Registry};
+use crate::handler::mesh::Mesh;
+use crate::handler::replayable::ErasedReplay;
+use crate::handler::tx::{Database, Worker};
+use crate::nats::Broker;
+use crate::outbox::held;
+use crate::postgres::task_lease::{self, Task, TaskLease};
+use crate::store::postgres::SqlInbox;
+use checkpoint::Checkpoint;
+use record::Record;
+use redo::Redoer;
+use sent::Fence;
+use stream::{Stream, StreamError};
+use survey::Surveyor;
+
+/// Between checkpoints. A restart of the database costs a look at each event since the last one.
+const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
+
+/// Between looks at whether another replica has finished.
+const FOLLOW_EVERY: Duration = Duration::from_millis(200);
+
+/// How often the lease is renewed during the work.
+const RENEW_EVERY: Duration = Duration::from_secs(3);
+
+/// Pauses after a turn that failed.
+const FAILED: Backoff = Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(2) };
+
+/// Why a turn ended early. The next one begins anew, and finds done what is done.
+#[derive(Debug, thiserror::Error)]
+enum RecoveryError {
+    #[error("the database did not answer ({0})")]
+    Database(#[from] sqlx::Error),
+    #[error(transparent)]
+    Stream(#[from] StreamError),
+    #[error("what a handler needs did not answer ({0})")]
+    Outage(String),
+    #[error("another replica has taken over, or the database was replaced again")]
+    NotOurs,
+}
+
+/// The task of one process.
+pub(crate) struct Recovery {
+    pool: PgPool,
+    context: Arc<ServiceContext>,
+    lifecycle: Lifecycle,
+    stream: Stream,
+    registry: Registry,
+    replay: Option<Arc<dyn ErasedReplay>>,
+    newer_version_wait: Duration,
+    /// How long the service remembers what it has published.
+    sent_kept: Duration,
+}
+
+impl Recovery {
+    pub(crate) fn new(
+        mesh: &Mesh,
+        broker: &Arc<Broker>,
+        config: &Config,
+        registry: Registry,
+        replay: Option<Arc<dyn ErasedReplay>>,
+    ) -> Self {
+        let context = Arc::clone(mesh.context());
+        Self {
+            pool: mesh.pool().clone(),
+            stream: Stream::new(Arc::clone(broker), (!registry.is_empty()).then_some(context.name)),
+            context,
+            lifecycle: mesh.lifecycle().clone(),
+            registry,
+            replay,
+            newer_version_wait: config.process.newer_version_wait,
+            sent_kept: config.retention.outbox_sent,
+        }
+    }
+
+    /// Runs until the process stops. Its transactions have tasks of their own, so it may be ended anywhere.
+    pub(crate) async fn run(self) {
+        let turns = async {
+            let mut failures = 0;
+            loop {
+                let turned = self.context.links.bound(self.turn()).await;
+                match self.context.background.record(Task::Recovery.name(), turned) {
+                    Some(()) => failures = 0,
+                    None => {
+                        failures += 1;
+                        sleep(jittered(FAILED.delay(failures), &*self.context.clock)).await;
+                    }
+                }
+            }
+        };
+        self.lifecycle.soft().run_until_cancelled(turns).await;
+    }
+
+    async fn turn(&self) -> Result<(), RecoveryError> {
+        let record = record::load(&self.pool).await?;
+        self.context.saw_database(&record.incarnation);
+        self.report(&record).await?;
+        if record.is_verified {
+            self.context.history.set(&record.incarnation, Standing::Verified);
+            return tokio::select! {
+                written = self.checkpoint(&record) => written,
+                _ = self.context.history.until(|standing| standing != Standing::Verified) => Ok(()),
+            };
+        }
+        let Some(checkpoint) = &record.checkpoint else {
+            return Ok(record::verify(&self.pool, &record.incarnation).await?);
+        };
+        if record.is_recovering() {
+            self.context.history.set(&record.incarnation, Standing::Recovering);
+        }
+        let looked = self.stream.look().await;
+        if looked.is_err() && record.is_same_lineage && !record.is_recovering() {
+            self.context.history.set(&record.incarnation, Standing::Presumed);
+        }
+        looked?;
+        let Some(lease) = task_lease::hold(&self.pool, Task::Recovery, self.context.instance).await? else {
+            sleep(FOLLOW_EVERY).await;
+            return Ok(());
+        };
+        let compared = tokio::select! {
+            compared = self.compare(checkpoint, &record.incarnation, lease) => compared,
+            lost = self.renew(lease) => Err(lost),
+        };
+        task_lease::resign(&self.pool, Task::Recovery, self.context.instance).await?;
+        compared
+    }
+
+    /// Tells the rest of the process what the database says of its last rollback.
+    async fn report(&self, record: &Record) -> sqlx::Result<()> {
+        let events = if record.rollback.is_some() { held::all(&self.pool).await? } else { Vec::new() };
+        let rollback = record.rollback.clone().filter(|_| record.is_recent || record.held() > 0);
+        metrics::rolled_back(rollback.as_ref().map(|rollback| rollback.held));
+        self.lifecycle.readiness().set_recovering(record.is_recovering());
+        let ids = events.iter().map(|(id, _)| *id).collect();
+        self.context.history.set_held(Held {
+            keys: events.into_iter().filter_map(|(_, key)| key).collect(),
+            ids,
+            rollback,
+        });
+        Ok(())
+    }
+
+    /// Writes a checkpoint and waits for the time of the next. Without the stream the last one stays true.
+    async fn checkpoint(&self, record: &Record) -> Result<(), RecoveryError> {
+        let checkpoint = self.stream.look().await.map(|look| Checkpoint::of(&look, &self.registry));
+        let is_first_missing = checkpoint.is_err() && record.checkpoint.is_none();
+        if let Ok(checkpoint) = checkpoint
+            && record.checkpoint.as_ref() != Some(&checkpoint)
+        {
+            record::write_checkpoint(&self.pool, &checkpoint).await?;
+        }
+        sleep(if is_first_missing { FAILED.longest } else { CHECKPOINT_EVERY }).await;
+        Ok(())
+    }
+
+    /// Returns only when the lease is lost.
+    async fn renew(&self, lease: TaskLease) -> RecoveryError {
+        loop {
+            sleep(RENEW_EVERY).await;
+            match task_lease::hold(&self.pool, Task::Recovery, lease.owner).await {
+                Ok(Some(held)) if held == lease => {}
+                Ok(_) => return RecoveryError::NotOurs,
+                Err(error) => return error.into(),
+            }
+        }
+    }
+
+    async fn compare(&self, checkpoint: &Checkpoint, incarnation: &str, lease: TaskLease) -> Result<(), RecoveryError> {
+        // The replica that had the lease before may have finished.
+        let record = record::load(&self.pool).await?;
+        if record.is_verified || record.incarnation != incarnation {
+            return Ok(());
+        }
+        let oldest = self
+            .context
+            .clock
+            .now()
+            .as_offset()
+            .saturating_sub(self.sent_kept.try_into().unwrap_or(time::Duration::MAX));
+        let surveyor = Surveyor {
+            pool: &self.pool,
+            stream: &self.stream,
+            registry: &self.registry,
+            service: self.context.name,
+            oldest,
+        };
+        let survey = match surveyor.survey(checkpoint).await {
+            // Earlier releases did not give this permission to a service that publishes nothing. It must not stop for good.
+            Err(RecoveryError::Stream(refused @ StreamError::Refused(_))) if !record.is_recovering() => {
+                tracing::error!(%refused, "the database cannot be compared with the stream; a rollback would go unnoticed");
+                return Ok(record::verify(&self.pool, incarnation).await?);
+            }
+            survey => survey?,
+        };
+        if survey.shows_loss && !record.is_recovering() {
+            let (events, deliveries) = (survey.lost.len(), survey.missed.len());
+            self.context.history.set(incarnation, Standing::Recovering);
+            tracing::error!(
+                events,
+                deliveries,
+                "the database has gone back in time; what it lost is redone from the stream"
+            );
+            record::notice(&self.pool, incarnation, events, deliveries).await?;
+            self.report(&record::load(&self.pool).await?).await?;
+        }
+        // Some deliveries in flight may have been acknowledged, and nothing tells which. A mere restart has lost none of them.
+        if survey.shows_loss || record.is_recovering() || !record.is_same_lineage {
+            let last = survey.last_sequence;
+            let fence = Fence { lease, incarnation: incarnation.to_owned(), stream_created: survey.stream_created };
+            self.redo(survey, fence).await?;
+            // A replica that had not noticed yet may have published more of what is lost.
+            if !surveyor.lost_from(last + 1, u64::MAX).await?.is_empty() {
+                return Ok(());
+            }
+        }
+        record::verify(&self.pool, incarnation).await?;
+        match record::load(&self.pool)
+            .await?
+            .rollback
+            .filter(|_| self.context.history.standing() == Standing::Recovering)
+        {
+            Some(rollback) => tracing::warn!(%rollback, "the database is recovered"),
+            None => tracing::info!(is_failover = !record.is_same_lineage, "the database has all that the stream shows"),
+        }
+        Ok(())
+    }
+
+    async fn redo(&self, survey: survey::Survey, fence: Fence) -> Result<(), RecoveryError> {
+        let database = Database { worker: Worker::Recovery, ..self.pool.clone().into() };
+        let inbox = SqlInbox::new(database.clone(), Arc::clone(&self.context));
+        let redoer = Redoer {
+            database,
+            delivery: Delivery::new(inbox, Arc::clone(&self.context), self.newer_version_wait),
+            stream: &self.stream,
+            registry: &self.registry,
+            replay: self.replay.clone(),
+            fence: Arc::new(fence),
+        };
+        let rest = order::redo(survey.lost, survey.missed, &redoer).await?;
+        // The rest may publish, so it has to know the keys that are held.
+        self.report(&record::load(&self.pool).await?).await?;
+        for missed in rest {
+            redoer.deliver(&missed).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,100 @@
+use std::sync::Mutex;
+
+use super::*;
+
+/// Work is named by a sequence: a step by its first event, a quiet delivery by its message.
+struct Scripted {
+    /// Whether this work succeeds after what is done.
+    succeeds: fn(u64, &[u64]) -> bool,
+    done: Mutex<Vec<u64>>,
+    held: Mutex<Vec<(u64, String)>>,
+}
+
+impl Scripted {
+    fn run(&self, sequence: u64) -> bool {
+        let mut done = self.done.lock().unwrap();
+        let succeeds = (self.succeeds)(sequence, &done);
+        done.extend(succeeds.then_some(sequence));
+        succeeds
+    }
+}
+
+impl Work for Scripted {
+    async fn repeat(&self, step: &Step) -> Result<Result<(), String>, RecoveryError> {
+        Ok(if self.run(step.sequences[0]) { Ok(()) } else { Err("declines".to_owned()) })
+    }
+
+    async fn handle_quietly(&self, missed: &Missed) -> Result<bool, RecoveryError> {
+        Ok(self.run(missed.sequence))
+    }
+
+    async fn hold(&self, step: &Step, now: &str) -> Result<(), RecoveryError> {
+        self.held.lock().unwrap().push((step.sequences[0], now.to_owned()));
+        Ok(())
+    }
+}
+
+fn id(sequence: u64) -> Uuid {
+    Uuid::from_u128(sequence.into())
+}
+
+fn lost((sequence, cause, key): (u64, Option<u64>, &str)) -> Lost {
+    let (id, causation_id) = (id(sequence), cause.map(id));
+    Lost { sequence, id, occurrence: id, causation_id, emitter: "s".to_owned(), key: key.to_owned() }
+}
+
+/// What was done, held and left, of events (sequence, cause, key) and deliveries (sequence, key).
+async fn outcome(
+    events: &[(u64, Option<u64>, &str)],
+    deliveries: &[(u64, &str)],
+    succeeds: fn(u64, &[u64]) -> bool,
+) -> (Vec<u64>, Vec<(u64, String)>, Vec<u64>) {
+    let missed = |&(sequence, key): &(u64, &str)| Missed {
+        sequence,
+        subscriber: "s",
+        turn: 0,
+        id: Some(id(sequence)),
+        key: key.to_owned(),
+    };
+    let work = Scripted { succeeds, done: Mutex::default(), held: Mutex::default() };
+    let rest =
+        redo(events.iter().copied().map(lost).collect(), deliveries.iter().map(missed).collect(), &work).await.unwrap();
+    (work.done.into_inner().unwrap(), work.held.into_inner().unwrap(), rest.iter().map(|it| it.sequence).collect())
+}
+
+#[tokio::test]
+async fn steps_go_by_their_events_and_quiet_deliveries_by_the_causes_of_steps() {
+    let events = [(10, Some(3), "b"), (11, Some(1), "a"), (12, Some(6), "c")];
+    let deliveries = [(1, "a"), (2, "a"), (3, "b"), (4, "d"), (6, "c"), (7, "d")];
+    // 2 waits for the step of its key, and 7 for the end.
+    assert_eq!(outcome(&events, &deliveries, |_, _| true).await, (vec![10, 11, 2, 4, 12], vec![], vec![7]));
+}
+
+#[tokio::test]
+async fn a_step_that_the_stream_has_too_early_is_repeated_after_the_one_that_it_needs() {
+    let events = [(10, Some(1), "a"), (11, Some(2), "b"), (12, Some(3), "c")];
+    let (done, held, _) =
+        outcome(&events, &[(1, "a"), (2, "b"), (3, "c")], |it, done| it != 10 || done.contains(&11)).await;
+    assert_eq!((done, held), (vec![11, 10, 12], vec![]));
+}
+
+#[tokio::test]
+async fn a_quiet_delivery_that_overtook_the_cause_of_a_step_does_so_again() {
+    let (done, held, _) =
+        outcome(&[(10, Some(1), "a")], &[(1, "a"), (2, "a")], |it, done| it != 10 || done.contains(&2)).await;
+    assert_eq!((done, held), (vec![2, 10], vec![]));
+}
+
+#[tokio::test]
+async fn a_step_that_decides_otherwise_holds_its_own_key_only() {
+    let events = [(10, Some(1), "a"), (13, Some(11), "a"), (15, Some(14), "b")];
+    let (done, held, rest) = outcome(&events, &[(1, "a"), (11, "a"), (12, "a"), (14, "b")], |it, _| it != 10).await;
+    let waits = "waits for an earlier transaction of its key".to_owned();
+    assert_eq!((done, held, rest), (vec![15], vec![(10, "declines".to_owned()), (13, waits)], vec![12]));
+}
+
+#[test]
+fn the_events_of_one_request_are_one_step() {
+    let (steps, _) = steps([(1, None, "a"), (2, None, "b"), (3, Some(1), "c")].map(lost).into(), Vec::new());
+    assert_eq!(steps.iter().map(|step| step.sequences.clone()).collect::<Vec<_>>(), [vec![1, 3], vec![2]]);
+}

@@ -1,0 +1,110 @@
+//! The row of `mesh.history`. Every write names the incarnation that it is about, and does nothing to another.
+
+use control::status::Rollback;
+use envelope::Timestamp;
+use sqlx::PgPool;
+
+use super::checkpoint::Checkpoint;
+
+/// What the database says of itself.
+#[derive(Debug)]
+pub(super) struct Record {
+    /// The incarnation that it is now.
+    pub(super) incarnation: String,
+    /// Whether that was compared with the stream.
+    pub(super) is_verified: bool,
+    /// Whether only a start of the server tells it from the one that was.
+    pub(super) is_same_lineage: bool,
+    /// None before the service has first seen the stream.
+    pub(super) checkpoint: Option<Checkpoint>,
+    /// The last one.
+    pub(super) rollback: Option<Rollback>,
+    /// Whether that was recovered less than an hour ago, or not yet.
+    pub(super) is_recent: bool,
+}
+
+impl Record {
+    pub(super) fn is_recovering(&self) -> bool {
+        self.rollback.as_ref().is_some_and(|rollback| rollback.recovered_at.is_none())
+    }
+
+    pub(super) fn held(&self) -> u64 {
+        self.rollback.as_ref().map_or(0, |rollback| rollback.held)
+    }
+}
+
+pub(super) async fn load(pool: &PgPool) -> sqlx::Result<Record> {
+    let row = sqlx::query!(
+        r#"
+        select now.incarnation as "incarnation!", (h.incarnation = now.incarnation) is true as "is_verified!",
+               case when h.incarnation = now.incarnation then true else (lineage = mesh.lineage()) is true end
+                   as "is_same_lineage!",
+               checkpoint::text, lost_since, lost_events, lost_deliveries, recovered_at,
+               (recovered_at > now() - interval '1 hour') is not false as "is_recent!",
+               (select count(*) from mesh.dead_letter
+                where h.lost_since is not null and reason = 'diverged' and state = 'dead') as "held!"
+        from mesh.history h, mesh.incarnation() as now (incarnation)
+        "#,
+    )
+    .fetch_one(pool)
+    .await?;
+    let checkpoint = row.checkpoint.as_deref().map(serde_json::from_str).transpose();
+    Ok(Record {
+        incarnation: row.incarnation,
+        is_verified: row.is_verified,
+        is_same_lineage: row.is_same_lineage,
+        checkpoint: checkpoint.map_err(|error| sqlx::Error::Decode(error.into()))?,
+        rollback: row.lost_since.map(|since| Rollback {
+            lost_since: Timestamp::from_offset(since),
+            lost_events: row.lost_events.unsigned_abs(),
+            lost_deliveries: row.lost_deliveries.unsigned_abs(),
+            recovered_at: row.recovered_at.map(Timestamp::from_offset),
+            held: row.held.unsigned_abs(),
+        }),
+        is_recent: row.is_recent,
+    })
+}
+
+pub(super) async fn write_checkpoint(pool: &PgPool, checkpoint: &Checkpoint) -> sqlx::Result<()> {
+    let json = serde_json::to_string(checkpoint).map_err(|error| sqlx::Error::Encode(error.into()))?;
+    sqlx::query!(
+        "update mesh.history set checkpoint = $1::text::jsonb, checkpoint_at = now() where incarnation = mesh.incarnation()",
+        json,
+    )
+    .execute(pool)
+    .await?;
+    Ok(())
+}
+
+/// Records a rollback before anything is redone: after a crash halfway, the stream might no longer show it.
+pub(super) async fn notice(pool: &PgPool, incarnation: &str, events: usize, deliveries: usize) -> sqlx::Result<()> {
+    sqlx::query!(
+        r#"
+        update mesh.history
+        set noticed_at = now(), recovered_at = null, lost_since = checkpoint_at, lost_events = $2, lost_deliveries = $3
+        where mesh.incarnation() = $1
+        "#,
+        incarnation,
+        i64::try_from(events).unwrap_or(i64::MAX),
+        i64::try_from(deliveries).unwrap_or(i64::MAX),
+    )
+    .execute(pool)
+    .await?;
+    Ok(())
+}
+
+/// Lets every replica work on this incarnation.
+pub(super) async fn verify(pool: &PgPool, incarnation: &str) -> sqlx::Result<()> {
+    sqlx::query!(
+        r#"
+        update mesh.history
+        set incarnation = $1, lineage = mesh.lineage(),
+            recovered_at = coalesce(recovered_at, case when noticed_at is not null then now() end)
+        where mesh.incarnation() = $1
+        "#,
+        incarnation,
+    )
+    .execute(pool)
+    .await?;
+    Ok(())
+}

@@ -1,0 +1,291 @@
+//! Runs lost deliveries, requests and timer ticks again, by the code that ran them first.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use envelope::{RawMessage, Timestamp, peek};
+use futures_util::future::BoxFuture;
+use replay::StoredEvent;
+use uuid::Uuid;
+
+use super::RecoveryError;
+use super::hold::{self, Blame};
+use super::order::{Step, Work};
+use super::sent::{self, Fence};
+use super::stream::{Stream, StreamError};
+use super::survey::Missed;
+use crate::base::context::ServiceContext;
+use crate::delivery::execution::{abort_late, panicked};
+use crate::delivery::{
+    Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Next, Prepared, Registry, Verdict,
+};
+use crate::handler::failure::Failure;
+use crate::handler::replayable::{ErasedReplay, Redo};
+use crate::handler::subscriber::Handled;
+use crate::handler::tx::{Database, ROUTE_PROBED, Tx};
+use crate::outbox::held::Diverged;
+use crate::postgres::errors::{database_error, is_outage};
+use crate::store::postgres::SqlInbox;
+use crate::store::postgres::dead_letter::Letter;
+
+/// How long a request or a timer tick may take.
+const REDO_WITHIN: Duration = Duration::from_secs(30);
+
+pub(super) struct Redoer<'a> {
+    pub(super) database: Database,
+    pub(super) delivery: Delivery<SqlInbox>,
+    pub(super) stream: &'a Stream,
+    pub(super) registry: &'a Registry,
+    pub(super) replay: Option<Arc<dyn ErasedReplay>>,
+    pub(super) fence: Arc<Fence>,
+}
+
+/// The delivery that a step was.
+struct Cause {
+    subscriber: Arc<dyn ErasedSubscriber>,
+    incoming: Arc<Incoming>,
+    /// The dead letter that the database has of it: what is lost is its redrive.
+    letter: Option<i64>,
+}
+
+impl Work for Redoer<'_> {
+    async fn repeat(&self, step: &Step) -> Result<Result<(), String>, RecoveryError> {
+        let events = self.events(step).await?;
+        let ended = match self.cause(step, &events).await? {
+            Some(cause) => self.handle(cause, events).await,
+            None => self.redo(events).await,
+        };
+        Ok(match outcome(ended)? {
+            Ok(Verdict::Duplicate) => Err("was handled again before the rollback was noticed".to_owned()),
+            outcome => outcome.map(drop),
+        })
+    }
+
+    async fn handle_quietly(&self, missed: &Missed) -> Result<bool, RecoveryError> {
+        let Some(cause) = self.delivery_of(missed).await? else { return Ok(false) };
+        Ok(outcome(self.handle(cause, Vec::new()).await)?.is_ok())
+    }
+
+    async fn hold(&self, step: &Step, now: &str) -> Result<(), RecoveryError> {
+        let events = self.events(step).await?;
+        let blame = self.cause(step, &events).await?.map(|cause| Blame {
+            subscriber: cause.subscriber.name(),
+            incoming: cause.incoming,
+            letter: cause.letter,
+        });
+        let (database, context, fence) = (self.database.clone(), Arc::clone(self.context()), Arc::clone(&self.fence));
+        let holding = hold::hold(database, context, fence, events, blame, now.to_owned());
+        let held = tokio::spawn(self.context().links.bound(holding)).await;
+        held.map_err(|error| RecoveryError::Outage(error.to_string()))?
+    }
+}
+
+impl Redoer<'_> {
+    /// Delivers as the consumer does, but parks what it would try again: the broker may not deliver it any more.
+    pub(super) async fn deliver(&self, missed: &Missed) -> Result<(), RecoveryError> {
+        let Some(Cause { subscriber, incoming, .. }) = self.delivery_of(missed).await? else { return Ok(()) };
+        let delivered = self.delivery.deliver(&subscriber, &incoming, &mut Next::on_arrival(&incoming)).await;
+        let why = "it was not settled during the recovery of the database";
+        if delivered.verdict.is_settled()
+            || self.delivery.park(subscriber.name(), &incoming, delivered.attempt, why).await
+        {
+            return Ok(());
+        }
+        Err(RecoveryError::Outage("a delivery could not be parked".to_owned()))
+    }
+
+    fn context(&self) -> &Arc<ServiceContext> {
+        &self.delivery.context
+    }
+
+    fn subscriber(&self, name: &str) -> Option<Arc<dyn ErasedSubscriber>> {
+        self.registry.iter().find(|subscriber| subscriber.name() == name).cloned()
+    }
+
+    async fn events(&self, step: &Step) -> Result<Vec<StoredEvent>, RecoveryError> {
+        let mut events = Vec::new();
+        for &sequence in &step.sequences {
+            let message = self.stream.at(sequence).await?;
+            let event = StoredEvent::new(message.raw, sequence, message.stored_at);
+            events.push(event.map_err(|error| StreamError::Away(format!("message {sequence} has changed: {error}")))?);
+        }
+        Ok(events)
+    }
+
+    async fn delivery_of(&self, missed: &Missed) -> Result<Option<Cause>, RecoveryError> {
+        let message = self.stream.at(missed.sequence).await?;
+        let incoming = Arc::new(Incoming::new(message.raw, message.sequence, message.stored_at, true));
+        Ok(self.subscriber(missed.subscriber).map(|subscriber| Cause { subscriber, incoming, letter: None }))
+    }
+
+    async fn cause(&self, step: &Step, events: &[StoredEvent]) -> Result<Option<Cause>, RecoveryError> {
+        if let Some(missed) = &step.cause {
+            return self.delivery_of(missed).await;
+        }
+        match events.first().and_then(|first| self.subscriber(first.emitter()).zip(first.metadata().causation_id)) {
+            Some((subscriber, cause)) => Ok(self.letter(subscriber, cause).await?),
+            None => Ok(None),
+        }
+    }
+
+    /// A letter is kept under the id of its occurrence, and a later major version has another.
+    async fn letter(&self, subscriber: Arc<dyn ErasedSubscriber>, event_id: Uuid) -> sqlx::Result<Option<Cause>> {
+        let letters = sqlx::query!(
+            r#"
+            select id, subject, headers, payload, stream_sequence, parked_at from mesh.dead_letter
+            where subscriber = $1 and (event_id = $2 or strpos(headers, $2::text) > 0)
+            "#,
+            subscriber.name(),
+            event_id,
+        );
+        Ok(letters.fetch_all(self.database.pool()).await?.into_iter().find_map(|row| {
+            let raw = RawMessage {
+                subject: row.subject,
+                headers: serde_json::from_str(&row.headers).ok()?,
+                body: row.payload,
+            };
+            peek(&raw).ok().filter(|metadata| metadata.id == event_id)?;
+            let incoming =
+                Incoming::new(raw, row.stream_sequence.unsigned_abs(), Timestamp::from_offset(row.parked_at), true);
+            Some(Cause { subscriber: Arc::clone(&subscriber), incoming: Arc::new(incoming), letter: Some(row.id) })
+        }))
+    }
+
+    /// Handles a delivery that has to publish `events`, or nothing if there are none.
+    async fn handle(&self, Cause { subscriber, incoming, letter }: Cause, events: Vec<StoredEvent>) -> Ended {
+        let (inbox, fence, timeout) =
+            (self.delivery.inbox.clone(), Arc::clone(&self.fence), subscriber.policy().timeout);
+        let execution = Execution { name: subscriber.name(), incoming, attempt: 2, letter: letter.map(Letter::alone) };
+        alone(timeout, async move {
+            match subscriber.prepare(&execution.incoming, execution.attempt) {
+                Ok(handler) => inbox.run(execution, Box::new(Compared { handler, events, fence })).await,
+                Err(error) => Ended::Undecodable(error),
+            }
+        })
+        .await
+    }
+
+    /// Repeats the request or the timer tick that published `events`.
+    async fn redo(&self, events: Vec<StoredEvent>) -> Ended {
+        let Some(first) = events.first() else { return Ended::Settled(Verdict::Handled) };
+        if self.subscriber(first.emitter()).is_some() {
+            return Ended::Failed(Failure::Reject(Unrepeatable("its cause is not among the lost deliveries").into()));
+        }
+        // The newest version of the first event.
+        let root = events.iter().rfind(|event| event.occurrence() == first.occurrence()).unwrap_or(first).clone();
+        let (database, context) = (self.database.clone(), Arc::clone(self.context()));
+        let (replay, fence) = (self.replay.clone(), Arc::clone(&self.fence));
+        let transaction = async move {
+            let mut tx = Tx::begin_redo(&database, &context, &root).await?;
+            match redo_in(&mut tx, replay.as_deref(), &root, &events, &fence).await {
+                Ok(()) => Ok(tx.commit().await?),
+                Err(failure) => {
+                    tx.rollback().await?;
+                    Err(failure)
+                }
+            }
+        };
+        let transaction = self.context().links.bound(transaction);
+        alone(REDO_WITHIN, async {
+            transaction.await.map_or_else(Ended::Failed, |()| Ended::Settled(Verdict::Handled))
+        })
+        .await
+    }
+}
+
+async fn redo_in(
+    tx: &mut Tx,
+    replay: Option<&dyn ErasedReplay>,
+    root: &StoredEvent,
+    events: &[StoredEvent],
+    fence: &Fence,
+) -> Result<(), Failure> {
+    // What `doctor` publishes has no effect to redo.
+    if root.metadata().event_type.name == ROUTE_PROBED {
+        return record(tx, fence, events).await;
+    }
+    let redone = match replay {
+        Some(replay) => replay.redo(tx, root).await?,
+        None => Redo::Unknown,
+    };
+    if redone == Redo::Unknown {
+        return Err(Failure::Reject(Unrepeatable("the service's `Replay::redo` does not know it").into()));
+    }
+    compare(tx, fence, events).await?;
+    Ok(sent::restore_key(tx, root).await?)
+}
+
+/// Why a step is not even tried.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot be repeated: {0}")]
+struct Unrepeatable(&'static str);
+
+/// A handler whose transaction is committed only if it publishes what the stream holds.
+struct Compared {
+    handler: Box<dyn Prepared>,
+    events: Vec<StoredEvent>,
+    fence: Arc<Fence>,
+}
+
+impl Prepared for Compared {
+    fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
+        Box::pin(async move {
+            let handled = self.handler.run(tx).await?;
+            if self.events.is_empty() && tx.staged_count() > 0 {
+                return Err(Failure::Reject(anyhow!("it publishes")));
+            }
+            compare(tx, &self.fence, &self.events).await?;
+            Ok(handled)
+        })
+    }
+}
+
+async fn compare(tx: &mut Tx, fence: &Fence, events: &[StoredEvent]) -> Result<(), Failure> {
+    let published: Vec<_> = events.iter().map(sent::published).collect();
+    tx.take_published(&published).map_err(|diverged| Failure::Reject(diverged.into()))?;
+    record(tx, fence, events).await
+}
+
+async fn record(tx: &mut Tx, fence: &Fence, events: &[StoredEvent]) -> Result<(), Failure> {
+    if !fence.holds(tx).await? {
+        return Err(Failure::Outage(RecoveryError::NotOurs.into()));
+    }
+    for event in events {
+        sent::record(tx, fence, event).await?;
+    }
+    Ok(())
+}
+
+/// Runs a transaction in a task of its own, where a panic ends and nothing cancels it.
+async fn alone(timeout: Duration, transaction: impl Future<Output = Ended> + Send + 'static) -> Ended {
+    let mut task = tokio::spawn(transaction);
+    match tokio::time::timeout(timeout, &mut task).await {
+        Ok(ended) => ended.unwrap_or_else(|error| Ended::Failed(Failure::Retry(panicked(error)))),
+        Err(_) => {
+            abort_late(task);
+            Ended::Failed(Failure::Retry(anyhow!("it took longer than {timeout:?}")))
+        }
+    }
+}
+
+/// An outage ends the turn. The inner error is about the work, and continues the words "now it".
+fn outcome(ended: Ended) -> Result<Result<Verdict, String>, RecoveryError> {
+    Ok(Err(match ended {
+        Ended::Settled(verdict) => return Ok(Ok(verdict)),
+        Ended::Outage(why) => return Err(RecoveryError::Outage(why)),
+        Ended::Failed(failure)
+            if matches!(failure, Failure::Outage(_)) || database_error(failure.error()).is_some_and(is_outage) =>
+        {
+            return Err(RecoveryError::Outage(failure.to_string()));
+        }
+        Ended::Failed(failure) => match failure.error().downcast_ref::<Diverged>() {
+            Some(diverged) => diverged.now.clone(),
+            None if failure.error().is::<Unrepeatable>() => failure.to_string(),
+            None => format!("fails: {failure}"),
+        },
+        Ended::Behind(event) => format!("waits for the dead letter of {event}"),
+        Ended::Elsewhere => "is a dead letter that is discarded or in use".to_owned(),
+        Ended::Undecodable(error) => format!("cannot decode its cause: {error}"),
+    }))
+}

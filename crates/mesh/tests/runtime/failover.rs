@@ -1,0 +1,21 @@
+//! The database falls silent, turns read-only, or goes back in time.
+
+mod rollback;
+mod silence;
+mod wallet;
+
+use std::net::SocketAddr;
+
+use testkit::wait;
+
+use crate::world::PATIENCE;
+
+/// Waits until a path is answered with this status.
+async fn until_status(address: SocketAddr, path: &str, status: u16) {
+    wait::until(path, PATIENCE, || async {
+        let answer = reqwest::get(format!("http://{address}{path}")).await.map_err(|error| error.to_string())?;
+        if answer.status() == status { Ok(()) } else { Err(answer.status().to_string()) }
+    })
+    .await
+    .unwrap();
+}
