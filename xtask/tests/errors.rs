@@ -28,7 +28,11 @@ const SHOWN: [(&str, &str); 11] = [
 ];
 
 /// Errors that are told elsewhere, and where.
-const ELSEWHERE: [(&str, &str, &str); 21] = [
+const ELSEWHERE: [(&str, &str, &str); 25] = [
+    ("crates/mesh/src/outbox/held.rs", "Diverged", "the detail of a dead letter `diverged`"),
+    ("crates/mesh/src/recovery/redo.rs", "Unrepeatable", "part of the detail of a dead letter `diverged`"),
+    ("crates/mesh/src/recovery/mod.rs", "RecoveryError", "passes by itself"),
+    ("crates/mesh/src/recovery/stream.rs", "StreamError", "passes by itself, or names its remedy"),
     (
         "crates/mesh/src/nats/acks.rs",
         "AckConnectionError",

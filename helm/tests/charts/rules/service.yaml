@@ -413,6 +413,25 @@ tests:
             exp_annotations:
               summary: "Background work of orders has failed on every run for ten minutes: janitor."
               runbook_url: docs/runbooks/MeshBackgroundWorkFailing.md
+  # MeshDatabaseRolledBack
+  - interval: 1m
+    input_series:
+      - series: 'database_rolled_back{namespace="default",job="orders"}'
+        values: '0x5 1x5'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: MeshDatabaseRolledBack
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: MeshDatabaseRolledBack
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              service: orders
+              namespace: default
+            exp_annotations:
+              summary: "The database of orders went back in time; lost work is redone from the stream."
+              runbook_url: docs/runbooks/MeshDatabaseRolledBack.md
   # MeshRetentionUnknown
   - interval: 1m
     input_series:
