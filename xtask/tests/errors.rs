@@ -117,7 +117,10 @@ fn every_error_of_the_code_is_told_somewhere() {
 #[test]
 fn the_tables_of_the_page_are_those_of_the_code() {
     let verdict = "crates/mesh/src/delivery/verdict.rs";
-    same("reason for giving up", &arms(verdict, "DeadReason", "code"), &rows("### Dead"));
+    let mut dead = arms(verdict, "DeadReason", "code");
+    // A stored reason that the public enum has no variant for.
+    dead.insert("diverged".to_owned());
+    same("reason for giving up", &dead, &rows("### Dead"));
     same("reason for parking", &arms(verdict, "ParkReason", "code"), &rows("### Parked"));
 
     let mut unreadable = arms("crates/envelope/src/decode.rs", "DecodeError", "reason");

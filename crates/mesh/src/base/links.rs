@@ -11,6 +11,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+/// Between the questions of the sentinel.
+pub(crate) const SENTINEL_EVERY: Duration = Duration::from_secs(1);
+
 /// A wait that is ended may have just got a new connection, and leaves it in a transaction. So these are closed as well.
 const BORN_WHILE_ENDING: Duration = Duration::from_millis(100);
 

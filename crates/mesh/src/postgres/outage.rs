@@ -15,11 +15,11 @@ use sqlx::{ConnectOptions, Connection, PgConnection, PgPool};
 use tokio_util::sync::CancellationToken;
 
 use super::errors::{is_full, is_outage};
-use super::sentinel;
 use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::config::DatabaseUrl;
 use crate::base::context::ServiceContext;
+use crate::base::links::SENTINEL_EVERY;
 
 /// Pauses between tries; jittered down to half of it, so at most one a second when it takes longer.
 pub(super) const ASK: Backoff = Backoff { first: Duration::from_millis(250), longest: Duration::from_secs(2) };
@@ -94,7 +94,7 @@ impl Outages {
             }
             // Where only new connections are refused, the old ones still do the work.
             let links = &self.context.links;
-            links.set_away(!is_full(&error) && !links.has_answered_within(2 * sentinel::EVERY));
+            links.set_away(!is_full(&error) && !links.has_answered_within(2 * SENTINEL_EVERY));
             failures += 1;
             tokio::time::sleep(jittered(ASK.delay(failures), &*self.context.clock)).await;
         }

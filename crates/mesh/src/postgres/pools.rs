@@ -12,13 +12,14 @@ use sqlx::{Connection, PgConnection, PgPool};
 use super::errors::{database_error, is_outage};
 use super::outage::{self, Outages};
 use super::schema::{self, Tables};
-use super::sentinel::{self, Examiner, Sentinel};
+use super::sentinel::{Examiner, Sentinel};
 use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::config::{Config, DatabaseUrl};
 use crate::base::context::ServiceContext;
 use crate::base::errors::{Refused, describe};
 use crate::base::lifecycle::{Check, Lifecycle};
+use crate::base::links::SENTINEL_EVERY;
 
 /// Connections of the relay: one reads, two move, one keeps the leases.
 const RELAY_CONNECTIONS: u32 = 4;
@@ -198,7 +199,7 @@ fn test_returned(
     Box::pin(async move {
         let links = &context.links;
         Ok(links.trusts(age)
-            && (links.has_answered_within(sentinel::EVERY.mul_f32(1.25))
+            && (links.has_answered_within(SENTINEL_EVERY.mul_f32(1.25))
                 || links.bound(connection.ping()).await.is_ok()))
     })
 }

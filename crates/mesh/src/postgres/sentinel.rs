@@ -15,9 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::outage::{ANSWER_WITHIN, ASK, refuse_read_only};
 use crate::base::clock::jittered;
 use crate::base::context::{GRACE, ServiceContext};
-
-/// Between questions.
-pub(super) const EVERY: Duration = Duration::from_secs(1);
+use crate::base::links::SENTINEL_EVERY;
 
 /// How long an answer may take.
 const SILENCE_MAX: Duration = Duration::from_secs(8);
@@ -156,7 +154,7 @@ impl Sentinel {
         let (links, born) = (&self.examiner.context.links, Instant::now());
         loop {
             self.answered(true);
-            sleep(EVERY).await;
+            sleep(SENTINEL_EVERY).await;
             if !links.trusts(born.elapsed()) {
                 return Loss::Replaced;
             }

@@ -58,7 +58,9 @@ where
     F: Future<Output = Result<(), E>>,
     E: Into<Box<dyn StdError + Send + Sync>>,
 {
-    let server = SERVER.get_or_try_init(|| Postgres::start(PostgresOptions::new().without_fsync())).await?;
+    // Tests run side by side, and one may start many services.
+    let options = PostgresOptions::new().without_fsync().setting("max_connections", "400");
+    let server = SERVER.get_or_try_init(|| Postgres::start(options)).await?;
     let cell = {
         let mut templates = TEMPLATES.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(templates.entry(template.to_owned()).or_default())
