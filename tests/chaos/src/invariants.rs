@@ -30,8 +30,8 @@ pub(crate) const UNCHECKED: [(&str, &str); 2] = [
     ("I16", "one nats-server has no replicas that could disagree"),
 ];
 /// A replica opens so many connections at most, and two are not one: sixteen for requests and handlers, four for the relay,
-/// two replicas.
-const CONNECTIONS_MAX: i64 = 2 * (16 + 4);
+/// one sentinel, two replicas.
+const CONNECTIONS_MAX: i64 = 2 * (16 + 4 + 1);
 /// What a few hundred orders and their retries leave in tables whose rows come and go, when nobody has cleaned up yet, and
 /// room: a process that writes without need leaves more.
 const BLOAT_MAX: i64 = 64 << 20;
