@@ -28,7 +28,7 @@ config:
   monitor:
     enabled: true
   merge:
-    # What the chart `mesh` makes of `nats/users.json` and your public keys. The server reads it again when it changes.
+    # The users that `meshctl secrets` prints, or that the chart `mesh` renders. The server reads it again when it changes.
     $include: ../mesh-users/users.conf
 container:
   merge:

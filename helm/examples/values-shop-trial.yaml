@@ -2,6 +2,9 @@
 global:
   devStack:
     enabled: true
+mesh:
+  toolbox:
+    enabled: true
 orders:
   replicaCount: 1
 payments:

@@ -1,5 +1,6 @@
-# -- Values shared with a parent chart: `imageRegistry`, `imagePullSecrets`, `nats.url`, `devStack.enabled`. The last adds one NATS and one
-# PostgreSQL server for a trial, without authentication or backups.
+# -- Values shared with a parent chart: `imageRegistry`, `imagePullSecrets`, `nats.url`, `defaultSecrets`, `devStack.enabled`.
+# `defaultSecrets` takes the Secrets that `meshctl secrets` names. `devStack` adds one NATS and one PostgreSQL server for a trial, without
+# authentication or backups.
 global: {}
 # -- Name of the chart in labels and object names.
 nameOverride: ""
@@ -21,7 +22,8 @@ image:
 imagePullSecrets: []
 
 nats:
-  # -- NATS servers, separated by commas, as nats://host:port. Required here or as `global.nats.url`.
+  # -- NATS servers, separated by commas, as nats://host:port. Defaults to `global.nats.url`, else to the keys `url` and `ca.crt` of
+  # the Secret with the credentials.
   url: ""
   # -- Secret with the credentials of the operator: a .creds file or a bare nkey seed. It is mounted as a file.
   existingSecret: ""
@@ -39,11 +41,47 @@ nats:
     # -- Key of the private key.
     keyKey: tls.key
 
+# A NATS for production, named `nats`, with TLS and the users of `meshctl secrets`. Leave it off to use your own.
+server:
+  # -- Whether to install it. It needs `global.defaultSecrets`.
+  enabled: false
+  # -- Its image, 2.14 or newer.
+  image: nats:2.15.1
+  # -- Servers: 1, 3 or 5. They spread over nodes. The stream and buckets default to as many replicas.
+  replicas: 3
+  # -- Size of each server's volume, 1Gi or more. It cannot be changed later. `provisioning.maxBytes` defaults to four fifths of it.
+  storage: 20Gi
+  # -- Storage class of the volumes. Defaults to the cluster's.
+  storageClass: ""
+  # -- Resources of a server.
+  resources:
+    requests:
+      cpu: 200m
+      memory: 512Mi
+    limits:
+      memory: 2Gi
+  # -- With `networkPolicy.enabled`, who may read the monitoring port beside the toolbox, such as KEDA, as a list of `NetworkPolicyPeer`.
+  monitorFrom: []
+  # -- Text to append to the servers' configuration.
+  extraConfig: ""
+
+# A pod for `kubectl exec … -- /app doctor`. Whoever may execute in it acts as the operator.
+toolbox:
+  # -- Whether to install it.
+  enabled: false
+  # -- Its resources.
+  resources:
+    requests:
+      cpu: 10m
+      memory: 32Mi
+    limits:
+      memory: 512Mi
+
 authorization:
   # -- Public nkeys by user, such as `orders: [U..]`, as `meshctl nats keys` prints them. If set, a ConfigMap named `…-users` holds
   # `users.conf`, the NATS server's users with the permissions of `nats/users.json`. A user has two keys during a rotation.
   publicKeys: {}
-  # -- Teams' users in addition to the shop's, as `meshctl nats permissions --catalogue` prints them.
+  # -- Teams' users, as `meshctl nats permissions --catalogue` prints them. Each needs a key.
   users: []
   # -- Namespace of that ConfigMap, which must be the NATS server's. Defaults to the release's.
   namespace: ""
@@ -64,7 +102,7 @@ provisioning:
   maxBytes: null
   # -- Bytes that each bucket without a `max_bytes` of its own may hold, for a NATS account that requires a limit of every stream.
   bucketMaxBytes: null
-  # -- Whether to create the consumers and buckets of the shop's services.
+  # -- Whether the mesh has the example shop's consumers, buckets and users. Set it to false for any other project.
   shop: true
   # -- Shop services that are not installed, such as `notifications`. Their consumers and buckets are not created; existing ones stay.
   without: []
@@ -73,7 +111,7 @@ provisioning:
   consumers: {}
   # -- Buckets of services without a database by name, in the format of `nats/buckets/`.
   buckets: {}
-  # -- Retries of the Job, with backoff. The logs of failed pods are kept.
+  # -- Retries of the Job, with backoff. A refused change fails it at once. The logs of failed pods are kept.
   backoffLimit: 8
   # -- Deadline of the Job in seconds. NATS may start long after it.
   deadlineSeconds: 3600
@@ -109,8 +147,8 @@ observer:
       # -- Key of the private key.
       keyKey: tls.key
   nats:
-    # -- Secret with the credentials of the NATS user `mesh-observer`. Required when `nats.existingSecret` is set: the observer never
-    # gets the operator's. The address and `nats.tls` are shared.
+    # -- Secret with the credentials of the NATS user `mesh-observer`. Required when `nats.existingSecret` is set, except with
+    # `global.defaultSecrets`: the observer never gets the operator's. The address and `nats.tls` are shared.
     existingSecret: ""
     # -- Key of that Secret.
     credsKey: nats.creds
@@ -252,8 +290,9 @@ extraObjects: []
 
 # The servers of `global.devStack.enabled`.
 devStack:
-  # -- Services that get a database, and a Secret that their chart finds. Names added after the first install get no database.
-  databases: [orders, payments, inventory]
+  # -- Services that get a database, and a Secret that their chart finds. Defaults to the shop's, with `provisioning.shop`.
+  # Names added after the first install get no database.
+  databases: null
   nats:
     # -- Image of the NATS server, 2.14 or newer.
     image: nats:2.15.1

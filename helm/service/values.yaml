@@ -1,4 +1,5 @@
-# -- Values shared with a parent chart: `imageRegistry`, `imagePullSecrets`, `nats.url`, `devStack.enabled`.
+# -- Values shared with a parent chart: `imageRegistry`, `imagePullSecrets`, `nats.url`, `devStack.enabled`, and `defaultSecrets`, with
+# which the Secrets default to `<name>-nats` and `<name>-app`.
 global: {}
 # -- Name of the service in labels and object names. Defaults to the release's name when the chart is installed alone.
 nameOverride: ""
@@ -23,7 +24,8 @@ imagePullSecrets: []
 replicaCount: null
 
 nats:
-  # -- NATS servers, separated by commas, as nats://host:port. Required here or as `global.nats.url`.
+  # -- NATS servers, separated by commas, as nats://host:port. Defaults to `global.nats.url`, else to the keys `url` and `ca.crt` of
+  # the Secret with the credentials.
   url: ""
   # -- Secret with the credentials of the service: a .creds file or a bare nkey seed. It is mounted as a file.
   existingSecret: ""
@@ -75,6 +77,32 @@ database:
     # -- Key of the private key.
     keyKey: tls.key
 
+# What the release declares in NATS. `meshctl sync` writes the first four values.
+provisioning:
+  # -- The service's name in the mesh. If empty, nothing is declared.
+  service: ""
+  # -- Its durable consumer, as in `nats/consumers/`.
+  consumer: {}
+  # -- Its buckets by name, as in `nats/buckets/`.
+  buckets: {}
+  # -- Its `catalogue` entry, `flows` and `personal` fields, for the observer and `meshctl`.
+  contracts: {}
+  # -- Whether a Job applies them before every install, upgrade and rollback. Set it to false if somebody else does.
+  enabled: true
+  # -- Secret with the credentials for that Job, under `nats.credsKey`. Defaults to `<service>-deploy-nats`, which `meshctl secrets` makes.
+  existingSecret: ""
+  # -- Deadline of the Job in seconds. It is below Helm's five minutes, so that the Job fails first and its log says why.
+  deadlineSeconds: 240
+  image:
+    # -- Registry of `meshctl`. Defaults to `global.imageRegistry`, else to `image.registry`.
+    registry: ""
+    # -- Its image name.
+    repository: event-mesh/meshctl
+    # -- Its tag. Defaults to the chart's `appVersion`, or to `image.tag` for an image below `event-mesh/`.
+    tag: ""
+    # -- Its digest. Overrides the tag.
+    digest: ""
+
 migrations:
   # -- How migrations run: in an `initContainer` of every pod, in a `hook` before install and upgrade, or not at all (`disabled`). The hook
   # can use only Secrets that already exist.
@@ -84,7 +112,7 @@ migrations:
   hookDeadlineSeconds: 240
   # -- Extra annotations of the hook's Job.
   hookAnnotations: {}
-  # -- Resources of the migration.
+  # -- Resources of the migration, and of the other containers that run once.
   resources:
     requests:
       cpu: 50m

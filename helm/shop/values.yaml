@@ -3,6 +3,8 @@ global:
   imageRegistry: ""
   # -- Secrets for pulling every image, as `- name: NAME`.
   imagePullSecrets: []
+  # -- Whether Secrets default to `<name>-nats`, as `meshctl secrets` names them, and to `<name>-app` for a database.
+  defaultSecrets: false
   nats:
     # -- NATS servers of every chart, separated by commas, as nats://host:port.
     url: ""

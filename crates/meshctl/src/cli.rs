@@ -20,7 +20,7 @@ use crate::commands::shop::load::Load;
 #[cfg(feature = "shop")]
 use crate::commands::shop::order::PlaceOrder;
 use crate::commands::sync::SyncFiles;
-use crate::commands::{contracts, dead, flows, nats, outbox, streams};
+use crate::commands::{contracts, dead, flows, nats, outbox, pod, secrets, streams};
 
 /// Create, run and operate event-driven services on PostgreSQL and NATS JetStream
 #[derive(Debug, Parser)]
@@ -83,6 +83,12 @@ enum Verb {
     /// Generate the permissions and keys of the NATS users
     #[command(subcommand)]
     Nats(nats::Verb),
+    /// Generate the keys, NATS users and certificates of a mesh on Kubernetes, as Secrets for `kubectl apply`
+    #[command(subcommand)]
+    Secrets(secrets::Verb),
+    /// What the Helm charts run in their pods
+    #[command(subcommand, hide = true)]
+    Pod(pod::Verb),
     /// Check a running mesh and suggest fixes; exits 1 if a check fails
     Doctor(Doctor),
     /// Print a shell completion script
@@ -131,6 +137,8 @@ impl Cli {
             Verb::Contracts(verb) => verb.run_for(&selection, format).await,
             Verb::Streams(streams) => streams.run(&selection.resolve()?, selection.project()?.as_ref(), format).await,
             Verb::Nats(verb) => verb.run_for(&selection, format).await,
+            Verb::Secrets(verb) => verb.run(&selection),
+            Verb::Pod(verb) => verb.run(&selection).await,
             Verb::Doctor(doctor) => doctor.run(&selection, format).await,
             Verb::Completions { shell } => {
                 clap_complete::generate(shell, &mut Self::command(), "meshctl", &mut std::io::stdout());

@@ -11,9 +11,11 @@ pub mod graph;
 pub mod nats;
 pub(crate) mod observer;
 pub mod outbox;
+pub(crate) mod pod;
 pub mod reconcile;
 pub mod replay;
 pub mod scaffold;
+pub(crate) mod secrets;
 #[cfg(feature = "shop")]
 pub(crate) mod shop;
 pub mod streams;

@@ -376,7 +376,11 @@ fn every_command_of_the_pages_is_answered(bench: &Bench, letter: &str) {
     let mut answered = 0;
     for page in pages {
         let commands = charts::commands(&fs::read_to_string(&page).unwrap());
-        for mut command in commands.into_iter().filter(|command| command[0] == "meshctl") {
+        // `secrets` asks no mesh, and has tests of its own.
+        for mut command in commands.into_iter().filter(|command| command[0] == "meshctl" && command[1] != "secrets") {
+            if let Some(flag) = command.iter().position(|word| word == "--output") {
+                command[flag + 1] = bench.path().join(&command[flag + 1]).to_str().unwrap().to_owned();
+            }
             match command.get(2).map(String::as_str) {
                 Some("keys") => command[3] = bench.path().join(&command[3]).to_str().unwrap().to_owned(),
                 // What a chart has installed there is `nats/` here.

@@ -3,6 +3,7 @@
 {{- $database := .Values.database -}}
 {{- if $database.existingSecret }}{{ $database.existingSecret }}
 {{- else if include "mesh-common.devStack" . }}{{ include "mesh-common.devName" (dict "root" . "what" (printf "database-%s" (include "mesh-common.name" .))) }}
+{{- else if (.Values.global).defaultSecrets }}{{ include "mesh-common.name" . }}-app
 {{- else }}{{ fail (printf "%s: database.existingSecret is required, a Secret whose key %q holds postgres://user:password@host:port/name; a service without a database sets database.enabled=false" .Chart.Name $database.urlKey) }}
 {{- end }}
 {{- end }}

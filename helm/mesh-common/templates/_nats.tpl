@@ -8,16 +8,40 @@ credentials are read again at every connect.
 {{- if $values.url }}{{ $values.url }}
 {{- else if $shared.url }}{{ $shared.url }}
 {{- else if include "mesh-common.devStack" . }}{{ printf "nats://%s:4222" (include "mesh-common.devName" (dict "root" . "what" "nats")) }}
-{{- else }}{{ fail (printf "%s: nats.url is required, for instance nats://nats.nats.svc:4222, or set global.nats.url%s" .Chart.Name (include "mesh-common.devHint" .)) }}
+{{- else if not (include "mesh-common.natsSecret" .) }}{{ fail (printf "%s: nats.url is required, for instance nats://nats.nats.svc:4222, or set global.nats.url, or global.defaultSecrets=true for the Secrets of `meshctl secrets`%s" .Chart.Name (include "mesh-common.devHint" .)) }}
+{{- end }}
+{{- end }}
+
+{{/* The address for people to read. Where the values have none, it is in the Secret, together with the CA. */}}
+{{- define "mesh-common.natsPlace" -}}
+{{- include "mesh-common.natsUrl" . | default (printf "Secret %s, key url" (include "mesh-common.natsSecret" .)) }}
+{{- end }}
+
+{{/* The Secret with the credentials, if any. A root that is made for another user than the chart's names it as `natsUser`. */}}
+{{- define "mesh-common.natsSecret" -}}
+{{- if .Values.nats.existingSecret }}{{ .Values.nats.existingSecret }}
+{{- else if (.Values.global).defaultSecrets }}{{ .natsUser | default (ternary "operator" (include "mesh-common.name" .) (eq .Chart.Name "mesh")) }}-nats
 {{- end }}
 {{- end }}
 
 {{- define "mesh-common.natsEnv" -}}
+{{- $url := include "mesh-common.natsUrl" . -}}
 - name: MESH_NATS_URL
-  value: {{ include "mesh-common.natsUrl" . | quote }}
-{{- with .Values.nats.existingSecret }}
+  {{- if $url }}
+  value: {{ $url | quote }}
+  {{- else }}
+  valueFrom:
+    secretKeyRef:
+      name: {{ include "mesh-common.natsSecret" . }}
+      key: url
+  {{- end }}
+{{- if include "mesh-common.natsSecret" . }}
 - name: MESH_NATS_CREDS
-  value: /etc/mesh/nats/{{ $.Values.nats.credsKey }}
+  value: /etc/mesh/nats/{{ .Values.nats.credsKey }}
+{{- end }}
+{{- if not (or $url .Values.nats.tls.caSecret) }}
+- name: MESH_NATS_CA
+  value: /etc/mesh/nats/ca.crt
 {{- end }}
 {{- with .Values.nats.tls }}
 {{- if .caSecret }}
@@ -34,7 +58,7 @@ credentials are read again at every connect.
 {{- end }}
 
 {{- define "mesh-common.natsMounts" -}}
-{{- if .Values.nats.existingSecret }}
+{{- if include "mesh-common.natsSecret" . }}
 - name: nats-credentials
   mountPath: /etc/mesh/nats
   readOnly: true
@@ -52,7 +76,7 @@ credentials are read again at every connect.
 {{- end }}
 
 {{- define "mesh-common.natsVolumes" -}}
-{{- with .Values.nats.existingSecret }}
+{{- with include "mesh-common.natsSecret" . }}
 - name: nats-credentials
   secret:
     secretName: {{ . }}
@@ -60,6 +84,10 @@ credentials are read again at every connect.
     items:
       - key: {{ $.Values.nats.credsKey }}
         path: {{ $.Values.nats.credsKey }}
+      {{- if not (or (include "mesh-common.natsUrl" $) $.Values.nats.tls.caSecret) }}
+      - key: ca.crt
+        path: ca.crt
+      {{- end }}
 {{- end }}
 {{- with .Values.nats.tls.caSecret }}
 - name: nats-ca

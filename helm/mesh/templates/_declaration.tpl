@@ -12,13 +12,23 @@ The files of the folder that `meshctl streams apply --dir` reads, by path, as th
 Rendered as JSON: callers take it apart with `fromJson`.
 */}}
 {{- define "mesh.declaration" -}}
-{{- $provisioning := .Values.provisioning -}}
+{{- $provisioning := deepCopy .Values.provisioning -}}
+{{- if (.Values.server).enabled -}}
+{{- $_ := set $provisioning "streamReplicas" ($provisioning.streamReplicas | default .Values.server.replicas) -}}
+{{- /* A full stream refuses events, and they wait in their outboxes. A full disk stops the server. */ -}}
+{{- $_ := set $provisioning "maxBytes" ($provisioning.maxBytes | default (div (mul (include "mesh.serverBytes" .) 8) 10)) -}}
+{{- end -}}
 {{- $files := dict "stream.json" (include "mesh.declared" (dict "root" . "name" "stream.json") | fromJson) -}}
 {{- range $path, $_ := .Files.Glob "files/nats/**.json" -}}
 {{- $name := trimPrefix "files/nats/" $path -}}
 {{- if or $provisioning.shop (not (regexMatch "^(consumers|buckets)/" $name)) -}}
 {{- $_ := set $files $name ($.Files.Get $path | fromJson) -}}
 {{- end -}}
+{{- end -}}
+{{- if and (not $provisioning.shop) (hasKey $files "users.json") -}}
+{{- $platform := list -}}
+{{- range (get $files "users.json").users }}{{ if has .name (list "operator" "mesh-observer") }}{{ $platform = append $platform . }}{{ end }}{{ end -}}
+{{- $_ := set $files "users.json" (dict "users" $platform) -}}
 {{- end -}}
 {{- range $service := $provisioning.without -}}
 {{- if not ($.Files.Get (printf "files/nats/consumers/%s.json" $service)) -}}
@@ -77,16 +87,23 @@ Rendered as JSON: callers take it apart with `fromJson`.
 {{- toJson $files -}}
 {{- end }}
 
-{{/* The pod that reads the declaration: `dict "root" $ "verb" "apply"`. */}}
-{{- define "mesh.meshctl" -}}
-- name: streams
-  args: ["streams", {{ .verb | quote }}, "--dir", "/etc/mesh/declaration"]
+{{/* A container of `meshctl`: `dict "root" $ "name" "streams" "args" (list ..)`. */}}
+{{- define "mesh.container" -}}
+- name: {{ .name }}
+  args: {{ toJson .args }}
   image: {{ include "mesh-common.image" .root | quote }}
   imagePullPolicy: {{ .root.Values.image.pullPolicy }}
   {{- with .root.Values.securityContext }}
   securityContext:
     {{- toYaml . | nindent 4 }}
   {{- end }}
+{{- end }}
+
+{{/* The container that reads the declaration: `dict "root" $ "verb" "apply"`, and more arguments as `flags`. */}}
+{{- define "mesh.meshctl" -}}
+{{- $args := concat (list "streams" .verb "--dir" "/etc/mesh/declaration") (.flags | default list) -}}
+{{ include "mesh.container" (dict "root" .root "name" "streams" "args" $args) }}
+  terminationMessagePolicy: FallbackToLogsOnError
   env:
     {{- include "mesh-common.natsEnv" .root | nindent 4 }}
     - name: MESH_OWNER

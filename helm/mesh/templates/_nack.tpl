@@ -6,7 +6,7 @@ there. What has no word would be lost without a trace, so it is refused.
 {{- $spec := dict "preventDelete" true -}}
 {{- range $member, $value := .config -}}
 {{- $word := get $.words $member -}}
-{{- if and $word (has $member (list "max_age" "duplicate_window" "ack_wait" "subject_delete_marker_ttl")) (not (kindIs "string" $value)) -}}
+{{- if and $word (has $member (list "max_age" "duplicate_window" "ack_wait" "priority_timeout" "subject_delete_marker_ttl")) (not (kindIs "string" $value)) -}}
 {{- $_ := set $spec $word (printf "%dns" (int64 $value)) -}}
 {{- else if $word -}}
 {{- $_ := set $spec $word $value -}}
@@ -58,5 +58,8 @@ metadata: metadata
 num_replicas: replicas
 opt_start_seq: optStartSeq
 opt_start_time: optStartTime
+priority_groups: priorityGroups
+priority_policy: priorityPolicy
+priority_timeout: pinnedTtl
 replay_policy: replayPolicy
 {{- end }}

@@ -15,7 +15,7 @@
 
 {{- define "mesh.observerGuards" -}}
 {{- $observer := .Values.observer }}
-{{- if and .Values.nats.existingSecret (not $observer.nats.existingSecret) }}
+{{- if and .Values.nats.existingSecret (not $observer.nats.existingSecret) (not (.Values.global).defaultSecrets) }}
 {{- fail "mesh: observer.nats.existingSecret is required, a Secret with the credentials of the NATS user mesh-observer" }}
 {{- end }}
 {{- with $observer.auth }}

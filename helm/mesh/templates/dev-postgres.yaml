@@ -2,6 +2,8 @@
 {{- $of := dict "root" . "component" "dev-postgres" }}
 {{- $name := include "mesh-common.devName" (dict "root" . "what" "postgres") }}
 {{- $server := .Values.devStack.postgres }}
+{{- $databases := .Values.devStack.databases }}
+{{- if kindIs "invalid" $databases }}{{ $databases = ternary (list "orders" "payments" "inventory") list .Values.provisioning.shop }}{{ end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -10,12 +12,12 @@ metadata:
     {{- include "mesh-common.labels" $of | nindent 4 }}
 data:
   databases.sql: |
-    {{- range .Values.devStack.databases }}
+    {{- range $databases }}
     create role {{ . | quote }} login;
     create database {{ . | quote }} owner {{ . | quote }};
     revoke all on database {{ . | quote }} from public;
     {{- end }}
-{{- range .Values.devStack.databases }}
+{{- range $databases }}
 ---
 apiVersion: v1
 kind: Secret
@@ -61,7 +63,7 @@ spec:
         {{- include "mesh-common.podLabels" $of | nindent 8 }}
       annotations:
         # The databases are made when the volume is empty, and never again.
-        checksum/databases: {{ join "," .Values.devStack.databases | sha256sum }}
+        checksum/databases: {{ join "," $databases | sha256sum }}
     spec:
       automountServiceAccountToken: {{ .Values.serviceAccount.automount }}
       enableServiceLinks: false

@@ -12,6 +12,10 @@
 {{- $words = $consumerWords }}
 {{- $config = omit $config "name" }}
 {{- $_ := set $config "deliver_policy" (camelcase $config.deliver_policy | untitle) }}
+{{- /* NACK drops this policy unless it has a time, so it gets the server's default. */}}
+{{- if and (eq (toString $config.priority_policy) "pinned_client") (not $config.priority_timeout) }}
+{{- $_ := set $config "priority_timeout" "2m" }}
+{{- end }}
 {{- else if $config.republish }}
 {{- $_ := set $config "republish" (dict "source" $config.republish.src "destination" $config.republish.dest) }}
 {{- end }}

@@ -6,7 +6,7 @@
 {{- /* The library's templates read `nats` and `database` at the top of the values, so they get a root with the observer's there. */}}
 {{- $nats := merge (dict) $observer.nats (pick .Values.nats "url" "tls") }}
 {{- $database := merge (dict "migration" (dict "clientSecret" "")) $observer.database }}
-{{- $own := dict "Chart" .Chart "Release" .Release "Values" (dict "global" .Values.global "nats" $nats "database" $database) }}
+{{- $own := dict "Chart" .Chart "Release" .Release "natsUser" "mesh-observer" "Values" (dict "global" .Values.global "nats" $nats "database" $database) }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -37,6 +37,19 @@ spec:
       {{- include "mesh-common.pod" $of | nindent 6 }}
       serviceAccountName: {{ include "mesh-common.serviceAccountName" . }}
       {{- include "mesh-common.spread" $of | nindent 6 }}
+      {{- /* It exits when NATS is unreachable at its start, which a server of the same release still is. */}}
+      {{- if and (eq .Values.provisioning.mode "job") (or (.Values.server).enabled (include "mesh-common.devStack" .)) }}
+      initContainers:
+        {{- include "mesh.container" (dict "root" . "name" "wait" "args" (list "pod" "wait" "--user" "mesh-observer")) | nindent 8 }}
+          env:
+            {{- include "mesh-common.natsEnv" $own | nindent 12 }}
+          resources:
+            {{- toYaml .Values.provisioning.resources | nindent 12 }}
+          {{- with include "mesh-common.natsMounts" $own | trim }}
+          volumeMounts:
+            {{- . | nindent 12 }}
+          {{- end }}
+      {{- end }}
       containers:
         - name: observer
           args: ["observer"]

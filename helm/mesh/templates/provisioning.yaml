@@ -22,6 +22,7 @@ spec:
 {{- $of := dict "root" . "component" "provisioning" -}}
 backoffLimit: {{ .Values.provisioning.backoffLimit }}
 activeDeadlineSeconds: {{ .Values.provisioning.deadlineSeconds }}
+{{ include "mesh-common.failAtOnce" . }}
 template:
   metadata:
     labels:
@@ -35,7 +36,9 @@ template:
     serviceAccountName: {{ include "mesh-common.serviceAccountName" . }}
     restartPolicy: Never
     containers:
-      {{- include "mesh.meshctl" (dict "root" . "verb" "apply") | nindent 6 }}
+      {{- /* It gives up before the deadline, at which Kubernetes would delete the pod and its log. */}}
+      {{- $wait := max 1 (sub .Values.provisioning.deadlineSeconds 20) | toString }}
+      {{- include "mesh.meshctl" (dict "root" . "verb" "apply" "flags" (list "--wait" $wait)) | nindent 6 }}
     volumes:
       {{- include "mesh.declarationVolume" . | nindent 6 }}
       {{- include "mesh-common.natsVolumes" . | nindent 6 }}

@@ -7,8 +7,7 @@ metadata:
   labels:
     {{- include "mesh-common.podLabels" $of | nindent 4 }}
   annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    {{- include "mesh-common.testAnnotations" . | nindent 4 }}
 spec:
   {{- include "mesh-common.pod" $of | nindent 2 }}
   restartPolicy: Never

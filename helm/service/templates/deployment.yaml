@@ -35,10 +35,7 @@ spec:
       serviceAccountName: {{ include "mesh-common.serviceAccountName" . }}
       terminationGracePeriodSeconds: {{ include "service.grace" . }}
       {{- include "mesh-common.spread" $of | nindent 6 }}
-      {{- if and .Values.database.enabled (eq .Values.migrations.mode "initContainer") }}
-      initContainers:
-        {{- include "service.migrate" . | nindent 8 }}
-      {{- end }}
+      {{- include "service.initContainers" . | nindent 6 }}
       containers:
         - name: serve
           args: ["serve"]

@@ -65,7 +65,10 @@ class ConsumerSpec(BaseModel):
     metadata: dict[str, str] = {}
     optStartSeq: int = 0
     optStartTime: str = ""
+    pinnedTtl: str = ""
     preventDelete: bool
+    priorityGroups: list[str] = []
+    priorityPolicy: str = ""
     replayPolicy: Literal["instant", "original"]
     replicas: int
     streamName: str

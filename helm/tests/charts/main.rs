@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a helper of a test fails the test")]
 
 mod image;
+mod installs;
 mod migrations;
 mod nack;
 mod names;
@@ -58,6 +59,16 @@ fn cases() -> Vec<(&'static str, &'static str, Values)> {
     ]
 }
 
+/// Those that `cargo xtask cluster` installs. They are rendered once, and left out of the tests that render every case many times.
+fn installed_cases() -> [(&'static str, &'static str, Values); 2] {
+    let synced = Values::new().file("examples/loyalty/helm/values/loyalty.yaml");
+    let production = Values::new().file("helm/examples/values-production.yaml");
+    [
+        ("service", "synced", synced.set("global.imageRegistry=registry.example.org").release("loyalty")),
+        ("shop", "own NATS", production.file("helm/examples/values-monitoring.yaml")),
+    ]
+}
+
 /// What every case renders, by its title.
 fn rendered() -> impl Iterator<Item = &'static (String, Rendering)> {
     static RENDERED: OnceLock<Vec<(String, Rendering)>> = OnceLock::new();
@@ -67,7 +78,7 @@ fn rendered() -> impl Iterator<Item = &'static (String, Rendering)> {
             let rendering = helm().template(chart, &values).unwrap_or_else(|error| panic!("{title}: {error}"));
             (title, rendering)
         };
-        cases().into_iter().map(render).collect()
+        cases().into_iter().chain(installed_cases()).map(render).collect()
     });
     all.iter()
 }

@@ -79,13 +79,15 @@ fn jobs_can_be_upgraded_and_end() {
             assert!(job.at("/spec/activeDeadlineSeconds").as_u64().is_some_and(|seconds| seconds < limit), "{title}");
             // The log of an attempt goes with its pod, and that would go at the end of a Job that restarts it.
             assert_eq!(job.at("/spec/template/spec/restartPolicy"), "Never", "{title}");
-            assert!(job.at("/spec").get("ttlSecondsAfterFinished").is_none(), "{title}");
+            // Hooks are no part of what a GitOps tool compares, and `helm uninstall` leaves them.
+            let provisions = job.is_hook() && job.at("/metadata/labels/app.kubernetes.io~1component") == "provisioning";
+            assert_eq!(job.at("/spec").get("ttlSecondsAfterFinished").is_some(), provisions, "{title}");
             assert!(job.at("/spec/backoffLimit").is_u64(), "{title}");
             if job.is_hook() {
                 // Kept after a failure, with its log.
                 assert_eq!(
                     job.at("/metadata/annotations/helm.sh~1hook-delete-policy"),
-                    "before-hook-creation",
+                    if provisions { "before-hook-creation,hook-succeeded" } else { "before-hook-creation" },
                     "{title}"
                 );
                 assert!(

@@ -78,10 +78,22 @@ fn what_nack_cannot_do_is_refused() {
     assert!(absent.contains("install its chart first, with jetstream.controlLoop=true"), "{absent}");
     let unknown = values()
         .set("provisioning.consumers.loyalty.filter_subjects={evt.a.b.v1.*}")
-        .set("provisioning.consumers.loyalty.priority_policy=pinned_client");
+        .set("provisioning.consumers.loyalty.no_such_field=on");
     let unknown = said(&unknown);
-    assert!(
-        unknown.contains("consumer loyalty has priority_policy: pinned_client, for which NACK has no word"),
-        "{unknown}"
-    );
+    assert!(unknown.contains("consumer loyalty has no_such_field: on, for which NACK has no word"), "{unknown}");
+}
+
+/// NACK applies `pinned_client` only together with a time.
+#[test]
+fn a_pinned_consumer_keeps_its_policy_its_group_and_its_time() {
+    let pinned = values()
+        .set("provisioning.consumers.loyalty.filter_subjects={evt.a.b.v1.*}")
+        .set("provisioning.consumers.loyalty.priority_policy=pinned_client")
+        .set("provisioning.consumers.loyalty.priority_groups={one}");
+    let timed = pinned.clone().set("provisioning.consumers.loyalty.priority_timeout=30000000000");
+    for (values, time) in [(pinned, "2m"), (timed, "30000000000ns")] {
+        let spec = spec(&values, "Consumer", "loyalty");
+        let found = json!([spec["priorityPolicy"], spec["priorityGroups"], spec["pinnedTtl"]]);
+        assert_eq!(found, json!(["pinned_client", ["one"], time]));
+    }
 }

@@ -7,8 +7,8 @@ use charts::{Values, read};
 
 use super::{cases, helm, rendered};
 
-/// Those that the image of PostgreSQL reads.
-const OF_OTHERS: [&str; 2] = ["PGDATA", "POSTGRES_HOST_AUTH_METHOD"];
+/// Those that the images of PostgreSQL and NATS read.
+const OF_OTHERS: [&str; 3] = ["PGDATA", "POSTGRES_HOST_AUTH_METHOD", "POD_NAME"];
 
 fn everything_set() -> Values {
     Values::of_a_service()
@@ -70,7 +70,7 @@ fn every_argument_is_a_command_that_exists() {
     let of_meshctl = read("crates/meshctl/src/commands/streams.rs").unwrap();
     for (title, rendering) in rendered() {
         for workload in rendering.manifest.workloads().filter(|workload| !workload.name().contains("-dev-")) {
-            for container in workload.containers() {
+            for container in workload.containers().into_iter().filter(|container| container["name"] != "nats") {
                 let arguments: Vec<&str> =
                     container["args"].as_array().unwrap().iter().filter_map(|word| word.as_str()).collect();
                 let variant = |word: &str| word[..1].to_uppercase() + &word[1..];
@@ -81,7 +81,11 @@ fn every_argument_is_a_command_that_exists() {
                     [command] => {
                         assert!(of_services.contains(&format!("\n    {},", variant(command))), "{title}: {command}");
                     }
-                    ["streams", verb, "--dir", _] => {
+                    ["pod", verb, ..] => {
+                        let of_pods = read("crates/meshctl/src/commands/pod.rs").unwrap();
+                        assert!(of_pods.contains(&format!("\n    {}", variant(verb))), "{title}: {verb}");
+                    }
+                    ["streams", verb, "--dir" | "--project", ..] => {
                         assert!(of_meshctl.contains(&format!("\n    {}(Folders),", variant(verb))), "{title}: {verb}");
                         assert!(of_meshctl.contains("pub dir: Vec<PathBuf>"));
                     }

@@ -33,17 +33,13 @@ fn the_page_installs_in_the_order_that_works() {
     let page = read("docs/install.md").unwrap();
     let (_, page) = page.split_once("\n## Production\n").unwrap();
     let steps = [
-        "helm install cnpg cloudnative-pg",
-        "helm template mesh helm/mesh --values keys.json",
-        "helm install nats nats/nats",
-        "create secret generic \"$user-nats\"",
-        "create secret generic \"$service-database\"",
-        "helm/examples/postgres-cluster.yaml | kubectl",
-        "helm install mesh helm/mesh",
-        "wait --for=condition=complete",
+        "meshctl secrets create keys",
         "helm install shop helm/shop",
-        "helm install orders helm/service",
+        "meshctl secrets admit keys",
         "helm install loyalty helm/service",
+        "meshctl secrets create travel/keys",
+        "helm install mesh helm/mesh",
+        "helm install \"$service\" helm/service",
     ];
     let places: Vec<Option<usize>> = steps.iter().map(|step| page.find(step)).collect();
     assert!(places.iter().all(Option::is_some) && places.is_sorted(), "{places:?}");

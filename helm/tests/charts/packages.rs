@@ -107,7 +107,7 @@ fn charts_programs_and_images_have_one_version() {
     let ours = super::rendered().filter(|(title, _)| !["shop, trial", "service, subscriber"].contains(&title.as_str()));
     for (title, rendering) in ours {
         for workload in rendering.manifest.workloads() {
-            for container in workload.containers() {
+            for container in workload.containers().into_iter().filter(|container| container["name"] != "nats") {
                 let image = container["image"].as_str().unwrap();
                 assert!(image.ends_with(&format!(":{version}")), "{title}: {image}");
             }

@@ -86,12 +86,14 @@ fn the_test_runs_the_image_of_the_service() {
         for test in tests {
             assert_eq!(test.at("/metadata/annotations/helm.sh~1hook"), "test", "{title}");
             let delete = test.at("/metadata/annotations/helm.sh~1hook-delete-policy");
-            assert_eq!(delete, "before-hook-creation,hook-succeeded", "{title}");
+            // `helm uninstall` would leave a failed one behind.
+            assert_eq!(delete, "before-hook-creation,hook-succeeded,hook-failed", "{title}");
+            assert_eq!(test.at("/metadata/annotations/helm.sh~1hook-output-log-policy"), "hook-failed", "{title}");
             let name = test.at("/metadata/labels/app.kubernetes.io~1name");
             let of_the_chart = rendering.manifest.workloads().filter(|workload| {
                 *workload != test && workload.at("/metadata/labels/app.kubernetes.io~1name") == name
             });
-            let images: Vec<_> = of_the_chart.map(|workload| &workload.containers()[0]["image"]).collect();
+            let images: Vec<_> = of_the_chart.map(|workload| &workload.pod()["containers"][0]["image"]).collect();
             // Where NACK looks after streams, nothing else of the chart runs.
             let alone = title == "mesh, nack" && images.is_empty();
             assert!(
@@ -163,8 +165,11 @@ fn a_service_listens_where_it_is_told_and_nothing_else_changes() {
 fn a_label_of_the_team_is_on_every_pod() {
     let team = "podLabels.team=checkout";
     let cases = [
-        (service(&[team, "relay.mode=deployment", "migrations.mode=hook"]), ["Deployment", "Deployment", "Job", "Pod"]),
-        (mesh(&[team, "global.devStack.enabled=true"]), ["Job", "Pod", "StatefulSet", "StatefulSet"]),
+        (
+            service(&[team, "relay.mode=deployment", "migrations.mode=hook"]),
+            &["Deployment", "Deployment", "Job", "Pod"][..],
+        ),
+        (mesh(&[team, "global.devStack.enabled=true"]), &["Job", "Job", "Pod", "StatefulSet", "StatefulSet"]),
     ];
     for (rendering, expected) in cases {
         let mut kinds: Vec<&str> = rendering.manifest.workloads().map(Object::kind).collect();

@@ -53,7 +53,7 @@ fn the_job_applies_exactly_what_the_repository_declares() {
     let rendering = mesh(&[]);
     assert_eq!(mounted(&rendering), declared());
     let container = rendering.manifest.of("Job")[0].containers()[0];
-    assert_eq!(container["args"], json!(["streams", "apply", "--dir", "/etc/mesh/declaration"]));
+    assert_eq!(container["args"], json!(["streams", "apply", "--dir", "/etc/mesh/declaration", "--wait", "3580"]));
     assert!(container["volumeMounts"].to_string().contains("\"mountPath\":\"/etc/mesh/declaration\""));
 }
 

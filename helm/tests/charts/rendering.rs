@@ -57,7 +57,7 @@ fn both_helms_find_nothing_to_lint() {
 
 #[test]
 fn both_helms_render_the_same_objects() {
-    for (chart, name, values) in cases() {
+    for (chart, name, values) in cases().into_iter().chain(super::installed_cases()) {
         let values = values.kubernetes("1.33.0");
         let [current, older] = helms().map(|helm| helm.template(chart, &values).unwrap().manifest);
         let sorted = |manifest: &Manifest| {
@@ -143,7 +143,9 @@ fn a_chart_bears_the_globals_of_others() {
 /// What others host may vanish, and CRDs in a chart are never upgraded.
 #[test]
 fn nothing_of_others_is_rendered_by_default_and_no_crd_is_shipped() {
-    for (title, rendering) in super::rendered().filter(|(title, _)| title != "shop, trial") {
+    for (title, rendering) in
+        super::rendered().filter(|(title, _)| !["shop, trial", "shop, own NATS"].contains(&&**title))
+    {
         for workload in rendering.manifest.workloads() {
             for container in workload.containers() {
                 let image = container["image"].as_str().unwrap();
@@ -177,6 +179,9 @@ fn the_values_for_the_official_chart_of_nats_keep_what_is_acknowledged() {
     let mount = values.pointer("/container/patch/0/value").unwrap();
     assert_eq!((&mount["name"], &mount["mountPath"]), (&volume["name"], &json!("/etc/mesh-users")));
     assert_eq!(values.pointer("/config/merge/$include").unwrap(), "../mesh-users/users.conf");
+    let for_clients = charts::read("helm/examples/values-nats-official-tls.yaml").unwrap();
+    let for_clients: Value = serde_saphyr::from_str(&for_clients).unwrap();
+    assert_eq!(for_clients["config"]["nats"]["tls"], json!({ "enabled": true, "secretName": "nats-tls" }));
     let pod = values.pointer("/podTemplate/merge/spec/securityContext").unwrap();
     assert!(pod["runAsNonRoot"] == true && pod["seccompProfile"]["type"] == "RuntimeDefault");
     for container in ["container", "reloader", "promExporter"] {

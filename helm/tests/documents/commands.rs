@@ -20,46 +20,28 @@ fn pages() -> Vec<String> {
     pages.map(str::to_owned).into_iter().chain(runbooks).collect()
 }
 
-/// The public keys that a reader has made: one that is in use, and the next one.
-pub(crate) const KEYS: [&str; 2] = [
-    "UAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA",
-    "UBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBB",
-];
-
-/// The directory in which a reader of `docs/install.md` is: the checkout, with the keys that it has made.
-pub(crate) fn checkout(directory: &Path) {
-    for folder in ["helm", "nats"] {
+/// The directory in which a reader of `docs/install.md` is: the checkout, with the files that they have made.
+fn checkout(directory: &Path) {
+    for folder in ["examples", "helm", "nats"] {
         symlink(root().join(folder), directory.join(folder)).unwrap();
     }
-    for keys in ["keys", "next"] {
-        fs::create_dir(directory.join(keys)).unwrap();
-        for user in ["operator", "orders", "payments", "inventory", "notifications", "site-two"] {
-            fs::write(directory.join(keys).join(format!("{user}.nk")), "SU\n").unwrap();
-        }
+    fs::create_dir_all(directory.join("travel/helm/values")).unwrap();
+    for service in ["trips", "flights"] {
+        let values = directory.join(format!("travel/helm/values/{service}.yaml"));
+        symlink(root().join("examples/loyalty/helm/values/loyalty.yaml"), values).unwrap();
     }
-    for file in ["routes.crt", "routes.key"] {
-        fs::write(directory.join("keys").join(file), "PEM\n").unwrap();
-    }
-    keep(directory, KEYS[0]);
-}
-
-/// Writes what `meshctl nats keys` prints for this key of orders.
-pub(crate) fn keep(directory: &Path, key: &str) {
+    fs::create_dir(directory.join("sites")).unwrap();
+    fs::write(directory.join("sites/site-two.nk"), "SU\n").unwrap();
+    let key = "UAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
     let keys = json!({ "authorization": { "publicKeys": { "orders": [key] } } });
     fs::write(directory.join("keys.json"), keys.to_string()).unwrap();
-}
-
-/// The commands of a page, with the key that `new` stands for.
-pub(crate) fn told(page: &str) -> Vec<Vec<String>> {
-    let named = |word: &String| word.replace("$new", KEYS[1]);
-    commands(&read(page).unwrap()).iter().map(|command| command.iter().map(named).collect()).collect()
 }
 
 /// Whether a command asks for charts that others keep, or takes ours to a registry. Without a way there it fails, and only its options
 /// can be held to anything.
 fn goes_elsewhere(command: &[String]) -> bool {
     let hosts = ["https://", "oci://"];
-    command.iter().any(|word| word == "nats/nats" || hosts.iter().any(|host| word.starts_with(host)))
+    command.iter().any(|word| hosts.iter().any(|host| word.starts_with(host)))
 }
 
 #[tokio::test]
@@ -70,7 +52,7 @@ async fn every_command_is_one_that_helm_and_kubectl_take() {
     checkout(directory.path());
     let mut tried = 0;
     for page in pages() {
-        for command in told(&page) {
+        for command in commands(&read(&page).unwrap()) {
             let (programs, more): (&[_], &[&str]) = match command[0].as_str() {
                 "helm" if command[1] == "install" => (&helms, &["--dry-run=client"]),
                 "helm" => (&helms, &[]),
@@ -80,7 +62,9 @@ async fn every_command_is_one_that_helm_and_kubectl_take() {
             };
             for program in programs {
                 let mut run = Command::new(program);
-                run.args(&command[1..]).args(more).current_dir(directory.path());
+                // What follows `--` is for a program in a pod.
+                run.args(command[1..].iter().take_while(|word| *word != "--")).args(more);
+                run.args(command.iter().skip_while(|word| *word != "--")).current_dir(directory.path());
                 run.env("KUBECONFIG", "/dev/null").env("HELM_KUBEAPISERVER", NOBODY);
                 run.env("HELM_REPOSITORY_CONFIG", directory.path().join("repositories.yaml"));
                 let output = run.output().unwrap();

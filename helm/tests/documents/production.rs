@@ -1,12 +1,8 @@
 //! What the pages say about a production cluster, against what the charts render and the examples hold.
 
-use std::path::Path;
-
 use charts::{Helm, Manifest, Values, read};
 use serde_json::{Value, json};
 use testkit::install::HelmMajor;
-
-use super::commands::{self, KEYS};
 
 /// A file of YAML with one document.
 fn yaml(path: &str) -> Value {
@@ -16,33 +12,6 @@ fn yaml(path: &str) -> Value {
 /// The first block of a page in this language.
 fn block(page: &str, language: &str) -> String {
     charts::blocks(&read(page).unwrap(), language).remove(0)
-}
-
-/// The keys that a server admits which reads what a command prints.
-fn admitted(helm: &Helm, command: &[String], directory: &Path) -> Vec<String> {
-    let arguments: Vec<&str> = command[1..].iter().map(String::as_str).collect();
-    let printed = Manifest::parse(&helm.run(&arguments, directory).unwrap()).unwrap();
-    let read_by_server = printed.the("ConfigMap", "mesh-users").at("/data/users.conf").as_str().unwrap();
-    let configuration: Value = serde_json::from_str(read_by_server).unwrap();
-    let users = configuration["authorization"]["users"].as_array().unwrap();
-    users.iter().map(|user| user["nkey"].as_str().unwrap().to_owned()).collect()
-}
-
-/// Of two lists of keys Helm takes the last one, and a service whose key is gone is turned away.
-#[tokio::test]
-async fn a_new_key_is_admitted_beside_the_old_one_and_then_alone() {
-    for major in [HelmMajor::Four, HelmMajor::Three] {
-        let helm = Helm::find(major).await.unwrap();
-        let directory = charts::scratch().unwrap();
-        commands::checkout(directory.path());
-        let told = commands::told("docs/security.md");
-        let renders = |command: &&Vec<String>| command[0] == "helm" && command[1] == "template";
-        let renderings: Vec<&Vec<String>> = told.iter().filter(renders).collect();
-        assert_eq!(renderings.len(), 2, "{renderings:?}");
-        assert_eq!(admitted(&helm, renderings[0], directory.path()), KEYS);
-        commands::keep(directory.path(), KEYS[1]);
-        assert_eq!(admitted(&helm, renderings[1], directory.path()), KEYS[1..]);
-    }
 }
 
 /// The sum of `docs/operate.md`, with one more pod of each Deployment during a rollout.
@@ -77,6 +46,7 @@ fn the_database_has_the_roles_and_secrets_that_the_examples_name() {
     assert_eq!(database["tls"]["caSecret"], format!("{name}-ca"));
     let shop = yaml("helm/examples/values-shop-production.yaml");
     assert_eq!(shop["orders"]["database"], *database);
+    assert_eq!(yaml("helm/examples/values-production.yaml")["orders"]["database"], *database);
 }
 
 /// What the example of the whole shop for production renders.
@@ -108,19 +78,22 @@ async fn the_shop_is_watched_and_reaches_its_mail_server() {
     let (shop, page) = (shop().await, read("docs/install.md").unwrap());
     let services = shop.of("Deployment");
     assert_eq!(services.len(), 4, "{services:?}");
-    assert!(
-        page.contains("helm install prometheus kube-prometheus-stack"),
-        "its Prometheus selects by `release: prometheus`"
-    );
+    let monitored =
+        Values::new().file("helm/examples/values-production.yaml").file("helm/examples/values-monitoring.yaml");
+    let monitored = Helm::find(HelmMajor::Four).await.unwrap().template("shop", &monitored).unwrap().manifest;
     for service in services {
         for kind in ["ServiceMonitor", "PrometheusRule"] {
-            assert_eq!(shop.the(kind, service.name()).at("/metadata/labels/release"), "prometheus", "{service:?}");
+            for shop in [&shop, &monitored] {
+                assert_eq!(shop.the(kind, service.name()).at("/metadata/labels/release"), "prometheus", "{service:?}");
+            }
         }
     }
     // The port of `smtps://` where the address says none.
-    assert!(page.contains("--from-literal=url='smtps://shop:p%40ss@mail.example.org'"));
-    let egress = shop.the("NetworkPolicy", "shop-notifications").at("/spec/egress").as_array().unwrap();
-    assert!(egress.contains(&json!({ "ports": [{ "port": 465, "protocol": "TCP" }] })), "{egress:?}");
+    assert!(page.contains("`smtps://shop:p%40ss@mail.example.org`"));
+    for shop in [shop, monitored] {
+        let egress = shop.the("NetworkPolicy", "shop-notifications").at("/spec/egress").as_array().unwrap();
+        assert!(egress.contains(&json!({ "ports": [{ "port": 465, "protocol": "TCP" }] })), "{egress:?}");
+    }
 }
 
 /// A server whose disk is full takes facts again only after a restart; a stream that is full refuses them, and they wait.
@@ -139,14 +112,21 @@ fn the_stream_is_full_before_the_disk_is() {
 
 /// The clients of a server that has joined are held to no permission of ours.
 #[test]
-fn servers_of_nats_admit_each_other_by_the_certificate_that_the_page_makes() {
+fn servers_of_nats_admit_each_other_by_the_certificate_that_meshctl_makes() {
     let nats = yaml("helm/examples/values-nats-official.yaml");
     let tls = &nats["config"]["cluster"]["tls"];
     assert_eq!(tls["enabled"], true);
     assert_eq!(tls["merge"]["ca_file"], format!("{}/tls.crt", tls["dir"].as_str().unwrap()));
-    let makes = format!("kubectl --namespace nats create secret generic {} ", tls["secretName"].as_str().unwrap());
-    let mut told = commands::told("docs/install.md").into_iter().map(|command| command.join(" "));
-    assert!(told.any(|command| command.starts_with(&makes) && command.contains("--from-file=tls.crt=")), "{makes}");
+    assert_eq!(tls["secretName"], "nats-routes");
+}
+
+/// KEDA asks a consumer's leader at `<server name>.<headless Service>`, so a server must be named like its pod.
+#[test]
+fn the_servers_of_a_second_site_are_named_like_their_pods() {
+    let blocks = charts::blocks(&read("docs/operate.md").unwrap(), "yaml");
+    let second: Value =
+        serde_saphyr::from_str(blocks.iter().find(|block| block.contains("remotes:")).unwrap()).unwrap();
+    assert!(second["config"]["serverNamePrefix"].is_null() && second["statefulSet"]["name"] == "two", "{second}");
 }
 
 /// The namespace may hold volumes of others.

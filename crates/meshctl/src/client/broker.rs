@@ -93,6 +93,14 @@ impl RequestError {
         matches!(self, Self::Refused(_))
     }
 
+    /// Whether a cluster has no leader yet, or too few servers for the replicas.
+    pub(crate) fn is_unavailable(&self) -> bool {
+        const CLUSTER_INCOMPLETE: u64 = 10_004;
+        const NO_PEERS: u64 = 10_005;
+        const TEMPORARILY_UNAVAILABLE: u64 = 10_008;
+        matches!(self, Self::Api { code: CLUSTER_INCOMPLETE | NO_PEERS | TEMPORARILY_UNAVAILABLE, .. })
+    }
+
     /// Whether JetStream is not enabled for this account.
     pub fn is_not_enabled(&self) -> bool {
         const NOT_ENABLED: u64 = 10_076;

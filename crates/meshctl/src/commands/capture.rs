@@ -41,7 +41,7 @@ pub struct Capture {
     dead: Vec<String>,
     #[command(flatten)]
     selector: Selector,
-    /// The file to write
+    /// The file to write, or - for standard output
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
     /// Do not replace personal fields with pseudonyms
@@ -78,7 +78,16 @@ impl Capture {
         } else {
             Wanted::Named { flows: self.flows, dead: self.dead, all: self.all }
         };
-        format.print(&capture(&broker, &wanted, personal, &self.output).await?)?;
+        if self.output != Path::new("-") {
+            format.print(&capture(&broker, &wanted, personal, &self.output).await?)?;
+            return Ok(Outcome::Yes);
+        }
+        // An image has no `tar` for `kubectl cp`. The header comes first and is known last, hence the file.
+        let folder = tempfile::tempdir().context("cannot make a temporary folder")?;
+        let captured = capture(&broker, &wanted, personal, &folder.path().join("capture")).await?;
+        let mut file = std::fs::File::open(&captured.file)?;
+        std::io::copy(&mut file, &mut std::io::stdout()).context("cannot write to standard output")?;
+        say(Captured { file: self.output, ..captured });
         Ok(Outcome::Yes)
     }
 }

@@ -7,6 +7,7 @@ mod copies;
 mod fields;
 mod install;
 mod ownership;
+mod patience;
 pub mod plan;
 mod requirements;
 mod review;
@@ -84,7 +85,8 @@ pub struct Applied {
 /// # Errors
 /// When the declaration or the server cannot be read, or the server refuses.
 pub async fn run(verb: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
-    Streams { verb, owner: command::Owner::default() }.run(target, Project::find(None)?.as_ref(), format).await
+    let streams = Streams { verb, owner: command::Owner::default(), patience: patience::Patience::default() };
+    streams.run(target, Project::find(None)?.as_ref(), format).await
 }
 
 impl Folders {

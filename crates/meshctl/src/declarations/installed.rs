@@ -36,6 +36,13 @@ pub(crate) fn asset(kind: AssetKind, name: &str) -> String {
     format!("{kind} {name}")
 }
 
+impl Record {
+    /// Whether a Helm release applied it. The charts name their owners `helm/<namespace>/…`.
+    pub(crate) fn is_of_helm(&self) -> bool {
+        self.owner.starts_with("helm/")
+    }
+}
+
 impl Installed {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()

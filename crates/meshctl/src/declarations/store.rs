@@ -67,7 +67,7 @@ impl Packed {
     }
 }
 
-fn subject(owner: &str, rest: &str) -> String {
+pub(crate) fn subject(owner: &str, rest: &str) -> String {
     format!("{SUBJECTS}.{}.{rest}", utf8_percent_encode(owner, ESCAPED))
 }
 
@@ -156,7 +156,11 @@ pub(crate) async fn write(
     if let Some(old) = before.filter(|before| before.contracts != record.contracts).and_then(|it| it.contracts.as_ref())
     {
         let filter = subject(&record.owner, &format!("{}.*", old.digest));
-        broker.api(&format!("STREAM.PURGE.{STREAM}"), &json!({ "filter": filter })).await?;
+        match broker.api(&format!("STREAM.PURGE.{STREAM}"), &json!({ "filter": filter })).await {
+            // A deploy user may not purge, as that cannot be limited to its own subjects. Nothing refers to the old parts.
+            Ok(_) | Err(RequestError::Refused(_)) => {}
+            Err(error) => return Err(error),
+        }
     }
     Ok(())
 }

@@ -56,6 +56,11 @@ pub fn inbox_prefix(user: &str) -> String {
     if user == OBSERVER { format!("_INBOX.{user}") } else { format!("_INBOX_{user}") }
 }
 
+/// The user with which a service's Helm release creates its consumer and buckets. No service can have this name.
+pub(crate) fn deploy_user(service: &str) -> String {
+    format!("{service}-deploy")
+}
+
 /// The observer's user. It reads the stream, the declarations and the heartbeats, and calls the control endpoints that the
 /// page needs. It may not publish an event, acknowledge, or change a stream. A mesh without an observer does not need it.
 pub fn observer(stream: &str) -> User {
@@ -138,7 +143,7 @@ fn operator() -> User {
     user(OPERATOR, publish.map(str::to_owned).into(), vec![">".to_owned()])
 }
 
-fn user(name: &str, publish: Vec<String>, subscribe: Vec<String>) -> User {
+pub(crate) fn user(name: &str, publish: Vec<String>, subscribe: Vec<String>) -> User {
     // It would allow any subject that a received message names for its reply, and a service can send itself such a message.
     let allow_responses = false;
     let permissions =

@@ -2,7 +2,9 @@
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 mod flows;
+mod kubernetes;
 mod owners;
+mod pods;
 mod travel;
 
 use serde_json::{Value, json};

@@ -27,6 +27,9 @@ const BETWEEN_LOOKS: Duration = Duration::from_millis(200);
 /// A fact that there is not.
 const PROBE: &str = "evt.doctor.probe.v1.0";
 
+/// The name of the NATS server that the chart `mesh` starts for a trial. Any other open server fails its check.
+const TRIAL_SERVER: &str = "mesh-trial";
+
 /// All checks, in the order in which one rests on the other.
 pub(super) async fn all(
     target: &Target,
@@ -54,8 +57,13 @@ pub(super) async fn all(
     // Whatever else it was asked would wait in vain. Services answer without it.
     let is_there = away.is_none();
     found.extend(away);
-    found.push(permissions(&broker, declaration).await);
-    found.extend(replies::check(&broker).await);
+    if server.server_name == TRIAL_SERVER && !server.auth_required {
+        let (detail, remedy) = ("the server of a trial has no users", "see docs/install.md for production");
+        found.push(Check::bad(Finding::PermissionsUntried, State::Skipped, "permissions", detail, remedy));
+    } else {
+        found.push(permissions(&broker, declaration).await);
+        found.extend(replies::check(&broker).await);
+    }
     if is_there {
         found.extend(assets(&broker, &expected).await);
     }
@@ -87,7 +95,7 @@ async fn copies(broker: &Broker, stream: &str, info: Option<Value>) -> Option<Ch
 /// Streams, buckets and consumers against what is declared.
 async fn assets(broker: &Broker, expected: &Expected) -> Vec<Check> {
     match streams::compare(broker, &expected.submission, &expected.installed, false).await {
-        Ok(report) => checks::declared(&report.plan),
+        Ok(report) => expected.with_remedies(&report.plan, checks::declared(&report.plan)),
         // The stream answered, and something beside it has nobody who could.
         Err(error) if matches!(error.downcast_ref(), Some(Failure::Unreachable(_))) => {
             vec![checks::jetstream_away(format!("{error:#}"))]

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::{Check, Finding, State};
 use crate::client::broker::Broker;
 use crate::commands::flows::read::STREAM;
-use crate::commands::streams::Stored;
-use crate::declarations::{Installed, Submission, store};
+use crate::commands::streams::{Plan, Stored};
+use crate::declarations::{Installed, Record, Submission, store};
 use crate::project::nats::{Config, Declaration};
 
 /// The declarations on this machine.
@@ -44,6 +44,20 @@ impl Local {
     }
 }
 
+impl Expected {
+    /// Sends the reader to Helm for what a release owns: a project's files lack the release's values. `checks` begin with
+    /// one for each asset of the plan.
+    pub(super) fn with_remedies(&self, plan: &Plan, mut checks: Vec<Check>) -> Vec<Check> {
+        for (asset, check) in plan.assets.iter().zip(&mut checks).filter(|(_, check)| check.state == State::Failed) {
+            if let Some(record) = self.installed.owner_of(asset.kind, &asset.name).filter(|record| record.is_of_helm())
+            {
+                check.remedy = Some(format!("run `helm upgrade --reset-then-reuse-values` for {}", record.owner));
+            }
+        }
+        checks
+    }
+}
+
 const NAME: &str = "declarations";
 
 /// Nothing when none are installed, as in a mesh that is provisioned by other means.
@@ -54,6 +68,8 @@ fn judge(project: Option<&Submission>, installed: &Installed) -> anyhow::Result<
     let detail = format!("installed by {}", installed.owners().join(", "));
     let Some(project) = project else { return Ok(Some(Check::ok(NAME, detail))) };
     let (finding, fault) = match Stored::of(project, installed)? {
+        // Releases install under names of their own, and `streams apply` would add what their values leave out.
+        Stored::NotInstalled if installed.0.iter().any(Record::is_of_helm) => return Ok(Some(Check::ok(NAME, detail))),
         Stored::NotInstalled => (Finding::AssetMissing, "are not among them"),
         Stored::Outdated => (Finding::AssetDrifted, "have changed since"),
         Stored::Current | Stored::Installed => return Ok(Some(Check::ok(NAME, detail))),

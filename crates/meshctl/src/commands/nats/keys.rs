@@ -1,20 +1,15 @@
 //! `nats keys`: generates each user's nkey. The seeds stay local, and the public keys go to the server.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::fs::{self, File};
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context;
 use clap::Args;
-use nkeys::KeyPair;
 use serde::Serialize;
 
 use crate::base::outcome::Outcome;
 use crate::base::output::Format;
-use crate::client::credentials::Credentials;
+use crate::client::seeds::{Key, Seeds};
 use crate::commands::streams::Folder;
 use crate::declarations::Sources;
 
@@ -24,7 +19,8 @@ pub struct Keys {
     /// The folder for the seeds, <USER>.nk, readable only by you; existing seeds are kept
     #[arg(value_name = "FOLDER")]
     seeds: PathBuf,
-    /// Only this user, who need not be in users.json; may be repeated [default: all in users.json]
+    /// Only this user, who need not be in users.json; may be repeated [default: all in users.json, and
+    /// everybody who has a seed in the folder]
     #[arg(long, value_name = "NAME")]
     user: Vec<String>,
     #[command(flatten)]
@@ -40,7 +36,7 @@ struct Values {
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Authorization {
-    public_keys: BTreeMap<String, [String; 1]>,
+    public_keys: BTreeMap<String, Vec<String>>,
 }
 
 impl Keys {
@@ -56,7 +52,7 @@ impl Keys {
 /// When a seed cannot be read or written.
 pub(super) fn run(Keys { seeds, user, folder }: &Keys, sources: &Sources) -> anyhow::Result<Outcome> {
     let users = match user.as_slice() {
-        [] => super::declaration(folder, sources)?.users.into_iter().map(|user| user.name).collect(),
+        [] => everybody(seeds, super::declaration(folder, sources)?.users.into_iter().map(|user| user.name))?,
         chosen => chosen.to_vec(),
     };
     // A file for Helm either way.
@@ -64,42 +60,34 @@ pub(super) fn run(Keys { seeds, user, folder }: &Keys, sources: &Sources) -> any
     Ok(Outcome::Yes)
 }
 
-fn values(seeds: &Path, users: Vec<String>) -> anyhow::Result<Values> {
-    fs::create_dir_all(seeds).with_context(|| format!("cannot make {}", seeds.display()))?;
-    let key = |user: String| -> anyhow::Result<(String, [String; 1])> {
-        let public = public_key(&seeds.join(format!("{user}.nk")))?;
-        Ok((user, [public]))
-    };
-    let public_keys = users.into_iter().map(key).collect::<anyhow::Result<_>>()?;
-    Ok(Values { authorization: Authorization { public_keys } })
+/// The output replaces the server's users, so a key that is left out would lock its user out.
+fn everybody(seeds: &Path, declared: impl Iterator<Item = String>) -> anyhow::Result<Vec<String>> {
+    let mut users = if seeds.exists() { Seeds(seeds).users()? } else { BTreeSet::new() };
+    users.extend(declared);
+    Ok(users.into_iter().collect())
 }
 
-/// The public key of the seed in `file`, which is made when there is none.
-fn public_key(file: &Path) -> anyhow::Result<String> {
-    if file.exists() {
-        return Ok(Credentials::read(file)?.key.public_key());
-    }
-    let pair = KeyPair::new_user();
-    let seed = pair.seed().context("cannot make a key")?;
-    File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(file)
-        .and_then(|mut out| writeln!(out, "{seed}"))
-        .with_context(|| format!("cannot write {}", file.display()))?;
-    Ok(pair.public_key())
+fn values(seeds: &Path, users: Vec<String>) -> anyhow::Result<Values> {
+    let keys = |user: String| -> anyhow::Result<(String, Vec<String>)> {
+        Seeds(seeds).create(&user, Key::Current)?;
+        Seeds(seeds).public_keys(&user).map(|keys| (user, keys))
+    };
+    let public_keys = users.into_iter().map(keys).collect::<anyhow::Result<_>>()?;
+    Ok(Values { authorization: Authorization { public_keys } })
 }
 
 impl fmt::Display for Values {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.authorization.public_keys.iter().try_for_each(|(user, [key])| writeln!(f, "{user} {key}"))
+        self.authorization.public_keys.iter().try_for_each(|(user, keys)| writeln!(f, "{user} {}", keys.join(" ")))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::PermissionsExt;
+
+    use nkeys::KeyPair;
 
     use super::*;
 
@@ -113,9 +101,20 @@ mod tests {
         let file = seeds.join("orders.nk");
         assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
         let seed = fs::read_to_string(&file).unwrap();
-        let [public] = &first.authorization.public_keys["orders"];
+        let public = &first.authorization.public_keys["orders"][0];
         assert_eq!(KeyPair::from_seed(seed.trim()).unwrap().public_key(), *public);
         assert!(!serde_json::to_string(&first).unwrap().contains(seed.trim()));
+    }
+
+    #[test]
+    fn every_key_of_the_folder_is_listed() {
+        let home = tempfile::tempdir().unwrap();
+        values(home.path(), vec!["loyalty".to_owned()]).unwrap();
+        Seeds(home.path()).create("orders", Key::Next).unwrap();
+        let users = everybody(home.path(), ["orders".to_owned()].into_iter()).unwrap();
+        let keys = values(home.path(), users).unwrap().authorization.public_keys;
+        let counted: Vec<_> = keys.iter().map(|(user, keys)| (user.as_str(), keys.len())).collect();
+        assert_eq!(counted, [("loyalty", 1), ("orders", 2)]);
     }
 
     #[test]

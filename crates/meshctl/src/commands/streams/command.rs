@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use serde_json::json;
 
+use super::patience::Patience;
 use super::{Folders, Verb, install};
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::Format;
@@ -13,7 +15,8 @@ use crate::client::target::Target;
 use crate::declarations::{Installed, Submission, store};
 use crate::project::Project;
 use crate::project::contracts::files::ContractFiles;
-use crate::project::permissions::OPERATOR;
+use crate::project::nats::Declaration;
+use crate::project::permissions::{self, OPERATOR};
 
 /// A subcommand with the flags that all of them share.
 #[derive(Debug, Clone, Args)]
@@ -22,6 +25,8 @@ pub(crate) struct Streams {
     pub(super) verb: Verb,
     #[command(flatten)]
     pub(super) owner: Owner,
+    #[command(flatten)]
+    pub(super) patience: Patience,
 }
 
 #[derive(Debug, Clone, Default, Args)]
@@ -36,6 +41,10 @@ pub(super) struct Owner {
     /// Take ownership of declared streams, buckets and consumers that belong to another owner
     #[arg(long, global = true)]
     take_over: bool,
+    /// Connect as this service's deploy user, as the chart `service` does: the stream must exist, and buckets get as many
+    /// replicas as it has
+    #[arg(long, global = true, value_name = "SERVICE")]
+    for_service: Option<String>,
 }
 
 impl Streams {
@@ -49,6 +58,16 @@ impl Streams {
             Verb::Plan(folders) | Verb::Diff(folders) | Verb::Apply(folders) => folders,
             Verb::Rewind(rewind) => return rewind.clone().run(&Broker::connect(target, OPERATOR).await?, format).await,
         };
+        self.patience.retry(async || self.attempt(folders, target, project, format).await).await
+    }
+
+    async fn attempt(
+        &self,
+        folders: &Folders,
+        target: &Target,
+        project: Option<&Project>,
+        format: Format,
+    ) -> anyhow::Result<Outcome> {
         let (broker, submission, installed) = self.owner.open(folders, target, project).await?;
         let report = match self.verb {
             Verb::Apply(_) => install::install(&broker, &submission, &installed, self.owner.take_over).await?,
@@ -70,7 +89,8 @@ impl Owner {
     ) -> anyhow::Result<(Broker, Submission, Installed)> {
         let local = Submission::local(&folders.dir, project)?;
         let contracts = self.contracts.as_deref().map(ContractFiles::named).transpose()?;
-        let broker = Broker::connect(target, OPERATOR).await?;
+        let user = self.for_service.as_deref().map_or_else(|| OPERATOR.to_owned(), permissions::deploy_user);
+        let broker = Broker::connect(target, &user).await?;
         let installed = store::read(&broker).await?;
         let mut submission = local.map_or_else(|| Submission::installed_or_shop(&installed), Ok)?;
         match &mut submission.owner {
@@ -85,6 +105,30 @@ impl Owner {
             }
             None => {}
         }
+        if self.for_service.is_some() {
+            join(&broker, &mut submission.declaration).await?;
+        }
         Ok((broker, submission, installed))
     }
+}
+
+/// Fits a service's declarations to the mesh that it joins. A service that created the stream would own it, and the
+/// platform's release could not set its size or replicas.
+async fn join(broker: &Broker, declaration: &mut Declaration) -> anyhow::Result<()> {
+    let stream = declaration.stream_name();
+    let info = match broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await {
+        Err(error) if error.is_not_found() => {
+            return Err(Failure::unreachable(format!("there is no stream {stream} yet: install the chart mesh")));
+        }
+        info => info.map_err(|error| error.during(format!("cannot look at the stream {stream}")))?,
+    };
+    let replicas = &info["config"]["num_replicas"];
+    for bucket in declaration.buckets.values_mut() {
+        if bucket.get("num_replicas").and_then(serde_json::Value::as_u64) < replicas.as_u64() {
+            bucket.insert("num_replicas".to_owned(), replicas.clone());
+        }
+    }
+    // They are the platform's, and a deploy user may not look at them.
+    declaration.side_streams.clear();
+    Ok(())
 }

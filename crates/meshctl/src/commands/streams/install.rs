@@ -99,11 +99,13 @@ pub(crate) async fn install(
         Ok(()) if before == Some(&record) => {}
         Ok(()) => report.declarations = Stored::Installed,
         // The services run without them, so narrow permissions or limits do not hold up a deployment.
-        Err(error @ (RequestError::Refused(_) | RequestError::Api { .. })) => say(format_args!(
-            "warning: the declarations are not stored in the stream {}: {error}. Commands are right for this mesh only in \
-             the project's folder",
-            store::STREAM
-        )),
+        Err(error @ (RequestError::Refused(_) | RequestError::Api { .. })) if !error.is_unavailable() => {
+            say(format_args!(
+                "warning: the declarations are not stored in the stream {}: {error}. Commands are right for this mesh only in \
+                 the project's folder",
+                store::STREAM
+            ));
+        }
         Err(error) => return Err(error.during("cannot store the declarations")),
     }
     Ok(report)

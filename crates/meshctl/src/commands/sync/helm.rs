@@ -1,10 +1,13 @@
 //! `helm/values/`: each service's values for the chart `service`.
 
 use contracts::description::ServiceDescription;
+use serde_json::{Value, json};
 
 use super::plan::Plan;
 use crate::base::json;
 use crate::project::Project;
+use crate::project::catalogue::FLOWS;
+use crate::project::nats::Config;
 
 /// The first line of a file that follows the code. Helm merges several files, so a person's own values go into a second one.
 const MARK: &str =
@@ -13,7 +16,7 @@ const MARK: &str =
 pub(super) fn plan(plan: &mut Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<()> {
     for service in services {
         let path = project.root.join("helm/values").join(format!("{}.yaml", service.service));
-        let values = values(&project.name, service);
+        let values = values(&project.name, service) + &provisioning(plan, project, service, services)?;
         let written =
             plan.bytes(&path)?.map(|bytes| String::from_utf8_lossy(&json::plain(&bytes)).replace("\r\n", "\n"));
         if written.is_none_or(|written| written.starts_with(MARK) && written != values) {
@@ -32,4 +35,46 @@ fn values(project: &str, service: &ServiceDescription) -> String {
         "{MARK}\nnameOverride: \"{name}\"\nimage:\n  repository: {project}/{name}\nnats:\n  existingSecret: {name}-nats\n\
          database:\n  {database}\n"
     )
+}
+
+/// What the release declares in NATS, copied from the project's files. JSON is YAML, so no value needs quoting of ours.
+fn provisioning(
+    plan: &Plan,
+    project: &Project,
+    service: &ServiceDescription,
+    services: &[ServiceDescription],
+) -> anyhow::Result<String> {
+    let name = &service.service;
+    let mut text = format!("provisioning:\n  service: {}\n", json!(name));
+    if let Some(consumer) = plan.json::<Config>(&project.nats.join(format!("consumers/{name}.json")))? {
+        text += &block(1, "consumer", &consumer);
+    }
+    if !service.buckets.is_empty() {
+        text += "  buckets:\n";
+    }
+    for bucket in &service.buckets {
+        let config = plan.json::<Config>(&project.nats.join(format!("buckets/{bucket}.json")))?;
+        text += &block(2, bucket, &config.unwrap_or_default());
+    }
+    let read = |file: &str| plan.json::<Value>(&project.contracts.join(file));
+    let flows = read(&format!("catalogue/{FLOWS}"))?.or(read(FLOWS)?).unwrap_or_default();
+    // A flow goes with the service that starts it, so that no other release holds an older copy.
+    let is_of =
+        |flow: &Value, name: &str| flow["entry"].as_str().is_some_and(|entry| entry.starts_with(&format!("{name}.")));
+    let is_ours = |flow: &&Value| is_of(flow, name) || services.iter().all(|other| !is_of(flow, &other.service));
+    let flows: Vec<Value> = flows.as_array().into_iter().flatten().filter(is_ours).cloned().collect();
+    let contracts = [
+        ("catalogue", read(&format!("catalogue/{name}.json"))?),
+        ("flows", (!flows.is_empty()).then(|| flows.into())),
+        ("personal", read("personal.json")?),
+    ];
+    let contracts: Config = contracts.into_iter().filter_map(|(part, value)| Some((part.to_owned(), value?))).collect();
+    Ok(text + &block(1, "contracts", &contracts))
+}
+
+/// A map with a line for each field.
+fn block(depth: usize, key: &str, fields: &Config) -> String {
+    let indent = "  ".repeat(depth);
+    let lines: Vec<String> = fields.iter().map(|(field, value)| format!("\n{indent}  {field}: {value}")).collect();
+    format!("{indent}{key}:{}\n", if lines.is_empty() { " {}".to_owned() } else { lines.concat() })
 }

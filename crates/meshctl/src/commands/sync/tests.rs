@@ -107,7 +107,7 @@ fn what_a_person_tuned_stays() {
     assert_eq!((&config["ack_wait"], &config["deliver_policy"]), (&json!(5), &json!("new")));
     assert_eq!(config["filter_subjects"], json!(["evt.flights.flight_booked.v1.*", "evt.flights.flight_refused.v1.*"]));
     assert_eq!(travel.json("contracts/personal.json")["fields"], json!(["passport", "traveller"]));
-    assert!(!changed.iter().any(|path| path == need || path.starts_with("helm")), "{changed:?}");
+    assert!(!changed.iter().any(|path| path == need || path == "helm/values/trips.yaml"), "{changed:?}");
 }
 
 #[test]
@@ -237,6 +237,7 @@ fn a_sample_fits_patterns_ranges_and_lists() {
 async fn the_chart_takes_the_values_with_and_without_a_database() {
     let mut travel = Travel::synced();
     travel.code[0]["database"] = json!(false);
+    travel.code[0]["buckets"] = json!(["inbox_flights", "dead_flights"]);
     travel.sync().unwrap();
     let helm = Helm::find(HelmMajor::Four).await.unwrap();
     for (service, has_database) in [("trips", true), ("flights", false)] {
@@ -245,5 +246,7 @@ async fn the_chart_takes_the_values_with_and_without_a_database() {
         let text = helm.template("service", &values).unwrap().text;
         assert!(text.contains(&format!("travel/{service}:")) && text.contains(&format!("{service}-nats")), "{text}");
         assert_eq!(text.contains("MESH_DATABASE_URL"), has_database);
+        assert_eq!(text.contains(&format!("path: nats/buckets/inbox_{service}.json")), !has_database);
+        assert!(text.contains(&format!("path: nats/consumers/{service}.json")), "{text}");
     }
 }

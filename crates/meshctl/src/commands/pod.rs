@@ -1,0 +1,119 @@
+//! `pod`: the small jobs of the charts' pods, whose images have no shell.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::Subcommand;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::net::TcpStream;
+
+use crate::base::outcome::Outcome;
+use crate::base::output::say;
+use crate::base::signals::Signals;
+use crate::client::broker::{ANSWER_WITHIN, Broker};
+use crate::client::selection::Selection;
+use crate::client::target::Target;
+use crate::declarations::store;
+use crate::project::permissions::OPERATOR;
+
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// The subcommands of `pod`.
+#[derive(Debug, Clone, Subcommand)]
+pub(crate) enum Verb {
+    /// Do nothing until SIGTERM, so that `kubectl exec` can run other commands
+    Idle,
+    /// Wait until `streams apply` has provisioned the mesh
+    Wait {
+        /// The NATS user of the credentials
+        #[arg(long, value_name = "NAME", default_value = OPERATOR)]
+        user: String,
+        /// Also wait until this address accepts connections
+        #[arg(long, value_name = "HOST:PORT")]
+        database: Option<String>,
+    },
+    /// Send SIGHUP to a NATS server whenever one of the files changes
+    Reload {
+        /// The server's pid_file
+        #[arg(long, value_name = "FILE")]
+        pid_file: PathBuf,
+        /// The files that its configuration names
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+    },
+}
+
+impl Verb {
+    pub(crate) async fn run(self, selection: &Selection) -> anyhow::Result<Outcome> {
+        // The first process of a container gets no signal that it does not listen for.
+        let mut signals = Signals::new()?;
+        let work = async {
+            match &self {
+                Self::Idle => std::future::pending().await,
+                Self::Wait { user, database } => wait(&selection.resolve()?, user, database.as_deref()).await,
+                Self::Reload { pid_file, files } => reload(pid_file, files).await,
+            }
+            Ok(Outcome::Yes)
+        };
+        tokio::select! {
+            ended = work => ended,
+            () = signals.end() => Ok(Outcome::from_answer(!matches!(self, Self::Wait { .. }))),
+        }
+    }
+}
+
+async fn wait(target: &Target, user: &str, database: Option<&str>) {
+    let mut reported = String::new();
+    while let Err(error) = is_provisioned(target, user, database).await {
+        report(&mut reported, format!("waiting: {error:#}"));
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// `apply` stores the declarations last, so their assets exist by then.
+async fn is_provisioned(target: &Target, user: &str, database: Option<&str>) -> anyhow::Result<()> {
+    if let Some(address) = database {
+        let connected = tokio::time::timeout(ANSWER_WITHIN, TcpStream::connect(address)).await;
+        connected.unwrap_or_else(|late| Err(late.into())).with_context(|| format!("cannot connect to {address}"))?;
+    }
+    let installed = store::read(&Broker::connect(target, user).await?).await?;
+    anyhow::ensure!(!installed.is_empty(), "the streams and consumers have not been applied");
+    Ok(())
+}
+
+/// Compares contents, because Kubernetes replaces a mounted file by switching a link above it.
+async fn reload(pid_file: &Path, files: &[PathBuf]) {
+    let contents = || -> Vec<Option<Vec<u8>>> { files.iter().map(|file| std::fs::read(file).ok()).collect() };
+    // A server that was there first may have read older files.
+    let mut loaded = (!pid_file.exists()).then(contents);
+    say(format_args!("watching {} files", files.len()));
+    let mut reported = String::new();
+    loop {
+        let current = Some(contents());
+        if current != loaded {
+            match hang_up(pid_file) {
+                Ok(()) => {
+                    say("the server was told to reload");
+                    (loaded, reported) = (current, String::new());
+                }
+                Err(error) => report(&mut reported, format!("cannot signal the server: {error:#}")),
+            }
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+fn hang_up(pid_file: &Path) -> anyhow::Result<()> {
+    let text = std::fs::read_to_string(pid_file).with_context(|| format!("cannot read {}", pid_file.display()))?;
+    let pid = text.trim().parse().ok().filter(|pid| *pid > 0).and_then(Pid::from_raw);
+    Ok(kill_process(pid.with_context(|| format!("{} holds no process id", pid_file.display()))?, Signal::HUP)?)
+}
+
+/// Prints a line, unless it was the last one.
+fn report(last: &mut String, line: String) {
+    if line != *last {
+        say(&line);
+        *last = line;
+    }
+}

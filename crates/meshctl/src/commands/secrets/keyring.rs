@@ -1,0 +1,205 @@
+//! The folder: `mesh.json` with the admitted users, their seeds, the certificates, and `values/<SECRET>/<KEY>`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use serde::{Deserialize, Serialize};
+
+use super::users::Admitted;
+use super::{Entry, Step};
+use crate::base::json;
+use crate::base::outcome::Failure;
+use crate::client::seeds::{Key, Seeds, write_private};
+use crate::project::permissions::{self, OPERATOR};
+
+const FILE: &str = "mesh.json";
+const VALUES: &str = "values";
+
+/// The contents of a Secret by key.
+pub(super) type Data = BTreeMap<String, Vec<u8>>;
+
+/// Which mesh a folder is for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Place {
+    pub(super) project: String,
+    pub(super) namespace: String,
+    pub(super) nats_namespace: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Keyring {
+    #[serde(skip)]
+    pub(super) folder: PathBuf,
+    #[serde(flatten)]
+    pub(super) place: Place,
+    pub(super) users: Vec<Admitted>,
+}
+
+impl Keyring {
+    /// Only `create` starts a folder: after a typing error, new keys would replace those of the whole mesh.
+    pub(super) fn open(folder: PathBuf) -> anyhow::Result<Self> {
+        let file = folder.join(FILE);
+        if !file.exists() {
+            return Err(Failure::usage(format!(
+                "there is no {}: name the folder of `meshctl secrets create`",
+                file.display()
+            )));
+        }
+        Ok(Self { folder, ..json::read_json(&file)? })
+    }
+
+    pub(super) fn open_or_start(folder: PathBuf, place: Place) -> anyhow::Result<Self> {
+        if !folder.join(FILE).exists() {
+            return Ok(Self { folder, place, users: Vec::new() });
+        }
+        let keyring = Self::open(folder)?;
+        if keyring.place == place {
+            return Ok(keyring);
+        }
+        let Place { project, namespace, nats_namespace } = &keyring.place;
+        Err(Failure::usage(format!(
+            "{} is for the project {project} in the namespace {namespace}, with NATS in {nats_namespace}: give another mesh its own folder",
+            keyring.folder.display()
+        )))
+    }
+
+    pub(super) fn seeds(&self) -> Seeds<'_> {
+        Seeds(&self.folder)
+    }
+
+    /// Adds users, and updates the permissions of known ones. Only `revoke` removes one.
+    pub(super) fn admit(&mut self, users: Vec<Admitted>) -> anyhow::Result<()> {
+        for known in &self.users {
+            let Admitted { name, project, namespace, .. } = known;
+            if users.iter().any(|user| user.name == *name && (&user.project, &user.namespace) != (project, namespace)) {
+                return Err(Failure::usage(format!(
+                    "the user {name} belongs to the project {project} in the namespace {namespace}: rename the service, or revoke that user"
+                )));
+            }
+        }
+        for user in users {
+            if let Some(known) = self.users.iter_mut().find(|known| known.name == user.name) {
+                *known = user;
+            } else {
+                self.seeds().create(&user.name, Key::Current)?;
+                self.users.push(user);
+            }
+        }
+        self.save()
+    }
+
+    pub(super) fn revoke(&mut self, user: &str) -> anyhow::Result<()> {
+        self.has(user)?;
+        if user == OPERATOR {
+            return Err(Failure::usage("a mesh needs its operator: rotate the key instead"));
+        }
+        for name in [user.to_owned(), permissions::deploy_user(user)] {
+            self.seeds().files(&name).iter().try_for_each(|file| remove(file))?;
+            self.users.retain(|known| known.name != name);
+        }
+        self.save()
+    }
+
+    /// A step that has been taken can be repeated, since its output may not have been applied.
+    pub(super) fn rotate(&self, user: &str, step: Step) -> anyhow::Result<()> {
+        self.has(user)?;
+        let [current, next, old] = [Key::Current, Key::Next, Key::Old].map(|key| self.seeds().file(user, key));
+        let due = match (step, next.exists(), old.exists()) {
+            (Step::Add, _, false) => return self.seeds().create(user, Key::Next),
+            (Step::Switch, true, _) => {
+                if current.exists() {
+                    rename(&current, &old)?;
+                }
+                return rename(&next, &current);
+            }
+            (Step::Finish, false, true) => return remove(&old),
+            (Step::Switch, false, true) | (Step::Finish, false, false) => return Ok(()),
+            (Step::Add, _, true) => "finish",
+            (Step::Switch, false, false) => "add",
+            (Step::Finish, true, _) => "switch",
+        };
+        Err(Failure::usage(format!("the next step for the key of {user} is `{due}`")))
+    }
+
+    fn has(&self, user: &str) -> anyhow::Result<()> {
+        let names: Vec<&str> = self.users.iter().map(|known| known.name.as_str()).collect();
+        if names.contains(&user) {
+            return Ok(());
+        }
+        Err(Failure::usage(format!(
+            "{} has no user `{user}`; its users are {}",
+            self.folder.display(),
+            names.join(", ")
+        )))
+    }
+
+    /// Makes sure that users and seeds match, so that the output locks nobody out.
+    pub(super) fn check(&self) -> anyhow::Result<()> {
+        for Admitted { name, .. } in &self.users {
+            let file = self.seeds().file(name, Key::Current);
+            if !file.exists() {
+                return Err(Failure::usage(format!(
+                    "the user {name} has no key: restore {}, or revoke the user and admit it again",
+                    file.display()
+                )));
+            }
+        }
+        match self.seeds().users()?.iter().find(|name| self.has(name).is_err()) {
+            Some(name) => Err(Failure::usage(format!(
+                "{} has a key for {name}, which is no user: admit its project, or move the key away",
+                self.folder.display()
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Draws a token, unless the entry has a value.
+    pub(super) fn add_token(&self, entry: &Entry) -> anyhow::Result<()> {
+        if self.file_of(entry).exists() {
+            return Ok(());
+        }
+        let mut random = [0_u8; 32];
+        fs::File::open("/dev/urandom")
+            .and_then(|mut source| source.read_exact(&mut random))
+            .context("cannot draw a token")?;
+        self.set(entry, &random.map(|byte| format!("{byte:02x}")).concat())
+    }
+
+    pub(super) fn set(&self, entry: &Entry, value: &str) -> anyhow::Result<()> {
+        write_private(&self.file_of(entry), value.as_bytes())
+    }
+
+    fn file_of(&self, Entry { secret, key }: &Entry) -> PathBuf {
+        self.folder.join(VALUES).join(secret).join(key)
+    }
+
+    /// The Secrets of `--token` and `--from-env`, by name.
+    pub(super) fn values(&self) -> anyhow::Result<BTreeMap<String, Data>> {
+        let data = |secret: &Path| -> anyhow::Result<Data> {
+            visible(secret)?.into_iter().map(|(key, file)| Ok((key, json::read_bytes(&file)?))).collect()
+        };
+        visible(&self.folder.join(VALUES))?.into_iter().map(|(name, secret)| Ok((name, data(&secret)?))).collect()
+    }
+
+    fn save(&self) -> anyhow::Result<()> {
+        write_private(&self.folder.join(FILE), format!("{}\n", serde_json::to_string_pretty(self)?).as_bytes())
+    }
+}
+
+/// The entries of a folder by name, without those that editors and file managers leave.
+fn visible(folder: &Path) -> anyhow::Result<Vec<(String, PathBuf)>> {
+    let entries = if folder.is_dir() { json::entries(folder)? } else { Vec::new() };
+    let named = entries.into_iter().filter_map(|path| Some((path.file_name()?.to_str()?.to_owned(), path)));
+    Ok(named.filter(|(name, _)| !name.starts_with('.') && !name.ends_with('~')).collect())
+}
+
+fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
+    fs::rename(from, to).with_context(|| format!("cannot rename {}", from.display()))
+}
+
+fn remove(file: &Path) -> anyhow::Result<()> {
+    fs::remove_file(file).with_context(|| format!("cannot remove {}", file.display()))
+}

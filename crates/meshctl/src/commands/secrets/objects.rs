@@ -1,0 +1,76 @@
+//! A folder of keys as Kubernetes objects. Their names are those that the charts default to.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use super::certificates::{FOR_CLIENTS, FOR_ROUTES};
+use super::keyring::{Data, Keyring, Place};
+use crate::base::json::read_bytes;
+use crate::base::outcome::Failure;
+use crate::client::seeds::Key;
+
+/// Everything, as one `List`.
+pub(super) fn list(keyring: &Keyring) -> anyhow::Result<Value> {
+    keyring.check()?;
+    let Place { namespace, nats_namespace, .. } = &keyring.place;
+    let namespaces: BTreeSet<&String> =
+        keyring.users.iter().map(|user| &user.namespace).chain([nats_namespace]).collect();
+    let of_namespace = |name| json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
+    let mut items: Vec<Value> = namespaces.into_iter().map(of_namespace).collect();
+    items.push(object("ConfigMap", nats_namespace, "mesh-users", &json!({ "users.conf": authorization(keyring)? })));
+
+    let read = |file: &str| read_bytes(&keyring.folder.join(file));
+    let ([authority, server, server_key], [routes, routes_key]) = (FOR_CLIENTS, FOR_ROUTES);
+    for (name, certificate, key) in [("nats-tls", server, server_key), ("nats-routes", routes, routes_key)] {
+        let data = Data::from([("tls.crt".to_owned(), read(certificate)?), ("tls.key".to_owned(), read(key)?)]);
+        let mut secret = secret(nats_namespace, name, &data);
+        secret["type"] = "kubernetes.io/tls".into();
+        items.push(secret);
+    }
+    for user in &keyring.users {
+        let data = Data::from([
+            ("nats.creds".to_owned(), read_bytes(&keyring.seeds().file(&user.name, Key::Current))?),
+            ("ca.crt".to_owned(), read(authority)?),
+            ("url".to_owned(), format!("tls://nats.{nats_namespace}.svc:4222").into_bytes()),
+        ]);
+        // Kubernetes takes no underscore in a name.
+        items.push(secret(&user.namespace, &format!("{}-nats", user.name.replace('_', "-")), &data));
+    }
+    items.extend(keyring.values()?.iter().map(|(name, data)| secret(namespace, name, data)));
+    refuse_duplicates(&items)?;
+    Ok(json!({ "apiVersion": "v1", "kind": "List", "items": items }))
+}
+
+/// The part of the servers' configuration that says who may do what.
+fn authorization(keyring: &Keyring) -> anyhow::Result<String> {
+    let mut users = Vec::new();
+    for user in &keyring.users {
+        let keys = keyring.seeds().public_keys(&user.name)?;
+        users.extend(keys.iter().map(|key| json!({ "nkey": key, "permissions": user.permissions })));
+    }
+    Ok(format!("{:#}\n", json!({ "authorization": { "users": users } })))
+}
+
+fn secret(namespace: &str, name: &str, data: &Data) -> Value {
+    let encoded: BTreeMap<&String, String> = data.iter().map(|(key, bytes)| (key, STANDARD.encode(bytes))).collect();
+    object("Secret", namespace, name, &json!(encoded))
+}
+
+fn object(kind: &str, namespace: &str, name: &str, data: &Value) -> Value {
+    let labels = json!({ "app.kubernetes.io/part-of": "event-mesh", "app.kubernetes.io/managed-by": "meshctl" });
+    let metadata = json!({ "name": name, "namespace": namespace, "labels": labels });
+    json!({ "apiVersion": "v1", "kind": kind, "metadata": metadata, "data": data })
+}
+
+/// Of two objects with one name, `kubectl` would apply the later one over the earlier.
+fn refuse_duplicates(items: &[Value]) -> anyhow::Result<()> {
+    let mut seen = BTreeSet::new();
+    let mut secrets = items.iter().filter(|item| item["kind"] == "Secret").map(|item| &item["metadata"]);
+    match secrets.find(|metadata| !seen.insert(metadata.to_string())) {
+        Some(metadata) => Err(Failure::usage(format!("two Secrets would be named {}: rename one", metadata["name"]))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,80 @@
+//! The NATS users that a project brings to a mesh.
+
+use contracts::catalogue::ServiceEntry;
+use serde::{Deserialize, Serialize};
+
+use crate::base::outcome::Failure;
+use crate::declarations::store;
+use crate::project::Project;
+use crate::project::nats::{Declaration, Permissions, User};
+use crate::project::permissions::{self, OPERATOR};
+
+/// A user that the servers admit.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Admitted {
+    pub(super) name: String,
+    pub(super) project: String,
+    /// Where its Secret goes.
+    pub(super) namespace: String,
+    pub(super) permissions: Permissions,
+}
+
+/// The users of `nats/users.json`, the operator and the observer.
+pub(super) fn of_platform(project: &Project, namespace: &str) -> anyhow::Result<Vec<Admitted>> {
+    let declaration = project.declaration()?;
+    let mut users = declaration.users.clone();
+    let observer = permissions::observer(declaration.stream_name());
+    if users.iter().all(|user| user.name != observer.name) {
+        users.push(observer);
+    }
+    Ok(with_deploy_users(users, project, &declaration, namespace))
+}
+
+/// The users of a team's services. Their permissions are derived here: the team's `users.json` could grant anything.
+pub(super) fn of_team(project: &Project, namespace: &str) -> anyhow::Result<Vec<Admitted>> {
+    let (declaration, catalogue) = (project.declaration()?, project.catalogue()?);
+    let entry = |name: &String| {
+        let found = catalogue.services.iter().find(|entry| entry.service == *name).cloned();
+        found.ok_or_else(|| {
+            Failure::usage(format!("{name} is not in the catalogue of {}: run `meshctl sync`", project.name))
+        })
+    };
+    let entries: Vec<ServiceEntry> =
+        project.services.iter().map(|service| entry(&service.name)).collect::<Result<_, _>>()?;
+    let buckets: Vec<String> = declaration.buckets.keys().cloned().collect();
+    let mut users = permissions::users(&entries, declaration.stream_name(), &buckets).users;
+    users.retain(|user| user.name != OPERATOR);
+    Ok(with_deploy_users(users, project, &declaration, namespace))
+}
+
+fn with_deploy_users(users: Vec<User>, project: &Project, declaration: &Declaration, namespace: &str) -> Vec<Admitted> {
+    let deploying = project.services.iter().map(|service| deploy_user(&service.name, declaration, namespace));
+    let admitted = |User { name, permissions, .. }| Admitted {
+        name,
+        project: project.name.clone(),
+        namespace: namespace.to_owned(),
+        permissions,
+    };
+    users.into_iter().chain(deploying).map(admitted).collect()
+}
+
+/// What `streams apply --for-service` needs for one service's consumer, buckets and declarations, and for no other's.
+fn deploy_user(service: &str, declaration: &Declaration, namespace: &str) -> User {
+    let stream = declaration.stream_name();
+    let mut requests = vec![
+        "INFO".to_owned(),
+        format!("STREAM.INFO.{stream}"),
+        format!("STREAM.INFO.{}", store::STREAM),
+        format!("STREAM.MSG.GET.{}", store::STREAM),
+        format!("CONSUMER.LIST.{stream}"),
+        format!("CONSUMER.CREATE.{stream}.{service}"),
+    ];
+    for bucket in declaration.buckets.keys().filter(|bucket| bucket.ends_with(&format!("_{service}"))) {
+        requests.extend(["INFO", "CREATE", "UPDATE"].map(|verb| format!("STREAM.{verb}.KV_{bucket}")));
+    }
+    let mut publish: Vec<String> = requests.iter().map(|request| format!("$JS.API.{request}")).collect();
+    // The owner that the chart `service` names.
+    publish.push(store::subject(&format!("helm/{namespace}/service/{service}"), ">"));
+    let name = permissions::deploy_user(service);
+    permissions::user(&name, publish, vec![format!("{}.>", permissions::inbox_prefix(&name))])
+}

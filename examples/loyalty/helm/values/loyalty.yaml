@@ -1,0 +1,25 @@
+# Written by `meshctl sync`. Put your own values into a second file, or remove this line to edit this one.
+nameOverride: "loyalty"
+image:
+  repository: loyalty/loyalty
+nats:
+  existingSecret: loyalty-nats
+database:
+  existingSecret: loyalty-app
+provisioning:
+  service: "loyalty"
+  consumer:
+    ack_policy: "explicit"
+    ack_wait: 30000000000
+    deliver_policy: "all"
+    description: "What gives points and takes them back"
+    durable_name: "loyalty"
+    filter_subjects: ["evt.payments.payment_processed.v1.*","evt.payments.refund_issued.v1.*"]
+    max_ack_pending: 1000
+    max_deliver: -1
+    max_waiting: 64
+    name: "loyalty"
+    num_replicas: 0
+    replay_policy: "instant"
+  contracts:
+    catalogue: {"facts":[],"needs":{"payments.payment_processed.v1":"needs/loyalty/payments.payment_processed.v1.schema.json","payments.refund_issued.v1":"needs/loyalty/payments.refund_issued.v1.schema.json"},"reactions":[{"emits":[],"majors":[1],"on":"payments.payment_processed","subscriber":"award-points"},{"emits":[],"majors":[1],"on":"payments.refund_issued","subscriber":"take-back-points"}],"service":"loyalty"}

@@ -1,0 +1,65 @@
+{{/* The size of a server's volume in bytes. */}}
+{{- define "mesh.serverBytes" -}}
+{{- $size := .Values.server.storage -}}
+{{- $unit := get (dict "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776) (regexFind "[MGT]i$" $size) -}}
+{{- mul (regexFind "^[0-9]+" $size | atoi) $unit -}}
+{{- end }}
+
+{{- define "mesh.serverGuards" -}}
+{{- if include "mesh-common.devStack" . }}
+{{- fail "mesh: server.enabled and global.devStack.enabled each bring a NATS: set one of them" }}
+{{- end }}
+{{- if not (include "mesh-common.natsSecret" .) }}
+{{- fail "mesh: server.enabled needs the Secrets of `meshctl secrets create`: set global.defaultSecrets=true" }}
+{{- end }}
+{{- if .Values.authorization.publicKeys }}
+{{- fail "mesh: server.enabled takes its users from `meshctl secrets`: remove authorization.publicKeys" }}
+{{- end }}
+{{- if lt (int64 (include "mesh.serverBytes" .)) 1073741824 }}
+{{- fail "mesh: server.storage is below 1Gi, which leaves no room beside the event stream" }}
+{{- end }}
+{{- if gt (int .Values.provisioning.streamReplicas) (int .Values.server.replicas) }}
+{{- fail "mesh: provisioning.streamReplicas is above server.replicas" }}
+{{- end }}
+{{- end }}
+
+{{- define "mesh.serverConfig" -}}
+server_name: $POD_NAME
+pid_file: /var/run/nats/nats.pid
+port: 4222
+http: 8222
+include users.conf
+tls {
+  cert_file: /etc/nats/client/tls.crt
+  key_file: /etc/nats/client/tls.key
+}
+jetstream {
+  store_dir: /data
+  # What is acknowledged is on the disk.
+  sync_interval: always
+  # The rest of the volume is for the file system and the logs of Raft.
+  max_file_store: {{ div (mul (include "mesh.serverBytes" .) 9) 10 }}
+}
+{{- if gt (int .Values.server.replicas) 1 }}
+cluster {
+  name: nats
+  port: 6222
+  # The certificate does not name the pods' addresses, so clients stay with the Service.
+  no_advertise: true
+  routes: [
+    {{- range until (int .Values.server.replicas) }}
+    "tls://nats-{{ . }}.nats-headless:6222"
+    {{- end }}
+  ]
+  # A server that joins can read and publish anything, so routes require a certificate that is its own authority.
+  tls {
+    cert_file: /etc/nats/routes/tls.crt
+    key_file: /etc/nats/routes/tls.key
+    ca_file: /etc/nats/routes/tls.crt
+  }
+}
+{{- end }}
+{{- with .Values.server.extraConfig }}
+{{ . }}
+{{- end }}
+{{- end }}

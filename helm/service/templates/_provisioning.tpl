@@ -1,0 +1,57 @@
+{{/* `true` when the release declares the service in NATS. After `helm upgrade --reuse-values` from an older chart there are no values for it. */}}
+{{- define "service.provisions" -}}
+{{- if and (.Values.provisioning).enabled .Values.provisioning.service }}true{{ end }}
+{{- end }}
+
+{{/* A container of `meshctl`: `dict "root" $ "name" "wait" "args" (list ..)`. */}}
+{{- define "service.meshctl" -}}
+{{- $values := .root.Values -}}
+{{- $image := merge (deepCopy (($values.provisioning).image | default dict)) (dict "repository" "event-mesh/meshctl") -}}
+{{- $_ := set $image "registry" ($image.registry | default ($values.global).imageRegistry | default $values.image.registry) -}}
+{{- /* `cargo xtask image` gives its images one tag. A team's image has a version of its own. */ -}}
+{{- if and (not $image.tag) (hasPrefix "event-mesh/" $values.image.repository) }}{{ $_ := set $image "tag" $values.image.tag }}{{ end -}}
+- name: {{ .name }}
+  args: {{ toJson .args }}
+  image: {{ include "mesh-common.image" (dict "Chart" .root.Chart "Values" (dict "image" $image)) | quote }}
+  imagePullPolicy: {{ $values.image.pullPolicy }}
+  terminationMessagePolicy: FallbackToLogsOnError
+  {{- with $values.securityContext }}
+  securityContext:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+  resources:
+    {{- toYaml $values.migrations.resources | nindent 4 }}
+{{- end }}
+
+{{/*
+The init containers of a pod. In a trial the servers start together with it, and it waits for them instead of failing. Elsewhere a pod
+must be able to start while NATS is down.
+*/}}
+{{- define "service.initContainers" -}}
+{{- $containers := "" -}}
+{{- if and (include "mesh-common.devStack" .) (not (include "mesh-common.natsSecret" .)) -}}
+{{- $args := list "pod" "wait" -}}
+{{- if and .Values.database.enabled (not .Values.database.existingSecret) -}}
+{{- $args = concat $args (list "--database" (printf "%s:5432" (include "mesh-common.devName" (dict "root" . "what" "postgres")))) -}}
+{{- end -}}
+{{- $containers = print (include "service.meshctl" (dict "root" . "name" "wait" "args" $args)) "\n  env:" (include "mesh-common.natsEnv" . | nindent 4) -}}
+{{- with include "mesh-common.natsMounts" . | trim }}{{ $containers = print $containers "\n  volumeMounts:" (nindent 4 .) }}{{ end -}}
+{{- end -}}
+{{- if and .Values.database.enabled (eq .Values.migrations.mode "initContainer") -}}
+{{- $containers = printf "%s\n%s" $containers (include "service.migrate" .) -}}
+{{- end -}}
+{{- include "service.withExtra" (dict "key" "initContainers" "items" $containers) }}
+{{- end }}
+
+{{/* The service as a project that `meshctl streams apply` reads: texts by path, as JSON. */}}
+{{- define "service.project" -}}
+{{- $provisioning := .Values.provisioning -}}
+{{- $name := $provisioning.service -}}
+{{- $files := dict "mesh.toml" (printf "[project]\nname = %q\n" $name) -}}
+{{- with $provisioning.consumer }}{{ $_ := set $files (printf "nats/consumers/%s.json" $name) (toJson .) }}{{ end -}}
+{{- range $bucket, $config := $provisioning.buckets }}{{ $_ := set $files (printf "nats/buckets/%s.json" $bucket) (toJson $config) }}{{ end -}}
+{{- range $part, $content := $provisioning.contracts -}}
+{{- $_ := set $files (printf "contracts/%s.json" (ternary (printf "catalogue/%s" $name) $part (eq $part "catalogue"))) (toJson $content) -}}
+{{- end -}}
+{{- toJson $files -}}
+{{- end }}

@@ -1,0 +1,152 @@
+//! The installations of `docs/install.md`: production with its own NATS, a team's release, and another project's platform.
+
+use charts::{Manifest, Object, Values, read};
+use serde_json::{Value, json};
+
+use super::{helm, mesh, rendered};
+
+const KEY: &str = "UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4";
+
+fn case(title: &str) -> &'static Manifest {
+    &rendered().find(|(found, _)| found == title).unwrap().1.manifest
+}
+
+fn refusal(set: &[&str]) -> String {
+    let values = set.iter().fold(Values::new(), |values, value| values.set(value));
+    helm().template("mesh", &values).map(drop).unwrap_err()
+}
+
+#[test]
+fn production_takes_at_most_five_commands_and_sixty_lines() {
+    let page = read("docs/install.md").unwrap();
+    let section = page.split("\n## ").find(|section| section.starts_with("Production\n")).unwrap();
+    let commands = charts::blocks(section, "sh").concat().replace("\\\n", "");
+    assert!(commands.lines().count() + commands.matches(" | ").count() <= 5, "{commands}");
+    assert!(!commands.contains("create secret") && commands.matches("--values").count() == 1, "{commands}");
+    let values = ["production", "monitoring"].map(|name| read(&format!("helm/examples/values-{name}.yaml")).unwrap());
+    assert!(values.concat().lines().count() <= 60);
+}
+
+#[test]
+fn every_client_finds_the_address_and_the_authority_in_its_own_secret() {
+    let shop = case("shop, own NATS");
+    let users = [("shop-orders", "orders"), ("shop-notifications", "notifications"), ("shop-mesh-toolbox", "operator")];
+    for (name, user) in users {
+        let deployment = shop.the("Deployment", name);
+        let (container, secret) = (&deployment.pod()["containers"][0], format!("{user}-nats"));
+        let url = &Object::variable(container, "MESH_NATS_URL")["valueFrom"]["secretKeyRef"];
+        assert_eq!(*url, json!({ "name": secret, "key": "url" }));
+        assert_eq!(Object::variable(container, "MESH_NATS_CA")["value"], "/etc/mesh/nats/ca.crt");
+        let volumes = deployment.pod()["volumes"].as_array().unwrap();
+        let volume = volumes.iter().find(|volume| volume["secret"]["secretName"] == secret).unwrap();
+        assert_eq!(volume["secret"]["items"][1], json!({ "key": "ca.crt", "path": "ca.crt" }));
+    }
+    let named = Values::new().set("global.defaultSecrets=true,image.repository=billing").release("billing");
+    let billing = helm().template("service", &named).unwrap().text;
+    assert!(billing.contains("name: billing-app\n") && billing.contains("secretName: billing-nats\n"), "{billing}");
+}
+
+#[test]
+fn the_stream_is_on_every_server_and_is_full_before_their_disks_are() {
+    let shop = case("shop, own NATS");
+    let stream = shop.the("ConfigMap", "shop-mesh-nats").at("/data/stream.json").as_str().unwrap();
+    let stream: Value = serde_json::from_str(stream).unwrap();
+    assert_eq!((&stream["num_replicas"], &stream["max_bytes"]), (&json!(3), &json!(16_u64 << 30)));
+    let config = shop.the("ConfigMap", "nats-config").at("/data/nats.conf").as_str().unwrap();
+    let store = format!("max_file_store: {}\n", 18_u64 << 30);
+    for setting in [&store, "sync_interval: always", "ca_file: /etc/nats/routes/tls.crt", "tls://nats-2.nats-headless"]
+    {
+        assert!(config.contains(setting), "{setting}: {config}");
+    }
+    let open: Vec<&Value> = shop.the("NetworkPolicy", "nats").at("/spec/ingress").as_array().unwrap().iter().collect();
+    assert!(open.iter().all(|rule| rule.get("from").is_none() == (rule["ports"][0]["port"] == 4222)), "{open:?}");
+}
+
+#[test]
+fn a_server_that_could_not_work_is_refused() {
+    let (server, secrets) = ("server.enabled=true", "global.defaultSecrets=true");
+    let keys = format!("authorization.publicKeys.operator={{{KEY}}}");
+    for (set, why) in [
+        (&[server][..], "global.defaultSecrets=true"),
+        (&[server, "global.devStack.enabled=true"], "each bring a NATS"),
+        (&[server, secrets, &keys], "remove authorization.publicKeys"),
+        (&[server, secrets, "provisioning.streamReplicas=5"], "is above server.replicas"),
+        (&[server, secrets, "server.storage=100Mi"], "is below 1Gi"),
+    ] {
+        let refused = refusal(set);
+        assert!(refused.contains(why), "{set:?}: {refused}");
+    }
+}
+
+#[test]
+fn another_projects_platform_has_no_trace_of_the_shop() {
+    let monitored = "dashboards.enabled=true,metrics.prometheusRule.enabled=true";
+    let platform = Values::new().file("helm/examples/values-platform.yaml").set(monitored);
+    for values in [platform, Values::new().set("global.devStack.enabled=true,provisioning.shop=false")] {
+        let text = helm().template("mesh", &values.release("mesh")).unwrap().text;
+        for word in ["shop", "orders", "payments", "inventory", "notifications"] {
+            assert_eq!(text.lines().find(|line| line.contains(word)), None);
+        }
+    }
+}
+
+#[test]
+fn a_teams_user_needs_a_key_and_a_name_of_its_own() {
+    let user = "authorization.users[0].name=payments,authorization.users[0].permissions.publish.allow={own}";
+    let key = |user: &str| format!("authorization.publicKeys.{user}={{{KEY}}}");
+    let rendering = mesh(&[user, &key("payments"), "provisioning.shop=false"]);
+    let users = rendering.manifest.the("ConfigMap", "shop-mesh-users").at("/data/users.conf").as_str().unwrap();
+    let expected = json!([{ "nkey": KEY, "permissions": { "publish": { "allow": ["own"] } } }]);
+    assert_eq!(serde_json::from_str::<Value>(users).unwrap()["authorization"]["users"], expected);
+    let url = "nats.url=nats://nats:4222";
+    assert!(refusal(&[url, user, &key("payments")]).contains("the user payments is there twice"));
+    assert!(refusal(&[url, user, &key("operator")]).contains("has payments, which has no key"));
+}
+
+#[test]
+fn a_refusal_fails_the_release_before_it_changes_anything() {
+    let hooks = [
+        (case("mesh, production").the("Job", "mesh-plan"), "pre-upgrade"),
+        (case("service, synced").the("Job", "loyalty-apply"), "pre-install,pre-upgrade,pre-rollback"),
+    ];
+    for (hook, events) in hooks {
+        assert_eq!(hook.at("/metadata/annotations/helm.sh~1hook"), events);
+        assert_eq!(hook.at("/metadata/annotations/helm.sh~1hook-output-log-policy"), "hook-failed");
+        assert_eq!(hook.at("/spec/podFailurePolicy/rules/0/onExitCodes/values"), &json!([1, 2]));
+        // The release's own objects are missing or old when it runs.
+        assert!(hook.pod()["serviceAccountName"].is_null() && !hook.pod()["volumes"].to_string().contains("configMap"));
+    }
+    let notes = helm().notes("mesh", &Values::new().set("nats.url=nats://nats:4222")).unwrap();
+    assert!(notes.contains("logs --tail=-1 --selector"), "with a selector, kubectl prints ten lines: {notes}");
+}
+
+#[test]
+fn only_the_job_of_a_service_gets_the_deploy_user() {
+    for workload in case("service, synced").workloads() {
+        let pod = workload.pod().to_string();
+        let is_job = workload.kind() == "Job";
+        assert_eq!(
+            (pod.contains("loyalty-deploy-nats"), pod.contains("loyalty-nats")),
+            (is_job, !is_job),
+            "{workload:?}"
+        );
+    }
+    let values = Values::new().file("examples/loyalty/helm/values/loyalty.yaml").set("provisioning.enabled=false");
+    assert!(helm().template("service", &values).unwrap().manifest.of("Job").is_empty());
+}
+
+/// A hook would run before the Job that creates the stream, and wait for it in vain.
+#[test]
+fn below_a_parent_chart_the_job_of_a_service_is_no_hook() {
+    let values = Values::new().file("helm/examples/values-shop-trial.yaml").set("orders.provisioning.service=orders");
+    let manifest = helm().template("shop", &values).unwrap().manifest;
+    let job = manifest.of("Job").into_iter().find(|job| job.name().starts_with("shop-orders-apply-")).unwrap();
+    assert!(!job.is_hook());
+}
+
+#[test]
+fn pods_wait_for_the_servers_in_a_trial_and_nowhere_else() {
+    let first = |title: &str| case(title).the("Deployment", "shop-orders").containers()[0]["args"].clone();
+    assert_eq!(first("shop, trial"), json!(["pod", "wait", "--database", "shop-dev-postgres:5432"]));
+    assert_eq!(first("shop, own NATS"), json!(["migrate"]));
+}
