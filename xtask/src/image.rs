@@ -92,6 +92,11 @@ enum Build {
     Trial,
 }
 
+/// The program of an image for this machine.
+pub(crate) fn program(name: &str) -> anyhow::Result<PathBuf> {
+    link(name, Platform::host(), Build::Release)
+}
+
 /// Builds a program that needs nothing beside itself. Only its last step is another than usual: the packages that it is made of
 /// are those of any other build. What it prints of a panic names functions and not lines, which are five times the program.
 fn link(program: &str, platform: Platform, purpose: Build) -> anyhow::Result<PathBuf> {

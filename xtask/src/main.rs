@@ -3,6 +3,7 @@
 mod bench;
 mod chaos;
 mod ci;
+mod cluster;
 mod dist;
 mod image;
 mod released;
@@ -38,6 +39,8 @@ enum Verb {
     Bench(bench::Bench),
     /// Build the images of the services and of `meshctl`, as the charts expect them
     Image(image::Image),
+    /// Run the commands of docs/install.md on a real one-node Kubernetes, in namespaces of its own
+    Cluster(cluster::Cluster),
     /// Build the release archive: programs, charts, completions, licence and library sources
     Dist(dist::Dist),
     /// Record the public API or the stored data of a release, which later commits are checked against
@@ -69,6 +72,7 @@ fn main() -> ExitCode {
         Verb::Chaos(chaos) => chaos.run(),
         Verb::Bench(bench) => bench.run().map(|()| ExitCode::SUCCESS),
         Verb::Image(image) => image.run().map(|()| ExitCode::SUCCESS),
+        Verb::Cluster(cluster) => cluster.run().map(|()| ExitCode::SUCCESS),
         Verb::Dist(dist) => dist.run().map(|()| ExitCode::SUCCESS),
         Verb::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
         Verb::Scripts => ci::scripts::check().map(|()| ExitCode::SUCCESS),

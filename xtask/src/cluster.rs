@@ -1,0 +1,140 @@
+//! `docs/install.md` on a real Kubernetes of one node.
+//!
+//! This process prepares programs and images, then starts itself again in new namespaces for processes, mounts and the network.
+//! No interface leads out of them, and everything in them ends with that second process.
+
+mod evidence;
+mod given;
+mod host;
+mod images;
+mod node;
+mod page;
+mod production;
+mod shell;
+mod stages;
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+use clap::ValueEnum;
+use testkit::install::{self, HelmMajor, KubernetesPrograms};
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::tree;
+use host::{Cgroups, Settings};
+use stages::Stage;
+
+/// What to run, and with which programs.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Cluster {
+    /// Take the programs from this folder instead of building them: meshctl, the shop's four, loyalty, trips and flights
+    #[arg(long, value_name = "DIR")]
+    programs: Option<PathBuf>,
+    /// The parts of the page to run; all unless named
+    #[arg(value_enum, value_name = "STAGE")]
+    stages: Vec<Stage>,
+    /// Marks the second process
+    #[arg(long, hide = true)]
+    inside: bool,
+}
+
+/// The programs of others.
+struct Tools {
+    kubernetes: KubernetesPrograms,
+    helm: PathBuf,
+    kubectl: PathBuf,
+    nats_server: PathBuf,
+}
+
+impl Cluster {
+    pub(crate) fn run(&self) -> anyhow::Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let (state, logs) = (tree::target().join("cluster/state"), tree::target().join("cluster/logs"));
+        if self.inside {
+            return runtime.block_on(self.run_inside(&state, &logs));
+        }
+        host::check()?;
+        fs::create_dir_all(tree::target().join("cluster"))?;
+        let lock = fs::File::create(state.with_file_name("lock"))?;
+        lock.try_lock().context("another `cargo xtask cluster` runs in this checkout")?;
+        for folder in [&state, &logs] {
+            remove(folder)?;
+            fs::create_dir_all(folder)?;
+        }
+        let ended = runtime.block_on(self.run_outside(&state));
+        let removed = remove(&state);
+        ended.with_context(|| format!("the logs are in {}", logs.display())).and(removed)
+    }
+
+    async fn run_outside(&self, state: &Path) -> anyhow::Result<()> {
+        let tools = Tools::install().await?;
+        images::build(&tools, self.programs.as_deref(), state)?;
+        // Its libraries are installed at the first start, and there is no network inside.
+        drop(testkit::Smtp::start().await?);
+        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let settings = Settings::read();
+        let cgroups = Cgroups::create()?;
+        let mut inside = host::isolated(&cgroups, &tools.kubernetes.debian, state);
+        inside.arg(std::env::current_exe()?).args(["cluster", "--inside"]);
+        inside.args(self.stages.iter().filter_map(Stage::to_possible_value).map(|stage| stage.get_name().to_owned()));
+        let ended = async {
+            let mut inside = inside.kill_on_drop(true).spawn().context("cannot enter new namespaces")?;
+            tokio::select! {
+                status = inside.wait() => ensure!(status?.success(), "the run has failed"),
+                _ = interrupt.recv() => anyhow::bail!("interrupted"),
+                _ = terminate.recv() => anyhow::bail!("terminated"),
+            }
+            Ok(())
+        };
+        let ended = ended.await;
+        cgroups.remove().await?;
+        settings.are_unchanged()?;
+        println!("the host's kernel settings and network interfaces are unchanged");
+        ended
+    }
+
+    async fn run_inside(&self, state: &Path, logs: &Path) -> anyhow::Result<()> {
+        // A kubelet on the host itself would rearrange it.
+        ensure!(host::is_isolated(), "--inside is not for use by hand");
+        let shell = shell::Shell::new(Tools::install().await?.path(state)?, state, logs)?;
+        let _daemons = node::start(&shell, &install::kubernetes().await?.debian).await?;
+        let stages = if self.stages.is_empty() { Stage::value_variants() } else { &self.stages };
+        let mut failed = Vec::new();
+        for stage in stages {
+            if let Err(error) = stage.run(&shell).await {
+                println!("FAILED: {stage:?}: {error:#}");
+                failed.push(stage);
+            }
+        }
+        ensure!(failed.is_empty(), "failed: {failed:?}");
+        Ok(())
+    }
+}
+
+impl Tools {
+    async fn install() -> anyhow::Result<Self> {
+        Ok(Self {
+            kubernetes: install::kubernetes().await?,
+            helm: install::helm(HelmMajor::Four).await?,
+            kubectl: install::kubectl().await?,
+            nats_server: install::nats_server().await?.path,
+        })
+    }
+
+    /// The search path inside: our `meshctl`, the wrappers of iptables, these programs, and the machine's.
+    fn path(&self, state: &Path) -> anyhow::Result<OsString> {
+        let mut folders = vec![state.join("bin"), "/run/bin".into()];
+        folders.extend([&self.helm, &self.kubectl].into_iter().filter_map(|program| Some(program.parent()?.into())));
+        folders.extend(self.kubernetes.directories.iter().cloned());
+        folders.extend(["usr/bin", "usr/sbin"].map(|folder| self.kubernetes.debian.join(folder)));
+        folders.extend(host::SYSTEM_PATH.map(PathBuf::from));
+        Ok(std::env::join_paths(folders)?)
+    }
+}
+
+/// Never follows a mount, should one have got out of its namespace.
+fn remove(folder: &Path) -> anyhow::Result<()> {
+    tree::run(std::process::Command::new("rm").args(["--recursive", "--force", "--one-file-system"]).arg(folder))
+}

@@ -1,0 +1,36 @@
+//! What several stages ask of an installation.
+
+use std::fs;
+
+use anyhow::{Context, ensure};
+
+use super::shell::Shell;
+
+pub(super) async fn nothing_has_failed(shell: &Shell, namespace: &str) -> anyhow::Result<()> {
+    let pods = shell.json(&format!("kubectl --namespace {namespace} get pods --output json")).await?;
+    for pod in pods["items"].as_array().context("no list of pods")? {
+        let (name, status) = (&pod["metadata"]["name"], &pod["status"]);
+        let lists =
+            ["initContainerStatuses", "containerStatuses"].into_iter().filter_map(|list| status[list].as_array());
+        let has_restarted = lists.flatten().any(|container| container["restartCount"] != 0);
+        ensure!(status["phase"] != "Failed" && !has_restarted, "the pod {name} has failed or restarted");
+    }
+    Ok(())
+}
+
+/// Holds the output of `doctor` to more than its exit code: it has no warning either.
+pub(super) fn is_green(findings: &str) -> anyhow::Result<()> {
+    let has_warning = findings.lines().any(|line| line.starts_with("warning"));
+    ensure!(findings.contains("no check failed") && !has_warning, "doctor is not green:\n{findings}");
+    Ok(())
+}
+
+/// Takes the file that the page's `capture` has written, which must hold this event.
+pub(super) fn has_captured(shell: &Shell, event: &str) -> anyhow::Result<String> {
+    let file = shell.desk.join("flows.jsonl");
+    let captured = fs::read_to_string(&file)?;
+    ensure!(captured.contains(event), "the capture has no {event}:\n{captured}");
+    captured.lines().try_for_each(|line| serde_json::from_str::<serde_json::Value>(line).map(drop))?;
+    fs::remove_file(file)?;
+    Ok(captured)
+}

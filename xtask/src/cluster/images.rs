@@ -1,0 +1,149 @@
+//! The images, as archives for `ctr images import`. The cluster reaches no registry, so those of NATS and PostgreSQL are made
+//! here too, under the names that the charts default to.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, ensure};
+use serde_json::{Value, json};
+
+use super::Tools;
+use crate::{image, tree};
+
+/// The registry of the page's commands.
+const REGISTRY: &str = "registry.example.org";
+pub(super) const PAUSE: &str = "localhost/pause:1";
+pub(super) const POSTGRES: &str = "docker.io/library/postgres:18";
+const NATS: &str = "docker.io/library/nats:2.15.1";
+/// The version that an upgrade goes to: the same programs under another tag.
+pub(super) const NEXT: &str = concat!(env!("CARGO_PKG_VERSION"), "-next");
+/// The services of `meshctl init`.
+const TRAVEL: [&str; 2] = ["trips", "flights"];
+
+/// The files of one image.
+struct Image {
+    work: PathBuf,
+    /// Folders of this machine that it has at the same path.
+    shared: Vec<PathBuf>,
+}
+
+/// Leaves the archives in `state/images`, `meshctl` in `state/bin` and a new project in `state/travel`.
+pub(super) fn build(tools: &Tools, built: Option<&Path>, state: &Path) -> anyhow::Result<()> {
+    let program = |name: &str| match built {
+        Some(folder) => folder.join(name).canonicalize().with_context(|| format!("{} has no {name}", folder.display())),
+        None if TRAVEL.contains(&name) => of_project(state, name),
+        None => image::program(name),
+    };
+    let meshctl = program("meshctl")?;
+    fs::create_dir(state.join("bin"))?;
+    // A copy, so that a build in the meantime does not change the run.
+    fs::copy(&meshctl, state.join("bin/meshctl"))?;
+    tree::output(Command::new(meshctl).args(["init", "travel", "--mesh"]).arg(tree::root()).current_dir(state))?;
+
+    let ours = image::PROGRAMS.map(|name| ("event-mesh", name));
+    for (project, name) in ours.into_iter().chain([("loyalty", "loyalty")]).chain(TRAVEL.map(|name| ("travel", name))) {
+        let names = [env!("CARGO_PKG_VERSION"), NEXT].map(|tag| format!("{REGISTRY}/{project}/{name}:{tag}"));
+        let image = Image::new(state, name)?;
+        image.add_program(&program(name)?, "app")?;
+        image.pack(&names, &json!({ "Entrypoint": ["/app"], "User": "65532:65532" }))?;
+    }
+    let image = Image::new(state, "pause")?;
+    image.add_program(&tools.kubernetes.debian.join("usr/bin/catatonit"), "pause")?;
+    image.pack(&[PAUSE.to_owned()], &json!({ "Entrypoint": ["/pause", "-P"], "User": "65535" }))?;
+    let image = Image::new(state, "nats")?;
+    image.add_program(&tools.nats_server, "nats-server")?;
+    image.pack(&[NATS.to_owned()], &json!({ "Entrypoint": ["/nats-server"] }))?;
+    postgres(tools, state)
+}
+
+fn of_project(state: &Path, name: &str) -> anyhow::Result<PathBuf> {
+    let target = state.with_file_name("travel");
+    let mut build = tree::cargo(&["build", "--quiet", "--bin", name]);
+    tree::run(build.env("CARGO_TARGET_DIR", &target).current_dir(state.join("travel")))?;
+    Ok(target.join("debug").join(name))
+}
+
+fn postgres(tools: &Tools, state: &Path) -> anyhow::Result<()> {
+    let bin = tools.kubernetes.postgres.canonicalize()?;
+    let mut image = Image::new(state, "postgres")?;
+    // Its programs hold the absolute path of their environment.
+    image.shared = ["bin", "lib", "share"].map(|folder| bin.with_file_name(folder)).into();
+    for program in ["postgres", "initdb", "pg_ctl", "psql"] {
+        image.add_libraries(&bin.join(program))?;
+    }
+    let mut busybox = ["bin/busybox", "usr/bin/busybox"].map(|file| tools.kubernetes.debian.join(file)).into_iter();
+    image.add_program(&busybox.find(|file| file.is_file()).context("the package has no busybox")?, "bin/busybox")?;
+    symlink("busybox", image.place("bin/sh")?)?;
+    fs::write(image.place("etc/passwd")?, "postgres:x:999:999::/:/bin/sh\n")?;
+    fs::write(image.place("entry")?, include_str!("postgres.sh"))?;
+    fs::set_permissions(image.place("entry")?, Permissions::from_mode(0o755))?;
+    let path = format!("PATH={}:/bin", bin.display());
+    image.pack(&[POSTGRES.to_owned()], &json!({ "Entrypoint": ["/entry"], "Env": [path], "StopSignal": "SIGINT" }))
+}
+
+impl Image {
+    fn new(state: &Path, name: &str) -> anyhow::Result<Self> {
+        let work = state.join("images").join(name);
+        fs::create_dir_all(work.join("root"))?;
+        Ok(Self { work, shared: Vec::new() })
+    }
+
+    /// Where a file of the image is now, with its folder made.
+    fn place(&self, path: &str) -> anyhow::Result<PathBuf> {
+        let place = self.work.join("root").join(path.trim_start_matches('/'));
+        place.parent().map_or(Ok(()), fs::create_dir_all)?;
+        Ok(place)
+    }
+
+    fn add_program(&self, program: &Path, path: &str) -> anyhow::Result<()> {
+        fs::copy(program, self.place(path)?).with_context(|| format!("cannot copy {}", program.display()))?;
+        self.add_libraries(program)
+    }
+
+    /// Those of the system. For a static program `ldd` fails and lists none.
+    fn add_libraries(&self, program: &Path) -> anyhow::Result<()> {
+        let listed = String::from_utf8(Command::new("ldd").arg(program).output()?.stdout)?;
+        ensure!(!listed.contains("not found"), "{} lacks a library:\n{listed}", program.display());
+        for library in listed.split_whitespace().filter(|word| word.starts_with("/lib") || word.starts_with("/usr/lib"))
+        {
+            fs::copy(library, self.place(library)?)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the archive in the format of `docker save`, with one layer.
+    fn pack(self, names: &[String], config: &Value) -> anyhow::Result<()> {
+        let tar = |file: &Path| {
+            let mut tar = Command::new("tar");
+            tar.args(["--create", "--owner=0", "--group=0", "--mode=a+rX", "--exclude=*.a", "--file"]).arg(file);
+            tar.current_dir(&self.work);
+            tar
+        };
+        tree::output(tar("layer.tar".as_ref()).args(["--directory", "root", "."]).args(&self.shared))?;
+        let sum = tree::output(Command::new("openssl").args(["sha256", "-r", "layer.tar"]).current_dir(&self.work))?;
+        let layer = format!("sha256:{}", sum.split(' ').next().unwrap_or_default());
+        let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+        let rootfs = json!({ "type": "layers", "diff_ids": [layer] });
+        let config = json!({ "architecture": architecture, "os": "linux", "rootfs": rootfs, "config": config });
+        fs::write(self.work.join("config.json"), config.to_string())?;
+        let manifest = json!([{ "Config": "config.json", "RepoTags": names, "Layers": ["layer.tar"] }]);
+        fs::write(self.work.join("manifest.json"), manifest.to_string())?;
+        tree::output(tar(&self.work.with_extension("tar")).args(["layer.tar", "config.json", "manifest.json"]))?;
+        Ok(fs::remove_dir_all(&self.work)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_servers_have_the_names_that_the_chart_pulls() {
+        let values = fs::read_to_string(tree::root().join("helm/mesh/values.yaml")).unwrap();
+        let pulled = values.lines().filter_map(|line| line.trim().strip_prefix("image: "));
+        let pulled: Vec<String> = pulled.map(|image| format!("docker.io/library/{image}")).collect();
+        assert_eq!(pulled, [NATS, NATS, POSTGRES]);
+    }
+}

@@ -1,0 +1,190 @@
+//! The life of a production installation, from the first command to the last.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use serde_json::Value;
+use testkit::{Smtp, wait};
+use tokio::time::Instant;
+
+use super::evidence::{has_captured, is_green};
+use super::given::{self, query};
+use super::images::NEXT;
+use super::page::Page;
+use super::shell::{Running, Shell};
+
+/// `meshctl` on the node, which reaches the cluster's Services.
+const MESHCTL: &str = "meshctl --nats-url tls://nats.shop.svc:4222 --nats-ca keys/ca.crt";
+const DOCTOR: &str = "kubectl --namespace shop exec deployment/shop-mesh-toolbox -- /app doctor";
+/// When each server last read its configuration.
+const LOADED: &str = r#"for server in 0 1 2; do
+    curl -sS "http://nats-$server.nats-headless.shop.svc:8222/varz" | grep config_load_time; done"#;
+const REFUSED_WITHIN: Duration = Duration::from_secs(60);
+
+pub(super) async fn run(shell: &Shell, page: &Page) -> anyhow::Result<()> {
+    given::databases(shell, &["shop", "loyalty"]).await?;
+    let (smtp, smtp_url) = given::mail_server().await?;
+    shell.run(&format!("export NOTIFICATIONS_SMTP_URL={smtp_url}\n{}", page.production[0])).await?;
+    let info = shell.run("exec 3<> /dev/tcp/nats.shop.svc/4222; head -n 1 <&3").await?;
+    ensure!(info.contains(r#""tls_required":true"#), "NATS takes clients without TLS: {info}");
+    let deposit = "curl -sS -X POST -o /dev/null -w '%{http_code}' http://shop-payments.shop.svc/accounts";
+    ensure!(shell.run(deposit).await? == "401", "payments opens accounts without a token");
+    shell.passed("production: installed and tested; NATS requires TLS");
+
+    let load = start_load(shell).await?;
+    for block in &page.team {
+        shell.run(block).await?;
+    }
+    shell.passed("production: the team's subscriber is installed");
+    run_meshctl(shell, page).await?;
+    upgrade_and_roll_back(shell, page).await?;
+    rotate(shell, page).await?;
+    every_order_ends_once(shell, load, &smtp).await?;
+    shell.until(DOCTOR, |findings| is_green(findings).is_ok() && findings.contains("service loyalty")).await?;
+    a_refusal_fails_the_upgrade(shell, page).await?;
+    uninstall(shell, page).await
+}
+
+async fn start_load(shell: &Shell) -> anyhow::Result<Running> {
+    let urls =
+        ["orders", "payments", "inventory"].map(|name| format!("--url {name}=http://shop-{name}.shop.svc")).join(" ");
+    let load = shell.start(&format!(
+        r#"export PAYMENTS_API_TOKEN=$(cat keys/values/payments-env/*) INVENTORY_API_TOKEN=$(cat keys/values/inventory-env/*)
+        exec {MESHCTL} --nats-creds keys/operator.nk load --json --rate 2 --duration 3600 --timeout 180 {urls} \
+          --mix confirmed=8,declined=1,out_of_stock=1"#
+    ))?;
+    shell
+        .until(&query("orders", "select count(*) > 0 from orders where status = 'confirmed'"), |has| has.trim() == "t")
+        .await?;
+    Ok(load)
+}
+
+async fn run_meshctl(shell: &Shell, page: &Page) -> anyhow::Result<()> {
+    let [in_pod, forward, outside] = &page.meshctl;
+    is_green(&shell.run(in_pod).await?)?;
+    has_captured(shell, "orders.order_confirmed")?;
+    let _forwarded = shell.forward(forward, &[4222, 8222]).await?;
+    is_green(&shell.run(outside).await?)?;
+    has_captured(shell, "orders.order_confirmed")?;
+    // The desk is the shop's project. The others are the team's, an unrelated one, and none.
+    let export = outside.lines().next().unwrap_or_default();
+    for folder in ["examples/loyalty", "travel", "/"] {
+        is_green(&shell.run(&format!("{export}\ncd {folder}\nmeshctl doctor")).await?)?;
+    }
+    shell.passed("production: doctor is green and capture works, in the pod and outside, from any folder");
+    Ok(())
+}
+
+/// Stands for checking out another version.
+async fn set_version(shell: &Shell, version: &str) -> anyhow::Result<()> {
+    shell.run(&format!("sed -i 's/^appVersion: .*/appVersion: {version}/' helm/*/Chart.yaml")).await.map(drop)
+}
+
+async fn upgrade_and_roll_back(shell: &Shell, page: &Page) -> anyhow::Result<()> {
+    set_version(shell, NEXT).await?;
+    let versions = r#"kubectl --namespace shop get pods --selector 'app.kubernetes.io/component in (serve,nats)' \
+        --output 'jsonpath={.items[*].metadata.labels.app\.kubernetes\.io/version}'"#;
+    for (block, version) in page.upgrade.iter().zip([NEXT, env!("CARGO_PKG_VERSION")]) {
+        shell.run(block).await?;
+        // Two pods of each of four services, and three servers.
+        shell.until(versions, |found| found.split(' ').eq([version; 11])).await?;
+        shell.passed(&format!("production: every service and NATS server runs {version}"));
+    }
+    Ok(())
+}
+
+/// The page allows two minutes after each step. This waits for what must have happened by then.
+async fn rotate(shell: &Shell, page: &Page) -> anyhow::Result<()> {
+    let [add, switch, finish] = &page.rotation;
+    let pods = "kubectl --namespace shop get pods --selector app.kubernetes.io/name=orders --no-headers \
+        --output 'custom-columns=:metadata.uid,:status.containerStatuses[0].restartCount'";
+    let before = shell.run(&format!("cp keys/orders.nk first.nk; {pods}")).await?;
+    reloading(shell, add).await?;
+    shell.run(switch).await?;
+    let mounted =
+        r#"cat "$STATE"/kubelet/pods/*/volumes/kubernetes.io~secret/*/nats.creds | grep -c -F -f keys/orders.nk"#;
+    shell.until(mounted, |count| count.trim() == "2").await?;
+    reloading(shell, finish).await?;
+    let refused = shell.attempt(&format!("{MESHCTL} --nats-creds first.nk streams diff")).await?;
+    ensure!(refused.err.contains("authorization violation"), "the old key still works: {}", refused.err);
+    ensure!(shell.run(pods).await? == before, "a pod of orders was restarted");
+    shell.passed("production: orders has a new key without a restart, and the old one is refused");
+    Ok(())
+}
+
+/// Runs a script that changes the users, and waits until every server has read them.
+async fn reloading(shell: &Shell, script: &str) -> anyhow::Result<()> {
+    let before = shell.run(LOADED).await?;
+    shell.run(script).await?;
+    shell.until(LOADED, |now| now.lines().zip(before.lines()).all(|(now, before)| now != before)).await.map(drop)
+}
+
+/// `load` judges by the stream. The databases and the mail server are asked as well, since they share no code with it.
+async fn every_order_ends_once(shell: &Shell, load: Running, smtp: &Smtp) -> anyhow::Result<()> {
+    load.interrupt();
+    let ended = load.end().await?;
+    let report: Value =
+        serde_json::from_str(&ended.out).with_context(|| format!("load has no report: {}", ended.err))?;
+    ensure!(ended.succeeded, "orders were refused, or did not end as they should: {report:#}");
+    let count = |pointer: &str| report.pointer(pointer).and_then(Value::as_u64).unwrap_or_default();
+    let (accepted, refunded) = (count("/sent"), count("/ended/out_of_stock"));
+    let charged = count("/ended/confirmed") + refunded;
+    let once = |pattern: &str| {
+        format!("select count(*), count(distinct aggregate_id) from mesh.outbox_events where event_type ~ '{pattern}'")
+    };
+    for (database, sql, expected) in [
+        ("orders", "select count(*), count(*) filter (where status <> 'pending') from orders".to_owned(), accepted),
+        ("orders", once("order_(confirmed|cancelled)"), accepted),
+        ("payments", once("payment_processed"), charged),
+        ("payments", once("refund_issued"), refunded),
+        ("loyalty", "select count(*), count(points) from award".to_owned(), charged),
+    ] {
+        let agrees = |found: &str| found.trim() == format!("{expected}|{expected}");
+        shell.until(&query(database, &sql), agrees).await.with_context(|| format!("expected {expected} twice"))?;
+    }
+    let mailed = || async {
+        let mails = smtp.mails().map_err(|error| error.to_string())?;
+        let distinct = BTreeSet::from_iter(mails.iter().filter_map(|mail| mail.header("Message-ID"))).len();
+        if distinct as u64 == accepted + refunded { Ok(()) } else { Err(format!("{distinct} mails")) }
+    };
+    wait::until("a mail for each end and each refund", Duration::from_secs(60), mailed).await?;
+    shell.passed(&format!("production: each of {accepted} orders ended once, and no request was refused"));
+    Ok(())
+}
+
+async fn a_refusal_fails_the_upgrade(shell: &Shell, page: &Page) -> anyhow::Result<()> {
+    let generations =
+        "kubectl --namespace shop get deployments,statefulsets --output 'jsonpath={.items[*].metadata.generation}'";
+    let (before, begun) = (shell.run(generations).await?, Instant::now());
+    let upgrade = "helm upgrade shop helm/shop --namespace shop --reset-then-reuse-values --wait \
+        --set mesh.provisioning.maxBytes=1024 2>&1";
+    let ended = shell.attempt(upgrade).await?;
+    let took = begun.elapsed();
+    ensure!(
+        !ended.succeeded && ended.out.contains("would be deleted at once"),
+        "Helm hides the refusal:\n{}",
+        ended.out
+    );
+    ensure!(took < REFUSED_WITHIN, "the upgrade took {took:?} to fail");
+    ensure!(shell.run(generations).await? == before, "the refused upgrade changed a workload");
+    shell.passed(&format!(
+        "production: a refused declaration fails the upgrade after {} s, with the reason",
+        took.as_secs()
+    ));
+    // The refused value must not stick, and the next attempt removes the failed hook.
+    set_version(shell, env!("CARGO_PKG_VERSION")).await?;
+    shell.run(&page.upgrade[0]).await.map(drop)
+}
+
+async fn uninstall(shell: &Shell, page: &Page) -> anyhow::Result<()> {
+    reloading(shell, "meshctl secrets revoke keys loyalty | kubectl apply --server-side --filename -").await?;
+    let test = shell.attempt("helm test loyalty --namespace loyalty 2>&1").await?;
+    ensure!(!test.succeeded && test.out.contains("authorization violation"), "a revoked user's test:\n{}", test.out);
+    shell.run(&page.uninstall[0]).await?;
+    let left =
+        "for namespace in shop loyalty; do kubectl --namespace $namespace get all,networkpolicies --output name; done";
+    shell.until(left, str::is_empty).await?;
+    shell.passed("production: uninstalled; nothing is left, not even a failed test's pod");
+    Ok(())
+}
