@@ -59,13 +59,22 @@ async fn guarded<I: Inbox>(
             Err(error) => Ended::Undecodable(error),
         }
     };
+    isolated("the handler", timeout, work).await
+}
+
+/// Runs a transaction in a task of its own, where a panic ends and the time-out cancels nothing.
+pub(crate) async fn isolated(
+    what: &str,
+    timeout: Duration,
+    work: impl Future<Output = Ended> + Send + 'static,
+) -> Ended {
     let mut task = tokio::spawn(tracing::Instrument::in_current_span(work));
     match tokio::time::timeout(timeout, &mut task).await {
         Ok(Ok(ended)) => ended,
         Ok(Err(error)) => Ended::Failed(Failure::Retry(panicked(error))),
         Err(_) => {
             abort_late(task);
-            Ended::Failed(Failure::Retry(anyhow::anyhow!("the handler took longer than {timeout:?}")))
+            Ended::Failed(Failure::Retry(anyhow::anyhow!("{what} took longer than {timeout:?}")))
         }
     }
 }
@@ -82,7 +91,7 @@ pub(crate) fn abort_late<T: Send + 'static>(task: JoinHandle<T>) {
     });
 }
 
-pub(crate) fn panicked(error: JoinError) -> anyhow::Error {
+fn panicked(error: JoinError) -> anyhow::Error {
     let Ok(panic) = error.try_into_panic() else { return anyhow::anyhow!("the handler's task was cancelled") };
     let text = panic.downcast_ref::<&str>().copied().map(str::to_owned);
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());

@@ -13,19 +13,23 @@ pub(crate) fn is_conflict(error: &sqlx::Error) -> bool {
     matches!(code.as_deref(), Some("40001" | "40P01" | "23505" | "55P03"))
 }
 
+fn has_code(error: &sqlx::Error, code: &str) -> bool {
+    error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some(code)
+}
+
 /// True when a statement gave up on a lock that somebody else holds.
 pub(crate) fn is_locked(error: &sqlx::Error) -> bool {
-    error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some("55P03")
+    has_code(error, "55P03")
 }
 
 /// True when a statement was ended before it was done: by the limit of the role, or by an operator.
 pub(crate) fn is_cancelled(error: &sqlx::Error) -> bool {
-    error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some("57014")
+    has_code(error, "57014")
 }
 
 /// True when the server is there, and has no room for another connection.
 pub(super) fn is_full(error: &sqlx::Error) -> bool {
-    error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some("53300")
+    has_code(error, "53300")
 }
 
 /// True when the database could not be reached or was going away, so that nothing can be said about the work itself.

@@ -8,17 +8,17 @@ use uuid::Uuid;
 use super::RecoveryError;
 use super::sent::{self, Fence};
 use crate::base::context::ServiceContext;
-use crate::delivery::Incoming;
 use crate::delivery::dead_letter::{DIVERGED, DeadLetter, State};
+use crate::delivery::{ErasedSubscriber, Incoming};
 use crate::handler::tx::{Database, Tx};
 use crate::outbox::held::{self, Diverged};
 use crate::store::postgres::dead_letter;
 
 /// The delivery that the transaction was.
-pub(super) struct Blame {
-    pub(super) subscriber: &'static str,
+pub(super) struct Cause {
+    pub(super) subscriber: Arc<dyn ErasedSubscriber>,
     pub(super) incoming: Arc<Incoming>,
-    /// Its dead letter, if it has one already.
+    /// The dead letter that the database has of it: what is lost is its redrive.
     pub(super) letter: Option<i64>,
 }
 
@@ -28,7 +28,7 @@ pub(super) async fn hold(
     context: Arc<ServiceContext>,
     fence: Arc<Fence>,
     events: Vec<StoredEvent>,
-    blame: Option<Blame>,
+    cause: Option<Cause>,
     now: String,
 ) -> Result<(), RecoveryError> {
     let Some(first) = events.first() else { return Ok(()) };
@@ -42,7 +42,7 @@ pub(super) async fn hold(
     for event in &events {
         sent::record(&mut tx, &fence, event).await?;
     }
-    let letter = keep(&mut tx, &context, first, blame.as_ref(), &detail).await?;
+    let letter = keep(&mut tx, &context, first, cause.as_ref(), &detail).await?;
     held::insert(&mut tx, letter, &published).await?;
     sent::restore_key(&mut tx, first).await?;
     tx.commit().await?;
@@ -55,16 +55,16 @@ async fn keep<'a>(
     tx: &mut Tx,
     context: &ServiceContext,
     first: &'a StoredEvent,
-    blame: Option<&Blame>,
+    cause: Option<&Cause>,
     detail: &str,
 ) -> sqlx::Result<(Uuid, &'a str)> {
-    if let Some(Blame { subscriber, incoming, letter }) = blame {
+    if let Some(Cause { subscriber, incoming, letter }) = cause {
         let is_kept = match letter {
             Some(id) => mark(tx, *id, detail).await?,
-            None => insert(tx, context, subscriber, incoming, detail).await?,
+            None => insert(tx, context, subscriber.name(), incoming, detail).await?,
         };
         if is_kept {
-            return Ok((incoming.id(), subscriber));
+            return Ok((incoming.id(), subscriber.name()));
         }
     }
     let incoming = Incoming::new(first.raw().clone(), first.sequence(), first.stored_at(), false);

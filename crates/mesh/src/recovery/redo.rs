@@ -10,13 +10,13 @@ use replay::StoredEvent;
 use uuid::Uuid;
 
 use super::RecoveryError;
-use super::hold::{self, Blame};
+use super::hold::{self, Cause};
 use super::order::{Step, Work};
 use super::sent::{self, Fence};
 use super::stream::{Stream, StreamError};
 use super::survey::Missed;
 use crate::base::context::ServiceContext;
-use crate::delivery::execution::{abort_late, panicked};
+use crate::delivery::execution::isolated;
 use crate::delivery::{
     Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Next, Prepared, Registry, Verdict,
 };
@@ -41,14 +41,6 @@ pub(super) struct Redoer<'a> {
     pub(super) fence: Arc<Fence>,
 }
 
-/// The delivery that a step was.
-struct Cause {
-    subscriber: Arc<dyn ErasedSubscriber>,
-    incoming: Arc<Incoming>,
-    /// The dead letter that the database has of it: what is lost is its redrive.
-    letter: Option<i64>,
-}
-
 impl Work for Redoer<'_> {
     async fn repeat(&self, step: &Step) -> Result<Result<(), String>, RecoveryError> {
         let events = self.events(step).await?;
@@ -69,13 +61,9 @@ impl Work for Redoer<'_> {
 
     async fn hold(&self, step: &Step, now: &str) -> Result<(), RecoveryError> {
         let events = self.events(step).await?;
-        let blame = self.cause(step, &events).await?.map(|cause| Blame {
-            subscriber: cause.subscriber.name(),
-            incoming: cause.incoming,
-            letter: cause.letter,
-        });
+        let cause = self.cause(step, &events).await?;
         let (database, context, fence) = (self.database.clone(), Arc::clone(self.context()), Arc::clone(&self.fence));
-        let holding = hold::hold(database, context, fence, events, blame, now.to_owned());
+        let holding = hold::hold(database, context, fence, events, cause, now.to_owned());
         let held = tokio::spawn(self.context().links.bound(holding)).await;
         held.map_err(|error| RecoveryError::Outage(error.to_string()))?
     }
@@ -157,7 +145,7 @@ impl Redoer<'_> {
         let (inbox, fence, timeout) =
             (self.delivery.inbox.clone(), Arc::clone(&self.fence), subscriber.policy().timeout);
         let execution = Execution { name: subscriber.name(), incoming, attempt: 2, letter: letter.map(Letter::alone) };
-        alone(timeout, async move {
+        isolated("it", timeout, async move {
             match subscriber.prepare(&execution.incoming, execution.attempt) {
                 Ok(handler) => inbox.run(execution, Box::new(Compared { handler, events, fence })).await,
                 Err(error) => Ended::Undecodable(error),
@@ -187,7 +175,7 @@ impl Redoer<'_> {
             }
         };
         let transaction = self.context().links.bound(transaction);
-        alone(REDO_WITHIN, async {
+        isolated("it", REDO_WITHIN, async {
             transaction.await.map_or_else(Ended::Failed, |()| Ended::Settled(Verdict::Handled))
         })
         .await
@@ -255,18 +243,6 @@ async fn record(tx: &mut Tx, fence: &Fence, events: &[StoredEvent]) -> Result<()
         sent::record(tx, fence, event).await?;
     }
     Ok(())
-}
-
-/// Runs a transaction in a task of its own, where a panic ends and nothing cancels it.
-async fn alone(timeout: Duration, transaction: impl Future<Output = Ended> + Send + 'static) -> Ended {
-    let mut task = tokio::spawn(transaction);
-    match tokio::time::timeout(timeout, &mut task).await {
-        Ok(ended) => ended.unwrap_or_else(|error| Ended::Failed(Failure::Retry(panicked(error)))),
-        Err(_) => {
-            abort_late(task);
-            Ended::Failed(Failure::Retry(anyhow!("it took longer than {timeout:?}")))
-        }
-    }
 }
 
 /// An outage ends the turn. The inner error is about the work, and continues the words "now it".
