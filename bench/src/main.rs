@@ -24,6 +24,7 @@ mod replay;
 mod report;
 mod rig;
 mod sagas;
+mod scheduled;
 mod shop;
 mod snapshot;
 mod soak;
@@ -117,6 +118,8 @@ enum What {
     Replay(replay::Size),
     /// The observer with a million flows, goals: pages in 50 ms, 5,000 events a second, live in 1 s, 128 MiB
     Observer(observer::Size),
+    /// A million scheduled events that wait, goal: everything else keeps 90 % of its speed
+    Scheduled(scheduled::Size),
     /// Take over what `pure` has measured last, for the file of results
     Criterion,
     /// Write the tables of docs/performance.md, and docs/performance/details.md with its plots, from docs/performance/results.json
@@ -178,6 +181,7 @@ impl What {
             Self::Soak(soak) => soak.run(report).await,
             Self::Replay(size) => size.measure(report, runs).await,
             Self::Observer(size) => size.measure(report, runs).await,
+            Self::Scheduled(size) => size.measure(report, runs, rows).await,
             Self::Criterion => pure::measured(report),
             // None is a benchmark of its own.
             Self::All | Self::Filled(_) | Self::Trial(_) | Self::Page => Ok(()),

@@ -113,6 +113,11 @@ impl Rig {
         Running::start(service(), self.config(RelayMode::Inside)?).await
     }
 
+    /// The same inside an application, which publishes in transactions of [`Rig::pool`].
+    pub(crate) async fn embedded(&self) -> anyhow::Result<mesh::Embedded> {
+        service().start(self.config(RelayMode::Inside)?, &self.pool).await
+    }
+
     /// Only the relay.
     pub(crate) async fn relay(&self) -> anyhow::Result<Running> {
         Running::start_relay(service(), self.config(RelayMode::Inside)?).await

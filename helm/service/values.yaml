@@ -123,6 +123,8 @@ migrations:
 relay:
   # -- Where the relay runs: in every pod of the service (`inside`) or in its own Deployment (`deployment`).
   mode: inside
+  # -- The name of a service in another language. With the image of `meshctl`, this release migrates and relays its outbox.
+  of: ""
   # -- Pods of that Deployment.
   replicaCount: 2
   # -- Resources of a pod of that Deployment.

@@ -30,7 +30,11 @@ fn cases() -> Vec<Case> {
         (created(3).body(vec![b'['; 50_000]), CREATED, "not_an_object"),
         (created(4), CREATED, "bad_body"),
         (cancelled(5, &reason(5, r#""customer""#)).without("ce-id"), CANCELLED, "malformed_headers"),
-        (cancelled(6, &reason(6, r#""customer""#)).header("ce-id", "six"), CANCELLED, "malformed_headers"),
+        (
+            cancelled(6, &reason(6, r#""customer""#)).header("ce-id", "00000000-0000-0000-0000-000000000000"),
+            CANCELLED,
+            "malformed_headers",
+        ),
         (
             cancelled(7, &reason(7, r#""customer""#))
                 .header("ce-type", "orders.order_created.v1")

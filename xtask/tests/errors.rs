@@ -28,7 +28,7 @@ const SHOWN: [(&str, &str); 11] = [
 ];
 
 /// Errors that are told elsewhere, and where.
-const ELSEWHERE: [(&str, &str, &str); 25] = [
+const ELSEWHERE: [(&str, &str, &str); 26] = [
     ("crates/mesh/src/outbox/held.rs", "Diverged", "the detail of a dead letter `diverged`"),
     ("crates/mesh/src/recovery/redo.rs", "Unrepeatable", "part of the detail of a dead letter `diverged`"),
     ("crates/mesh/src/recovery/mod.rs", "RecoveryError", "passes by itself"),
@@ -51,6 +51,7 @@ const ELSEWHERE: [(&str, &str, &str); 25] = [
     ("crates/mesh/src/store/kv/dead_letters/message.rs", "Spoilt", "told beside the letter that it is about"),
     ("crates/mesh/src/base/lifecycle/mod.rs", "Unfinished", "a drain that was cut off, which names the tasks"),
     ("crates/mesh/src/outbox/staged.rs", "PublishError", "for programmers: the error of a handler"),
+    ("crates/mesh/src/handler/tx/scheduling.rs", "OutboxError", "for programmers: the error of a handler"),
     ("crates/mesh/src/outbox/reconcile/comparison.rs", "ComparisonError", "passes by itself"),
     ("crates/mesh/src/outbox/reconcile/mod.rs", "TickError", "passes by itself"),
     ("crates/mesh/src/outbox/relay/mod.rs", "TurnError", "passes by itself"),

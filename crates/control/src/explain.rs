@@ -1,5 +1,6 @@
 //! The endpoint `explain`: what a tool needs from a service to say why a flow is stuck.
 
+use envelope::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -23,6 +24,24 @@ pub struct Explained {
     pub deliveries: Vec<Delivered>,
     /// Events of the keys that are committed and not yet in the stream.
     pub unpublished: Vec<Unpublished>,
+    /// Events that are scheduled in the flows that start from the keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scheduled: Vec<Scheduled>,
+}
+
+/// An event that waits for its time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Scheduled {
+    /// Its flow.
+    pub flow_id: Uuid,
+    /// `<domain>.<event>`.
+    pub event: String,
+    /// When it is published.
+    pub due_at: Timestamp,
+    /// The event whose handler scheduled it.
+    pub caused_by: Option<Uuid>,
+    /// That handler, as `<service>/<name>@<build>`.
+    pub emitter: String,
 }
 
 /// The state of one event for one subscriber.

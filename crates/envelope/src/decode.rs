@@ -1,10 +1,14 @@
 //! Decodes a received message into a typed event.
 
+use std::borrow::Cow;
+
 use serde_json::Value;
+use time::OffsetDateTime;
 
 use crate::{
-    Event, EventType, HeaderError, Metadata, Subject, bucket,
+    Event, EventType, HeaderError, Metadata, Subject, Timestamp, bucket,
     fingerprint::drop_null_members,
+    foreign::{self, Unreadable},
     number,
     profile::{self, ProfileError},
 };
@@ -20,6 +24,27 @@ pub struct RawMessage {
     pub headers: Vec<(String, String)>,
     /// The payload.
     pub body: Vec<u8>,
+}
+
+impl RawMessage {
+    /// The event's data: the body, or in CloudEvents structured mode what the body wraps.
+    pub fn data(&self) -> Cow<'_, [u8]> {
+        match foreign::unwrapped(&self.headers, &self.body) {
+            Ok(Some((_, data))) => data.into(),
+            Ok(None) | Err(_) => self.body.as_slice().into(),
+        }
+    }
+
+    /// The same event as the mesh would have written it: in binary mode, with UUIDs, a flow, and `stored_at` as its time if it
+    /// has none. A message that needs no change, or cannot be read, stays as it is.
+    #[must_use]
+    pub fn normalized(mut self, stored_at: Timestamp) -> Self {
+        if let Ok(Some(binary)) = foreign::unwrapped(&self.headers, &self.body) {
+            (self.headers, self.body) = binary;
+        }
+        foreign::complete(&mut self.headers, stored_at);
+        self
+    }
 }
 
 /// Why a message cannot be decoded. The runtime parks such a message.
@@ -95,12 +120,36 @@ impl DecodeError {
     }
 }
 
-/// Reads the headers and checks that the subject agrees with them, without looking at the body.
+/// Reads the envelope and checks that the subject agrees with it, without looking at the data. An event of another producer
+/// is read as if it were [normalized](RawMessage::normalized); one without a time gets the start of 1970.
 ///
 /// # Errors
-/// [`DecodeError::Headers`] or [`DecodeError::SubjectMismatch`].
+/// [`DecodeError::Headers`] or [`DecodeError::SubjectMismatch`], and in structured mode [`DecodeError::Profile`].
 pub fn peek(raw: &RawMessage) -> Result<Metadata, DecodeError> {
-    let metadata = Metadata::from_headers(raw.headers.iter().map(|(name, value)| (name.as_str(), value.as_str())))?;
+    peek_stored(raw, Timestamp::from_offset(OffsetDateTime::UNIX_EPOCH))
+}
+
+/// Like [`peek`], and an event without a time gets `stored_at`.
+///
+/// # Errors
+/// As [`peek`].
+pub fn peek_stored(raw: &RawMessage, stored_at: Timestamp) -> Result<Metadata, DecodeError> {
+    let read = |lines: &[(String, String)]| {
+        Metadata::from_headers(lines.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+    };
+    // The mesh's own events pay nothing for the forms of others.
+    let metadata = match read(&raw.headers) {
+        Ok(metadata) => metadata,
+        Err(_) => {
+            let mut lines = match foreign::unwrapped(&raw.headers, &raw.body) {
+                Ok(binary) => binary.map_or_else(|| raw.headers.clone(), |(lines, _)| lines),
+                Err(Unreadable::Headers(error)) => return Err(error.into()),
+                Err(Unreadable::Profile(error)) => return Err(error.into()),
+            };
+            foreign::complete(&mut lines, stored_at);
+            read(&lines)?
+        }
+    };
     let bucket = bucket(&metadata.key);
     let agrees = Subject::parse(&raw.subject)
         .is_ok_and(|subject| *subject.event_type() == metadata.event_type && subject.bucket() == bucket);
@@ -138,8 +187,9 @@ pub fn decode_peeked<E: Event>(metadata: &Metadata, raw: &RawMessage) -> Result<
     if major > E::MAJOR {
         return Err(DecodeError::NewerMajor { got: major, known: E::MAJOR });
     }
-    profile::check(&raw.body)?;
-    decode_body::<E>(&raw.body, major)
+    let data = raw.data();
+    profile::check(&data)?;
+    decode_body::<E>(&data, major)
 }
 
 fn decode_body<E: Event>(body: &[u8], major: u16) -> Result<E, DecodeError> {

@@ -37,6 +37,10 @@ pub const CE_TRACEPARENT: &str = "ce-traceparent";
 pub const CE_TRACESTATE: &str = "ce-tracestate";
 /// Shared by all dual-published versions of one event: the id that major version 1 has, or would have.
 pub const CE_OCCURRENCEID: &str = "ce-occurrenceid";
+/// `true` on an event that was scheduled. Readers see it as an extension.
+pub const CE_SCHEDULED: &str = "ce-scheduled";
+/// The id that another producer gave to an event, when that is no UUID. Readers add it, as an extension.
+pub const CE_ORIGINALID: &str = "ce-originalid";
 /// Depth of the causation chain, 0 on entry events.
 pub const MESH_HOPS: &str = "mesh-hops";
 /// Run id of a replay; absent on live traffic.

@@ -16,6 +16,8 @@ const MAJOR_FAMILY: &[u8] = b"mesh.major.1";
 
 /// Frozen: another prefix would split every stored flow in two.
 const FLOW_PREFIX: &[u8] = b"urn:mesh:flow:";
+/// Frozen: with another prefix, inboxes would not recognise the events that they have seen.
+const FOREIGN_PREFIX: &[u8] = b"urn:mesh:event:";
 
 /// The id of event number `ordinal` (from 0) that `emitter` publishes while it handles the event `cause`.
 ///
@@ -50,12 +52,23 @@ pub fn of_major(occurrence: Uuid, major: u16) -> Uuid {
 /// assert_eq!(envelope::ids::flow("BK-7Q2X").to_string(), "c8567ccf-e62e-5ef9-bbcf-b28ef1515996");
 /// ```
 pub fn flow(key: &str) -> Uuid {
-    key.parse().unwrap_or_else(|_| {
-        let name = [Uuid::NAMESPACE_URL.as_bytes().as_slice(), FLOW_PREFIX, key.as_bytes()].concat();
-        let mut bytes = [0; 16];
-        bytes.copy_from_slice(&Sha1::from(name).digest().bytes()[..16]);
-        Builder::from_sha1_bytes(bytes).into_uuid()
-    })
+    key.parse().unwrap_or_else(|_| v5(FLOW_PREFIX, key))
+}
+
+/// The id under which the mesh knows the event `id` of another producer.
+///
+/// A UUID is itself. Any other id is unique within its `source` only, and gets the UUIDv5 of `urn:mesh:event:<source> <id>`
+/// in the URL namespace.
+pub fn foreign(source: &str, id: &str) -> Uuid {
+    // A source is a URI reference and has no space, so no two pairs give the same name.
+    id.parse().unwrap_or_else(|_| v5(FOREIGN_PREFIX, &format!("{} {id}", source.replace(' ', "%20"))))
+}
+
+fn v5(prefix: &[u8], name: &str) -> Uuid {
+    let name = [Uuid::NAMESPACE_URL.as_bytes().as_slice(), prefix, name.as_bytes()].concat();
+    let mut bytes = [0; 16];
+    bytes.copy_from_slice(&Sha1::from(name).digest().bytes()[..16]);
+    Builder::from_sha1_bytes(bytes).into_uuid()
 }
 
 /// The milliseconds since 1970 that a time-ordered id begins with.

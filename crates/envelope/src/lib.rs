@@ -8,6 +8,7 @@ mod decode;
 mod encode;
 mod event;
 mod fingerprint;
+mod foreign;
 pub mod headers;
 pub mod ids;
 mod limits;
@@ -19,7 +20,7 @@ mod subject;
 mod timestamp;
 mod twin;
 
-pub use decode::{DecodeError, RawMessage, decode, decode_peeked, peek};
+pub use decode::{DecodeError, RawMessage, decode, decode_peeked, peek, peek_stored};
 pub use encode::{EncodeError, encode};
 pub use event::{Event, EventType, EventTypeError, Lift, event_type, is_token};
 pub use fingerprint::fingerprint;

@@ -136,8 +136,10 @@ pub enum HeaderError {
     /// `ce-type` is outside the grammar.
     #[error("header ce-type is no event type")]
     Type(#[from] EventTypeError),
-    /// The whole event is in the body (CloudEvents structured mode), which is not supported.
-    #[error("content-type {0:?}: the mesh speaks binary mode, attributes in headers and a bare JSON body")]
+    /// The whole event is in the body (CloudEvents structured mode) according to this media type, and cannot be read there.
+    #[error(
+        "content-type {0:?}: structured mode needs one CloudEvent as a JSON object with `specversion`, and no batch"
+    )]
     StructuredMode(String),
     /// A value would need percent-encoding, which not every CloudEvents library decodes; or an extension's name or
     /// value cannot be written at all.

@@ -1,7 +1,7 @@
 //! An event as the stream recorded it.
 
 use async_nats::jetstream::Message;
-use envelope::{DecodeError, Metadata, RawMessage, Timestamp, fingerprint, peek};
+use envelope::{DecodeError, Metadata, RawMessage, Timestamp, fingerprint, peek_stored};
 use serde_json::Value;
 
 /// The event that a service publishes for `meshctl doctor`, to show that its events arrive.
@@ -41,7 +41,7 @@ impl RecordedEvent {
     /// # Errors
     /// As [`RecordedEvent::read`].
     pub fn new(stream_sequence: u64, stored_at: Timestamp, raw: &RawMessage) -> Result<Self, DecodeError> {
-        Ok(Self::from_parts(stream_sequence, stored_at, peek(raw)?, &raw.body))
+        Ok(Self::from_parts(stream_sequence, stored_at, peek_stored(raw, stored_at)?, &raw.data()))
     }
 
     /// An event whose headers have been read already.

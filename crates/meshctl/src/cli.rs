@@ -13,6 +13,7 @@ use crate::commands::dev::Dev;
 use crate::commands::doctor::Doctor;
 use crate::commands::graph::Draw;
 use crate::commands::reconcile::Reconcile;
+use crate::commands::relay::Relay;
 use crate::commands::replay::Replay;
 use crate::commands::scaffold::{Init, New};
 #[cfg(feature = "shop")]
@@ -69,6 +70,8 @@ enum Verb {
     /// Check, document and list event contracts
     #[command(subcommand)]
     Contracts(contracts::Verb),
+    /// Migrate and relay the outbox of a service in another language, which publishes with the SQL function mesh.publish
+    Relay(Relay),
     /// Inspect and retry events that are committed but not yet published
     #[command(subcommand)]
     Outbox(outbox::Verb),
@@ -126,6 +129,7 @@ impl Cli {
             Verb::Order(order) => order.run(&selection, format).await,
             #[cfg(feature = "shop")]
             Verb::Load(load) => load.run(&selection, format).await,
+            Verb::Relay(relay) => relay.run(),
             Verb::Outbox(verb) => outbox::run(verb, &selection.resolve()?, format).await,
             Verb::Dead(verb) => dead::run(verb, &selection.resolve()?, format).await,
             Verb::Reconcile(reconcile) => reconcile.run(&selection.resolve()?, format).await,

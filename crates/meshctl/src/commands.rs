@@ -13,6 +13,7 @@ pub(crate) mod observer;
 pub mod outbox;
 pub(crate) mod pod;
 pub mod reconcile;
+pub mod relay;
 pub mod replay;
 pub mod scaffold;
 pub(crate) mod secrets;

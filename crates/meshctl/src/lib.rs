@@ -28,7 +28,7 @@ pub use client::{broker, control, heartbeat as ops, operation, selection, servic
 #[cfg(feature = "shop")]
 pub use commands::shop::{load, order};
 pub use commands::{
-    capture, dead, demo, doctor, flows, graph, nats, outbox, reconcile, replay, scaffold, streams, sync,
+    capture, dead, demo, doctor, flows, graph, nats, outbox, reconcile, relay, replay, scaffold, streams, sync,
 };
 pub use project::{catalogue, nats as declaration, permissions, source};
 

@@ -16,5 +16,8 @@ fn main() -> ExitCode {
     if let Some(code) = runtime.block_on(meshctl::project::shop::services::run_if_asked()) {
         return code;
     }
+    if let Some(code) = runtime.block_on(meshctl::relay::run_if_asked()) {
+        return code;
+    }
     exit_code(runtime.block_on(Cli::parse().run()))
 }

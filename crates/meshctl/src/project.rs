@@ -60,6 +60,8 @@ pub struct Service {
     pub port: Option<u16>,
     /// Whether it gets a database.
     pub database: bool,
+    /// Whether `meshctl relay` runs beside it, because it publishes through SQL.
+    pub relay: bool,
     /// Variables of its own.
     pub env: BTreeMap<String, String>,
     /// Variables that override `env` in a replay.

@@ -22,7 +22,8 @@ impl StoredEvent {
     ///
     /// # Errors
     /// When the headers are no envelope, or disagree with the subject.
-    pub fn new(mut raw: RawMessage, sequence: u64, stored_at: Timestamp) -> Result<Self, DecodeError> {
+    pub fn new(raw: RawMessage, sequence: u64, stored_at: Timestamp) -> Result<Self, DecodeError> {
+        let mut raw = raw.normalized(stored_at);
         raw.headers.retain(|(name, _)| !name.starts_with("Nats-"));
         raw.headers.sort_by(|(a, _), (b, _)| a.cmp(b));
         Ok(Self { metadata: peek(&raw)?, raw, sequence, stored_at })
@@ -62,6 +63,11 @@ impl StoredEvent {
     pub fn emitter(&self) -> &str {
         let name = self.metadata.emitter.split('@').next().unwrap_or_default();
         name.split_once('/').map_or(name, |(_service, name)| name)
+    }
+
+    /// Whether it was scheduled, and so published later than the transaction of its [`emitter`](Self::emitter).
+    pub fn is_scheduled(&self) -> bool {
+        self.metadata.extensions.iter().any(|(name, _)| name == envelope::headers::CE_SCHEDULED)
     }
 
     /// Its id.

@@ -17,13 +17,15 @@ pub fn turns(flow: &Flow, service: &str, subscribers: &[String], part: &Part) ->
         }
     };
     for event in &flow.events {
-        if event.service() == service && !subscribers.iter().any(|name| name == event.emitter()) {
+        let is_reaction = !event.is_scheduled() && subscribers.iter().any(|name| name == event.emitter());
+        if event.service() == service && !is_reaction {
             let began = event.metadata().time.unix_millis().saturating_mul(1_000);
             add(published_at(event).unwrap_or(began), event, event.emitter());
         }
         for (delivery, settled_at) in part.deliveries.iter().filter(|(known, _)| known.event == event.occurrence()) {
             let is_result = |result: &&StoredEvent| {
                 result.emitter() == delivery.subscriber
+                    && !result.is_scheduled()
                     && flow.cause_of(result).is_some_and(|cause| cause.occurrence() == delivery.event)
             };
             if let Some(at) = flow.events.iter().filter(is_result).find_map(published_at).or(*settled_at) {

@@ -76,6 +76,7 @@
 {{- define "service.container" -}}
 image: {{ include "mesh-common.image" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{- include "service.meshctlCommand" . }}
 {{- with .Values.securityContext }}
 securityContext:
   {{- toYaml . | nindent 2 }}

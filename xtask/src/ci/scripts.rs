@@ -1,4 +1,5 @@
-//! eslint and tsc over the observer's script and browser tests, and over the benchmark's orchestrator applications.
+//! eslint and tsc over the observer's script and browser tests, and over the benchmark's orchestrator applications; ruff and mypy
+//! over the example in Python.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,32 @@ const TOOLS: &str = "crates/observer";
 const PACKAGES: [&str; 2] = [TOOLS, "bench/orchestrators"];
 const CHECKS: [(&str, &[&str]); 2] = [("eslint/bin/eslint.js", &["--max-warnings", "0"]), ("typescript/bin/tsc", &[])];
 
+/// The folder with the settings of ruff and mypy, and the packages that its code imports.
+const PYTHON: &str = "examples/rentals";
+const PYTHON_IMPORTS: &str = "examples/rentals/receipts/requirements.txt";
+const PYTHON_TOOLS: &str = "ast-serialize==0.13.1\nlibrt==0.17.0\nmypy==2.5.0\nmypy-extensions==1.2.0\npathspec==1.1.1\n\
+                            ruff==0.17.8\ntyping-extensions==4.16.0\n";
+
 pub(crate) fn check() -> anyhow::Result<()> {
+    python()?;
+    javascript()
+}
+
+fn python() -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+    let imports = fs::read_to_string(tree::root().join(PYTHON_IMPORTS)).context(PYTHON_IMPORTS)?;
+    let imports = runtime.block_on(install::python_packages(&imports))?;
+    let tools = runtime.block_on(install::python_packages(PYTHON_TOOLS))?;
+    let folder = tree::root().join(PYTHON);
+    for arguments in [&["check"][..], &["format", "--check"]] {
+        tree::run(Command::new(tools.join("bin/ruff")).args(arguments).arg("--no-cache").current_dir(&folder))?;
+    }
+    let mut mypy = Command::new("python3");
+    mypy.args(["-m", "mypy", ".", "--cache-dir"]).arg(tree::target().join("mypy"));
+    tree::run(mypy.env("PYTHONPATH", std::env::join_paths([tools, imports])?).current_dir(&folder))
+}
+
+fn javascript() -> anyhow::Result<()> {
     // Both tools look for `node_modules` beside and above the files. A copy gets links to the cache, and the checkout stays
     // as it is.
     let copies = tree::target().join("scripts");

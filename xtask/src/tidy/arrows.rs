@@ -25,6 +25,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ("services/notifications", &["envelope", "events", "mesh", "testkit"]),
     // What a team in another repository would have.
     ("examples/loyalty", &["envelope", "events", "mesh", "testkit"]),
+    ("examples/rentals", &["contracts", "mesh", "testkit"]),
     // The charts only to run its tests against the server that they configure; the shop only with its feature.
     (
         "crates/meshctl",

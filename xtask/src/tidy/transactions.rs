@@ -14,7 +14,7 @@ use super::{Finding, rust};
 use crate::tree::{self, Tree};
 
 /// Files and folders whose functions run inside a transaction of their caller.
-pub(super) const INSIDE: [&str; 25] = [
+pub(super) const INSIDE: [&str; 28] = [
     "crates/mesh/src/recovery/hold.rs",
     "crates/mesh/src/recovery/sent.rs",
     "crates/mesh/src/outbox/held.rs",
@@ -22,6 +22,9 @@ pub(super) const INSIDE: [&str; 25] = [
     "crates/mesh/src/http/call.rs",
     "crates/mesh/src/http/shared.rs",
     "crates/mesh/src/handler/tx/mod.rs",
+    "crates/mesh/src/handler/tx/publisher.rs",
+    "crates/mesh/src/handler/tx/scheduling.rs",
+    "crates/mesh/src/outbox/schedule/firing.rs",
     "crates/mesh/src/store/postgres/claims.rs",
     "crates/mesh/src/store/postgres/dead_letter/mod.rs",
     "crates/mesh/src/store/postgres/dead_letter/claim.rs",

@@ -95,7 +95,11 @@ fn owed(expected: &Expected) -> String {
         due => format!("due in {}", duration(due)),
     };
     let (owner, what) = (&expected.owner, join(&expected.expect, " or "));
-    format!("{owner} owes {what}, because of {}; {due}", join(&expected.because_of, " and "))
+    match join(&expected.because_of, " and ") {
+        // A request scheduled it.
+        causes if causes.is_empty() => format!("{owner} owes {what}; {due}"),
+        causes => format!("{owner} owes {what}, because of {causes}; {due}"),
+    }
 }
 
 fn plural(count: usize, word: &str) -> String {

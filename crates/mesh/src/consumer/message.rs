@@ -56,6 +56,11 @@ impl<Context> Pending<Context> {
         Ok(Self { is_heard: !open.is_empty(), incoming, open, acker: Arc::new(acker), reply, source })
     }
 
+    /// How many of the subscribers that have not settled it call another system.
+    pub(super) fn open_calls(&self) -> usize {
+        self.open.iter().filter(|(subscriber, _)| subscriber.call_permits().is_some()).count()
+    }
+
     /// Whether every subscriber that has not settled it has failed here. One that took too long and has not ended still has the
     /// delivery, and whoever wants to keep it would wait for its end.
     pub(super) fn has_failed<I: Inbox<Context = Context>>(&self, delivery: &Delivery<I>) -> bool {

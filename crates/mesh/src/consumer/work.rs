@@ -24,16 +24,39 @@ pub(super) enum Answer {
     Alone,
 }
 
-/// Delivers the message to its open subscribers. Those that settle it are not asked again.
+/// Delivers the message to its open subscribers, but for those that call another system.
 pub(super) async fn work<I: Inbox>(delivery: &Delivery<I>, pending: &mut Pending<I::Context>) -> Answer {
     failpoints::hit("consume.after_receive");
-    let incoming = Arc::clone(&pending.incoming);
     if !pending.is_heard {
-        return unheard(delivery, &incoming).await;
+        return unheard(delivery, &pending.incoming).await;
     }
+    work_on(delivery, pending, false, Answer::Acknowledge).await
+}
+
+/// Delivers the message to its open subscribers that call another system. `answer` is that of the others.
+pub(super) async fn work_calls<I: Inbox>(
+    delivery: &Delivery<I>,
+    pending: &mut Pending<I::Context>,
+    answer: Answer,
+) -> Answer {
+    failpoints::hit("consume.after_receive");
+    work_on(delivery, pending, true, answer).await
+}
+
+/// Subscribers that settle the message are not asked again.
+async fn work_on<I: Inbox>(
+    delivery: &Delivery<I>,
+    pending: &mut Pending<I::Context>,
+    calls: bool,
+    mut answer: Answer,
+) -> Answer {
+    let incoming = Arc::clone(&pending.incoming);
     let mut open = Vec::new();
-    let mut answer = Answer::Acknowledge;
     for (subscriber, mut next) in std::mem::take(&mut pending.open) {
+        if subscriber.call_permits().is_some() != calls {
+            open.push((subscriber, next));
+            continue;
+        }
         let span = span(delivery.context.name, subscriber.name(), &incoming);
         let delivered = delivery.deliver(&subscriber, &incoming, &mut next).instrument(span.clone()).await;
         if matches!(delivered.verdict, Verdict::Retry(_) | Verdict::Parked(_) | Verdict::Dead(_)) {
@@ -103,7 +126,7 @@ fn shared<I: Inbox>(delivery: &Delivery<I>, messages: &[Pending<I::Context>]) ->
 
 /// What is to happen with a message after the shared transaction.
 async fn rest<I: Inbox>(delivery: &Delivery<I>, pending: &Pending<I::Context>) -> Answer {
-    if !pending.open.is_empty() {
+    if pending.open.len() > pending.open_calls() {
         Answer::Alone
     } else if pending.is_heard {
         Answer::Acknowledge

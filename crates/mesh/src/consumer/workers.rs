@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::Consumer;
 use super::batching::{Load, Sample, Start};
 use super::message::{KeepAlive, Pending};
-use super::work::{Answer, work, work_together};
+use super::work::{Answer, work, work_calls, work_together};
 use crate::base::failpoints;
 use crate::delivery::{Delivery, Inbox};
 
@@ -26,7 +26,7 @@ pub(super) struct Workers<Context> {
     /// Tasks that have several messages.
     groups: usize,
     most: usize,
-    /// When each task is overdue, and whether another has run beside it.
+    /// When each task is overdue, and whether another has run beside it. Tasks that make outside calls are not among them.
     timing: HashMap<Id, (Instant, bool)>,
 }
 
@@ -35,6 +35,8 @@ pub(super) struct Done<Context> {
     messages: Messages<Context>,
     answers: Vec<Answer>,
     begun: Instant,
+    /// The task made the outside calls of its message.
+    has_called: bool,
 }
 
 /// How a task ended.
@@ -71,7 +73,24 @@ impl<Context: 'static> Workers<Context> {
         self.groups += usize::from(work.len() > 1);
         let task = self.tasks.spawn(deliver(delivery, messages));
         self.timing.values_mut().for_each(|(_, had_company)| *had_company = true);
-        self.timing.insert(task.id(), (Instant::now() + patience, !self.work.is_empty()));
+        self.timing.insert(task.id(), (Instant::now() + patience, !self.timing.is_empty()));
+        self.work.insert(task.id(), work);
+    }
+
+    /// Makes the outside calls of a message, in a task that does not count as a worker: it holds no connection while it waits
+    /// for its turn or for the other system, and each subscriber has a limit of its own.
+    fn start_calls<I: Inbox<Context = Context>>(
+        &mut self,
+        delivery: Delivery<I>,
+        (key, mut pending): (String, Pending<Context>),
+        answer: Answer,
+    ) {
+        let work = vec![(key.clone(), pending.keep_alive())];
+        let task = self.tasks.spawn(async move {
+            let begun = Instant::now();
+            let answers = vec![work_calls(&delivery, &mut pending, answer).await];
+            Done { messages: vec![(key, pending)], answers, begun, has_called: true }
+        });
         self.work.insert(task.id(), work);
     }
 
@@ -91,24 +110,30 @@ async fn deliver<I: Inbox>(delivery: Delivery<I>, messages: Messages<I::Context>
         [single] => vec![work(&delivery, single).await],
         several => work_together(&delivery, several).await,
     };
-    Done { messages: keys.into_iter().zip(pending).collect(), answers, begun }
+    Done { messages: keys.into_iter().zip(pending).collect(), answers, begun, has_called: false }
 }
 
 impl<I: Inbox> Consumer<I> {
     pub(super) fn start_workers(&mut self) {
         while self.gate.is_open() && self.delivery.context.history.is_verified() {
-            let messages = self.next_messages();
+            let mut messages = self.next_messages();
             if messages.is_empty() {
                 return;
             }
-            let patience = self.sharing.patience(messages.len());
-            self.workers.start(self.delivery.clone(), messages, patience);
+            for only_calls in messages.extract_if(.., |(_, it)| !it.open.is_empty() && it.open_calls() == it.open.len())
+            {
+                self.workers.start_calls(self.delivery.clone(), only_calls, Answer::Acknowledge);
+            }
+            if !messages.is_empty() {
+                let patience = self.sharing.patience(messages.len());
+                self.workers.start(self.delivery.clone(), messages, patience);
+            }
         }
     }
 
     /// What one more worker is to do; nothing when there is none, or none to do it.
     fn next_messages(&mut self) -> Messages<I::Context> {
-        let running = self.workers.work.len();
+        let running = self.workers.timing.len();
         if running >= self.workers.most {
             return Vec::new();
         }
@@ -132,7 +157,12 @@ impl<I: Inbox> Consumer<I> {
                 self.measure(&done, self.workers.timing.get(&id).is_some_and(|(_, had_company)| *had_company));
                 self.workers.ended(id);
                 for ((key, pending), answer) in done.messages.into_iter().zip(done.answers) {
-                    self.conclude(&key, pending, answer, soft).await;
+                    let has_run_all = matches!(answer, Answer::Acknowledge | Answer::Again(_));
+                    if has_run_all && !done.has_called && pending.open_calls() > 0 {
+                        self.workers.start_calls(self.delivery.clone(), (key, pending), answer);
+                    } else {
+                        self.conclude(&key, pending, answer, soft).await;
+                    }
                 }
             }
             Err(error) => {
@@ -149,7 +179,7 @@ impl<I: Inbox> Consumer<I> {
     fn measure(&mut self, done: &Done<I::Context>, had_company: bool) {
         let settled = done.answers.iter().filter(|answer| **answer == Answer::Acknowledge).count();
         let messages = done.answers.len();
-        if !done.answers.contains(&Answer::Outage) && (messages > 1 || settled == 1) {
+        if !done.has_called && !done.answers.contains(&Answer::Outage) && (messages > 1 || settled == 1) {
             self.sharing.measured(Sample { messages, settled, took: done.begun.elapsed(), had_company });
         }
     }

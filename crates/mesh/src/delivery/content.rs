@@ -20,7 +20,8 @@ impl Content {
     pub(crate) fn of(raw: &RawMessage, key: &str) -> Self {
         // The last token of the subject follows from the key.
         let event_type = raw.subject.rsplit_once('.').map_or("", |(event_type, _)| event_type);
-        let body = serde_json::from_slice(&raw.body).unwrap_or_else(|_| Digest(hash(b'b', &raw.body)));
+        let body = raw.data();
+        let body = serde_json::from_slice(&body).unwrap_or_else(|_| Digest(hash(b'b', &body)));
         let data = pair(hash(b's', key.as_bytes()), body.0) >> (u64::BITS - DATA_BITS);
         Self((hash(b't', event_type.as_bytes()) << DATA_BITS | data).cast_signed())
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use envelope::{DecodeError, EventType, Metadata, RawMessage, Subject, Timestamp, fingerprint, ids, peek};
+use envelope::{DecodeError, EventType, Metadata, RawMessage, Subject, Timestamp, fingerprint, ids, peek_stored};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -22,7 +22,7 @@ pub(crate) struct Incoming {
 impl Incoming {
     /// `redelivered` is the server's word that the message was delivered before.
     pub(crate) fn new(raw: RawMessage, stream_sequence: u64, stored_at: Timestamp, redelivered: bool) -> Self {
-        let metadata = peek(&raw);
+        let metadata = peek_stored(&raw, stored_at);
         let id = match &metadata {
             Ok(metadata) => metadata.occurrence(),
             Err(_) => content_id(&raw, stored_at),

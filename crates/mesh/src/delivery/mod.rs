@@ -3,6 +3,7 @@
 
 pub(crate) mod attempts;
 pub(crate) mod batch;
+mod calling;
 pub(crate) mod content;
 pub(crate) mod dead_letter;
 pub(crate) mod execution;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use envelope::{DecodeError, HOPS_MAX, Metadata};
+use tokio::sync::SemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use crate::base::clock::jittered;
@@ -97,6 +99,8 @@ impl<I: Inbox> Delivery<I> {
         if let Some(verdict) = self.newer_version(subscriber, incoming).await {
             return not_begun(verdict);
         }
+        // Before the attempt is counted: a process that ends while many wait for their turn costs them nothing.
+        let Some(_permit) = self.call_permit(&**subscriber).await else { return not_begun(self.running_already()) };
         let past = match self.past(subscriber.name(), incoming, *next).await {
             Ok(past) => past,
             Err(error) => return not_begun(self.unavailable(&error)),
@@ -151,7 +155,17 @@ impl<I: Inbox> Delivery<I> {
         if self.is_running(incoming, subscriber.name()) {
             return Ended::Elsewhere;
         }
+        let Some(_permit) = self.call_permit(&**subscriber).await else { return Ended::Elsewhere };
         execute(self, subscriber, incoming, attempt, Some(letter)).await
+    }
+
+    /// Waits until the subscriber may make another call, if it makes any. None when the process stops before.
+    async fn call_permit<'a>(
+        &self,
+        subscriber: &'a dyn ErasedSubscriber<I::Context>,
+    ) -> Option<Option<SemaphorePermit<'a>>> {
+        let Some(permits) = subscriber.call_permits() else { return Some(None) };
+        self.soft.run_until_cancelled(permits.acquire()).await.map(Result::ok)
     }
 
     async fn attempt(

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use contracts::Publishes;
 use envelope::{DecodeError, Event, EventType, decode_peeked};
+use tokio::sync::Semaphore;
 
 use super::{Incoming, Outage, Verdict};
 use crate::base::metrics;
+use crate::handler::call::Call;
 use crate::handler::failure::Failure;
 use crate::handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber};
 use crate::handler::tx::Tx;
@@ -37,6 +39,11 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
         false
     }
 
+    /// The limit on concurrent calls, for a subscriber that calls another system.
+    fn call_permits(&self) -> Option<&Semaphore> {
+        None
+    }
+
     /// Whether what the handler needs answers.
     fn probe(&self) -> BoxFuture<'_, Result<(), Outage>>;
 }
@@ -44,6 +51,20 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
 /// A decoded message in front of its handler.
 pub(crate) trait Prepared<Context = Tx>: Send {
     fn run<'a>(self: Box<Self>, context: &'a mut Context) -> BoxFuture<'a, Result<Handled, Failure>>;
+
+    /// The call that has to be made first, outside any transaction.
+    fn outside_call(&mut self) -> Option<&mut dyn PreparedCall> {
+        None
+    }
+}
+
+/// The call that precedes a handler's transaction.
+pub(crate) trait PreparedCall: Send {
+    /// Makes the call, and returns its result as JSON.
+    fn call(&mut self, call: Call) -> BoxFuture<'_, Result<String, Failure>>;
+
+    /// Sets the result that the handler records.
+    fn answer(&mut self, result: String);
 }
 
 /// Decoded messages in front of one call of their handler.
@@ -178,7 +199,7 @@ impl<S: BatchSubscriber> Prepared for PendingBatch<S> {
     }
 }
 
-fn majors<E: Event>() -> Vec<EventType> {
+pub(super) fn majors<E: Event>() -> Vec<EventType> {
     let current = EventType::of::<E>();
     let mut majors: Vec<u16> = E::LIFTS.iter().map(|(from, _)| *from).chain([E::MAJOR]).collect();
     majors.sort_unstable();
@@ -186,7 +207,7 @@ fn majors<E: Event>() -> Vec<EventType> {
 }
 
 /// The fact and its envelope.
-fn received<E: Event>(incoming: &Incoming, attempt: u32) -> Result<Received<E>, DecodeError> {
+pub(super) fn received<E: Event>(incoming: &Incoming, attempt: u32) -> Result<Received<E>, DecodeError> {
     let metadata = incoming.metadata().map_err(Clone::clone)?;
     let event = decode_peeked(metadata, incoming.raw())?;
     Ok(Received { event, metadata: metadata.clone(), attempt })
@@ -222,6 +243,15 @@ impl Registry {
 }
 
 impl<Context> Registry<Context> {
+    pub(super) fn push(&mut self, subscriber: Arc<dyn ErasedSubscriber<Context>>) {
+        self.subscribers.push(subscriber);
+    }
+
+    /// Whether any subscriber calls another system.
+    pub(crate) fn makes_calls(&self) -> bool {
+        self.iter().any(|subscriber| subscriber.call_permits().is_some())
+    }
+
     /// Whether every subscriber takes many facts by one call.
     pub(crate) fn takes_batches_only(&self) -> bool {
         self.iter().all(|subscriber| subscriber.takes_batches())

@@ -1,5 +1,6 @@
 //! What a service's own code touches: subscribers, timers, transactions and failures.
 
+pub(crate) mod call;
 pub(crate) mod failure;
 pub(crate) mod kv;
 pub(crate) mod mesh;

@@ -23,8 +23,8 @@ const METRICS_MEDIA_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 pub(super) struct Admin {
     /// Readiness and draining.
     pub(super) readiness: Readiness,
-    /// The metrics.
-    pub(super) metrics: Exposition,
+    /// The metrics; none when they go to the recorder of an application.
+    pub(super) metrics: Option<Exposition>,
     /// The OpenAPI document of the service's own routes, if it has any. Shared: the router clones this for each of its routes
     /// with every connection.
     pub(super) openapi: Option<Arc<Value>>,
@@ -33,8 +33,10 @@ pub(super) struct Admin {
 impl Admin {
     pub(super) fn routes(self) -> Router {
         let [live_path, ready_path, metrics_path, openapi_path] = PATHS;
-        let mut routes =
-            Router::new().route(live_path, get(live)).route(ready_path, get(ready)).route(metrics_path, get(metrics));
+        let mut routes = Router::new().route(live_path, get(live)).route(ready_path, get(ready));
+        if self.metrics.is_some() {
+            routes = routes.route(metrics_path, get(metrics));
+        }
         if self.openapi.is_some() {
             routes = routes.route(openapi_path, get(openapi));
         }
@@ -55,7 +57,7 @@ async fn ready(State(admin): State<Admin>) -> impl IntoResponse {
 }
 
 async fn metrics(State(admin): State<Admin>) -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, METRICS_MEDIA_TYPE)], admin.metrics.render())
+    ([(header::CONTENT_TYPE, METRICS_MEDIA_TYPE)], admin.metrics.as_ref().map(Exposition::render).unwrap_or_default())
 }
 
 async fn openapi(State(admin): State<Admin>) -> Response {

@@ -33,7 +33,12 @@ const HEAD_WAIT_MAX: Duration = Duration::from_secs(75);
 const QUICK_START: Duration = Duration::from_millis(500);
 
 /// The service's own routes and those of every service, with what happens around each request.
-pub(crate) fn router(readiness: &Readiness, routes: Router, openapi: Option<Value>, metrics: Exposition) -> Router {
+pub(crate) fn router(
+    readiness: &Readiness,
+    routes: Router,
+    openapi: Option<Value>,
+    metrics: Option<Exposition>,
+) -> Router {
     let admin = Admin { readiness: readiness.clone(), metrics, openapi: openapi.map(Arc::new) };
     routes
         .merge(admin.routes())
@@ -77,7 +82,7 @@ pub(crate) async fn serve_while_starting(
 ) -> Infallible {
     tokio::time::sleep(QUICK_START).await;
     let starting = Router::new().fallback(async || Problem::unavailable("the service is starting"));
-    let router = router(readiness, starting, None, metrics);
+    let router = router(readiness, starting, None, Some(metrics));
     let mut http = http1::Builder::new();
     // The next request may be one for the started service.
     http.keep_alive(false).timer(TokioTimer::new()).header_read_timeout(HEAD_WAIT_MAX);

@@ -7,6 +7,7 @@ pub(crate) mod reconcile;
 pub(crate) mod relay;
 pub(crate) mod report;
 pub(crate) mod retry;
+pub(crate) mod schedule;
 mod staged;
 pub(crate) mod status;
 pub(crate) mod wake;

@@ -17,6 +17,7 @@ use super::stream::{Stream, StreamError};
 use super::survey::Missed;
 use crate::base::context::ServiceContext;
 use crate::delivery::execution::isolated;
+use crate::delivery::registry::PreparedCall;
 use crate::delivery::{
     Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Next, Prepared, Registry, Verdict,
 };
@@ -25,6 +26,7 @@ use crate::handler::replayable::{ErasedReplay, Redo};
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::{Database, ROUTE_PROBED, Tx};
 use crate::outbox::held::Diverged;
+use crate::outbox::schedule;
 use crate::postgres::errors::{database_error, is_outage};
 use crate::store::postgres::SqlInbox;
 use crate::store::postgres::dead_letter::Letter;
@@ -111,7 +113,8 @@ impl Redoer<'_> {
         if let Some(missed) = &step.cause {
             return self.delivery_of(missed).await;
         }
-        match events.first().and_then(|first| self.subscriber(first.emitter()).zip(first.metadata().causation_id)) {
+        let first = events.first().filter(|first| !first.is_scheduled());
+        match first.and_then(|first| self.subscriber(first.emitter()).zip(first.metadata().causation_id)) {
             Some((subscriber, cause)) => Ok(self.letter(subscriber, cause).await?),
             None => Ok(None),
         }
@@ -157,7 +160,7 @@ impl Redoer<'_> {
     /// Repeats the request or the timer tick that published `events`.
     async fn redo(&self, events: Vec<StoredEvent>) -> Ended {
         let Some(first) = events.first() else { return Ended::Settled(Verdict::Handled) };
-        if self.subscriber(first.emitter()).is_some() {
+        if self.subscriber(first.emitter()).is_some() && !first.is_scheduled() {
             return Ended::Failed(Failure::Reject(Unrepeatable("its cause is not among the lost deliveries").into()));
         }
         // The newest version of the first event.
@@ -193,6 +196,11 @@ async fn redo_in(
     if root.metadata().event_type.name == ROUTE_PROBED {
         return record(tx, fence, events).await;
     }
+    // Publishing a scheduled event has no other effect than that it no longer waits.
+    if root.is_scheduled() {
+        schedule::remove(tx, &root.metadata().key, root.id()).await?;
+        return record(tx, fence, events).await;
+    }
     let redone = match replay {
         Some(replay) => replay.redo(tx, root).await?,
         None => Redo::Unknown,
@@ -226,6 +234,10 @@ impl Prepared for Compared {
             compare(tx, &self.fence, &self.events).await?;
             Ok(handled)
         })
+    }
+
+    fn outside_call(&mut self) -> Option<&mut dyn PreparedCall> {
+        self.handler.outside_call()
     }
 }
 

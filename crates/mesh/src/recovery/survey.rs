@@ -148,7 +148,8 @@ impl Lost {
             sequence: event.sequence(),
             id: event.id(),
             occurrence: event.occurrence(),
-            causation_id: event.metadata().causation_id,
+            // A scheduled event is a transaction of its own, and no part of the one that scheduled it.
+            causation_id: event.metadata().causation_id.filter(|_| !event.is_scheduled()),
             emitter: event.emitter().to_owned(),
             key: event.metadata().key.clone(),
         }

@@ -98,7 +98,16 @@ enum KvCommand {
 /// # Errors
 /// The code to end with, after the reason (or the help) was printed.
 pub(crate) fn parse_process(name: &'static str, build: &'static str) -> Result<Invocation<Config>, ExitCode> {
-    let invocation = parse(name, build, std::env::args_os(), variables()).map_err(|error| error.report(name))?;
+    parse_arguments(name, build, std::env::args_os())
+}
+
+/// The same with another command line.
+pub(super) fn parse_arguments(
+    name: &'static str,
+    build: &'static str,
+    arguments: impl IntoIterator<Item = OsString>,
+) -> Result<Invocation<Config>, ExitCode> {
+    let invocation = parse(name, build, arguments, variables()).map_err(|error| error.report(name))?;
     if let Invocation::Serve(config) | Invocation::Relay(config) | Invocation::Check(config) = &invocation {
         warn_about(name, [&config.database_url].into_iter().chain(&config.relay_database_url));
     } else if let Invocation::Migrate(url) = &invocation {
@@ -120,6 +129,19 @@ pub(crate) fn parse_kv_process(name: &'static str, build: &'static str) -> Resul
         failpoints::arm(&config.faults);
     }
     Ok(invocation)
+}
+
+/// Reads the environment alone, for a process whose command line is an application's.
+pub(super) fn parse_environment() -> anyhow::Result<Config> {
+    let CommandLine { arguments, .. } = CommandLine::try_parse_from(["service"])?;
+    let config = arguments.check(unknown_variables::<Arguments>(variables()))?;
+    for url in [&config.database_url].into_iter().chain(&config.relay_database_url) {
+        url.warnings()
+            .iter()
+            .for_each(|warning| tracing::warn!(?url, warning, "a parameter of the database's address"));
+    }
+    failpoints::arm(&config.process.faults);
+    Ok(config)
 }
 
 /// On standard error, since `check` and `migrate` have no log.

@@ -20,6 +20,7 @@ use crate::nats::Broker;
 use crate::outbox::handover::Handover;
 use crate::outbox::reconcile::{self, Reconciler};
 use crate::outbox::relay::Relay;
+use crate::outbox::schedule::scheduler;
 use crate::outbox::wake;
 use crate::postgres::pools::{self, Pools};
 use crate::postgres::sessions::Sessions;
@@ -69,7 +70,8 @@ impl Backend for Service {
     /// A hanging handler has to time out before the database ends its session. That would count as an outage, which uses no
     /// attempt, so the handler would be retried for ever.
     fn validate(&self) -> anyhow::Result<()> {
-        let slow = self.registry.iter().find(|subscriber| subscriber.policy().timeout > IDLE_IN_TRANSACTION);
+        let mut transactional = self.registry.iter().filter(|subscriber| subscriber.call_permits().is_none());
+        let slow = transactional.find(|subscriber| subscriber.policy().timeout > IDLE_IN_TRANSACTION);
         slow.map_or(Ok(()), |slow| {
             Err(DefinitionError::OutlastsTransaction { name: slow.name(), timeout: slow.policy().timeout }.into())
         })
@@ -109,6 +111,8 @@ impl Backend for Service {
         lifecycle.spawn_essential("wake", wake::run(Arc::clone(broker), Arc::clone(context), soft.clone()));
         if *role != Role::Sandbox {
             spawn_maintenance(config, &mesh, broker);
+            lifecycle
+                .spawn_essential("schedule", scheduler::run(pools.work.clone(), Arc::clone(context), soft.clone()));
             let recovery = Recovery::new(&mesh, broker, config, self.registry.clone(), self.replay.clone());
             lifecycle.spawn_essential("recovery", recovery.run());
         }
@@ -124,7 +128,7 @@ impl Backend for Service {
         }
         let routes = if *role == Role::Relay { axum::Router::new() } else { self.routes };
         Parts {
-            inbox: SqlInbox::new(database, Arc::clone(context)),
+            inbox: SqlInbox::new(database, Arc::clone(context)).replaying(*role == Role::Sandbox),
             replayer,
             routes: http::guard(routes.with_state(mesh.clone()), context),
             openapi: self.openapi.filter(|_| *role == Role::Serve),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use contracts::{Contract, Flow, publishes};
+use contracts::{Contract, Flow, Publishes, publishes};
 use futures_util::future::BoxFuture;
 use sqlx::migrate::Migrator;
 
@@ -16,6 +16,7 @@ use super::startup;
 use crate::admin::replay::Replayer;
 use crate::base::clock::{SharedClock, System};
 use crate::delivery::Registry;
+use crate::handler::call::CallSubscriber;
 use crate::handler::mesh::Mesh;
 use crate::handler::replayable::{ErasedReplay, Replay};
 use crate::handler::subscriber::{BatchSubscriber, Subscriber};
@@ -95,6 +96,20 @@ impl Service {
         self
     }
 
+    /// Adds a subscriber that calls another system, outside any transaction.
+    #[must_use]
+    pub fn subscribe_call(mut self, subscriber: impl CallSubscriber) -> Self {
+        self.registry.add_call(subscriber);
+        self
+    }
+
+    /// Declares the events that the application publishes through the [`Publisher`](crate::Publisher) called `name`.
+    #[must_use]
+    pub fn publisher(mut self, name: &'static str, publishes: Publishes) -> Self {
+        self.declared.actions.push((name, publishes));
+        self
+    }
+
     /// Ticks `timer` about every `period`, jittered, in every replica.
     #[must_use]
     pub fn every<T: Timer>(mut self, period: Duration, timer: T) -> Self {
@@ -168,7 +183,7 @@ impl Service {
 
     /// What answers `meshctl capture` and `meshctl replay` for it.
     pub(crate) fn replayer(&self, mesh: &Mesh, in_sandbox: bool) -> Replayer<SqlInbox> {
-        let inbox = SqlInbox::new(mesh.pool().clone(), Arc::clone(mesh.context()));
+        let inbox = SqlInbox::new(mesh.pool().clone(), Arc::clone(mesh.context())).replaying(true);
         Replayer::new(inbox, mesh.context(), self.registry.clone(), in_sandbox)
             .with_state(self.replay.clone(), &self.timer_names)
     }

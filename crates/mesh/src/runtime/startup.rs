@@ -19,7 +19,7 @@ use crate::base::config::{DatabaseUrl, IDLE_IN_TRANSACTION, ProcessConfig};
 use crate::base::context::ServiceContext;
 use crate::base::errors::{Refused, describe};
 use crate::base::lifecycle::{Check, Lifecycle};
-use crate::base::metrics::{self, Exposition};
+use crate::base::metrics;
 use crate::base::telemetry::Telemetry;
 use crate::consumer::{self, Consumer, DurableError};
 use crate::delivery::{Delivery, Inbox, Registry};
@@ -126,10 +126,13 @@ pub(crate) struct Parts<S: DeadLetterStore> {
 
 /// Runs the subcommand that the command line names.
 pub(super) async fn main<B: Backend>(service: B) -> ExitCode {
-    let invocation = match service.parse() {
-        Ok(invocation) => invocation,
-        Err(code) => return code,
-    };
+    match service.parse() {
+        Ok(invocation) => invoke(service, invocation).await,
+        Err(code) => code,
+    }
+}
+
+pub(super) async fn invoke<B: Backend>(service: B, invocation: Invocation<B::Config>) -> ExitCode {
     let name = service.name();
     let outcome = match invocation {
         Invocation::Describe => {
@@ -168,7 +171,12 @@ async fn until_stopped<B: Backend>(service: B, config: &B::Config, process: &Pro
         started?;
     }
     lifecycle.soft().cancelled().await;
-    lifecycle.drain(B::process_config(config).drain).await?;
+    stop(lifecycle, B::process_config(config).drain).await
+}
+
+/// Finishes what is in flight, and fails if a task had ended by itself.
+pub(super) async fn stop(lifecycle: &Lifecycle, drain: Duration) -> anyhow::Result<()> {
+    lifecycle.drain(drain).await?;
     if let Some(task) = lifecycle.failed() {
         anyhow::bail!("`{task}` ended by itself");
     }
@@ -183,52 +191,58 @@ pub(crate) async fn start<B: Backend>(
     config: &B::Config,
     process: &Process,
 ) -> anyhow::Result<(SocketAddr, Option<Mesh>)> {
-    let (Process { role, context, .. }, shared) = (process, B::process_config(config));
-    if let Some(name) = service.registry().duplicate_name() {
-        return Err(DefinitionError::DuplicateSubscriber(name).into());
-    }
-    service.validate()?;
+    let (Process { role, context, lifecycle }, shared) = (process, B::process_config(config));
     let exposition = metrics::install()?;
-    metrics::build_info(context.name, context.build, context.instance.to_string());
-    service.registry().declare_metrics();
     let listener = TcpListener::bind(shared.listen).await.with_context(|| format!("listen on {}", shared.listen))?;
     let address = listener.local_addr().context("the address that was bound")?;
-    let connect = async {
-        let connections = service.connect(config, process).await?;
-        let broker = Broker::connect(BrokerOptions::of(shared), Arc::clone(context)).await?;
-        if *role != Role::Relay {
-            check_consumer(process, service.registry(), &broker).await?;
-        }
-        service.verify(config, process, &broker, false).await?;
-        anyhow::Ok((connections, broker))
-    };
     let (connections, broker) = tokio::select! {
-        connected = connect => connected?,
-        never = http::serve_while_starting(&listener, process.lifecycle.readiness(), exposition.clone()) => match never {},
+        connected = connect(&service, config, process) => connected?,
+        never = http::serve_while_starting(&listener, lifecycle.readiness(), exposition.clone()) => match never {},
     };
     tracing::info!(service = context.name, build = context.build, instance = %context.instance, %address, ?role, "starting");
     let registry = service.registry().clone();
     let parts = service.spawn(config, connections, process, &broker);
     let mesh = parts.mesh.clone();
-    spawn(parts, registry, shared, process, &broker, (listener, exposition));
+    let router = http::router(lifecycle.readiness(), parts.routes.clone(), parts.openapi.clone(), Some(exposition));
+    lifecycle.spawn_essential("http", http::serve(listener, router, lifecycle.clone()));
+    spawn(parts, registry, shared, process, &broker);
     Ok((address, mesh))
 }
 
+/// The steps of a start that can fail. Nothing is spawned yet.
+pub(super) async fn connect<B: Backend>(
+    service: &B,
+    config: &B::Config,
+    process: &Process,
+) -> anyhow::Result<(B::Connections, Arc<Broker>)> {
+    let (Process { role, context, .. }, shared) = (process, B::process_config(config));
+    if let Some(name) = service.registry().duplicate_name() {
+        return Err(DefinitionError::DuplicateSubscriber(name).into());
+    }
+    service.validate()?;
+    metrics::build_info(context.name, context.build, context.instance.to_string());
+    service.registry().declare_metrics();
+    let connections = service.connect(config, process).await?;
+    let broker = Broker::connect(BrokerOptions::of(shared), Arc::clone(context)).await?;
+    if *role != Role::Relay {
+        check_consumer(process, service.registry(), &broker).await?;
+    }
+    service.verify(config, process, &broker, false).await?;
+    Ok((connections, broker))
+}
+
 /// Spawns the tasks that every process of its role has. Each ends at the lifecycle's soft token.
-fn spawn<S: DeadLetterStore>(
-    Parts { inbox, replayer, mesh, routes, openapi }: Parts<S>,
+pub(super) fn spawn<S: DeadLetterStore>(
+    Parts { inbox, replayer, mesh, .. }: Parts<S>,
     registry: Registry<HandlerContext<S>>,
     config: &ProcessConfig,
     Process { role, context, lifecycle }: &Process,
     broker: &Arc<Broker>,
-    (listener, exposition): (TcpListener, Exposition),
 ) {
     let soft = lifecycle.soft();
     let consumed = if *role == Role::Serve { registry.clone() } else { Registry::default() };
     let pool = mesh.as_ref().map(|mesh| mesh.pool().clone());
     lifecycle.spawn_essential("ops", heartbeat::run(Beat::new(context, lifecycle, broker, pool, &consumed)));
-    let router = http::router(lifecycle.readiness(), routes, openapi, exposition);
-    lifecycle.spawn_essential("http", http::serve(listener, router, lifecycle.clone()));
     if consumed.is_empty() {
         lifecycle.readiness().holds(Check::Consumer);
     }
@@ -295,4 +309,6 @@ pub(crate) enum DefinitionError {
          timeout of its policy, and do what takes longer outside of the handler", IDLE_IN_TRANSACTION.as_secs()
     )]
     OutlastsTransaction { name: &'static str, timeout: Duration },
+    #[error("the application's pool leads to another database than the one that the service is configured with")]
+    OtherDatabase,
 }

@@ -197,7 +197,7 @@ impl TestBed {
     pub fn router(&mut self) -> anyhow::Result<Router> {
         let routes = self.routes.take().ok_or_else(|| anyhow::anyhow!("the routes were taken before"))?;
         let metrics = crate::base::metrics::install()?;
-        Ok(http::router(self.mesh.lifecycle().readiness(), routes.with_state(self.mesh.clone()), None, metrics))
+        Ok(http::router(self.mesh.lifecycle().readiness(), routes.with_state(self.mesh.clone()), None, Some(metrics)))
     }
 
     /// Delivers an event with a fresh id to every subscriber of its type. Returns each subscriber's verdict.

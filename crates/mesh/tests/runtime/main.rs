@@ -4,6 +4,7 @@
 #![expect(clippy::panic, reason = "handlers that panic are among what is tested")]
 
 mod background;
+mod calls;
 mod check;
 mod conformance;
 mod consumer;
@@ -11,8 +12,10 @@ mod crash;
 mod database_settings;
 mod dead_letters;
 mod delivery;
+mod embedded;
 mod end_to_end;
 mod failover;
+mod foreign;
 mod janitor;
 mod ops;
 mod outbox;
@@ -22,6 +25,8 @@ mod reconcile;
 mod relay;
 mod repeats;
 mod roles;
+mod scheduled;
+mod sql;
 mod stranded;
 mod timers;
 mod versions;

@@ -108,10 +108,15 @@ struct Explained {
     why: Vec<Why>,
 }
 
-/// Asks the services that owe something.
-async fn explained(broker: &Broker, timeline: Timeline, services: &[ServiceEntry]) -> anyhow::Result<Explained> {
-    let sights = evidence::gather(broker, std::slice::from_ref(&timeline), services).await?;
+/// Asks the services that owe something, or may have scheduled an event.
+async fn explained(broker: &Broker, mut timeline: Timeline, services: &[ServiceEntry]) -> anyhow::Result<Explained> {
+    let (sights, scheduled) = tokio::join!(
+        evidence::gather(broker, std::slice::from_ref(&timeline), services),
+        evidence::scheduled(broker, &timeline, services)
+    );
+    let sights = sights?;
     let why = cause::of(&timeline, services, |service| sights.get(service).cloned().unwrap_or_default());
+    timeline.expect_scheduled(scheduled, clock::now());
     Ok(Explained { key: timeline.name(), timeline, why })
 }
 

@@ -40,6 +40,7 @@ struct ServiceTable {
     migrate: Option<Spanned<Vec<String>>>,
     port: Option<std::num::NonZeroU16>,
     database: Option<bool>,
+    relay: Option<Spanned<bool>>,
     #[serde(default)]
     env: Variables,
     #[serde(default)]
@@ -172,11 +173,19 @@ fn service(name: Spanned<String>, table: ServiceTable) -> Result<Service, Locate
             Program::Command { serve: command(serve)?, migrate: migrate.map(command).transpose()? }
         }
     };
+    let (database, relay) = (table.database.unwrap_or(true), table.relay.filter(|relay| *relay.get_ref()));
+    if let Some(relay) = relay.as_ref().filter(|_| !database || matches!(program, Program::Cargo(_))) {
+        return Err((
+            relay.span(),
+            "`relay` goes with `command` and a database; a Cargo binary has its own".to_owned(),
+        ));
+    }
     Ok(Service {
         name,
         program,
         port: table.port.map(u16::from),
-        database: table.database.unwrap_or(true),
+        database,
+        relay: relay.is_some(),
         env: variables(table.env)?,
         replay_env: variables(table.replay_env)?,
     })

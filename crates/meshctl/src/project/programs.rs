@@ -36,6 +36,21 @@ pub struct CommandLine {
     pub arguments: Vec<String>,
 }
 
+impl Launch {
+    /// How to run `meshctl relay` beside a service that asks for it, with this subcommand.
+    pub(crate) fn relay(&self, subcommand: &str) -> anyhow::Result<Option<Self>> {
+        if !self.service.relay {
+            return Ok(None);
+        }
+        let program = std::env::current_exe().context("cannot find this program's own file")?;
+        let command = |subcommand: &str| CommandLine {
+            program: program.clone(),
+            arguments: ["relay", &self.service.name, subcommand].map(str::to_owned).into(),
+        };
+        Ok(Some(Self { serve: command(subcommand), migrate: Some(command("migrate")), ..self.clone() }))
+    }
+}
+
 /// Builds the project's Cargo binaries, so that what runs is the code in the working tree.
 ///
 /// # Errors

@@ -44,6 +44,12 @@ fn a_mistake_is_named_with_its_line_and_its_remedy() {
         ("services.trips", "services.Trips", "mesh.toml:4: \"Trips\" cannot name a service: begin with"),
         ("[\"python3\", \"audit.py\"]", "[]", "mesh.toml:8: name the program first"),
         ("database = false", "bin = \"audit\"", "mesh.toml:9: a service has `bin` or `command`: remove one"),
+        (
+            "database = false",
+            "database = false\nrelay = true",
+            "mesh.toml:10: `relay` goes with `command` and a database",
+        ),
+        ("port = 8081", "relay = true", "mesh.toml:5: `relay` goes with `command`"),
         ("AUDIT_FILE", "MESH_NATS_URL", "mesh.toml:10: meshctl sets MESH_NATS_URL for each service"),
         ("name = \"travel\"", "", "mesh.toml:1: missing key `name`"),
     ];

@@ -43,15 +43,17 @@ impl Observer {
         self.store.events(&[flow_id], |_, found| rows = found).await?;
         let now = clock::now();
         let timeline = Timeline::of(flow_id, rows.iter().filter_map(Row::event).collect(), &model.kinds, now);
-        let timeline = timeline.ok_or_else(|| not_found(name))?;
-        let (mut whys, deliveries) = tokio::join!(
+        let mut timeline = timeline.ok_or_else(|| not_found(name))?;
+        let (mut whys, deliveries, scheduled) = tokio::join!(
             self.explain(std::slice::from_ref(&timeline), ASK_TIMEOUT),
-            self.deliveries(&timeline, &model)
+            self.deliveries(&timeline, &model),
+            self.scheduled(&timeline, &model)
         );
         let whys = whys.pop().unwrap_or_default();
         let mut mask = self.mask(caller);
         rows.iter().for_each(|row| mask.learn(&row.body));
         let record = FlowRecord::new(&timeline, &model.kinds, Some(Explanation::new(&timeline, &whys, now)), now);
+        timeline.expect_scheduled(scheduled, now);
         let context = Context { timeline: &timeline, rows: &rows, model: &model, mask: &mask, deliveries: &deliveries };
         let events: Vec<Event> = timeline.facts.iter().map(|event| context.event(event)).collect();
         let step = |step: &flows::Expected| ExpectedStep {
@@ -88,6 +90,19 @@ impl Observer {
             // The key may be personal.
             Err(error) => Err(Error::Unavailable(format!("{error:#}").replace(&flow.key, &flow.flow_id.to_string()))),
         }
+    }
+
+    /// What the running services have scheduled in the flow.
+    async fn scheduled(&self, timeline: &Timeline, model: &Model) -> Vec<flows::Scheduled> {
+        let running = self.heartbeats.by_service();
+        let may_answer = |service: &String| running.contains_key(service) || !self.heartbeats.are_complete();
+        let services = model.declarations.services.iter().filter(|entry| may_answer(&entry.service));
+        let request = json!({ "keys": [timeline.flow_id] });
+        let answers = services.filter(|entry| timeline.may_have_scheduled(entry)).map(async |entry| {
+            let answer = tokio::time::timeout(ASK_TIMEOUT, self.mesh.control(&entry.service, "explain", &request));
+            Vec::<flows::Scheduled>::deserialize(&answer.await.ok()?.ok()?["scheduled"]).ok()
+        });
+        join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten().flatten().collect()
     }
 
     /// What the running services did with the events that they subscribe to.

@@ -111,7 +111,7 @@ impl Reader {
             ensure!(info.consumer_sequence == self.delivered, "a delivery of the stream was lost");
             self.pending = info.pending;
             last = Some((info.stream_sequence, nanos(info.published)));
-            let raw = flows::raw_message(&message);
+            let raw = flows::raw_message(&message).normalized(info.published.into());
             let metadata = envelope::peek(&raw).ok().filter(|metadata| metadata.event_type.name != flows::ROUTE_PROBED);
             let (stream_sequence, stored_at) = (info.stream_sequence, info.published.into());
             events.extend(metadata.map(|metadata| Message { stream_sequence, stored_at, metadata, raw }));

@@ -83,6 +83,9 @@ pub(super) fn queues(flow: &Flow, services: &Services, actions: &BTreeSet<String
 /// How an event comes about in a replay; none for one that a subscriber in the sandbox has to publish.
 fn publisher(flow: &Flow, event: &StoredEvent, services: &Services, actions: &BTreeSet<String>) -> Option<Action> {
     let Some(description) = services.get(event.service()) else { return Some(Action::Inject) };
+    if event.is_scheduled() && description.is_some() {
+        return Some(Action::Redo);
+    }
     let name = event.emitter();
     let is_timer = description.iter().flat_map(|it| &it.timers).any(|timer| timer == name);
     let is_subscriber = description.iter().flat_map(|it| &it.subscribers).any(|(subscriber, _)| subscriber == name);
@@ -105,10 +108,11 @@ pub(super) fn transaction_of<'a>(flow: &'a Flow, event: &'a StoredEvent) -> impl
     // A request's later events name its first one as their cause. Those of any other transaction share their cause.
     let origin = move |event: &StoredEvent| {
         let cause = flow.cause_of(event).map(StoredEvent::occurrence).or(event.metadata().causation_id);
-        cause.unwrap_or_else(|| event.occurrence())
+        cause.filter(|_| !event.is_scheduled()).unwrap_or_else(|| event.occurrence())
     };
     flow.events.iter().filter(move |other| {
         (other.service(), other.emitter(), origin(other)) == (event.service(), event.emitter(), origin(event))
+            && other.is_scheduled() == event.is_scheduled()
     })
 }
 

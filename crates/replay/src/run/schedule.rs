@@ -139,6 +139,11 @@ impl<'a> Schedule<'a> {
 
     fn is_possible(&self, step: &Step, replayed: &Flow) -> bool {
         let Some(event) = step.event_in(self.captured, replayed) else { return false };
+        // The delivery that schedules an event comes before it, in any order of the rest.
+        let schedules_it = |open: &Step| (&open.service, &open.name) == (&step.service, &step.name);
+        if step.action == Action::Redo && self.open.iter().any(schedules_it) {
+            return false;
+        }
         step.action == Action::Deliver
             || self.captured.cause_of(event).is_none_or(|cause| replayed.event(cause.id()).is_some())
     }

@@ -17,7 +17,7 @@ use crate::admin::replay::Replayer;
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
 use crate::handler::mesh::Mesh;
-use crate::outbox::report;
+use crate::outbox::{report, schedule};
 use crate::store::DeadLetterStore;
 
 /// The size of a page of dead letters, unless the request gives one.
@@ -98,11 +98,11 @@ impl<S: DeadLetterStore> Control<S> {
             return Err(Refused::Bad(format!("at most {ASKED_MAX} events and keys in one request")));
         }
         let deliveries = self.store.deliveries(&events).await.map_err(|error| Refused::failed(&*error))?;
-        let unpublished = match &self.mesh {
-            Some(mesh) => report::unpublished(mesh.pool(), &keys).await?,
-            None => Vec::new(),
+        let (unpublished, scheduled) = match self.mesh.as_ref().map(Mesh::pool) {
+            Some(pool) => (report::unpublished(pool, &keys).await?, schedule::of_flows(pool, &keys).await?),
+            None => (Vec::new(), Vec::new()),
         };
-        Ok(Explained { deliveries, unpublished })
+        Ok(Explained { deliveries, unpublished, scheduled })
     }
 
     async fn list(&self, request: ListRequest) -> Result<Page, Refused> {

@@ -1,5 +1,6 @@
 //! A service's side of capture and replay: it reports its part in flows and, in a sandbox, takes one step at a time.
 
+mod calls;
 mod records;
 pub(crate) mod sandbox;
 
@@ -19,6 +20,7 @@ use crate::base::context::ServiceContext;
 use crate::delivery::{Delivery, ErasedSubscriber, Held, Incoming, Next, Registry, RetryCause, Verdict};
 use crate::handler::replayable::{ErasedReplay, Redo};
 use crate::handler::tx::Tx;
+use crate::outbox::schedule::firing;
 use crate::store::Records;
 
 /// The pause before a delivery that could not begin is tried again.
@@ -135,6 +137,14 @@ impl<I: Records> Replayer<I> {
     }
 
     async fn export(&self, flow: &[StoredEvent]) -> anyhow::Result<Option<Value>> {
+        let own = self.export_own(flow).await?;
+        match self.delivery.inbox.pool().filter(|_| self.registry.makes_calls()) {
+            Some(pool) => calls::export(pool, flow, own).await,
+            None => Ok(own),
+        }
+    }
+
+    async fn export_own(&self, flow: &[StoredEvent]) -> anyhow::Result<Option<Value>> {
         let Some((state, pool)) = self.state().filter(|_| !flow.is_empty()) else { return Ok(None) };
         let mut transaction = pool.begin_with("begin read only").await?;
         let exported = state.export(&mut transaction, flow).await;
@@ -168,11 +178,13 @@ impl<I: Records> Replayer<I> {
             build: self.delivery.context.build.to_owned(),
             subscribers: self.registry.iter().map(subscriber).collect(),
             timers: self.timers.clone(),
-            has_state: self.state.is_some(),
+            has_state: self.state.is_some() || self.registry.makes_calls(),
         }
     }
 
     async fn import(&self, exported: Value) -> anyhow::Result<Reply> {
+        let pool = self.delivery.inbox.pool().context("the service has no database")?;
+        let Some(exported) = calls::import(pool, exported).await? else { return Ok(Reply::Done) };
         let (state, pool) = self.state().context("the service does not implement mesh::Replay")?;
         let mut transaction = pool.begin().await?;
         state.import(&mut transaction, exported).await?;
@@ -181,6 +193,9 @@ impl<I: Records> Replayer<I> {
     }
 
     async fn redo(&self, event: &StoredEvent) -> anyhow::Result<Reply> {
+        if let Some(pool) = self.delivery.inbox.pool().filter(|_| event.is_scheduled()) {
+            return self.fire(pool, event).await;
+        }
         let Some((state, pool)) = self.state() else { return Ok(Reply::Unknown) };
         let mut tx = Tx::begin_redo(&pool.clone().into(), &self.delivery.context, event).await?;
         let redone = state.redo(&mut tx, event).await;
@@ -190,6 +205,16 @@ impl<I: Records> Replayer<I> {
         }
         tx.rollback().await?;
         redone.map(|_| Reply::Unknown)
+    }
+
+    /// Publishes a scheduled event now. That of a request which was not redone comes from the capture instead.
+    async fn fire(&self, pool: &PgPool, event: &StoredEvent) -> anyhow::Result<Reply> {
+        if firing::fire_now(pool, &event.metadata().key, event.id()).await? {
+            return Ok(Reply::Done);
+        }
+        let is_of_subscriber = self.registry.iter().any(|subscriber| subscriber.name() == event.emitter());
+        anyhow::ensure!(!is_of_subscriber, "it was not scheduled, or was cancelled");
+        Ok(Reply::Unknown)
     }
 
     /// The production path of a delivery, without the pauses between its attempts.

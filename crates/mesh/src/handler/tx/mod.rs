@@ -2,7 +2,9 @@
 
 mod begin;
 mod origin;
+pub(crate) mod publisher;
 mod repeat;
+pub(crate) mod scheduling;
 
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
@@ -164,10 +166,17 @@ impl Tx {
 
     /// The fact under its id, behind its twins, the oldest first.
     fn stage<E: Event>(&self, event: &E, lineage: &Lineage<'_>) -> Result<(Uuid, Vec<StagedFact>), PublishError> {
-        if E::DOMAIN != self.context.name {
-            return Err(PublishError::ForeignFact { domain: E::DOMAIN, service: self.context.name });
+        let mut newest = Self::metadata::<E>(&self.context, event.key(), lineage)?;
+        let request = self.repeat.request_digest.as_ref().filter(|_| newest.causation_id.is_none());
+        newest.extensions.extend(request.map(|digest| (REQUEST_DIGEST.to_owned(), digest.clone())));
+        let (id, staged) = Self::versions(event, &newest)?;
+        if !self.repeat.is_compared {
+            repeat::refuse_held(&self.context, &staged)?;
         }
-        let newest = self.metadata::<E>(event.key(), lineage)?;
+        Ok((id, staged))
+    }
+
+    fn versions<E: Event>(event: &E, newest: &Metadata) -> Result<(Uuid, Vec<StagedFact>), PublishError> {
         let mut staged = Vec::with_capacity(E::TWINS.len() + 1);
         for twin in E::TWINS {
             let event_type = EventType { major: twin.major(), ..newest.event_type.clone() };
@@ -175,8 +184,7 @@ impl Tx {
             let metadata = Metadata { id, event_type, revision: twin.revision(), ..newest.clone() };
             staged.push(StagedFact::new(&metadata, twin.encode(event)?)?);
         }
-        staged.push(StagedFact::new(&newest, envelope::encode(event)?)?);
-        self.refuse_held(&staged)?;
+        staged.push(StagedFact::new(newest, envelope::encode(event)?)?);
         Ok((newest.id, staged))
     }
 
@@ -201,12 +209,18 @@ impl Tx {
         }
     }
 
-    fn metadata<E: Event>(&self, key: String, lineage: &Lineage<'_>) -> Result<Metadata, PublishError> {
+    fn metadata<E: Event>(
+        context: &ServiceContext,
+        key: String,
+        lineage: &Lineage<'_>,
+    ) -> Result<Metadata, PublishError> {
+        if E::DOMAIN != context.name {
+            return Err(PublishError::ForeignFact { domain: E::DOMAIN, service: context.name });
+        }
         let place = lineage.place(&key)?;
-        let request = self.repeat.request_digest.as_ref().filter(|_| place.causation_id.is_none());
         Ok(Metadata {
             id: place.id::<E>(),
-            source: format!("urn:mesh:{}", self.context.name),
+            source: format!("urn:mesh:{}", context.name),
             event_type: EventType::of::<E>(),
             // The row's `occurred_at` and `key_version` give the real values, see `outbox`.
             time: Timestamp::from_offset(time::OffsetDateTime::UNIX_EPOCH),
@@ -215,11 +229,11 @@ impl Tx {
             correlation_id: place.correlation_id,
             causation_id: place.causation_id,
             sequence: 0,
-            emitter: format!("{}@{}", self.emitter, self.context.build),
+            emitter: format!("{}@{}", lineage.emitter, context.build),
             hops: place.hops,
             trace: lineage.trace.clone(),
             occurrence_id: place.occurrence_id::<E>(),
-            extensions: request.map(|digest| (REQUEST_DIGEST.to_owned(), digest.clone())).into_iter().collect(),
+            extensions: Vec::new(),
         })
     }
 

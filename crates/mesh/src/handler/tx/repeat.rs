@@ -55,14 +55,11 @@ impl Tx {
     pub(crate) fn staged_keys(&self) -> Vec<String> {
         self.staged.iter().map(|event| event.key.clone()).collect()
     }
+}
 
-    /// Refuses at once and not at the commit, so that a timer can pass over the key and go on with others.
-    pub(super) fn refuse_held(&self, staged: &[StagedFact]) -> Result<(), PublishError> {
-        let held = self.context.history.held();
-        let is_held = |event: &&StagedFact| held.keys.contains(&event.key) || held.ids.contains(&event.event_id);
-        match staged.iter().find(is_held) {
-            Some(event) if !self.repeat.is_compared => Err(PublishError::Held { key: event.key.clone() }),
-            _ => Ok(()),
-        }
-    }
+/// Refuses at once and not at the commit, so that a timer can pass over the key and go on with others.
+pub(super) fn refuse_held(context: &ServiceContext, staged: &[StagedFact]) -> Result<(), PublishError> {
+    let held = context.history.held();
+    let is_held = |event: &&StagedFact| held.keys.contains(&event.key) || held.ids.contains(&event.event_id);
+    staged.iter().find(is_held).map_or(Ok(()), |event| Err(PublishError::Held { key: event.key.clone() }))
 }

@@ -29,7 +29,7 @@ impl Served {
         let pool = PgPoolOptions::new().connect_lazy("postgres://nobody@127.0.0.1:1/nothing").unwrap();
         let context = ServiceContext::new("shop", "1.2.3", Arc::new(System));
         let mesh = Mesh::new(pool, context, lifecycle.clone());
-        let router = router(lifecycle.readiness(), routes.with_state(mesh), openapi, metrics::install().unwrap());
+        let router = router(lifecycle.readiness(), routes.with_state(mesh), openapi, metrics::install().ok());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let server = lifecycle.spawn("http", serve(listener, router, lifecycle.clone()));

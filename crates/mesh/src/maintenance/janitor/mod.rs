@@ -116,6 +116,7 @@ impl Janitor {
             (Kept::Operations, Some(discarded)),
             (Kept::Inbox, inbox),
             (Kept::Attempts, inbox),
+            (Kept::Calls, inbox),
         ];
         let (mut removed, mut refused) = (Removed::All, None);
         for (kept, retention) in tables {

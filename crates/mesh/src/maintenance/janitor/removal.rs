@@ -12,6 +12,7 @@ pub(super) enum Kept {
     Inbox,
     Idempotency,
     Attempts,
+    Calls,
     Discarded,
     Operations,
 }
@@ -24,6 +25,7 @@ impl Kept {
             Self::Inbox => "inbox",
             Self::Idempotency => "idempotency",
             Self::Attempts => "delivery_attempt",
+            Self::Calls => "call",
             Self::Discarded => "dead_letter",
             Self::Operations => "operation",
         }
@@ -63,6 +65,7 @@ pub(super) async fn delete(pool: &PgPool, kept: Kept, retention: Duration, most:
         Kept::OutboxSent | Kept::Inbox => from_default(pool, kept, seconds, most).await,
         Kept::Idempotency => idempotency(pool, seconds, most).await,
         Kept::Attempts => attempts(pool, seconds, most).await,
+        Kept::Calls => calls(pool, seconds, most).await,
         Kept::Discarded => discarded(pool, seconds, most).await,
         Kept::Operations => operations(pool, seconds, most).await,
     }
@@ -78,6 +81,26 @@ async fn from_default(pool: &PgPool, kept: Kept, seconds: f64, most: i64) -> sql
     .fetch_one(pool)
     .await?;
     Ok(deleted.unsigned_abs().into())
+}
+
+/// The call of a dead letter stays, since a redrive goes on with its count or its result.
+async fn calls(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
+    let deleted = sqlx::query!(
+        r#"
+        delete from mesh.call where ctid = any (array(
+            select ctid from mesh.call c
+            where called_at < now() - make_interval(secs => $1)
+              and not exists (select from mesh.dead_letter d where d.event_id = c.event_id and d.subscriber = c.subscriber)
+            limit $2
+            for update skip locked
+        ))
+        "#,
+        seconds,
+        most,
+    )
+    .execute(pool)
+    .await?;
+    Ok(deleted.rows_affected())
 }
 
 async fn idempotency(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {

@@ -8,6 +8,7 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::batch::{self};
+use super::calls::{self, Called};
 use super::claims::{self, Claim};
 use super::dead_letter::{self, Letter};
 use super::{SqlInbox, explain, held};
@@ -65,7 +66,16 @@ impl Inbox for SqlInbox {
         self.ask(dead_letter::keep(&self.pool, letter)).await
     }
 
-    async fn run(self, execution: Execution<Letter>, handler: Box<dyn Prepared>) -> Ended {
+    async fn run(self, execution: Execution<Letter>, mut handler: Box<dyn Prepared>) -> Ended {
+        if let Some(call) = handler.outside_call() {
+            let Execution { name, incoming, letter, .. } = &execution;
+            let delivery = calls::Delivery { subscriber: name, incoming, is_letter: letter.is_some() };
+            match self.context.links.bound(calls::make(&self, delivery, call)).await {
+                Ok(Called::Done) => {}
+                Ok(Called::Overtaken) => return Ended::Elsewhere,
+                Err(failure) => return from_failure(failure),
+            }
+        }
         let transaction = execution.transaction(&self, handler).map(Ok);
         self.context.links.bound(transaction).await.unwrap_or_else(from_database)
     }

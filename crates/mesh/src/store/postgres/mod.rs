@@ -11,6 +11,7 @@ use batch::savepoints::Care;
 
 pub(crate) mod attempts;
 pub(crate) mod batch;
+mod calls;
 pub(crate) mod claims;
 pub(crate) mod dead_letter;
 pub(crate) mod explain;
@@ -24,12 +25,18 @@ pub(crate) struct SqlInbox {
     database: Database,
     pub(crate) context: Arc<ServiceContext>,
     pub(super) care: Arc<Care>,
+    /// Outside calls are never made, and take their results from the capture.
+    is_replaying: bool,
 }
 
 impl SqlInbox {
     pub(crate) fn new(database: impl Into<Database>, context: Arc<ServiceContext>) -> Self {
         let database: Database = database.into();
-        Self { pool: database.pool().clone(), database, context, care: Arc::default() }
+        Self { pool: database.pool().clone(), database, context, care: Arc::default(), is_replaying: false }
+    }
+
+    pub(crate) fn replaying(self, is_replaying: bool) -> Self {
+        Self { is_replaying, ..self }
     }
 
     /// Runs statements outside a handler's transaction.

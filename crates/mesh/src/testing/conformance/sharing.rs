@@ -9,6 +9,9 @@ use super::trial::Trial;
 use super::{Outcome, Rule};
 
 pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled: &Handling) -> Outcome {
+    if !trial.may_share() {
+        return Ok(());
+    }
     let mut verdicts = Vec::new();
     for group in groups(trial, messages) {
         verdicts.extend(trial.deliver_together(&group).await);

@@ -51,6 +51,11 @@ impl<G> Trial<G> {
         self.delivery.deliver(&self.subscriber, &incoming, &mut next).await.verdict
     }
 
+    /// Whether the subscriber's deliveries ever share a transaction.
+    pub(super) fn may_share(&self) -> bool {
+        self.subscriber.call_permits().is_none()
+    }
+
     /// Delivers messages in one transaction. None for each that this transaction did not settle.
     pub(super) async fn deliver_together(&self, raws: &[&RawMessage]) -> Vec<Option<Verdict>> {
         let unit = |raw: &&RawMessage| Unit {

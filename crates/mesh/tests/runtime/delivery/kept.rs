@@ -25,7 +25,7 @@ async fn a_message_that_cannot_be_read_is_parked_with_its_reason_and_its_bytes()
         ("bad_body", with_body(br#"{"id":"00000000-0000-0000-0000-000000000001"}"#)),
         ("bad_body", with_body(br#"{"id":7,"n":"seven"}"#)),
         ("malformed_headers", envelope::RawMessage { headers: Vec::new(), ..good.clone() }),
-        ("malformed_headers", set("ce-id", "no id")),
+        ("malformed_headers", set("ce-id", "00000000-0000-0000-0000-000000000000")),
         ("malformed_headers", set("mesh-hops", "\u{0}\u{7f}")),
         ("subject_mismatch", envelope::RawMessage { subject: "evt.probe.opened.v1.63".to_owned(), ..good.clone() }),
     ];

@@ -8,7 +8,9 @@ use uuid::Uuid;
 
 use super::until_status;
 use super::wallet::{BALANCE, bill, deposit, open, start, wallet};
-use crate::probe::{Opened, SERVICE};
+use crate::calls::Ask;
+use crate::probe::{Opened, SERVICE, service};
+use crate::scheduled::AnswerLater;
 use crate::world::{PATIENCE, World, config, execute};
 
 const VERIFIED: &str = "select count(*) from mesh.history where incarnation = mesh.incarnation()";
@@ -57,6 +59,30 @@ impl Bed {
 
 fn paid(version: u64) -> (String, u64) {
     ("probe.answered.v1".to_owned(), version)
+}
+
+#[tokio::test]
+async fn a_lost_call_is_repeated_under_its_key_and_a_lost_scheduled_event_is_not_published_again() {
+    let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
+    let (bed, ask) = (Bed { world: World::on(&postgres).await, postgres }, Ask::new(PATIENCE));
+    let writer = bed.world.run(service()).await;
+    bed.world.until_count("select count(checkpoint) from mesh.history", 1).await;
+    writer.publish(&[Opened { id: Uuid::from_u128(1), n: 3_600_000 }]).await.unwrap();
+    bed.world.until_published().await;
+    writer.stop().await.unwrap();
+    let replica = bed.lagging().await;
+    let running = bed.world.run(service().subscribe(AnswerLater).subscribe_call(ask.clone())).await;
+    bed.until_settled(2).await;
+    execute(bed.world.pool(), "update mesh.scheduled set due_at = now()").await;
+    bed.until_settled(3).await;
+
+    bed.fail_over(replica).await;
+    assert_eq!((bed.world.count(NOTICED).await, bed.world.count(LETTERS).await), (1, 0));
+    assert_eq!(bed.world.count("select count(*) from mesh.scheduled").await, 0);
+    assert_eq!(bed.story(1).await[1..], [paid(2), paid(3)]);
+    let key = ask.calls()[0].0;
+    assert_eq!(ask.calls(), [(key, 1), (key, 2)], "the second does not take itself for the first");
+    running.stop().await.unwrap();
 }
 
 #[tokio::test]

@@ -156,9 +156,11 @@ impl Spool {
         for done in 1..=total {
             let message = read::next(&mut messages).await?;
             let info = message.info().map_err(|error| anyhow::anyhow!("a delivery without its sequence: {error}"))?;
-            if let Some(headers) = message.headers.as_ref().filter(|headers| self.wants(headers)) {
-                let raw = raw(&message.subject, headers, &message.payload);
-                if let Ok(event) = StoredEvent::new(raw, info.stream_sequence, Timestamp::from_offset(info.published)) {
+            if message.headers.as_ref().is_none_or(|headers| self.may_want(headers)) {
+                let (raw, stored_at) = (flows::raw_message(&message), Timestamp::from_offset(info.published));
+                if let Ok(event) = StoredEvent::new(raw, info.stream_sequence, stored_at)
+                    && self.entries.contains_key(&event.metadata().correlation_id)
+                {
                     self.add(&event)?;
                 }
             }
@@ -170,12 +172,12 @@ impl Spool {
         Ok(())
     }
 
-    /// Decided by one header, since most messages are of other flows.
-    fn wants(&self, all: &HeaderMap) -> bool {
+    /// Decided by one header, since most messages are of other flows. An event of another producer may not have it.
+    fn may_want(&self, all: &HeaderMap) -> bool {
         let mut named =
             all.iter().filter(|(name, _)| AsRef::<str>::as_ref(*name).eq_ignore_ascii_case(headers::CE_CORRELATIONID));
         let flow = named.next().and_then(|(_, values)| values.first()?.as_str().parse().ok());
-        flow.is_some_and(|flow: Uuid| self.entries.contains_key(&flow))
+        flow.is_none_or(|flow: Uuid| self.entries.contains_key(&flow))
     }
 
     /// Ends the reading: from here on the flows are handed out, oldest first.

@@ -123,6 +123,9 @@ impl DevMesh {
                 let port = Port::take(plan.launch.service.port.filter(|_| index == 0))?;
                 starts.push(Plan { index, ..plan.clone() }.start(port, &http));
             }
+            if let Some(relay) = plan.relay("serve")? {
+                starts.push(relay.start(Port::take(None)?, &http));
+            }
         }
         self.replicas = try_join_all(starts).await?;
         Ok(())
@@ -135,6 +138,7 @@ impl DevMesh {
             env: launch.service.dev_environment(self.home.files())?,
             launch,
             index: 0,
+            is_relay: false,
             database_url: None,
             nats_url: self.nats.url(),
             nats_creds: self.nats.creds_file(&name)?.to_owned(),

@@ -32,7 +32,7 @@ const PROBE_WITHIN: Duration = Duration::from_secs(2);
 const STARTED_AFTER: Duration = Duration::from_secs(1);
 
 /// The client that asks services whether they are ready.
-pub(super) fn probes() -> anyhow::Result<reqwest::Client> {
+pub(crate) fn probes() -> anyhow::Result<reqwest::Client> {
     reqwest::Client::builder().no_proxy().timeout(PROBE_WITHIN).build().context("cannot make an HTTP client")
 }
 
@@ -43,6 +43,8 @@ pub(crate) struct Plan {
     pub(crate) launch: Launch,
     /// Which replica, from 0.
     pub(crate) index: usize,
+    /// It is `meshctl relay` beside the service.
+    pub(crate) is_relay: bool,
     /// Its whole environment, but for the addresses below.
     pub(crate) env: Vec<(OsString, OsString)>,
     /// Its database, if it has one.
@@ -64,11 +66,23 @@ pub(crate) struct Replica {
 }
 
 impl Plan {
-    /// Brings the tables of the service up to date.
+    /// The plan of `meshctl relay` with this subcommand, for a service that asks for it.
+    pub(crate) fn relay(&self, subcommand: &str) -> anyhow::Result<Option<Self>> {
+        Ok(self.launch.relay(subcommand)?.map(|launch| Self { launch, is_relay: true, ..self.clone() }))
+    }
+
+    /// Brings the tables of the service up to date, after the runtime's if a relay owns those.
     ///
     /// # Errors
     /// With the last lines of its log.
     pub(crate) async fn migrate(&self) -> anyhow::Result<()> {
+        if let Some(relay) = self.relay("migrate")? {
+            relay.migrate_own().await?;
+        }
+        self.migrate_own().await
+    }
+
+    async fn migrate_own(&self) -> anyhow::Result<()> {
         let Some(migrate) = &self.launch.migrate else { return Ok(()) };
         let service = &self.launch.service.name;
         let child = ChildProcess::spawn(self.program(&format!("{service}-migrate"), migrate))?;
@@ -93,8 +107,9 @@ impl Plan {
     }
 
     fn spawn(&self, address: SocketAddr) -> anyhow::Result<ChildProcess> {
+        let which = if self.is_relay { "relay".to_owned() } else { self.index.to_string() };
         let program = self
-            .program(&format!("{}-{}", self.launch.service.name, self.index), &self.launch.serve)
+            .program(&format!("{}-{which}", self.launch.service.name), &self.launch.serve)
             .env("MESH_NATS_URL", &self.nats_url)
             .env("MESH_NATS_CREDS", &self.nats_creds)
             .env("MESH_LISTEN", address.to_string());
@@ -135,10 +150,10 @@ impl Replica {
         Arc::clone(&self.process.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    async fn ready(&self, http: &reqwest::Client) -> anyhow::Result<()> {
+    pub(crate) async fn ready(&self, http: &reqwest::Client) -> anyhow::Result<()> {
         let process = self.process();
         let url = format!("http://{}/readyz", self.port.address());
-        let (begun, service) = (Instant::now(), &self.plan.launch.service);
+        let (begun, serves_http) = (Instant::now(), self.plan.is_relay || self.plan.launch.service.serves_http());
         let answer = wait::until("an answer of /readyz", READY_WITHIN, || async {
             if let Some(status) = process.exit_status() {
                 return Ok(Err(anyhow::anyhow!("{} ended with {status}:\n{}", process.name(), self.last_words())));
@@ -148,7 +163,7 @@ impl Replica {
                 // It serves HTTP, and has no such route.
                 Ok(response) if response.status().is_client_error() => Ok(Ok(())),
                 Ok(response) => Err(format!("{}: {}", response.status(), response.text().await.unwrap_or_default())),
-                Err(_) if !service.serves_http() && begun.elapsed() > STARTED_AFTER => Ok(Ok(())),
+                Err(_) if !serves_http && begun.elapsed() > STARTED_AFTER => Ok(Ok(())),
                 Err(error) => Err(error.to_string()),
             }
         });

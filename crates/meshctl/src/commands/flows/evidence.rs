@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use contracts::catalogue::ServiceEntry;
 pub use flows::{Delivered, Evidence as Sight, Unpublished};
-use flows::{Evidence, Heartbeat, Timeline, questions};
+use flows::{Evidence, Heartbeat, Scheduled, Timeline, questions};
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde_json::json;
@@ -21,6 +21,16 @@ const ASKED_AT_ONCE: usize = 200;
 struct Explained {
     deliveries: Vec<Delivered>,
     unpublished: Vec<Unpublished>,
+    #[serde(default)]
+    scheduled: Vec<Scheduled>,
+}
+
+/// Asks the services that took part in a flow what they have scheduled in it. One that does not answer adds nothing.
+pub(super) async fn scheduled(broker: &Broker, timeline: &Timeline, services: &[ServiceEntry]) -> Vec<Scheduled> {
+    let question = json!({ "keys": [timeline.flow_id] });
+    let asked = services.iter().filter(|entry| timeline.may_have_scheduled(entry));
+    let answers = join_all(asked.map(|entry| control::ask_for(broker, &entry.service, "explain", &question))).await;
+    answers.into_iter().flatten().flat_map(|answer: Explained| answer.scheduled).collect()
 }
 
 /// Listens for heartbeats, then asks the services that owe these flows a step.
@@ -82,8 +92,9 @@ async fn ask(
         }
         let question = json!({ "events": some_events.unwrap_or_default(), "keys": some_keys.unwrap_or_default() });
         let answer = tokio::time::timeout(timeout, control::ask_for(broker, service, "explain", &question));
-        let Explained { deliveries, unpublished } = answer.await.map_err(late)??;
+        let Explained { deliveries, unpublished, scheduled } = answer.await.map_err(late)??;
         evidence.deliveries.extend(deliveries);
+        scheduled.iter().for_each(|event| event.explain(&mut evidence.deliveries));
         evidence.unpublished.extend(unpublished);
         (evidence.alive, evidence.explained) = (true, true);
     }

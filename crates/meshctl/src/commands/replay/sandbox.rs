@@ -17,7 +17,7 @@ use crate::client::broker::Broker;
 use crate::client::state_dir::{RunLock, StateDir};
 use crate::client::target::{DevRecord, NatsRecord, Target};
 use crate::commands::dev::ports::Port;
-use crate::commands::dev::replica::{Plan, Replica};
+use crate::commands::dev::replica::{Plan, Replica, probes};
 use crate::commands::dev::servers::nats_users;
 use crate::commands::streams;
 use crate::project::Project;
@@ -116,9 +116,15 @@ impl Servers {
             Broker::connect_with(&Target::of_run(record(&nats, &[])?, "the sandbox"), OPERATOR, || ()).await?;
         let applied = streams::apply(&operator, &self.declaration).await.context("cannot apply nats/")?;
         anyhow::ensure!(applied.applied, "the streams cannot become what nats/ declares:\n{applied}");
-        let replicas = try_join_all(self.launches.iter().map(|launch| self.begin(launch, &nats))).await?;
+        let begun = try_join_all(self.launches.iter().map(|launch| self.begin(launch, &nats))).await?;
+        let (replicas, relays): (Vec<_>, Vec<_>) = begun.into_iter().unzip();
+        let relays: Vec<Replica> = relays.into_iter().flatten().collect();
+        // A program that is not stepped has only a moment to publish.
+        let http = probes()?;
+        try_join_all(relays.iter().map(|relay| relay.ready(&http))).await?;
         let injector = async_nats::jetstream::new(nats.connect(INJECTOR).await?);
-        let mesh = SteppedMesh::new(replicas, operator, injector, nats).await?;
+        let mut mesh = SteppedMesh::new(replicas, operator, injector, nats).await?;
+        mesh.relays = relays;
         if let Some(postgres) = &self.postgres {
             for load in &self.loads {
                 load.run(postgres, &postgres.url_for(&load.service, &database(&load.service, self.runs))).await?;
@@ -127,13 +133,15 @@ impl Servers {
         Ok(mesh)
     }
 
-    async fn begin(&self, launch: &Launch, nats: &Nats) -> anyhow::Result<Replica> {
+    /// The process of a service, and that of its relay if it has one.
+    async fn begin(&self, launch: &Launch, nats: &Nats) -> anyhow::Result<(Replica, Option<Replica>)> {
         let name = &launch.service.name;
         let files = self.directory.path().join(format!("run-{}", self.runs));
         std::fs::create_dir_all(&files).with_context(|| format!("cannot make {}", files.display()))?;
         let mut plan = Plan {
             launch: launch.clone(),
             index: 0,
+            is_relay: false,
             env: launch.service.sandbox_environment(&files)?,
             database_url: None,
             nats_url: nats.url(),
@@ -148,7 +156,9 @@ impl Servers {
             plan.database_url = Some(postgres.url_for(name, &database(name, self.runs)));
             plan.migrate().await?;
         }
-        plan.begin(Port::take(None)?)
+        // Not `serve`, which would offer to take the service's steps.
+        let relay = plan.relay("relay")?.map(|relay| relay.begin(Port::take(None)?)).transpose()?;
+        Ok((plan.begin(Port::take(None)?)?, relay))
     }
 
     /// Lets other commands find the mesh, as they find a `dev` run, for as long as the result lives.

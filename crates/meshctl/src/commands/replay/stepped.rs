@@ -31,6 +31,8 @@ const PUBLISHES_WITHIN: Duration = Duration::from_secs(3);
 pub(super) struct SteppedMesh {
     // Dropped before the server that they talk to.
     pub(super) replicas: Vec<Replica>,
+    /// `meshctl relay`, beside the services that publish through SQL.
+    pub(super) relays: Vec<Replica>,
     services: Services,
     operator: Broker,
     injector: jetstream::Context,
@@ -47,7 +49,8 @@ impl SteppedMesh {
         injector: jetstream::Context,
         nats: Nats,
     ) -> anyhow::Result<Self> {
-        let mut mesh = Self { replicas, services: Services::new(), operator, injector, collected: 0, nats };
+        let mut mesh =
+            Self { replicas, relays: Vec::new(), services: Services::new(), operator, injector, collected: 0, nats };
         let descriptions = try_join_all(mesh.replicas.iter().map(|replica| mesh.ready(replica))).await?;
         mesh.services = mesh.replicas.iter().map(|replica| replica.service().to_owned()).zip(descriptions).collect();
         Ok(mesh)

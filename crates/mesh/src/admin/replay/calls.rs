@@ -1,0 +1,82 @@
+//! The results of outside calls in a capture. They travel inside the service's state, so they get the same pseudonyms.
+
+use anyhow::Context;
+use replay::StoredEvent;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sqlx::PgPool;
+use uuid::Uuid;
+
+/// Every name has a prefix, so that none is taken for a personal field of some event.
+#[derive(Serialize, Deserialize)]
+struct State {
+    #[serde(rename = "mesh.calls")]
+    calls: Vec<CapturedCall>,
+    /// What the service's [`Replay`](crate::Replay) exported.
+    #[serde(rename = "mesh.state", default, skip_serializing_if = "Option::is_none")]
+    own: Option<Value>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct CapturedCall {
+    #[serde(rename = "mesh.event")]
+    event_id: Uuid,
+    #[serde(rename = "mesh.subscriber")]
+    subscriber: String,
+    #[serde(flatten)]
+    ending: Ending,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Ending {
+    #[serde(rename = "mesh.result")]
+    Result(Value),
+    #[serde(rename = "mesh.rejection")]
+    Rejection(String),
+}
+
+/// Adds the calls of a flow to the service's own state.
+pub(super) async fn export(pool: &PgPool, flow: &[StoredEvent], own: Option<Value>) -> anyhow::Result<Option<Value>> {
+    let events: Vec<Uuid> = flow.iter().map(StoredEvent::occurrence).collect();
+    let rows = sqlx::query!(
+        "select event_id, subscriber, result, rejection from mesh.call where event_id = any ($1) order by 1, 2",
+        &events,
+    );
+    let mut calls = Vec::new();
+    for row in rows.fetch_all(pool).await? {
+        let ending = match (row.result, row.rejection) {
+            (Some(result), _) => Ending::Result(serde_json::from_str(&result)?),
+            (None, Some(error)) => Ending::Rejection(super::records::shortened(&error)),
+            (None, None) => continue,
+        };
+        calls.push(CapturedCall { event_id: row.event_id, subscriber: row.subscriber, ending });
+    }
+    Ok(if calls.is_empty() { own } else { Some(serde_json::to_value(State { calls, own })?) })
+}
+
+/// Stores the captured calls, and returns the service's own state.
+pub(super) async fn import(pool: &PgPool, exported: Value) -> anyhow::Result<Option<Value>> {
+    if exported.get("mesh.calls").is_none() {
+        return Ok(Some(exported));
+    }
+    let State { calls, own } = serde_json::from_value(exported).context("the captured calls cannot be read")?;
+    for CapturedCall { event_id, subscriber, ending } in calls {
+        let (result, rejection) = match ending {
+            Ending::Result(result) => (Some(result.to_string()), None),
+            Ending::Rejection(error) => (None, Some(error)),
+        };
+        sqlx::query!(
+            r#"
+            insert into mesh.call (event_id, subscriber, attempts, result, rejection) values ($1, $2, 1, $3, $4)
+            on conflict do nothing
+            "#,
+            event_id,
+            subscriber,
+            result,
+            rejection,
+        )
+        .execute(pool)
+        .await?;
+    }
+    Ok(own)
+}

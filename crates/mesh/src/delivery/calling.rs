@@ -1,0 +1,110 @@
+//! A [`CallSubscriber`] with its types erased. Its result passes through JSON, in production as in a replay.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use contracts::Publishes;
+use envelope::{DecodeError, Event, EventType};
+use futures_util::future::BoxFuture;
+use tokio::sync::Semaphore;
+
+use super::registry::{ErasedSubscriber, Prepared, PreparedCall, Registry, majors, received};
+use super::{Incoming, Outage};
+use crate::handler::call::{Call, CallSubscriber};
+use crate::handler::failure::{Failure, OrReject};
+use crate::handler::subscriber::{Handled, Policy, Received};
+use crate::handler::tx::Tx;
+
+/// What an execution may take beyond its call: counting it, storing its result, and the transaction that records it.
+const RECORD_WITHIN: Duration = Duration::from_secs(30);
+
+struct Calling<S> {
+    subscriber: S,
+    permits: Semaphore,
+}
+
+struct PendingCall<S: CallSubscriber> {
+    calling: Arc<Calling<S>>,
+    received: Received<S::Event>,
+    result: Option<String>,
+}
+
+impl Registry {
+    pub(crate) fn add_call(&mut self, subscriber: impl CallSubscriber) {
+        let permits = Semaphore::new(subscriber.concurrency().get().min(Semaphore::MAX_PERMITS));
+        self.push(Arc::new(Calling { subscriber, permits }));
+    }
+}
+
+impl<S: CallSubscriber> ErasedSubscriber for Calling<S> {
+    fn name(&self) -> &'static str {
+        S::NAME
+    }
+
+    fn policy(&self) -> Policy {
+        let policy = self.subscriber.policy();
+        Policy { timeout: policy.timeout.saturating_add(RECORD_WITHIN), ..policy }
+    }
+
+    fn event_type(&self) -> EventType {
+        EventType::of::<S::Event>()
+    }
+
+    fn reads(&self) -> Vec<EventType> {
+        majors::<S::Event>()
+    }
+
+    fn body_schema(&self) -> Option<serde_json::Value> {
+        S::Event::body_schema()
+    }
+
+    fn publishes(&self) -> Publishes {
+        S::PUBLISHES
+    }
+
+    fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared>, DecodeError> {
+        Ok(Box::new(PendingCall { calling: self, received: received(incoming, attempt)?, result: None }))
+    }
+
+    fn call_permits(&self) -> Option<&Semaphore> {
+        Some(&self.permits)
+    }
+
+    fn probe(&self) -> BoxFuture<'_, Result<(), Outage>> {
+        Box::pin(async { self.subscriber.probe().await.map_err(|error| Outage(format!("{}: {error:#}", S::NAME))) })
+    }
+}
+
+impl<S: CallSubscriber> PreparedCall for PendingCall<S> {
+    fn call(&mut self, call: Call) -> BoxFuture<'_, Result<String, Failure>> {
+        Box::pin(async move {
+            let subscriber = &self.calling.subscriber;
+            let timeout = subscriber.policy().timeout;
+            let output = tokio::time::timeout(timeout, subscriber.call(call, &self.received)).await;
+            let output = output.map_err(|_| anyhow!("the call took longer than {timeout:?}"))??;
+            let json = serde_json::to_string(&output);
+            json.map_err(|error| anyhow!("the result of the call cannot be written as JSON: {error}")).or_reject()
+        })
+    }
+
+    fn answer(&mut self, result: String) {
+        self.result = Some(result);
+    }
+}
+
+impl<S: CallSubscriber> Prepared for PendingCall<S> {
+    fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
+        Box::pin(async move {
+            // The dead letter that kept the call from being made has gone since. The next try makes it.
+            let result = self.result.ok_or_else(|| Failure::Conflict(anyhow!("the call has not been made yet")))?;
+            let output = serde_json::from_str(&result);
+            let output = output.map_err(|error| anyhow!("the stored result of the call cannot be read: {error}"));
+            self.calling.subscriber.record(tx, self.received, output.or_reject()?).await
+        })
+    }
+
+    fn outside_call(&mut self) -> Option<&mut dyn PreparedCall> {
+        Some(self)
+    }
+}

@@ -1,0 +1,102 @@
+//! Publishes inside a transaction that the application owns.
+
+use std::sync::Arc;
+
+use envelope::{Event, EventType};
+use sqlx::{Postgres, Transaction};
+use uuid::Uuid;
+
+use super::origin::{Lineage, Origin};
+use super::scheduling::{self, OutboxError};
+use super::{Tx, admit_request, repeat};
+use crate::base::context::ServiceContext;
+use crate::base::telemetry::trace;
+use crate::outbox::schedule::{self, Due};
+use crate::outbox::{self, PublishError};
+
+/// Publishes and schedules events inside the application's own [`sqlx::Transaction`]. Get one from
+/// [`Embedded::publisher`](crate::Embedded::publisher); clones are cheap.
+///
+/// An event is inserted into the outbox at once, so a rollback, also to a savepoint, removes it. It joins the flow of its key.
+///
+/// # Examples
+/// ```
+/// # #[derive(serde::Serialize, serde::Deserialize)]
+/// # struct TripRequested { trip: String }
+/// # impl envelope::Event for TripRequested {
+/// #     const DOMAIN: &'static str = "trips"; const NAME: &'static str = "trip_requested";
+/// #     const MAJOR: u16 = 1; const REVISION: u16 = 1;
+/// #     fn key(&self) -> String { self.trip.clone() }
+/// # }
+/// async fn request(pool: &sqlx::PgPool, events: &mesh::Publisher, trip: String) -> anyhow::Result<()> {
+///     let mut tx = pool.begin().await?;
+///     sqlx::query("insert into trip (id) values ($1)").bind(&trip).execute(&mut *tx).await?;
+///     events.publish(&mut tx, &TripRequested { trip }).await?;
+///     Ok(tx.commit().await?)
+/// }
+/// ```
+#[derive(Debug, Clone)]
+pub struct Publisher {
+    context: Arc<ServiceContext>,
+    /// `<service>/<name>`.
+    emitter: Arc<str>,
+}
+
+impl Publisher {
+    pub(crate) fn new(context: &Arc<ServiceContext>, name: &str) -> Self {
+        Self { emitter: format!("{}/{name}", context.name).into(), context: Arc::clone(context) }
+    }
+
+    /// Inserts an event, which the relay sees only if `tx` commits. Returns its id.
+    ///
+    /// This locks the event's key until `tx` ends, which makes the order of a key's events their commit order. As with any
+    /// row lock, two transactions that publish about several keys must take them in the same order, or one may end as a
+    /// deadlock.
+    ///
+    /// # Errors
+    /// [`OutboxError::Refused`] for what [`Tx::publish`] refuses, which leaves `tx` usable. [`OutboxError::Database`] also
+    /// while a database that has gone back in time is being recovered.
+    pub async fn publish<E: Event>(&self, tx: &mut Transaction<'_, Postgres>, event: &E) -> Result<Uuid, OutboxError> {
+        let newest = self.as_root(|lineage| Tx::metadata::<E>(&self.context, event.key(), lineage))?;
+        let (id, staged) = Tx::versions(event, &newest)?;
+        admit_request(&self.context).await?;
+        repeat::refuse_held(&self.context, &staged)?;
+        outbox::insert(tx, &staged).await?;
+        Ok(id)
+    }
+
+    /// Like [`Tx::schedule`].
+    ///
+    /// # Errors
+    /// As [`Publisher::publish`].
+    pub async fn schedule<E: Event>(
+        &self,
+        tx: &mut Transaction<'_, Postgres>,
+        event: &E,
+        due: impl Into<Due>,
+    ) -> Result<Uuid, OutboxError> {
+        let (id, waiting) = self.as_root(|lineage| scheduling::stage(&self.context, event, lineage))?;
+        schedule::insert(tx, &waiting, due.into()).await?;
+        Ok(id)
+    }
+
+    /// Like [`Tx::cancel_scheduled`].
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub async fn cancel_scheduled<E: Event>(&self, tx: &mut Transaction<'_, Postgres>, key: &str) -> sqlx::Result<u64> {
+        schedule::cancel(tx, &EventType::of::<E>().fact(), key).await
+    }
+
+    /// Tells the relay that a transaction with events has committed. This is optional: without it the relay finds them at its
+    /// next poll, within 400 ms.
+    pub fn wake_relay(&self) {
+        self.context.wake.facts_committed();
+    }
+
+    /// Nothing reruns the application's transaction, so each event can have a drawn id.
+    fn as_root<T>(&self, stage: impl FnOnce(&Lineage<'_>) -> Result<T, PublishError>) -> Result<T, PublishError> {
+        let origin = Origin::Root { id: self.context.clock.draw_id(), first: None };
+        stage(&Lineage { origin: &origin, emitter: &self.emitter, ordinal: 0, trace: trace::current_context() })
+    }
+}

@@ -1,0 +1,91 @@
+//! Schedules events for later, and cancels them.
+
+use envelope::{Event, EventType, headers, ids};
+use uuid::Uuid;
+
+use super::Tx;
+use super::origin::{Lineage, Origin};
+use crate::base::context::ServiceContext;
+use crate::outbox::PublishError;
+use crate::outbox::schedule::{self, Due, Waiting};
+
+/// Why an event was not written to the database.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum OutboxError {
+    /// The event itself is at fault, and a retry gives the same error.
+    #[error("the event is refused")]
+    Refused(#[from] PublishError),
+    /// The statement failed, and with it the transaction.
+    #[error("the event cannot be stored")]
+    Database(#[from] sqlx::Error),
+}
+
+impl Tx {
+    /// Schedules an event, if the transaction commits. Returns its id.
+    ///
+    /// `due` is a [`Duration`](std::time::Duration) from now or a point in time, both by the database's clock. One replica
+    /// then publishes the event, as part of this flow. It takes its place in its key's order at that time, not now.
+    ///
+    /// # Examples
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use mesh::{Failure, Tx};
+    /// # #[derive(serde::Serialize, serde::Deserialize)]
+    /// # struct HoldExpired { trip: String }
+    /// # impl envelope::Event for HoldExpired {
+    /// #     const DOMAIN: &'static str = "flights"; const NAME: &'static str = "hold_expired";
+    /// #     const MAJOR: u16 = 1; const REVISION: u16 = 1;
+    /// #     fn key(&self) -> String { self.trip.clone() }
+    /// # }
+    ///
+    /// async fn extend_hold(tx: &mut Tx, trip: String) -> Result<(), Failure> {
+    ///     tx.cancel_scheduled::<HoldExpired>(&trip).await?;
+    ///     tx.schedule(&HoldExpired { trip }, Duration::from_secs(900)).await?;
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// [`OutboxError::Refused`] for what [`Tx::publish`] refuses.
+    pub async fn schedule<E: Event>(&mut self, event: &E, due: impl Into<Due>) -> Result<Uuid, OutboxError> {
+        let ordinal = self.told(&self.origin);
+        let origin = match self.origin {
+            // The request's first published event keeps the drawn id, and no event names a cause that is still to come.
+            Origin::Root { id, first: None } => {
+                Origin::Root { id: ids::derive(id, &self.emitter, ordinal), first: None }
+            }
+            ref origin => origin.clone(),
+        };
+        let lineage = Lineage { origin: &origin, emitter: &self.emitter, ordinal, trace: self.trace.clone() };
+        let (id, waiting) = stage(&self.context, event, &lineage)?;
+        // Not staged until the commit, so that a later cancellation in this transaction finds it.
+        schedule::insert(self, &waiting, due.into()).await?;
+        self.keep(Vec::new(), self.origin.seed());
+        Ok(id)
+    }
+
+    /// Cancels the scheduled events of type `E` about `key`, if the transaction commits. Returns how many there were.
+    ///
+    /// An event is either cancelled or published, never both. After 0 it may be on its way, so its subscriber should check
+    /// whether it still applies.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub async fn cancel_scheduled<E: Event>(&mut self, key: &str) -> sqlx::Result<u64> {
+        schedule::cancel(self, &EventType::of::<E>().fact(), key).await
+    }
+}
+
+/// Validates and encodes now, so that nothing can refuse the event when it is due.
+pub(super) fn stage<E: Event>(
+    context: &ServiceContext,
+    event: &E,
+    lineage: &Lineage<'_>,
+) -> Result<(Uuid, Waiting), PublishError> {
+    let mut metadata = Tx::metadata::<E>(context, event.key(), lineage)?;
+    metadata.extensions.push((headers::CE_SCHEDULED.to_owned(), true.to_string()));
+    let (id, versions) = Tx::versions(event, &metadata)?;
+    Ok((id, Waiting { metadata, versions }))
+}

@@ -1,0 +1,134 @@
+//! Scheduled events: they wait in `mesh.scheduled`, and one transaction moves them to the outbox when they are due.
+
+pub(crate) mod firing;
+pub(crate) mod scheduler;
+
+use std::time::Duration;
+
+use control::explain::Scheduled;
+use envelope::{Metadata, Timestamp, ids};
+use sqlx::{PgConnection, PgPool};
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use super::StagedFact;
+
+/// A longer delay is cut to this, a thousand years, because PostgreSQL's timestamps have an end.
+const DELAY_MAX: Duration = Duration::from_secs(1_000 * 365 * 86_400);
+
+/// Most scheduled events in one reply to a tool.
+const LISTED_MAX: i64 = 1_000;
+
+/// When a scheduled event is published, by the database's clock. A time in the past means at once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Due {
+    /// So long after it was scheduled.
+    After(Duration),
+    /// At this time.
+    At(OffsetDateTime),
+}
+
+impl From<Duration> for Due {
+    fn from(delay: Duration) -> Self {
+        Self::After(delay)
+    }
+}
+
+impl From<OffsetDateTime> for Due {
+    fn from(time: OffsetDateTime) -> Self {
+        Self::At(time)
+    }
+}
+
+impl From<Timestamp> for Due {
+    fn from(time: Timestamp) -> Self {
+        Self::At(time.as_offset())
+    }
+}
+
+/// One event with its dual-published versions, which are cancelled or published together.
+#[derive(Debug)]
+pub(crate) struct Waiting {
+    pub(crate) metadata: Metadata,
+    pub(crate) versions: Vec<StagedFact>,
+}
+
+/// Also creates the key's version row, so that [`firing`] can skip a key that is in use instead of waiting for it.
+pub(crate) async fn insert(connection: &mut PgConnection, waiting: &Waiting, due: Due) -> sqlx::Result<()> {
+    let Waiting { metadata, versions } = waiting;
+    let (at, after) = match due {
+        Due::At(time) => (Some(time), Duration::ZERO),
+        Due::After(delay) => (None, delay.min(DELAY_MAX)),
+    };
+    let texts = |text: fn(&StagedFact) -> &String| versions.iter().map(text).cloned().collect::<Vec<_>>();
+    let ids: Vec<Uuid> = versions.iter().map(|version| version.event_id).collect();
+    let payloads: Vec<&[u8]> = versions.iter().map(|version| version.payload.as_slice()).collect();
+    sqlx::query!(
+        r#"
+        with keyed as (
+            insert into mesh.key_version (partition_key, version)
+            select $4, 0 where not exists (select from mesh.key_version where partition_key = $4)
+            on conflict do nothing
+        )
+        insert into mesh.scheduled
+            (due_at, event, partition_key, flow_id, cause_id, emitter, event_ids, subjects, event_types, headers, payloads)
+        values (coalesce($1, clock_timestamp() + make_interval(secs => $2)), $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)
+        "#,
+        at,
+        after.as_secs_f64(),
+        metadata.event_type.fact(),
+        metadata.key,
+        metadata.correlation_id,
+        metadata.causation_id,
+        metadata.emitter,
+        &ids,
+        &texts(|version| &version.subject),
+        &texts(|version| &version.event_type),
+        &texts(|version| &version.headers),
+        &payloads as &[&[u8]],
+    )
+    .execute(connection)
+    .await?;
+    Ok(())
+}
+
+/// The row lock decides between this and [`firing`]: whoever comes second finds nothing.
+pub(crate) async fn cancel(connection: &mut PgConnection, event: &str, key: &str) -> sqlx::Result<u64> {
+    let cancel = sqlx::query!("delete from mesh.scheduled where partition_key = $1 and event = $2", key, event);
+    Ok(cancel.execute(connection).await?.rows_affected())
+}
+
+/// Removes an event that the stream holds already.
+pub(crate) async fn remove(connection: &mut PgConnection, key: &str, event_id: Uuid) -> sqlx::Result<()> {
+    let remove =
+        sqlx::query!("delete from mesh.scheduled where partition_key = $1 and $2 = any (event_ids)", key, event_id);
+    remove.execute(connection).await.map(drop)
+}
+
+/// What waits in the flows that start from these keys, the earliest first.
+pub(crate) async fn of_flows(pool: &PgPool, keys: &[String]) -> sqlx::Result<Vec<Scheduled>> {
+    if keys.is_empty() {
+        return Ok(Vec::new());
+    }
+    let flows: Vec<Uuid> = keys.iter().map(|key| ids::flow(key)).collect();
+    // Without the `offset`, the planner may walk the index of all due times to avoid a sort.
+    sqlx::query!(
+        r#"
+        select flow_id, event, due_at, cause_id, emitter
+        from (select flow_id, event, due_at, cause_id, emitter from mesh.scheduled where flow_id = any ($1) offset 0) s
+        order by due_at limit $2
+        "#,
+        &flows,
+        LISTED_MAX,
+    )
+    .map(|row| Scheduled {
+        flow_id: row.flow_id,
+        event: row.event,
+        due_at: row.due_at.into(),
+        caused_by: row.cause_id,
+        emitter: row.emitter,
+    })
+    .fetch_all(pool)
+    .await
+}

@@ -1,0 +1,204 @@
+//! Subscribers that call another system: outside transactions, counted, limited, and not again once there is a result.
+
+use std::num::NonZeroUsize;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use mesh::testing::{TestBed, message};
+use mesh::{Backoff, Call, CallSubscriber, Failure, Handled, Policy, Received, Tx, Verdict};
+use testkit::wait;
+use tokio::sync::Semaphore;
+use uuid::Uuid;
+
+use crate::probe::{Act, AnswerOpened, Answered, Opened, service};
+use crate::world::{PATIENCE, World, database, durable, execute, stream};
+
+/// By the event's `n`: the first call fails, the second takes too long, and then the first record fails.
+const TROUBLED: u32 = 1;
+/// The call waits for a permit of the test.
+const HELD: u32 = 2;
+const REJECTED: u32 = 3;
+
+/// Its result is the number of the call, or an `n` above those.
+#[derive(Clone)]
+pub(crate) struct Ask {
+    calls: Arc<Mutex<Vec<(Uuid, u32)>>>,
+    records: Arc<AtomicU32>,
+    gate: Arc<Semaphore>,
+    timeout: Duration,
+}
+
+impl Ask {
+    pub(crate) fn new(timeout: Duration) -> Self {
+        Self { calls: Arc::default(), records: Arc::default(), gate: Arc::new(Semaphore::new(0)), timeout }
+    }
+
+    pub(crate) fn calls(&self) -> Vec<(Uuid, u32)> {
+        self.calls.lock().unwrap().clone()
+    }
+
+    async fn until_calls(&self, expected: usize) {
+        let calls = || async { if self.calls().len() == expected { Ok(()) } else { Err(self.calls().len()) } };
+        wait::until("calls", PATIENCE, calls).await.unwrap();
+    }
+}
+
+impl CallSubscriber for Ask {
+    type Event = Opened;
+    type Output = u32;
+    const NAME: &'static str = "ask";
+
+    fn policy(&self) -> Policy {
+        let backoff = Backoff { first: Duration::from_millis(20), longest: Duration::from_millis(20) };
+        Policy { attempts_max: 6, backoff, timeout: self.timeout }
+    }
+
+    fn concurrency(&self) -> NonZeroUsize {
+        NonZeroUsize::new(3).unwrap()
+    }
+
+    async fn call(&self, call: Call, received: &Received<Opened>) -> Result<u32, Failure> {
+        self.calls.lock().unwrap().push((call.key, call.attempt));
+        match (received.event.n, call.attempt) {
+            (TROUBLED, 1) => return Err(anyhow::anyhow!("not now").into()),
+            (TROUBLED, 2) => std::future::pending().await,
+            (HELD, _) => self.gate.acquire().await?.forget(),
+            (REJECTED, _) => return Err(Failure::Reject(anyhow::anyhow!("never"))),
+            _ => {}
+        }
+        Ok(if received.event.n > REJECTED { received.event.n } else { call.attempt })
+    }
+
+    async fn record(&self, tx: &mut Tx, received: Received<Opened>, attempt: u32) -> Result<Handled, Failure> {
+        tx.publish(&Answered { id: received.event.id, n: attempt })?;
+        if received.event.n == TROUBLED && self.records.fetch_add(1, Ordering::SeqCst) == 0 {
+            return Err(anyhow::anyhow!("not yet").into());
+        }
+        Ok(Handled::Effect)
+    }
+}
+
+fn opened(key: u128, n: u32) -> Opened {
+    Opened { id: Uuid::from_u128(key), n }
+}
+
+async fn results(bed: &TestBed) -> Vec<u32> {
+    bed.published::<Answered>().await.unwrap().into_iter().map(|(_, event)| event.n).collect()
+}
+
+#[tokio::test]
+async fn attempts_are_counted_under_one_key_and_a_stored_result_is_not_asked_for_again() {
+    let (database, ask) = (database().await, Ask::new(Duration::from_millis(100)));
+    let raw = message(&opened(1, TROUBLED), Uuid::from_u128(7)).unwrap();
+    // Each time another process, and a redelivery that the broker reports though no call was made.
+    let bed = || TestBed::new(service().subscribe_call(ask.clone()), database.pool().clone());
+    let mut verdicts = Vec::new();
+    for _ in 0..5 {
+        verdicts.push(bed().deliver_message(raw.clone(), true).await.remove(0).1);
+    }
+    assert_eq!(verdicts[3..], [Verdict::Handled, Verdict::Duplicate], "{verdicts:?}");
+    let key = envelope::ids::derive_named(Uuid::from_u128(7), "probe/ask", "mesh.call");
+    assert_eq!(ask.calls(), [(key, 1), (key, 2), (key, 3)]);
+    assert_eq!(results(&bed()).await, [3]);
+}
+
+#[tokio::test]
+async fn no_call_is_made_behind_a_dead_letter() {
+    let (database, ask) = (database().await, Ask::new(PATIENCE));
+    let bed = TestBed::new(service().subscribe_call(ask.clone()), database.pool().clone());
+    assert!(matches!(bed.deliver(&opened(1, REJECTED)).await.unwrap()[..], [(_, Verdict::Dead(_))]));
+    assert!(matches!(bed.deliver(&opened(1, 0)).await.unwrap()[..], [(_, Verdict::Parked(_))]));
+    assert_eq!(ask.calls().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_janitor_removes_old_calls_but_not_one_that_a_redrive_may_repeat() {
+    let mut expiring = stream();
+    expiring["max_age"] = serde_json::json!(86_400_000_000_000_u64);
+    let world = World::declared(&expiring, &durable()).await;
+    let bed = TestBed::new(service().subscribe_call(Ask::new(PATIENCE)), world.pool().clone());
+    for event in [opened(1, REJECTED), opened(2, 0)] {
+        bed.deliver(&event).await.unwrap();
+    }
+    execute(world.pool(), "update mesh.call set called_at = now() - interval '1 year'").await;
+    let running = world.run(service()).await;
+    world.until_count("select count(*) from mesh.call", 1).await;
+    assert_eq!(world.count("select count(*) from mesh.call where rejection = 'never'").await, 1);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_result_of_a_first_attempt_is_void_once_a_second_has_begun() {
+    let (database, ask) = (database().await, Ask::new(PATIENCE));
+    let raw = message(&opened(1, HELD), Uuid::from_u128(7)).unwrap();
+    let beds = [(); 2].map(|()| TestBed::new(service().subscribe_call(ask.clone()), database.pool().clone()));
+    let first = async {
+        let verdict = beds[0].deliver_message(raw.clone(), false).await.remove(0).1;
+        ask.gate.add_permits(1);
+        verdict
+    };
+    let second = async {
+        ask.until_calls(1).await;
+        beds[1].deliver_message(raw.clone(), true).await.remove(0).1
+    };
+    let answer_the_first = async {
+        ask.until_calls(2).await;
+        ask.gate.add_permits(1);
+    };
+    let (first, second, ()) = tokio::join!(first, second, answer_the_first);
+    assert!(matches!((&first, &second), (Verdict::Retry(_), Verdict::Handled)), "{first:?} {second:?}");
+    assert_eq!(results(&beds[0]).await, [2]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_calls_keep_to_their_limit_hold_no_transaction_and_take_no_worker() {
+    let (world, ask) = (World::start().await, Ask::new(PATIENCE));
+    let running = world.run(service().subscribe_call(ask.clone()).subscribe(AnswerOpened::always())).await;
+    running.publish(&(1..=40).map(|key| opened(key, HELD)).collect::<Vec<_>>()).await.unwrap();
+    // More than there are workers.
+    world.until_count("select count(*) from effect", 40).await;
+    ask.until_calls(3).await;
+    let open =
+        "select count(*) from pg_stat_activity where datname = current_database() and state = 'idle in transaction'";
+    world.until_count(open, 0).await;
+    assert_eq!((ask.calls().len(), world.count("select count(*) from mesh.call").await), (3, 3));
+
+    // A shutdown finishes the calls in flight, and makes no other.
+    let stopped = tokio::spawn(running.stop());
+    world.until_count("select count(owner) from mesh.outbox_lease where expires_at > now()", 0).await;
+    ask.gate.add_permits(40);
+    stopped.await.unwrap().unwrap();
+    assert_eq!(ask.calls().len(), 3);
+    let running = world.run(service().subscribe_call(ask.clone())).await;
+    world.until_count("select count(*) from mesh.inbox where subscriber = 'ask'", 40).await;
+    assert!(ask.calls().len() == 40 && ask.calls().iter().all(|(_, attempt)| *attempt == 1), "{:?}", ask.calls());
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shared_transaction_that_is_rerun_repeats_no_call() {
+    let (world, ask) = (World::start().await, Ask::new(PATIENCE));
+    let fails = |received: &Received<Opened>| received.event.id.as_u128().is_multiple_of(10) && received.attempt == 1;
+    let neighbour = AnswerOpened::script(move |received| if fails(received) { Act::Fail("once") } else { Act::Answer });
+    let running = world.run(service().subscribe(neighbour).subscribe_call(ask.clone())).await;
+    running.publish(&(1..=100).map(|key| opened(key, 0)).collect::<Vec<_>>()).await.unwrap();
+    world.until_count("select count(*) from mesh.inbox", 200).await;
+    assert_eq!(ask.calls().len(), 100);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_replay_without_a_captured_result_makes_no_call() {
+    let (database, ask) = (database().await, Ask::new(PATIENCE));
+    let id = Uuid::from_u128(1);
+    let line = serde_json::json!({
+        "specversion": "1.0", "id": id, "source": "urn:mesh:probe", "type": "probe.opened.v1", "subject": id,
+        "time": "2026-01-31T09:30:00.000Z", "data": { "id": id, "n": 0 },
+    });
+    let folder = testkit::scratch::dir("calls").unwrap();
+    std::fs::write(folder.path().join("flow.jsonl"), format!("{line}\n")).unwrap();
+    let bed = TestBed::new(service().subscribe_call(ask.clone()), database.pool().clone());
+    let report = bed.replay(folder.path().join("flow.jsonl")).await.unwrap_err().to_string();
+    assert!(report.contains("a replay makes none") && ask.calls().is_empty(), "{report}");
+}

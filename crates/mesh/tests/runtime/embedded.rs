@@ -1,0 +1,110 @@
+//! A service inside an application, which publishes in its own transactions.
+
+use std::time::Duration;
+
+use mesh::{OutboxError, PublishError};
+use sqlx::Acquire;
+use uuid::Uuid;
+
+use crate::probe::{AnswerOpened, Opened, service};
+use crate::relay::burst::{assert_ordered, ids_once};
+use crate::world::{World, database, elapse};
+
+fn opened(key: u128, n: u32) -> Opened {
+    Opened { id: Uuid::from_u128(key), n }
+}
+
+async fn numbers(world: &World) -> Vec<u32> {
+    let stored = world.stored().await;
+    assert_ordered(&stored);
+    ids_once(&stored);
+    stored.iter().map(|message| serde_json::from_slice::<Opened>(&message.body).unwrap().n).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_what_the_application_commits_is_published_however_late() {
+    let world = World::start().await;
+    let mesh = service().start(world.config(), world.pool()).await.unwrap();
+    let events = mesh.publisher("api");
+    let mut late = world.pool().begin().await.unwrap();
+    events.publish(&mut late, &opened(2, 9)).await.unwrap();
+
+    let mut rolled_back = world.pool().begin().await.unwrap();
+    events.publish(&mut rolled_back, &opened(1, 100)).await.unwrap();
+    rolled_back.rollback().await.unwrap();
+    let mut tx = world.pool().begin().await.unwrap();
+    events.publish(&mut tx, &opened(1, 1)).await.unwrap();
+    let refused = events.publish(&mut tx, &opened(0, 101)).await;
+    assert!(matches!(refused, Err(OutboxError::Refused(PublishError::RootKey { .. }))), "{refused:?}");
+    for (n, is_kept) in [(102, false), (2, true)] {
+        let mut savepoint = tx.begin().await.unwrap();
+        events.publish(&mut savepoint, &opened(1, n)).await.unwrap();
+        if is_kept { savepoint.commit().await.unwrap() } else { savepoint.rollback().await.unwrap() }
+    }
+    tx.commit().await.unwrap();
+    world.until_count("select count(*) from mesh.outbox_sent", 2).await;
+
+    // Long enough for the relay's floor to pass the open transaction, if that were overlooked.
+    elapse(Duration::from_secs(2)).await;
+    late.commit().await.unwrap();
+    world.until_count("select count(*) from mesh.outbox_sent", 3).await;
+    assert_eq!(numbers(&world).await, [1, 2, 9]);
+    assert_eq!(world.stored().await[0].header("ce-emitter"), "probe/api@test");
+    mesh.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_events_of_a_key_are_in_the_order_of_their_commits() {
+    let world = World::start().await;
+    let mesh = service().start(world.config(), world.pool()).await.unwrap();
+    let writers = (0..6_u32).map(async |writer| {
+        let events = mesh.publisher("api");
+        for n in writer * 20..(writer + 1) * 20 {
+            let mut tx = world.pool().begin().await.unwrap();
+            events.publish(&mut tx, &opened(1, n)).await.unwrap();
+            // Under the key's lock, so its position is the transaction's in the order of commits.
+            let effect = sqlx::query("insert into effect (event_id, key, n) values ($1, $1, $2)");
+            effect.bind(Uuid::nil()).bind(i64::from(n)).execute(&mut *tx).await.unwrap();
+            tx.commit().await.unwrap();
+            events.wake_relay();
+        }
+    });
+    futures_util::future::join_all(writers).await;
+    world.until_published().await;
+    let committed: Vec<i64> =
+        sqlx::query_scalar("select n from effect order by position").fetch_all(world.pool()).await.unwrap();
+    assert_eq!(numbers(&world).await.into_iter().map(i64::from).collect::<Vec<_>>(), committed);
+    mesh.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn subscribers_run_until_the_shutdown_which_leaves_the_pool_open() {
+    let world = World::start().await;
+    let service = service().subscribe(AnswerOpened::always());
+    service.apply_migrations(world.pool()).await.unwrap();
+    let mesh = service.start(world.config(), world.pool()).await.unwrap();
+    let (events, stopping) = (mesh.publisher("api"), mesh.stopping());
+    // A router with its own fallback takes the runtime's routes.
+    let _router = axum::Router::new().fallback(async || "mine").merge(mesh.routes());
+    let publish = async |n| {
+        let mut tx = world.pool().begin().await.unwrap();
+        events.publish(&mut tx, &opened(1, n)).await.unwrap();
+        tx.commit().await.unwrap();
+    };
+    publish(1).await;
+    world.until_count("select count(*) from mesh.outbox_sent", 2).await;
+    mesh.shutdown().await.unwrap();
+    stopping.await;
+    publish(2).await;
+    elapse(Duration::from_millis(600)).await;
+    assert_eq!(world.count("select count(*) from mesh.outbox").await, 1, "it waits for the next start");
+}
+
+#[tokio::test]
+async fn a_pool_that_leads_to_another_database_is_refused() {
+    let (world, other) = (World::start().await, database().await);
+    // Both are copies of one template.
+    sqlx::query("update mesh.service set database_id = gen_random_uuid()").execute(other.pool()).await.unwrap();
+    let error = service().start(world.config(), other.pool()).await.unwrap_err();
+    assert!(error.to_string().contains("leads to another database"), "{error}");
+}

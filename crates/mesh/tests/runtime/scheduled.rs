@@ -1,0 +1,182 @@
+//! Events that are published later: once, on time, in their flow, unless they are cancelled.
+
+use std::time::Duration;
+
+use envelope::{Event, ids};
+use mesh::testing::{TestBed, message};
+use mesh::{Embedded, Failure, Handled, Received, Subscriber, Tx};
+use serde_json::json;
+use uuid::Uuid;
+
+use crate::probe::{Answered, Opened, service};
+use crate::relay::burst::{assert_ordered, ids_once};
+use crate::world::{World, count, database, execute};
+
+const SENT: &str = "select count(*) from mesh.outbox_sent";
+const WAITING: &str = "select count(*) from mesh.scheduled";
+
+/// Answers after `n` milliseconds. 0 cancels the answers of the key instead.
+pub(crate) struct AnswerLater;
+
+impl Subscriber for AnswerLater {
+    type Event = Opened;
+    const NAME: &'static str = "answer-later";
+
+    async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
+        let Opened { id, n } = received.event;
+        if n == 0 {
+            tx.cancel_scheduled::<Answered>(&id.to_string()).await?;
+        } else {
+            tx.schedule(&Answered { id, n }, Duration::from_millis(n.into())).await?;
+        }
+        Ok(Handled::Effect)
+    }
+}
+
+fn answered(key: u128, n: u32) -> Answered {
+    Answered { id: Uuid::from_u128(key), n }
+}
+
+async fn start(world: &World) -> Embedded {
+    service().start(world.config(), world.pool()).await.unwrap()
+}
+
+/// Commits the events, each due after its `n` milliseconds.
+async fn schedule(world: &World, mesh: &Embedded, events: impl IntoIterator<Item = Answered>) {
+    let mut tx = world.pool().begin().await.unwrap();
+    for event in events {
+        mesh.publisher("api").schedule(&mut tx, &event, Duration::from_millis(event.n.into())).await.unwrap();
+    }
+    tx.commit().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scheduled_event_survives_a_restart_and_stays_in_its_flow() {
+    let world = World::start().await;
+    let running = world.run(service().subscribe(AnswerLater)).await;
+    let opened = |key, n| Opened { id: Uuid::from_u128(key), n };
+    running.publish(&[opened(1, 3_600_000)]).await.unwrap();
+    running.publish(&[opened(2, 3_600_000), opened(2, 0)]).await.unwrap();
+    world.until_count("select count(*) from mesh.inbox", 3).await;
+    running.stop().await.unwrap();
+    assert_eq!(world.count(WAITING).await, 1, "that of key 2 is cancelled");
+
+    execute(world.pool(), "update mesh.scheduled set due_at = now()").await;
+    let running = world.run(service()).await;
+    world.until_count(SENT, 4).await;
+    let stored = world.stored().await;
+    let cause = stored.iter().find(|message| message.header("ce-subject") == opened(1, 0).key()).unwrap();
+    let answer = &stored[3];
+    assert_eq!(answer.id(), ids::derive(cause.id(), "probe/answer-later", 0));
+    let lineage = ["ce-correlationid", "ce-causationid", "mesh-hops", "ce-scheduled"].map(|name| answer.header(name));
+    assert_eq!(lineage, [cause.header("ce-correlationid"), cause.header("ce-id"), "1", "true"]);
+    assert_ordered(&stored);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn among_replicas_each_is_published_once_in_order_and_within_a_second_of_its_time() {
+    let world = World::start().await;
+    let replicas = [start(&world).await, start(&world).await, start(&world).await];
+    world.until_count("select count(distinct owner) from mesh.outbox_lease", 3).await;
+    schedule(&world, &replicas[0], (0..100).map(|n| answered(u128::from(n % 10) + 1, 3_600_000 + n * 10))).await;
+    // Their time begins only now, however long it took to schedule them.
+    let soon = "create table due (event_id uuid, due_at timestamptz);
+                with moved as (
+                    update mesh.scheduled
+                    set due_at = due_at + (now() + interval '1 second' - (select min(due_at) from mesh.scheduled))
+                    returning event_ids[1], due_at
+                )
+                insert into due select * from moved";
+    execute(world.pool(), soon).await;
+    world.until_count(WAITING, 0).await;
+    world.until_published().await;
+
+    // The broker would hide a second copy, and the outbox does not.
+    assert_eq!(world.count(SENT).await, 100);
+    let delays = "select extract(epoch from min(occurred_at - due_at))::float8, extract(epoch from max(sent_at - due_at))::float8
+                  from mesh.outbox_sent join due using (event_id)";
+    let (least, most): (f64, f64) = sqlx::query_as(delays).fetch_one(world.pool()).await.unwrap();
+    assert!(least >= 0.0 && most < 1.0, "published {least} s to {most} s after their time");
+    let stored = world.stored().await;
+    assert_ordered(&stored);
+    for key in 1..=10 {
+        let events = stored.iter().map(|message| serde_json::from_slice::<Answered>(&message.body).unwrap());
+        assert!(events.filter(|event| event.id.as_u128() == key).map(|event| event.n).is_sorted());
+    }
+    assert_eq!(ids_once(&stored).len(), 100);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_event_is_either_cancelled_or_published() {
+    let world = World::start().await;
+    let mesh = start(&world).await;
+    let events = mesh.publisher("api");
+    let cancel = async |key: u128| {
+        let mut tx = world.pool().begin().await.unwrap();
+        (events.cancel_scheduled::<Answered>(&mut tx, &answered(key, 0).key()).await.unwrap(), tx)
+    };
+    schedule(&world, &mesh, [answered(1, 1_500), answered(2, 1_500), answered(3, 1_500)]).await;
+    let ((first, committed), (second, rolled_back)) = (cancel(1).await, cancel(2).await);
+    assert_eq!((first, second), (1, 1));
+    // All three are due when the third is published, and two cancellations are still open.
+    world.until_count(SENT, 1).await;
+    assert_eq!(cancel(3).await.0, 0);
+    committed.commit().await.unwrap();
+    rolled_back.rollback().await.unwrap();
+    world.until_count(WAITING, 0).await;
+    world.until_published().await;
+    let keys: Vec<String> = world.stored().await.iter().map(|message| message.header("ce-subject").into()).collect();
+    assert_eq!(keys, [answered(3, 0).key(), answered(2, 0).key()]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_that_is_locked_or_fails_holds_back_no_other() {
+    let world = World::start().await;
+    let refuse =
+        format!("alter table mesh.outbox add constraint refuse check (partition_key <> '{}')", Uuid::from_u128(2));
+    execute(world.pool(), refuse).await;
+    let mesh = start(&world).await;
+    schedule(&world, &mesh, (1..=3).map(|key| answered(key, 1_500))).await;
+    let mut open = world.pool().begin().await.unwrap();
+    mesh.publisher("api").publish(&mut open, &answered(1, 0)).await.unwrap();
+    world.until_count(SENT, 1).await;
+    assert_eq!(world.count(WAITING).await, 2);
+    open.commit().await.unwrap();
+    execute(world.pool(), "alter table mesh.outbox drop constraint refuse").await;
+    world.until_count(SENT, 4).await;
+    assert_ordered(&world.stored().await);
+}
+
+#[tokio::test]
+async fn a_replay_publishes_a_scheduled_event_without_waiting_and_misses_one_that_is_not_scheduled() {
+    let (id, cause) = (Uuid::from_u128(1), Uuid::from_u128(7));
+    let line = |event_id: Uuid, name: &str, n: u32, more: serde_json::Value| {
+        let mut line = json!({
+            "specversion": "1.0", "id": event_id, "source": "urn:mesh:probe", "type": format!("probe.{name}.v1"),
+            "subject": id, "time": "2026-01-31T09:30:00.000Z", "data": { "id": id, "n": n },
+        });
+        line.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        format!("{line}\n")
+    };
+    let of_handler = json!({ "causationid": cause, "emitter": "probe/answer-later@0", "scheduled": "true" });
+    let answer = line(ids::derive(cause, "probe/answer-later", 0), "answered", 3_600_000, of_handler);
+    let folder = testkit::scratch::dir("scheduled").unwrap();
+    for (n, is_same) in [(3_600_000, true), (0, false)] {
+        let (database, file) = (database().await, folder.path().join("flow.jsonl"));
+        std::fs::write(&file, line(cause, "opened", n, json!({})) + &answer).unwrap();
+        let replayed = TestBed::new(service().subscribe(AnswerLater), database.pool().clone()).replay(&file).await;
+        assert_eq!(replayed.is_ok(), is_same, "{replayed:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_redelivery_schedules_nothing_again() {
+    let database = database().await;
+    let bed = TestBed::new(service().subscribe(AnswerLater), database.pool().clone());
+    let raw = message(&Opened { id: Uuid::from_u128(1), n: 5 }, Uuid::from_u128(7)).unwrap();
+    for redelivered in [false, true] {
+        bed.deliver_message(raw.clone(), redelivered).await;
+    }
+    assert_eq!(count(database.pool(), WAITING).await, 1);
+}

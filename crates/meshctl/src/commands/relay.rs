@@ -1,0 +1,42 @@
+//! `relay`: the runtime's side of a service in another language, which publishes with `mesh.publish`.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use clap::Args;
+
+use crate::base::outcome::{Failure, Outcome, exit_code};
+
+/// The arguments of `relay`, for its help. [`run_if_asked`] reads them, because the flags are a service's and not ours.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Relay {
+    /// The service: the domain of its events, and its NATS user
+    service: String,
+    /// `migrate`, `serve` (the default) or `check`, with the flags and variables of any service; `meshctl relay SERVICE --help`
+    /// lists them
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<OsString>,
+}
+
+impl Relay {
+    /// Reached only when one of our own flags came before the service's name.
+    pub(crate) fn run(&self) -> anyhow::Result<Outcome> {
+        Err(Failure::usage(format!("flags come after the service's name: `meshctl relay {} [FLAGS]`", self.service)))
+    }
+}
+
+/// Runs `meshctl relay SERVICE` to its end, if that is the command line. Its exit codes are a service's.
+pub async fn run_if_asked() -> Option<ExitCode> {
+    let mut arguments = std::env::args_os().skip(1);
+    arguments.next().filter(|verb| verb == "relay")?;
+    let name = arguments.next()?.to_string_lossy().into_owned();
+    if name.starts_with('-') {
+        return None;
+    }
+    if !envelope::is_token(&name) {
+        return Some(exit_code(Err(Failure::usage(format!(
+            "{name:?} cannot name a service: begin with a lower-case letter, and use at most 32 lower-case letters, digits and _"
+        )))));
+    }
+    Some(mesh::Service::relay_main(name.leak(), env!("CARGO_PKG_VERSION"), arguments.collect()).await)
+}

@@ -1,0 +1,63 @@
+//! Charges the card of a requested booking.
+
+use mesh::{Call, CallSubscriber, Failure, Handled, Policy, Publishes, Received, Tx, publishes};
+use rentals::{BookingRequested, CardCharged, CardDeclined, RefundRequested};
+use sqlx::PgPool;
+use uuid::Uuid;
+
+use crate::gateway::{Charge, Gateway, POLICY};
+
+pub(crate) struct ChargeCard(pub(crate) Gateway);
+
+impl CallSubscriber for ChargeCard {
+    type Event = BookingRequested;
+    type Output = Charge;
+    const NAME: &'static str = "charge-card";
+    const PUBLISHES: Publishes = publishes![CardCharged, CardDeclined, RefundRequested];
+
+    fn policy(&self) -> Policy {
+        POLICY
+    }
+
+    async fn call(&self, call: Call, received: &Received<BookingRequested>) -> Result<Charge, Failure> {
+        let BookingRequested { booking_id, cents } = received.event;
+        // An earlier attempt may have charged the card, and only the gateway knows.
+        if call.attempt == 1 && is_cancelled(&call.pool, booking_id).await? {
+            return Ok(Charge::Skipped);
+        }
+        Ok(self.0.charge(call.key, booking_id, cents).await?)
+    }
+
+    async fn record(&self, tx: &mut Tx, received: Received<Self::Event>, charge: Charge) -> Result<Handled, Failure> {
+        let booking_id = received.event.booking_id;
+        match charge {
+            Charge::Skipped => return Ok(Handled::NoEffect("cancelled")),
+            Charge::Declined => _ = tx.publish(&CardDeclined { booking_id })?,
+            Charge::Made(charge) => {
+                tx.publish(&CardCharged { booking_id })?;
+                if store_charge(tx, booking_id, &charge).await?.is_cancelled {
+                    tx.publish(&RefundRequested { booking_id, charge })?;
+                }
+            }
+        }
+        Ok(Handled::Effect)
+    }
+}
+
+async fn is_cancelled(pool: &PgPool, booking_id: Uuid) -> sqlx::Result<bool> {
+    let select = sqlx::query_scalar("select exists (select from payment where booking_id = $1 and is_cancelled)");
+    select.bind(booking_id).fetch_one(pool).await
+}
+
+struct Payment {
+    is_cancelled: bool,
+}
+
+/// The cancellation writes the same row, so whichever of the two commits second sees the other and asks for the refund.
+async fn store_charge(tx: &mut Tx, booking_id: Uuid, charge: &str) -> sqlx::Result<Payment> {
+    let upsert = sqlx::query_scalar(
+        "insert into payment (booking_id, charge) values ($1, $2)
+         on conflict (booking_id) do update set charge = excluded.charge returning is_cancelled",
+    );
+    Ok(Payment { is_cancelled: upsert.bind(booking_id).bind(charge).fetch_one(&mut **tx).await? })
+}

@@ -1,0 +1,51 @@
+//! Refunds a booking that was both charged and cancelled.
+
+use mesh::{Call, CallSubscriber, Failure, Handled, Policy, Publishes, Received, Subscriber, Tx, publishes};
+use rentals::{BookingCancelled, CardRefunded, RefundRequested};
+
+use crate::gateway::{Gateway, POLICY};
+
+pub(crate) struct NoteCancellation;
+
+impl Subscriber for NoteCancellation {
+    type Event = BookingCancelled;
+    const NAME: &'static str = "note-cancellation";
+    const PUBLISHES: Publishes = publishes![RefundRequested];
+
+    async fn handle(&self, tx: &mut Tx, received: Received<BookingCancelled>) -> Result<Handled, Failure> {
+        let booking_id = received.event.booking_id;
+        let upsert = sqlx::query_scalar(
+            "insert into payment (booking_id, is_cancelled) values ($1, true)
+             on conflict (booking_id) do update set is_cancelled = true returning charge",
+        );
+        if let Some(charge) = upsert.bind(booking_id).fetch_one(&mut **tx).await? {
+            tx.publish(&RefundRequested { booking_id, charge })?;
+        }
+        Ok(Handled::Effect)
+    }
+}
+
+pub(crate) struct RefundCard(pub(crate) Gateway);
+
+impl CallSubscriber for RefundCard {
+    type Event = RefundRequested;
+    type Output = ();
+    const NAME: &'static str = "refund-card";
+    const PUBLISHES: Publishes = publishes![CardRefunded];
+
+    fn policy(&self) -> Policy {
+        POLICY
+    }
+
+    async fn call(&self, call: Call, received: &Received<RefundRequested>) -> Result<(), Failure> {
+        Ok(self.0.refund(call.key, &received.event.charge).await?)
+    }
+
+    async fn record(&self, tx: &mut Tx, received: Received<RefundRequested>, (): ()) -> Result<Handled, Failure> {
+        let booking_id = received.event.booking_id;
+        let update = sqlx::query("update payment set is_refunded = true where booking_id = $1");
+        update.bind(booking_id).execute(&mut **tx).await?;
+        tx.publish(&CardRefunded { booking_id })?;
+        Ok(Handled::Compensated("refund"))
+    }
+}

@@ -1,0 +1,58 @@
+//! The example as processes on real servers, against a payment gateway of the tests.
+#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
+
+mod charges;
+mod gateway;
+mod project;
+
+use std::time::Duration;
+
+use serde_json::json;
+use sqlx::PgPool;
+use testkit::wait;
+use uuid::Uuid;
+
+/// A test that needs it has failed.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// The client of the application `bookings`.
+struct Bookings(String);
+
+impl Bookings {
+    async fn book(&self, booking_id: Uuid, cents: u32) {
+        let request = http().post(format!("{}/bookings", self.0));
+        let response = request.json(&json!({ "booking_id": booking_id, "cents": cents })).send().await.unwrap();
+        assert_eq!(response.status(), 201);
+    }
+
+    /// False when the booking was decided before.
+    async fn cancel(&self, booking_id: Uuid) -> bool {
+        let response = http().post(format!("{}/bookings/{booking_id}/cancel", self.0)).send().await.unwrap();
+        assert!([204, 409].contains(&response.status().as_u16()), "{response:?}");
+        response.status() == 204
+    }
+}
+
+fn http() -> reqwest::Client {
+    reqwest::Client::builder().no_proxy().build().unwrap()
+}
+
+async fn count(pool: &PgPool, sql: &str) -> i64 {
+    sqlx::query_scalar(sqlx::AssertSqlSafe(sql.to_owned())).fetch_one(pool).await.unwrap()
+}
+
+async fn until_count(pool: &PgPool, sql: &str, expected: i64) {
+    let reached = wait::until(sql, PATIENCE, || async {
+        let found = count(pool, sql).await;
+        if found == expected { Ok(()) } else { Err(format!("{found} instead of {expected}")) }
+    });
+    reached.await.unwrap();
+}
+
+#[test]
+fn the_application_has_at_most_fifteen_added_lines() {
+    let code = include_str!("../../bookings/main.rs").lines().filter(|line| !line.trim_start().starts_with("//"));
+    let (added, own): (Vec<&str>, Vec<&str>) = code.partition(|line| line.ends_with("// +"));
+    assert!(added.len() <= 15, "{added:#?}");
+    assert!(own.iter().all(|line| !["mesh", "events", "rentals"].iter().any(|word| line.contains(word))), "{own:#?}");
+}
