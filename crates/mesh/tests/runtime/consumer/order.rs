@@ -28,12 +28,17 @@ async fn later_facts_of_a_key_wait_for_a_failing_one_and_other_keys_go_on() {
     world.until_count("select count(*) from effect", 15).await;
 
     let entries = subscriber.entries();
-    let of_key = |key: u128| -> Vec<u32> {
-        entries.iter().filter(|entry| entry.key == Uuid::from_u128(key)).map(|entry| entry.n).collect()
+    let attempts_of_key = |key: u128| {
+        let of_key = entries.iter().filter(|entry| entry.key == Uuid::from_u128(key));
+        let mut attempts: Vec<_> = of_key.map(|entry| (entry.n, entry.attempt)).collect();
+        // A shared transaction that is rolled back enters the handler again without using an attempt.
+        attempts.dedup();
+        attempts
     };
-    assert_eq!(of_key(1), [1, 2, 2, 2, 3, 4, 5]);
-    assert_eq!(of_key(2), [1, 2, 3, 4, 5]);
-    assert_eq!(of_key(3), [1, 2, 3, 4, 5]);
+    assert_eq!(attempts_of_key(1), [(1, 1), (2, 1), (2, 2), (2, 3), (3, 1), (4, 1), (5, 1)]);
+    for key in [2, 3] {
+        assert_eq!(attempts_of_key(key), [(1, 1), (2, 1), (3, 1), (4, 1), (5, 1)]);
+    }
     let position = |key: u128, n: u32| {
         entries.iter().rposition(|entry| entry.key == Uuid::from_u128(key) && entry.n == n).unwrap()
     };
