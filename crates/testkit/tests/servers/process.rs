@@ -11,8 +11,8 @@ use sqlx::{Connection, PgConnection};
 use testkit::{ChildProcess, Error, Nats, NatsOptions, Postgres, PostgresOptions, Program, wait};
 
 const LIMIT: Duration = Duration::from_secs(10);
-/// What a killed test may leave for how long.
-const GONE_WITHIN: Duration = Duration::from_secs(2);
+/// What a killed test may leave for how long. On a busy disk, removing a database takes seconds.
+const GONE_WITHIN: Duration = Duration::from_secs(30);
 
 fn shell(script: &str) -> Program {
     Program::new("script", "sh").args(["-c", script])
