@@ -133,12 +133,18 @@ pub(crate) async fn batch_rate(rig: &Rig, rows: usize) -> anyhow::Result<f64> {
     Ok(service_rate(rig, service().subscribe_batch(NoteMany), "note-many", rows, before).await?.0)
 }
 
+/// The same for a rig that is [prepared](prepare), as often as it is called.
+pub(crate) async fn batch_rate_anew(rig: &Rig, rows: usize) -> anyhow::Result<f64> {
+    sqlx::raw_sql("truncate mesh.inbox, mesh.outbox").execute(&rig.pool).await?;
+    Ok(service_rate(rig, service().subscribe_batch(NoteMany), "note-many", rows, 0).await?.0)
+}
+
 fn service() -> Service {
     Service::new("bench", "bench", sqlx::migrate::Migrator::DEFAULT)
 }
 
 /// An account for each fact, and the facts on the stream.
-async fn prepare(rig: &Rig, rows: usize) -> anyhow::Result<()> {
+pub(crate) async fn prepare(rig: &Rig, rows: usize) -> anyhow::Result<()> {
     sqlx::raw_sql(SCHEMA).execute(&rig.pool).await?;
     rig.fill_with(rows, Happened::of_its_own).await?;
     sqlx::query("insert into account (id, balance) select partition_key::uuid, 0 from mesh.outbox")

@@ -16,7 +16,8 @@ create table mesh.scheduled (
     constraint scheduled_pkey primary key (partition_key, due_at, id)
 ) with (autovacuum_vacuum_scale_factor = 0.02);
 create index scheduled_due_at on mesh.scheduled (due_at);
-create index scheduled_flow_id on mesh.scheduled (flow_id);
+-- Where the key is the flow's id, the primary key finds the flow. Every index of random values slows scheduling once it is large.
+create index scheduled_flow_id on mesh.scheduled (flow_id) where flow_id::text <> partition_key;
 comment on table mesh.scheduled is 'Events that move to the outbox when they are due, by the clock of the database';
 comment on column mesh.scheduled.event is '<domain>.<event>, without a major version';
 comment on column mesh.scheduled.event_ids is 'This and the next four: one element for each dual-published version, the oldest first';

@@ -168,7 +168,7 @@ begin
     end if;
     hops := coalesce(cause ->> 'mesh-hops', '0')::integer + 1;
     if hops > 32 then
-        perform mesh.refuse(format('the event would be %s reactions away from its root, at most 32 are allowed', hops));
+        perform mesh.refuse(format('the event would be %s hops from the start of its flow, at most 32 are allowed', hops));
     end if;
     -- Tracing never blocks an event.
     traceparent := substring(cause ->> 'ce-traceparent' from '^00-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$');

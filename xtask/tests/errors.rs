@@ -67,7 +67,7 @@ const LINES: [(&str, &str); 10] = [
     ("crates/mesh/src/base/config/check.rs", "the configuration cannot be used:"),
     (
         "crates/mesh/src/maintenance/janitor/horizon.rs",
-        "MESH_INBOX_RETENTION_DAYS=… is shorter than a fact may come again:",
+        "MESH_INBOX_RETENTION_DAYS=… is shorter than an event may come again:",
     ),
     ("crates/mesh/src/runtime/startup.rs", "NATS cannot be reached yet; going on without it"),
     ("crates/mesh/src/runtime/startup.rs", "listen on …"),
@@ -80,7 +80,7 @@ const LINES: [(&str, &str); 10] = [
     ),
     (
         "crates/mesh/src/outbox/relay/settle.rs",
-        "the stream has the fact, and the database keeps it in the outbox: look for a trigger or a policy on mesh.outbox",
+        "the stream has the event, and the database keeps it in the outbox: look for a trigger or a policy on mesh.outbox",
     ),
     ("crates/mesh/src/postgres/schema/mod.rs", "the schema is newer than this build"),
 ];

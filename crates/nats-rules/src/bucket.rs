@@ -48,7 +48,7 @@ fn too_forgetful(inbox: Duration, events: Option<Duration>) -> Option<Violation>
         Some(horizon) => format!("for {} s, twice the age of EVT", horizon.as_secs()),
         None => "for ever".to_owned(),
     };
-    Some(Violation::new("max_age", format!("is {} s, but a fact may come again {horizon}", inbox.as_secs())))
+    Some(Violation::new("max_age", format!("is {} s, but an event may come again {horizon}", inbox.as_secs())))
 }
 
 #[cfg(test)]

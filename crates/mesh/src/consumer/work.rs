@@ -151,7 +151,7 @@ async fn unheard<I: Inbox>(delivery: &Delivery<I>, incoming: &Incoming) -> Answe
     let verdict = match incoming.subject_type() {
         Some(_) => Verdict::Foreign,
         None => {
-            delivery.keep_unroutable(incoming, format!("`{}` is no subject of a fact", incoming.raw().subject)).await
+            delivery.keep_unroutable(incoming, format!("`{}` is no subject of an event", incoming.raw().subject)).await
         }
     };
     let delivered = Delivered { verdict, attempt: 0 };

@@ -180,7 +180,7 @@ impl<S: BatchSubscriber> PendingBatch<S> {
             return Ok(handled);
         }
         let (answers, facts) = (handled.len(), self.received.len());
-        Err(Failure::Retry(anyhow::anyhow!("the handler gave {answers} answers for {facts} facts")))
+        Err(Failure::Retry(anyhow::anyhow!("the handler gave {answers} answers for {facts} events")))
     }
 }
 

@@ -11,7 +11,7 @@ use uuid::Uuid;
 #[non_exhaustive]
 pub enum PublishError {
     /// A service may publish only events of its own domain.
-    #[error("fact of domain `{domain}` published by service `{service}`")]
+    #[error("the service `{service}` cannot publish an event of the domain `{domain}`")]
     ForeignFact {
         /// The event's domain.
         domain: &'static str,
@@ -25,10 +25,10 @@ pub enum PublishError {
         key: String,
     },
     /// A batch handler must name the cause of each event, with [`Tx::publish_for`](crate::Tx::publish_for).
-    #[error("the fact does not say which of the received facts it reacts to: use `publish_for`")]
+    #[error("the event does not say which event of the batch caused it: use `publish_for`")]
     NoCause,
     /// The flow looks like a loop.
-    #[error("the fact would be {hops} reactions away from its root")]
+    #[error("the event would be {hops} hops from the start of its flow, which looks like a loop")]
     TooManyHops {
         /// The number of hops from the root to this event.
         hops: u16,

@@ -40,7 +40,7 @@ pub(crate) async fn run(broker: Arc<Broker>, context: Arc<ServiceContext>, soft:
                 () = context.wake.for_peers(), if broker.events().is_connected() => {
                     let own = bytes::Bytes::copy_from_slice(context.instance.as_bytes());
                     if let Err(error) = client.publish(subject.clone(), own).await {
-                        tracing::debug!(%error, "a wake-up was not sent; the poll finds the facts");
+                        tracing::debug!(%error, "a wake-up was not sent; the poll finds the events");
                     }
                     pause(DEBOUNCE, &soft).await;
                 }

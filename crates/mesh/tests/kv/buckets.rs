@@ -36,7 +36,7 @@ async fn a_missing_or_forgetful_bucket_is_refused_by_name_and_with_the_remedy() 
     assert!(missing.contains("`inbox_probe` does not exist"), "{missing}");
     // The stream keeps facts for an hour.
     let short = refusal(&[bucket("inbox", 7_199 * SECOND), dead()]).await;
-    assert!(short.contains("max_age is 7199 s, but a fact may come again for 7200 s"), "{short}");
+    assert!(short.contains("max_age is 7199 s, but an event may come again for 7200 s"), "{short}");
     let forgets = refusal(&[inbox(), bucket("dead", 86_400 * SECOND)]).await;
     assert!(forgets.contains("`dead_probe` has drifted: max_age is set, which drops dead letters"), "{forgets}");
 }

@@ -144,7 +144,7 @@ async fn a_bad_type_key_or_cause_is_refused_by_name() {
         (TYPE, "é", None, "bad key"),
         (TYPE, &long, None, "bad key"),
         (TYPE, &nil, None, "is the nil UUID"),
-        (TYPE, "k", with(cause(7), "mesh-hops", "32"), "33 reactions away"),
+        (TYPE, "k", with(cause(7), "mesh-hops", "32"), "33 hops from"),
         (TYPE, "k", with(cause(7), "mesh-hops", "-1"), "mesh-hops of the cause"),
         (TYPE, "k", with(cause(7), "ce-correlationid", "flow"), "ce-correlationid of the cause"),
         (TYPE, "k", Some(json!({})), "ce-id of the cause"),

@@ -19,7 +19,7 @@ impl std::error::Error for InboxTooShort {}
 impl std::fmt::Display for InboxTooShort {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let days = |duration: Duration| duration.as_secs_f64() / 86_400.0;
-        write!(f, "MESH_INBOX_RETENTION_DAYS={} is shorter than a fact may come again: ", days(self.configured))?;
+        write!(f, "MESH_INBOX_RETENTION_DAYS={} is shorter than an event may come again: ", days(self.configured))?;
         let horizon = days(self.horizon);
         match (self.stream_age, self.needed) {
             (Some(age), Some(needed)) => {
@@ -78,7 +78,7 @@ mod tests {
         assert_eq!(error.needed, Some(21 * DAY));
         assert_eq!(
             error.to_string(),
-            "MESH_INBOX_RETENTION_DAYS=20 is shorter than a fact may come again: the stream EVT keeps it for 7 days \
+            "MESH_INBOX_RETENTION_DAYS=20 is shorter than an event may come again: the stream EVT keeps it for 7 days \
              (max_age), and MESH_REDRIVE_HORIZON_DAYS adds 14; set it to 21 or more, or leave it out"
         );
         let error = inbox_retention(Some(20 * DAY), Some(14 * DAY), 7 * DAY).unwrap_err().to_string();

@@ -196,7 +196,10 @@ impl Janitor {
             Ok(age) => age,
             Err(why) => {
                 metrics::janitor_failed("stream");
-                tracing::warn!(why, "nothing is removed from the inbox: how long the stream keeps a fact is not known");
+                tracing::warn!(
+                    why,
+                    "nothing is removed from the inbox: how long the stream keeps an event is not known"
+                );
                 return None;
             }
         };

@@ -281,7 +281,7 @@ fn log(cause: Cause, progress: Progress) {
     let Progress { checked, lost, republished } = progress;
     let cause = cause.name();
     if lost > 0 {
-        tracing::error!(cause, checked, lost, republished, "the stream has lost facts; they are published again");
+        tracing::error!(cause, checked, lost, republished, "the stream has lost events; they are published again");
     } else {
         tracing::debug!(cause, checked, "the stream holds what it acknowledged");
     }

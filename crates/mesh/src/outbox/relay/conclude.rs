@@ -93,7 +93,7 @@ impl Relay {
     /// A row that the server remembers and does not hold: its key waits for the end of the duplicate window.
     fn wait_out(&mut self, row: &Row) {
         metrics::relay_failed("remembered");
-        tracing::debug!(event = %row.event_id, "the server remembers a fact that it has lost");
+        tracing::debug!(event = %row.event_id, "the server remembers an event that it has lost");
         let scale = self.jitter();
         self.reader.blocked.failed(&row.key, Instant::now(), scale);
     }
@@ -103,7 +103,7 @@ impl Relay {
         metrics::relay_failed("refused");
         self.context.ops.relay_trouble(self.context.clock.now(), why);
         let attempts = row.attempts + 1;
-        tracing::error!(event = %row.event_id, subject = row.subject, attempts, why, "the broker refused a fact");
+        tracing::error!(event = %row.event_id, subject = row.subject, attempts, why, "the broker refused an event");
         if attempts >= ATTEMPTS_MAX {
             // Before it is put aside: that may happen although its answer is lost. If it did not, the database says so soon.
             self.reader.blocked.died(&row.key);

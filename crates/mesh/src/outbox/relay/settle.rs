@@ -100,7 +100,7 @@ pub(super) async fn move_sent(
 
 /// What an acknowledged row says that does not leave the outbox.
 pub(super) const STAYS: &str =
-    "the stream has the fact, and the database keeps it in the outbox: look for a trigger or a policy on mesh.outbox";
+    "the stream has the event, and the database keeps it in the outbox: look for a trigger or a policy on mesh.outbox";
 
 /// An acknowledged row that is still in the outbox although its lease is held.
 #[derive(Debug, Clone)]

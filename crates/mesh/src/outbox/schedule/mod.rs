@@ -116,7 +116,10 @@ pub(crate) async fn of_flows(pool: &PgPool, keys: &[String]) -> sqlx::Result<Vec
     sqlx::query!(
         r#"
         select flow_id, event, due_at, cause_id, emitter
-        from (select flow_id, event, due_at, cause_id, emitter from mesh.scheduled where flow_id = any ($1) offset 0) s
+        from (select flow_id, event, due_at, cause_id, emitter from mesh.scheduled
+              where (flow_id::text <> partition_key and flow_id = any ($1))
+                 or (flow_id::text = partition_key and partition_key = any ($1::uuid[]::text[]))
+              offset 0) s
         order by due_at limit $2
         "#,
         &flows,

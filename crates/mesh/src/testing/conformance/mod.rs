@@ -39,16 +39,16 @@ pub enum Rule {
     #[error("the transaction is the runtime's: the handler begins and ends none")]
     OneTransaction,
     /// A redelivered event has no further effect.
-    #[error("a fact that comes again changes nothing")]
+    #[error("a redelivered event changes nothing")]
     Once,
     /// A failed statement leaves no partial effect and is never treated as a success.
     #[error("a handling whose statement fails leaves nothing behind and uses up its attempt")]
     Whole,
     /// Redelivery and replay publish the same events with the same ids.
-    #[error("handled anew, a fact leads to the same rows and the same facts")]
+    #[error("handled anew, an event leads to the same rows and the same events")]
     Derived,
     /// The results are the same in a shared transaction, which is how a backlog is handled.
-    #[error("in a shared transaction a fact leads to the same rows and the same facts")]
+    #[error("in a shared transaction an event leads to the same rows and the same events")]
     Shared,
     /// An undecodable message is dead-lettered, never dropped.
     #[error("what cannot be read is kept with its reason and its bytes")]
