@@ -135,3 +135,34 @@ pub(crate) async fn of_flows(pool: &PgPool, keys: &[String]) -> sqlx::Result<Vec
     .fetch_all(pool)
     .await
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::postgres::schema;
+
+    #[tokio::test]
+    async fn a_flow_lists_its_events_whatever_their_keys_are() {
+        let database = schema::migrated().await;
+        let [one, two] = [1, 2].map(|n| Uuid::from_u128(n).to_string());
+        // The event, its key, and the key that its flow started from.
+        let waiting = [
+            ("own", &*one, &*one),
+            ("other_key", "seat-7", &one),
+            ("other_flow", &one, &two),
+            ("code", "BK-7", "BK-7"),
+        ];
+        for (event, key, root) in waiting {
+            let insert = sqlx::query(
+                "insert into mesh.scheduled
+                     (due_at, event, partition_key, flow_id, emitter, event_ids, subjects, event_types, headers, payloads)
+                 values (clock_timestamp(), $1, $2, $3, '', '{}', '{}', '{}', '{}', '{}')",
+            );
+            insert.bind(event).bind(key).bind(ids::flow(root)).execute(database.pool()).await.unwrap();
+        }
+        for (root, expected) in [(&*one, &["own", "other_key"][..]), (&two, &["other_flow"]), ("BK-7", &["code"])] {
+            let listed = of_flows(database.pool(), &[root.to_owned()]).await.unwrap();
+            assert_eq!(listed.iter().map(|it| &it.event).collect::<Vec<_>>(), expected);
+        }
+    }
+}
