@@ -14,10 +14,11 @@ use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 use crate::{consume, drain, verify};
 
-/// Turns of a run for the relay, the consumer and the events that are due.
+/// Turns of a run for the relay and the consumer.
 const TURNS: usize = 6;
-/// Events that become due at once in a turn.
+/// Events that become due at once. They are published in under a second, so it takes many such turns to average out the drift.
 const DUE: usize = 4_000;
+const BURSTS: usize = 24;
 
 /// Transactions of a turn, each of which schedules or cancels one event.
 const SINGLES: usize = 100;
@@ -28,7 +29,7 @@ const FIRST: usize = 20;
 const CANCELLING: usize = 100;
 
 /// Keys that one run uses.
-const KEYS: usize = SCHEDULING * SINGLES + TURNS * DUE;
+const KEYS: usize = SCHEDULING * SINGLES + BURSTS * DUE;
 
 const WHAT: [&str; 6] =
     ["relay", "BatchSubscriber", "schedule", "cancel", "publish due events", "schedule, just after a checkpoint"];
@@ -58,7 +59,7 @@ impl Size {
         let sides = [self.side(0, rows).await?, self.side(self.waiting, rows).await?];
         let series = |side: &Side| WHAT.map(|what| Series::new(format!("{what}, {} waiting, events/s", side.waiting)));
         let mut measured = sides.each_ref().map(series);
-        let published = TURNS * (rows + DUE);
+        let published = TURNS * rows + BURSTS * DUE;
         for run in 0..runs {
             eprintln!("Scheduled run {} of {runs}", run + 1);
             for (what, rates) in rates(&sides, rows, run * published, run * KEYS).await?.into_iter().enumerate() {
@@ -107,7 +108,7 @@ async fn rates(sides: &[Side; 2], rows: usize, stored: usize, key: usize) -> any
     let cancelled = in_turns(0..CANCELLING, async |side, turn| cancel(rigs[side], &meshes[side], keys(turn)).await);
     let cancelled = cancelled.await?;
     let keys = |turn: usize| keys(SCHEDULING).start + turn * DUE..keys(SCHEDULING).start + (turn + 1) * DUE;
-    let due = in_turns(0..TURNS, async |side, turn| publish_due(rigs[side], &meshes[side], keys(turn)).await).await?;
+    let due = in_turns(0..BURSTS, async |side, turn| publish_due(rigs[side], &meshes[side], keys(turn)).await).await?;
     for (rig, mesh) in rigs.into_iter().zip(meshes) {
         mesh.shutdown().await?;
         sqlx::query("delete from mesh.scheduled where due_at < now() + interval '2 hours'").execute(&rig.pool).await?;
@@ -119,7 +120,7 @@ async fn rates(sides: &[Side; 2], rows: usize, stored: usize, key: usize) -> any
         rate(TURNS * rows, consumed),
         rate(SCHEDULING * SINGLES, [first[0] + later[0], first[1] + later[1]]),
         rate(CANCELLING * SINGLES, cancelled),
-        rate(TURNS * DUE, due),
+        rate(BURSTS * DUE, due),
         rate(FIRST * SINGLES, first),
     ])
 }
