@@ -1,5 +1,7 @@
 //! Classifies database errors as conflicts, outages and time-outs.
 
+use sqlx::postgres::{PgDatabaseError, PgSeverity};
+
 /// The database's error under an error, however deep a team's own error types have wrapped it.
 pub(crate) fn database_error(error: &anyhow::Error) -> Option<&sqlx::Error> {
     error.chain().find_map(|cause| cause.downcast_ref())
@@ -32,6 +34,11 @@ pub(super) fn is_full(error: &sqlx::Error) -> bool {
     has_code(error, "53300")
 }
 
+/// True when the error takes the whole server down, as a failed flush of its log does. The code alone does not say so.
+fn is_panic(error: &dyn sqlx::error::DatabaseError) -> bool {
+    error.try_downcast_ref::<PgDatabaseError>().is_some_and(|error| error.severity() == PgSeverity::Panic)
+}
+
 /// True when the database could not be reached or was going away, so that nothing can be said about the work itself.
 ///
 /// Classes 08 (connection), 53 (resources) and 57P (operator intervention) of the PostgreSQL error codes, the session's own
@@ -44,6 +51,7 @@ pub(crate) fn is_outage(error: &sqlx::Error) -> bool {
         | sqlx::Error::PoolTimedOut
         | sqlx::Error::PoolClosed
         | sqlx::Error::WorkerCrashed => true,
+        sqlx::Error::Database(database) if is_panic(database.as_ref()) => true,
         sqlx::Error::Database(database) => database.code().is_some_and(|code| {
             let class = ["08", "53", "57P"].iter().any(|class| code.starts_with(class));
             // 53400 is a limit of the configuration: it does not pass.
@@ -56,6 +64,7 @@ pub(crate) fn is_outage(error: &sqlx::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use sqlx::{Connection, PgConnection};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
     use super::*;
@@ -79,6 +88,28 @@ mod tests {
         );
         assert!(is_outage(&refused), "{refused:?}");
         dying.abort();
+    }
+
+    /// SQL cannot raise a panic, so a stand-in sends the `ErrorResponse`. The chaos sweep provokes the real one.
+    async fn io_error(severity: &str) -> sqlx::Error {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("postgres://nobody@{}/nothing?sslmode=disable", listener.local_addr().unwrap());
+        let answer = async {
+            let (mut connection, _) = listener.accept().await.unwrap();
+            let fields = format!("S{severity}\0V{severity}\0C58030\0Mcould not fdatasync file\0\0");
+            connection.write_u8(b'E').await.unwrap();
+            connection.write_u32(u32::try_from(fields.len()).unwrap() + 4).await.unwrap();
+            connection.write_all(fields.as_bytes()).await.unwrap();
+            connection.read_to_end(&mut Vec::new()).await.ok();
+        };
+        tokio::join!(PgConnection::connect(&url), answer).0.unwrap_err()
+    }
+
+    #[tokio::test]
+    async fn an_io_error_is_an_outage_only_when_the_server_goes_down_with_it() {
+        let (panic, error) = (io_error("PANIC").await, io_error("ERROR").await);
+        assert!(has_code(&panic, "58030") && is_outage(&panic), "{panic:?}");
+        assert!(has_code(&error, "58030") && !is_outage(&error), "{error:?}");
     }
 
     #[test]
