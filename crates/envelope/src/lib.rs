@@ -11,6 +11,7 @@ mod fingerprint;
 mod foreign;
 pub mod headers;
 pub mod ids;
+pub mod json;
 mod limits;
 mod metadata;
 mod number;

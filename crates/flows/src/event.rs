@@ -16,7 +16,7 @@ pub struct RecordedEvent {
     pub stored_at: Timestamp,
     /// The envelope.
     pub metadata: Metadata,
-    /// The body; null when it is not JSON.
+    /// The body; null when it is not JSON. Long numbers are rounded here, so output uses an [`envelope::json::Json`].
     pub data: Value,
     /// Shows whether two messages with one id have the same content.
     pub fingerprint: [u8; 32],

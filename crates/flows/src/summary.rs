@@ -1,8 +1,9 @@
 //! The body of any event in a few words.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Map, Value};
+use envelope::json::Json;
+use serde_json::Value;
 use uuid::Uuid;
 
 /// Fields whose values speak for themselves.
@@ -18,8 +19,12 @@ pub fn phrase(data: &Value) -> String {
 
 /// The same without the event's key, which stands beside it, and without personal fields.
 pub fn summary(data: &Value, key: &str, personal_fields: &BTreeSet<String>) -> String {
-    let parts = data.as_object().map(|fields| Summary { key, personal_fields }.fields(fields)).unwrap_or_default();
-    shortened(&parts.join(", "), SUMMARY_MAX)
+    of_json(&Json::from(data), key, personal_fields)
+}
+
+/// Like [`summary`], with the numbers as they were published.
+pub fn of_json(data: &Json, key: &str, personal_fields: &BTreeSet<String>) -> String {
+    shortened(&Summary { key, personal_fields }.fields(data).join(", "), SUMMARY_MAX)
 }
 
 struct Summary<'a> {
@@ -28,25 +33,28 @@ struct Summary<'a> {
 }
 
 impl Summary<'_> {
-    fn fields(&self, fields: &Map<String, Value>) -> Vec<String> {
-        let shown = fields.iter().filter(|(name, value)| !self.personal_fields.contains(*name) && **value != self.key);
+    fn fields(&self, object: &Json) -> Vec<String> {
+        let sorted: BTreeMap<&String, &Json> = object.fields().iter().map(|(name, value)| (name, value)).collect();
+        let shown = sorted.into_iter().filter(|(name, _)| !self.personal_fields.contains(*name));
+        let shown = shown.filter(|(_, value)| value.as_str() != Some(self.key));
         shown.filter_map(|(name, value)| self.field(name, value)).collect()
     }
 
-    fn field(&self, name: &str, value: &Value) -> Option<String> {
-        let known: Option<Vec<String>> =
-            value.as_array().and_then(|items| items.iter().map(|item| self.counted(item)).collect());
-        if let Some(items) = known.filter(|items| !items.is_empty()) {
+    fn field(&self, name: &str, value: &Json) -> Option<String> {
+        if let Json::Array(items) = value
+            && let Some(items) = items.iter().map(|item| self.counted(item)).collect::<Option<Vec<_>>>()
+            && !items.is_empty()
+        {
             return Some(items.join(", "));
         }
         let text = self.value(value)?;
-        Some(if UNNAMED.contains(&name) && !value.is_number() { text } else { format!("{name} {text}") })
+        Some(if UNNAMED.contains(&name) && !matches!(value, Json::Number(_)) { text } else { format!("{name} {text}") })
     }
 
     /// An item that names one thing and counts it: `2 x mug`, or `0 of 2 mug` when there are too few.
-    fn counted(&self, item: &Value) -> Option<String> {
-        let shown = || item.as_object().into_iter().flatten().filter(|(name, _)| !self.personal_fields.contains(*name));
-        let number = |wanted: &str| shown().find(|(name, _)| *name == wanted)?.1.as_i64();
+    fn counted(&self, item: &Json) -> Option<String> {
+        let shown = || item.fields().iter().filter(|(name, _)| !self.personal_fields.contains(name));
+        let number = |wanted: &str| shown().find(|(name, _)| name == wanted)?.1.as_i64();
         let mut texts = shown().filter_map(|(_, value)| value.as_str());
         let thing = texts.next().filter(|_| texts.next().is_none())?;
         if let Some(quantity) = number("quantity") {
@@ -57,16 +65,16 @@ impl Summary<'_> {
         Some(format!("{available} of {requested} {thing}"))
     }
 
-    fn value(&self, value: &Value) -> Option<String> {
+    fn value(&self, value: &Json) -> Option<String> {
         let listed =
             |parts: Vec<String>, open, close| (!parts.is_empty()).then(|| format!("{open}{}{close}", parts.join(", ")));
         match value {
-            Value::Null => None,
-            Value::String(text) if text.is_empty() || Uuid::try_parse(text).is_ok() => None,
-            Value::String(text) => Some(shortened(text, VALUE_MAX)),
-            Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
-            Value::Array(items) => listed(items.iter().filter_map(|item| self.value(item)).collect(), '[', ']'),
-            Value::Object(fields) => money(value).or_else(|| listed(self.fields(fields), '(', ')')),
+            Json::Null => None,
+            Json::String(text) if text.is_empty() || Uuid::try_parse(text).is_ok() => None,
+            Json::String(text) => Some(shortened(text, VALUE_MAX)),
+            Json::Bool(_) | Json::Number(_) => Some(value.to_string()),
+            Json::Array(items) => listed(items.iter().filter_map(|item| self.value(item)).collect(), '[', ']'),
+            Json::Object(_) => amount(value).or_else(|| listed(self.fields(value), '(', ')')),
         }
     }
 }
@@ -86,10 +94,14 @@ fn shortened(text: &str, most: usize) -> String {
 
 /// `{"minor": 1999, "currency": "EUR", "scale": 2}` as `19.99 EUR`. Digits are moved, nothing is computed in floats.
 pub fn money(value: &Value) -> Option<String> {
-    let minor = value["minor"].as_i64()?;
-    let currency = value["currency"].as_str()?;
+    amount(&Json::from(value))
+}
+
+fn amount(value: &Json) -> Option<String> {
+    let minor = value.get("minor")?.as_i64()?;
+    let currency = value.get("currency")?.as_str()?;
     // The body is anybody's, and the scale is a width to pad to.
-    let scale = usize::from(u8::try_from(value["scale"].as_u64()?).ok()?);
+    let scale = usize::from(u8::try_from(value.get("scale")?.as_i64()?).ok()?);
     let digits = format!("{:0>width$}", minor.unsigned_abs(), width = scale + 1);
     let (whole, fraction) = digits.split_at(digits.len() - scale);
     let sign = if minor < 0 { "-" } else { "" };

@@ -76,7 +76,7 @@ pub enum GapCause {
 pub struct Flow {
     /// The correlation id of its events.
     pub id: Uuid,
-    /// What each service's handlers read, by service.
+    /// What each service's handlers read, by service. [`state`](crate::state) converts it without rounding.
     pub states: BTreeMap<String, Value>,
     /// In stream order.
     pub events: Vec<StoredEvent>,

@@ -1,7 +1,10 @@
 //! Where a replayed flow differs from the captured one. Ids are derived, so events are paired by id. Times are not compared.
 
+use std::collections::BTreeSet;
+
+use envelope::json::{Json, same_number};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use uuid::Uuid;
 
 use crate::{Delivery, Ending, Flow, Header, Replayed, Services, StoredEvent};
@@ -20,10 +23,16 @@ pub struct Difference {
     pub event_id: Uuid,
     /// `type`, `key`, `cause`, `data` or a path below it, or `delivery`.
     pub field: String,
-    /// The captured value; null for none.
+    /// The captured value; null for none. A long number is rounded here, and exact in the text and the JSON of a report.
+    #[serde(skip)]
     pub captured: Value,
-    /// The replayed value; null for none.
+    /// The replayed value, likewise.
+    #[serde(skip)]
     pub replayed: Value,
+    #[serde(rename = "captured")]
+    pub(crate) exact_captured: Json,
+    #[serde(rename = "replayed")]
+    pub(crate) exact_replayed: Json,
     /// Why a request or timer could not be redone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
@@ -31,6 +40,8 @@ pub struct Difference {
 
 /// Sorts differences: by the step of the replay, and within one a failure before what follows from it.
 type Rank = (usize, u8);
+/// The path of a field, its captured value and its replayed one.
+type Change = (String, Json, Json);
 
 /// All differences, in causal order. `header` lists the services whose deliveries were captured.
 pub fn compare(captured: &Flow, header: Option<&Header>, replayed: &Replayed, services: &Services) -> Vec<Difference> {
@@ -41,22 +52,24 @@ pub fn compare(captured: &Flow, header: Option<&Header>, replayed: &Replayed, se
 }
 
 fn events(captured: &Flow, replayed: &Replayed) -> Vec<(Rank, Difference)> {
-    let of = |event: &StoredEvent, (field, captured, now): (String, Value, Value)| Difference {
+    let of = |event: &StoredEvent, (field, captured, now): Change| Difference {
         service: event.service().to_owned(),
         subscriber: event.emitter().to_owned(),
         event: event.metadata().event_type.to_string(),
         event_id: event.id(),
         field,
-        captured,
-        replayed: now,
+        captured: rounded(&captured),
+        replayed: rounded(&now),
+        exact_captured: captured,
+        exact_replayed: now,
         error: replayed.not_redone.get(&event.id()).cloned(),
     };
-    let type_of = |event: &StoredEvent| json!(event.metadata().event_type.to_string());
+    let type_of = |event: &StoredEvent| Json::String(event.metadata().event_type.to_string());
     let mut found = Vec::new();
     for new in &replayed.flow.events {
         let rank = (replayed.published_in.get(&new.id()).copied().unwrap_or_default(), 1);
         let difference = match captured.event(new.id()) {
-            None => Some(of(new, ("type".to_owned(), Value::Null, type_of(new)))),
+            None => Some(of(new, ("type".to_owned(), Json::Null, type_of(new)))),
             // The replay knows who published it even where a plain log does not.
             Some(old) => changed_field((captured, old), (&replayed.flow, new))
                 .map(|change| Difference { subscriber: new.emitter().to_owned(), ..of(old, change) }),
@@ -71,7 +84,7 @@ fn events(captured: &Flow, replayed: &Replayed) -> Vec<(Rank, Difference)> {
             .find_map(|about| step_of(replayed, old.service(), old.emitter(), about.occurrence()));
         // Without a step its subscriber is gone, or its cause did not come either.
         let step = step.or_else(|| replayed.published_in.get(&cause?.id()).copied()).unwrap_or(usize::MAX);
-        found.push(((step, 1), of(old, ("type".to_owned(), type_of(old), Value::Null))));
+        found.push(((step, 1), of(old, ("type".to_owned(), type_of(old), Json::Null))));
     }
     found
 }
@@ -82,13 +95,14 @@ fn step_of(replayed: &Replayed, service: &str, name: &str, event: Uuid) -> Optio
 }
 
 /// The first field in which two events of one id differ, and both values.
-pub(crate) fn changed_field(old: (&Flow, &StoredEvent), new: (&Flow, &StoredEvent)) -> Option<(String, Value, Value)> {
+pub(crate) fn changed_field(old: (&Flow, &StoredEvent), new: (&Flow, &StoredEvent)) -> Option<Change> {
     let compared = |(flow, event): (&Flow, &StoredEvent)| {
         let (metadata, body) = (event.metadata(), &event.raw().body);
         // Whichever dual-published version of the cause was delivered, it is the same cause.
         let cause = flow.cause_of(event).map(StoredEvent::occurrence).or(metadata.causation_id);
-        let data = serde_json::from_slice(body).unwrap_or_else(|_| json!(String::from_utf8_lossy(body)));
-        [json!(metadata.event_type.to_string()), json!(metadata.key), json!(cause), data]
+        let cause = cause.map_or(Json::Null, |id| Json::String(id.to_string()));
+        let data = Json::parse(body).unwrap_or_else(|_| Json::String(String::from_utf8_lossy(body).into_owned()));
+        [Json::String(metadata.event_type.to_string()), Json::String(metadata.key.clone()), cause, data]
     };
     let (old, new) = (compared(old), compared(new));
     let fields = ["type", "key", "cause", "data"].into_iter().zip(old.iter().zip(&new));
@@ -96,14 +110,24 @@ pub(crate) fn changed_field(old: (&Flow, &StoredEvent), new: (&Flow, &StoredEven
 }
 
 /// A null field is an absent one, as it is for a subscriber.
-fn first_change(path: &str, old: &Value, new: &Value) -> Option<(String, Value, Value)> {
+fn first_change(path: &str, old: &Json, new: &Json) -> Option<Change> {
+    let below = |path: String, old: Option<&Json>, new: Option<&Json>| {
+        first_change(&path, old.unwrap_or(&Json::Null), new.unwrap_or(&Json::Null))
+    };
     match (old, new) {
-        (Value::Object(before), Value::Object(after)) => (before.keys().chain(after.keys()))
-            .find_map(|name| first_change(&format!("{path}.{name}"), &old[name], &new[name])),
-        (Value::Array(before), Value::Array(after)) => (0..before.len().max(after.len()))
-            .find_map(|index| first_change(&format!("{path}[{index}]"), &old[index], &new[index])),
+        (Json::Object(before), Json::Object(after)) => {
+            let names: BTreeSet<&String> = before.iter().chain(after).map(|(name, _)| name).collect();
+            names.into_iter().find_map(|name| below(format!("{path}.{name}"), old.get(name), new.get(name)))
+        }
+        (Json::Array(before), Json::Array(after)) => (0..before.len().max(after.len()))
+            .find_map(|index| below(format!("{path}[{index}]"), before.get(index), after.get(index))),
+        (Json::Number(before), Json::Number(after)) if same_number(before, after) => None,
         _ => (old != new).then(|| (path.to_owned(), old.clone(), new.clone())),
     }
+}
+
+fn rounded(json: &Json) -> Value {
+    serde_json::to_value(json).unwrap_or_default()
 }
 
 fn deliveries(
@@ -131,22 +155,26 @@ fn deliveries(
     pairs.extend(failures.filter(is_stepped).filter(is_gone).map(|old| (Some(old), None)));
 
     let words = |delivery: &Delivery| match &delivery.error {
-        Some(error) => json!(format!("{delivery}: {error}")),
-        None => json!(delivery.to_string()),
+        Some(error) => Json::String(format!("{delivery}: {error}")),
+        None => Json::String(delivery.to_string()),
     };
     let difference = |(old, new): (Option<&Delivery>, Option<&Delivery>)| {
         let Delivery { service, subscriber, event, .. } = new.or(old)?.clone();
         let event = replayed.flow.events.iter().chain(&captured.events).find(|it| it.occurrence() == event)?;
         let is_failure = old.into_iter().chain(new).any(|delivery| delivery.ending.is_failure());
         let step = step_of(replayed, &service, &subscriber, event.occurrence()).unwrap_or(usize::MAX);
+        let before = old.map_or_else(|| Json::String("handled".to_owned()), words);
+        let after = new.map_or(Json::Null, words);
         let difference = Difference {
             service,
             subscriber,
             event: event.metadata().event_type.to_string(),
             event_id: event.id(),
             field: "delivery".to_owned(),
-            captured: old.map_or_else(|| json!("handled"), words),
-            replayed: new.map_or(Value::Null, words),
+            captured: rounded(&before),
+            replayed: rounded(&after),
+            exact_captured: before,
+            exact_replayed: after,
             error: None,
         };
         Some(((step, if is_failure { 0 } else { 2 }), difference))
@@ -167,4 +195,26 @@ fn ends_alike(old: &Delivery, new: &Delivery) -> bool {
 fn without_numbers(error: &str) -> Vec<String> {
     let words = error.split_whitespace().filter(|word| !word.contains(|letter: char| letter.is_ascii_digit()));
     words.map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::samples::event;
+    use crate::{Flow, FlowReport, Replayed, Services};
+
+    fn report(captured: &str, replayed: &str) -> FlowReport {
+        let flow = |body| Flow { events: vec![event(1, "bank.rated", "rate", None, body)], ..Flow::default() };
+        let replayed = Replayed { flow: flow(replayed), ..Replayed::default() };
+        FlowReport::new(&flow(captured), None, &replayed, &Services::new())
+    }
+
+    #[test]
+    fn numbers_are_compared_and_reported_with_all_their_digits() {
+        assert!(report(r#"{"a":1.50,"b":[1e2]}"#, r#"{"b":[100],"a":1.5,"c":null}"#).same);
+        let changed = report(r#"{"rate":[1.123456789012345678]}"#, r#"{"rate":[1.123456789012345679]}"#);
+        let (text, json) = (changed.to_string(), serde_json::to_string(&changed).unwrap());
+        let expected = "field data.rate[0]\n  captured: 1.123456789012345678\n  replayed: 1.123456789012345679\n";
+        assert!(text.contains(expected), "{text}");
+        assert!(json.contains(r#""captured":1.123456789012345678,"replayed":1.123456789012345679"#), "{json}");
+    }
 }

@@ -10,10 +10,12 @@ mod compare;
 mod event;
 pub mod file;
 mod order;
+pub mod personal;
 pub mod protocol;
 mod pseudonyms;
 mod report;
 mod run;
+pub mod state;
 
 pub use capture::{Capture, Delivery, Ending, Flow, Gap, GapCause, Header, Turn};
 pub use compare::{Difference, compare};

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::{Delivery, StoredEvent};
+use crate::{Delivery, StoredEvent, state};
 
 /// The endpoint that every running service has. It only reads.
 pub const CAPTURE: &str = "capture";
@@ -36,6 +36,7 @@ pub struct CaptureReply {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Part {
     /// What its handlers read.
+    #[serde(default, serialize_with = "state::serialize_optional", deserialize_with = "state::deserialize_optional")]
     pub state: Option<Value>,
     /// Why that could not be exported.
     pub state_error: Option<String>,
@@ -67,7 +68,7 @@ pub enum Request {
     /// Report its subscribers and timers.
     Describe,
     /// Make its tables hold this exported state.
-    Import(Value),
+    Import(#[serde(with = "state")] Value),
     /// Redo the request or timer that published this event of its own.
     Redo(Box<StoredEvent>),
     /// Deliver an event to one subscriber.

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use envelope::json::Json;
 use serde::Serialize;
-use serde_json::Value;
 use uuid::Uuid;
 
 use crate::{Delivery, Difference, Ending, Flow, GapCause, Header, Replayed, Services, StoredEvent, compare};
@@ -134,9 +134,9 @@ impl Difference {
             "delivery" => "(not delivered)",
             _ => "(absent)",
         };
-        [&self.captured, &self.replayed].map(|value| match value {
-            Value::Null => absent.to_owned(),
-            Value::String(text) if !self.field.starts_with("data") => plain(text),
+        [&self.exact_captured, &self.exact_replayed].map(|value| match value {
+            Json::Null => absent.to_owned(),
+            Json::String(text) if !self.field.starts_with("data") => plain(text),
             value => plain(&value.to_string()),
         })
     }

@@ -118,12 +118,17 @@ pub(crate) async fn capture(
     while let Some(mut batch) = spool.next_batch()? {
         services.complete(broker, &mut batch, &mut header.builds).await?;
         for mut found in batch {
+            let leaves_a_name = pseudonyms.leaves_a_name(&found.flow);
             pseudonyms.apply(&mut found.flow).map_err(|why| {
                 Failure::usage(format!(
                     "flow {}: a pseudonym does not fit ({why}); --raw keeps the values",
                     found.flow.id
                 ))
             })?;
+            if leaves_a_name {
+                let id = found.flow.id;
+                say(format_args!("flow {id}: a personal value is also the name of a field, and stays there"));
+            }
             for (cause, service, detail) in found.gaps {
                 header.add_gap(cause, service.as_deref(), found.flow.id, detail);
             }

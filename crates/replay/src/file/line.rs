@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use envelope::json::Json;
 use envelope::{RawMessage, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -44,6 +45,7 @@ pub(super) struct StateLine {
     pub(super) kind: Kind,
     pub(super) flow: Uuid,
     pub(super) service: String,
+    #[serde(with = "crate::state")]
     pub(super) data: Value,
 }
 
@@ -123,12 +125,18 @@ fn inline(body: &[u8]) -> Option<Box<RawValue>> {
     RawValue::from_string(String::from_utf8(body.to_vec()).ok().filter(|_| fits_a_line)?).ok()
 }
 
+/// A body is written on one line, so line breaks in it come from a tool that indented the file.
+fn unindented(data: &str) -> String {
+    let indented = data.contains('\n').then(|| Json::parse(data.as_bytes()).ok()).flatten();
+    indented.map_or_else(|| data.to_owned(), |json| json.to_string())
+}
+
 impl TryFrom<EventLine> for StoredEvent {
     type Error = String;
 
     fn try_from(line: EventLine) -> Result<Self, String> {
         let body = match (line.data, line.data_base64) {
-            (Some(data), None) => data.get().as_bytes().to_vec(),
+            (Some(data), None) => unindented(data.get()).into_bytes(),
             (None, Some(bytes)) => STANDARD.decode(bytes).map_err(|error| format!("`data_base64`: {error}"))?,
             _ => return Err("an event has either `data` or `data_base64`".to_owned()),
         };

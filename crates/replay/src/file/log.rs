@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use envelope::json::Json;
 use envelope::{Metadata, RawMessage, Subject, headers};
-use serde_json::value::RawValue;
-use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use super::read::{Flows, parse};
-use super::text::Lines;
-use super::{FileError, LINE_BYTES_MAX, at, in_full, without_position};
+use super::text::Records;
+use super::{FileError, at, in_full};
 use crate::{Capture, StoredEvent};
 
 /// The fields of a line of `flows tail --json`, and the CloudEvents attribute that each is.
@@ -27,31 +26,11 @@ const TAIL_FIELDS: [(&str, &str); 7] = [
 /// What `meshctl doctor` has each service publish. It belongs to no flow.
 const ROUTE_PROBE: &str = "route_probed";
 
-pub(super) fn read_lines(first: Vec<u8>, mut lines: Lines<'_>) -> Result<Capture, FileError> {
+pub(super) fn read(first: Vec<u8>, mut lines: Records<'_>) -> Result<Capture, FileError> {
     let (mut log, mut next) = (Log::default(), Some(first));
     while let Some(line) = next {
         log.add(&line, lines.number)?;
         next = lines.next()?;
-    }
-    Ok(log.flows.into_capture(None))
-}
-
-pub(super) fn read_array(lines: Lines<'_>) -> Result<Capture, FileError> {
-    let (mut number, text) = (lines.number + 1, lines.rest()?);
-    let items: Vec<&RawValue> = serde_json::from_slice(&text).map_err(|error| {
-        let problem = if error.is_eof() { "the array is cut short" } else { "it is not JSON" };
-        at(number + error.line().saturating_sub(1), format!("{problem}: {}", without_position(&error)))
-    })?;
-    let (mut log, mut counted_to) = (Log::default(), 0);
-    for item in items.into_iter().map(RawValue::get) {
-        // The items are slices of the text.
-        let offset = item.as_ptr().addr() - text.as_ptr().addr();
-        number += text[counted_to..offset].iter().filter(|byte| **byte == b'\n').count();
-        counted_to = offset;
-        if item.len() > LINE_BYTES_MAX {
-            return Err(at(number, "the event is longer than the limit of 1 MiB"));
-        }
-        log.add(item.as_bytes(), number)?;
     }
     Ok(log.flows.into_capture(None))
 }
@@ -65,6 +44,8 @@ struct Log {
 
 /// CloudEvents attributes by name.
 type Attributes = BTreeMap<String, String>;
+/// The fields of one event of a log.
+type Fields = BTreeMap<String, Json>;
 
 impl Log {
     fn add(&mut self, line: &[u8], number: usize) -> Result<(), FileError> {
@@ -77,7 +58,7 @@ impl Log {
         Ok(())
     }
 
-    fn event(&self, fields: &Map<String, Value>) -> Result<StoredEvent, String> {
+    fn event(&self, fields: &Fields) -> Result<StoredEvent, String> {
         let mut attributes = match (fields.contains_key("specversion"), fields.contains_key("flow_id")) {
             (true, _) => fields.iter().filter_map(|(name, value)| attribute(name, value)).collect(),
             (false, true) => of_tail(fields),
@@ -101,18 +82,18 @@ impl Log {
     }
 }
 
-fn attribute(name: &str, value: &Value) -> Option<(String, String)> {
+fn attribute(name: &str, value: &Json) -> Option<(String, String)> {
     let text = match value {
         _ if name == "data" || name == "data_base64" => return None,
-        Value::String(text) => text.clone(),
-        Value::Number(_) | Value::Bool(_) => value.to_string(),
-        Value::Null | Value::Array(_) | Value::Object(_) => return None,
+        Json::String(text) => text.clone(),
+        Json::Number(_) | Json::Bool(_) => value.to_string(),
+        Json::Null | Json::Array(_) | Json::Object(_) => return None,
     };
     Some((name.to_owned(), text))
 }
 
-fn of_tail(fields: &Map<String, Value>) -> Attributes {
-    let text = |name| fields.get(name).and_then(Value::as_str).unwrap_or_default();
+fn of_tail(fields: &Fields) -> Attributes {
+    let text = |name| fields.get(name).and_then(Json::as_str).unwrap_or_default();
     let copied = TAIL_FIELDS.iter().filter_map(|(field, name)| attribute(name, fields.get(*field)?));
     let service = text("service");
     let made = [
@@ -144,8 +125,8 @@ fn fill_in(attributes: &mut Attributes, flow_of_cause: Option<Uuid>) {
     }
 }
 
-fn body(fields: &Map<String, Value>) -> Result<Vec<u8>, String> {
-    match (fields.get("data"), fields.get("data_base64").and_then(Value::as_str)) {
+fn body(fields: &Fields) -> Result<Vec<u8>, String> {
+    match (fields.get("data"), fields.get("data_base64").and_then(Json::as_str)) {
         (_, Some(bytes)) => STANDARD.decode(bytes).map_err(|error| format!("`data_base64`: {error}")),
         (Some(data), None) => Ok(data.to_string().into_bytes()),
         (None, None) => Err("the event has no `data`".to_owned()),

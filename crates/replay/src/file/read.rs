@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
 use super::line::{DeliveryLine, EndLine, EventLine, HeaderLine, Kind, StateLine};
-use super::text::Lines;
+use super::text::Records;
 use super::{FORMAT, FileError, at, log, without_position};
 use crate::{Capture, Delivery, Flow, Header, StoredEvent, Turn};
 
@@ -34,19 +34,15 @@ pub fn read_from(input: impl BufRead) -> Result<Capture, FileError> {
         format: Option<String>,
         specversion: Option<serde_json::Value>,
     }
-    let mut lines = Lines::new(input)?;
-    let capture = if lines.is_array()? {
-        log::read_array(lines)?
-    } else {
-        let first = lines.next()?.ok_or(FileError::Empty)?;
-        match parse(&first, lines.number)? {
-            First { kind: None, .. } | First { specversion: Some(_), .. } => log::read_lines(first, lines)?,
-            First { format: Some(format), .. } if format == FORMAT => read_capture(&first, lines)?,
-            First { format: Some(format), .. } => {
-                return Err(at(lines.number, format!("the format {format:?} is unknown; this build reads {FORMAT}")));
-            }
-            First { .. } => return Err(at(lines.number, "a capture begins with a line of the kind `capture`")),
+    let mut lines = Records::new(input)?;
+    let first = lines.next()?.ok_or(FileError::Empty)?;
+    let capture = match parse(&first, lines.number)? {
+        First { kind: None, .. } | First { specversion: Some(_), .. } => log::read(first, lines)?,
+        First { format: Some(format), .. } if format == FORMAT => read_capture(&first, lines)?,
+        First { format: Some(format), .. } => {
+            return Err(at(lines.number, format!("the format {format:?} is unknown; this build reads {FORMAT}")));
         }
+        First { .. } => return Err(at(lines.number, "a capture begins with a line of the kind `capture`")),
     };
     if capture.flows.is_empty() { Err(FileError::Empty) } else { Ok(capture) }
 }
@@ -56,16 +52,23 @@ pub(super) fn parse<T: DeserializeOwned>(line: &[u8], number: usize) -> Result<T
         return Err(at(number, "it is not JSON, or not an object"));
     }
     // A line that ends in the middle of a number is a syntax error to serde.
-    let stops_early =
-        |error: &serde_json::Error| error.is_eof() || (error.column() >= line.len() && !line.ends_with(b"}"));
-    serde_json::from_slice(line).map_err(|error| match error.classify() {
-        _ if stops_early(&error) => at(number, "it is cut short in the middle of its JSON"),
-        serde_json::error::Category::Data => at(number, without_position(&error)),
-        _ => at(number, format!("it is not JSON: {} in column {}", without_position(&error), error.column())),
+    let stops_early = |error: &serde_json::Error| {
+        let last = line.split(|byte| *byte == b'\n').zip(1..).last();
+        let is_at_end = last.is_some_and(|(text, count)| error.line() == count && error.column() >= text.len());
+        error.is_eof() || (is_at_end && !line.ends_with(b"}"))
+    };
+    serde_json::from_slice(line).map_err(|error| {
+        // An indented object has several lines.
+        let within = number + error.line().saturating_sub(1);
+        match error.classify() {
+            _ if stops_early(&error) => at(number, "it is cut short in the middle of its JSON"),
+            serde_json::error::Category::Data => at(within, without_position(&error)),
+            _ => at(within, format!("it is not JSON: {} in column {}", without_position(&error), error.column())),
+        }
     })
 }
 
-fn read_capture(first: &[u8], mut lines: Lines<'_>) -> Result<Capture, FileError> {
+fn read_capture(first: &[u8], mut lines: Records<'_>) -> Result<Capture, FileError> {
     #[derive(Deserialize)]
     struct Kinded {
         kind: Kind,

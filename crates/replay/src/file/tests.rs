@@ -1,6 +1,8 @@
+use envelope::json::Json;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::protocol::{Part, Request};
 use crate::samples::{FLOW, about, delivery, event, id, time};
 use crate::{Capture, Delivery, Ending, Flow, Header, Turn};
 
@@ -119,4 +121,56 @@ fn plain_logs_give_flows_with_their_causes() {
     let error = parsed(array.replacen(&format!("\"id\": \"{}\"", id(2)), "\"id\": \"A234\"", 1)).unwrap_err();
     assert_eq!(error, "line 14: attribute id is \"A234\", expected a UUID that is not nil");
     assert!(parsed(format!("{}\n\n{{}}", tail(1, None))).unwrap_err().starts_with("line 3: it is no CloudEvent"));
+}
+
+/// The objects of a file as `jq .`, `jq -s .` and `jq -sc .` write them, with all digits.
+fn reformatted(lines: &str) -> [String; 3] {
+    let objects: Vec<Json> = lines.lines().map(|line| Json::parse(line.as_bytes()).unwrap()).collect();
+    let indented = objects.iter().map(|object| format!("{object:#}\n").replace('\n', "\r\n")).collect();
+    let array = Json::Array(objects);
+    [indented, format!("{array:#}"), array.to_string()]
+}
+
+#[test]
+fn a_capture_is_read_when_it_was_indented_or_saved_as_an_array() {
+    let mut flow = flow();
+    flow.events[0] = event(1, "trips.requested", "request", None, r#"{"z":1.50,"a":["}\"{\\"]}"#);
+    for saved in reformatted(&text(&flow)) {
+        let capture = parsed(&saved).unwrap();
+        assert!(capture.header.is_some() && capture.flows == [flow.clone()], "{saved}");
+    }
+    let [indented, ..] = reformatted(&text(&flow));
+    let line = 1 + indented.lines().position(|line| line.contains("\"subscriber\"")).unwrap();
+    let error = parsed(indented.replace("\"subscriber\"", "subscriber")).unwrap_err();
+    assert!(error.starts_with(&format!("line {line}: it is not JSON: key must be a string")), "{error}");
+    for length in 1..indented.trim_end().len() {
+        let error = parsed(&indented[..length]).unwrap_err();
+        assert!(error.contains("cut short"), "{length}: {error}");
+    }
+    let error = parsed(text(&flow).replace("\"free\":3}}", "\"free\":3")).unwrap_err();
+    assert_eq!(error, "line 2: it is cut short in the middle of its JSON");
+}
+
+#[test]
+fn one_cloudevent_is_read_in_any_layout_with_its_numbers() {
+    let data = r#"{"rate":1.123456789012345678,"price":1.50,"huge":1E+400}"#;
+    let attributes = r#""specversion":"1.0","source":"urn:mesh:trips","type":"trips.moved.v1""#;
+    let line = format!(r#"{{{attributes},"id":"{}","data":{data}}}"#, id(1));
+    for saved in reformatted(&line).into_iter().chain([line]) {
+        assert_eq!(parsed(&saved).unwrap().flows[0].events[0].raw().body, data.as_bytes(), "{saved}");
+    }
+}
+
+#[test]
+fn a_state_keeps_its_numbers_in_files_and_messages() {
+    let state = r#"{"free":[1.123456789012345678,1.50,1e3,340282366920938463463374607431768211455,7]}"#;
+    let saved = text(&flow()).replace(r#"{"free":3}"#, state);
+    let flow = parsed(&saved).unwrap().flows.remove(0);
+    assert_eq!(text(&flow), saved);
+    let held = flow.states["seats"].clone();
+    let import = serde_json::to_string(&Request::Import(held.clone())).unwrap();
+    assert_eq!(import, format!(r#"{{"import":{state}}}"#));
+    assert!(matches!(serde_json::from_str(&import).unwrap(), Request::Import(read) if read == held));
+    let part = serde_json::to_string(&Part { state: Some(held.clone()), ..Part::default() }).unwrap();
+    assert!(part.contains(state) && serde_json::from_str::<Part>(&part).unwrap().state == Some(held), "{part}");
 }

@@ -1,7 +1,8 @@
 //! The results of outside calls in a capture. They travel inside the service's state, so they get the same pseudonyms.
 
 use anyhow::Context;
-use replay::StoredEvent;
+use envelope::json::Json;
+use replay::{StoredEvent, state};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sqlx::PgPool;
@@ -45,7 +46,7 @@ pub(super) async fn export(pool: &PgPool, flow: &[StoredEvent], own: Option<Valu
     let mut calls = Vec::new();
     for row in rows.fetch_all(pool).await? {
         let ending = match (row.result, row.rejection) {
-            (Some(result), _) => Ending::Result(serde_json::from_str(&result)?),
+            (Some(result), _) => Ending::Result(state::from_json(&Json::parse(result.as_bytes())?)),
             (None, Some(error)) => Ending::Rejection(super::records::shortened(&error)),
             (None, None) => continue,
         };
@@ -62,7 +63,7 @@ pub(super) async fn import(pool: &PgPool, exported: Value) -> anyhow::Result<Opt
     let State { calls, own } = serde_json::from_value(exported).context("the captured calls cannot be read")?;
     for CapturedCall { event_id, subscriber, ending } in calls {
         let (result, rejection) = match ending {
-            Ending::Result(result) => (Some(result.to_string()), None),
+            Ending::Result(result) => (Some(state::to_json(&result).to_string()), None),
             Ending::Rejection(error) => (None, Some(error)),
         };
         sqlx::query!(

@@ -51,6 +51,16 @@ fn text(value: &Value) -> Escaped<&str> {
     Escaped(value.as_str().unwrap_or_default())
 }
 
+/// The text with escapes for what cannot be seen, such as a byte order mark. Its own quotes and backslashes stay as they are.
+fn visible(text: &str) -> String {
+    const KEPT: [char; 3] = ['"', '\'', '\\'];
+    let piece = |piece: &str| {
+        let plain = piece.trim_end_matches(KEPT);
+        format!("{}{}", plain.escape_debug(), &piece[plain.len()..])
+    };
+    text.split_inclusive(KEPT).map(piece).collect()
+}
+
 impl fmt::Display for Shown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (details, letter) = (&self.content, &self.content.summary);
@@ -80,11 +90,11 @@ impl fmt::Display for Shown {
         }
         writeln!(f, "\n{}", Escaped(&details.subject))?;
         for header in details.headers.as_array().into_iter().flatten() {
-            let part = |index: usize| header.get(index).and_then(Value::as_str).unwrap_or_default().escape_debug();
+            let part = |index: usize| visible(header.get(index).and_then(Value::as_str).unwrap_or_default());
             writeln!(f, "  {}: {}", part(0), part(1))?;
         }
         match &details.payload.payload_text {
-            Some(text) => write!(f, "\n{}", text.escape_debug().to_string().replace("\\\"", "\""))?,
+            Some(text) => write!(f, "\n{}", visible(text))?,
             None => write!(f, "\nno text, in base64: {}", details.payload.payload_base64)?,
         }
         match cut(&details.payload) {
@@ -152,5 +162,13 @@ evt.orders.order_created.v1.7
         assert!(told(7).ends_with("\n{\"a\":1}"), "{}", told(7));
         let expected = "\n{\"a\":1}\n\ncut here: the first 7 of 300000 bytes";
         assert!(told(300_000).ends_with(expected), "{}", told(300_000));
+    }
+
+    #[test]
+    fn a_payload_is_shown_as_it_was_published() {
+        let (mut letter, body) = (letter(), r#"{"name":"Zo\u00eb \"Z\" O'Neil","path":"C:\\x","rate":1.10}"#);
+        letter["payload_text"] = json!(format!("\u{feff}{body}"));
+        let shown = serde_json::from_value::<Shown>(letter).unwrap().to_string();
+        assert!(shown.ends_with(&format!("\n\\u{{feff}}{body}")), "{shown}");
     }
 }

@@ -1,0 +1,90 @@
+//! Puts the pseudonyms of one flow into its bodies, headers and errors.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use envelope::{Metadata, RawMessage, Subject};
+
+use crate::StoredEvent;
+use crate::personal::tokens::{self, Kind, Token};
+use crate::personal::{PersonalValues, Scope};
+
+/// The field of a captured outside call that names its subscriber. A replay finds the call by that name.
+const CALL_SUBSCRIBER: &[u8] = br#""mesh.subscriber""#;
+
+pub(super) struct Rewriter<'a> {
+    pub(super) fields: &'a BTreeSet<String>,
+    pub(super) values: PersonalValues,
+    /// By value.
+    pub(super) pseudonyms: BTreeMap<String, String>,
+}
+
+impl Rewriter<'_> {
+    /// A personal key gets its pseudonym too, and with it the event gets another subject.
+    pub(super) fn event(&self, event: &StoredEvent) -> Result<StoredEvent, String> {
+        let header = |(name, value): &(String, String)| {
+            (name.clone(), Scope::of_header(name, value).map_or_else(|| value.clone(), |scope| self.text(value, scope)))
+        };
+        let headers: Vec<_> = event.raw().headers.iter().map(header).collect();
+        let metadata = Metadata::from_headers(headers.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        let metadata = metadata.map_err(|error| error.to_string())?;
+        let subject = Subject::new(&metadata.event_type, &metadata.key).map_err(|error| error.to_string())?;
+        let raw = RawMessage { subject: subject.to_string(), headers, body: self.json(&event.raw().body) };
+        StoredEvent::new(raw, event.sequence(), event.stored_at()).map_err(|error| error.to_string())
+    }
+
+    pub(super) fn text(&self, text: &str, scope: Scope) -> String {
+        self.values.replace(text, scope, |found| found.respell(self.pseudonym(found.value)))
+    }
+
+    pub(super) fn json(&self, json: &[u8]) -> Vec<u8> {
+        let is_json = tokens::is_json(json);
+        let (mut out, mut unparsed, mut name) = (Vec::with_capacity(json.len()), Vec::new(), &b""[..]);
+        for token in tokens::scan(json, self.fields) {
+            let rewritten = match token.kind {
+                Kind::String if name == CALL_SUBSCRIBER && !token.is_personal => Some(token.bytes.to_vec()),
+                _ => self.token(&token, is_json),
+            };
+            if token.kind != Kind::Syntax {
+                name = token.bytes;
+            }
+            match rewritten {
+                Some(bytes) => out.extend(self.unparsed(std::mem::take(&mut unparsed)).into_iter().chain(bytes)),
+                None => unparsed.extend(token.bytes),
+            }
+        }
+        out.extend(self.unparsed(unparsed));
+        out
+    }
+
+    /// None for a token that can only be searched as text, together with its neighbours.
+    fn token(&self, token: &Token<'_>, is_json: bool) -> Option<Vec<u8>> {
+        let text = token.text();
+        let rewritten = match token.kind {
+            _ if token.is_personal && token.is_value() => self.pseudonym(&text).to_owned(),
+            Kind::Name => self.text(&token.decoded()?, Scope::Name),
+            _ if !is_json => return None,
+            Kind::String => self.text(&token.decoded()?, Scope::Text),
+            Kind::Number if self.values.recognises(&text) => self.pseudonym(&text).to_owned(),
+            _ => return Some(token.bytes.to_vec()),
+        };
+        Some(match token.kind {
+            _ if rewritten == text => token.bytes.to_vec(),
+            Kind::Name | Kind::String => serde_json::Value::from(rewritten).to_string().into_bytes(),
+            _ => rewritten.into_bytes(),
+        })
+    }
+
+    fn unparsed(&self, bytes: Vec<u8>) -> Vec<u8> {
+        if bytes.is_empty() {
+            return bytes;
+        }
+        let text = String::from_utf8_lossy(&bytes).into_owned();
+        let rewritten = self.text(&text, Scope::Text);
+        if rewritten == text { bytes } else { rewritten.into_bytes() }
+    }
+
+    /// Only a blank value has none.
+    fn pseudonym<'v>(&'v self, value: &'v str) -> &'v str {
+        self.pseudonyms.get(value).map_or(value, String::as_str)
+    }
+}

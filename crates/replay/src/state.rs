@@ -1,0 +1,54 @@
+//! A service's exported state, with its numbers as they were written.
+//!
+//! The public types hold a state as a [`Value`], which would round a long number. Such a number is therefore wrapped in an
+//! object while it is in memory. Files, messages and the service itself only see the plain number.
+
+use envelope::json::Json;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::{Number, Value, json};
+
+/// The one field of a wrapped number. It holds the literal as a string.
+const WRAPPED: &str = "mesh.number";
+
+/// The value that holds this state.
+pub fn from_json(state: &Json) -> Value {
+    match state {
+        Json::Null => Value::Null,
+        Json::Bool(value) => Value::Bool(*value),
+        Json::Number(literal) => match literal.parse::<Number>() {
+            Ok(number) if number.to_string() == *literal => Value::Number(number),
+            _ => json!({ WRAPPED: literal }),
+        },
+        Json::String(text) => Value::String(text.clone()),
+        Json::Array(items) => items.iter().map(from_json).collect(),
+        Json::Object(fields) => fields.iter().map(|(name, value)| (name.clone(), from_json(value))).collect(),
+    }
+}
+
+/// The state that a value holds.
+pub fn to_json(held: &Value) -> Json {
+    match held {
+        Value::Array(items) => Json::Array(items.iter().map(to_json).collect()),
+        Value::Object(fields) => match fields.get(WRAPPED).and_then(Value::as_str) {
+            Some(literal) if crate::personal::tokens::is_number(literal.as_bytes()) => Json::Number(literal.to_owned()),
+            _ => Json::Object(fields.iter().map(|(name, value)| (name.clone(), to_json(value))).collect()),
+        },
+        scalar => Json::from(scalar),
+    }
+}
+
+pub(crate) fn serialize<S: Serializer>(held: &Value, serializer: S) -> Result<S::Ok, S::Error> {
+    to_json(held).serialize(serializer)
+}
+
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Value, D::Error> {
+    Json::deserialize(deserializer).map(|state| from_json(&state))
+}
+
+pub(crate) fn serialize_optional<S: Serializer>(held: &Option<Value>, serializer: S) -> Result<S::Ok, S::Error> {
+    held.as_ref().map(to_json).serialize(serializer)
+}
+
+pub(crate) fn deserialize_optional<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
+    Ok(Option::<Json>::deserialize(deserializer)?.as_ref().map(from_json))
+}
