@@ -3,6 +3,7 @@
 pub(crate) mod errors;
 mod outage;
 pub(crate) mod pools;
+pub(crate) mod privileges;
 pub(crate) mod schema;
 mod sentinel;
 pub(crate) mod sessions;

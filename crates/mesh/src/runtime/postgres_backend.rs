@@ -23,6 +23,7 @@ use crate::outbox::relay::Relay;
 use crate::outbox::schedule::scheduler;
 use crate::outbox::wake;
 use crate::postgres::pools::{self, Pools};
+use crate::postgres::privileges::{self, Purpose};
 use crate::postgres::sessions::Sessions;
 use crate::postgres::{schema, stranded};
 use crate::recovery::Recovery;
@@ -87,6 +88,14 @@ impl Backend for Service {
             sandbox::free_leases(&pools.work).await?;
         }
         Ok(pools)
+    }
+
+    async fn check_privileges(&self, config: &Config, pools: &Pools) -> anyhow::Result<()> {
+        privileges::check(&pools.work, Purpose::Service).await?;
+        if relays(Role::Serve, config) {
+            privileges::check(&pools.relay, Purpose::Relay).await?;
+        }
+        Ok(())
     }
 
     async fn verify(&self, config: &Config, _: &Process, broker: &Broker, _strict: bool) -> anyhow::Result<()> {

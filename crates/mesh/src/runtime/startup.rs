@@ -83,6 +83,11 @@ pub(crate) trait Backend: Sized {
     /// Connects to what it needs beside NATS, and checks it.
     async fn connect(&self, config: &Self::Config, process: &Process) -> anyhow::Result<Self::Connections>;
 
+    /// Checks the privileges of its database roles. Only `check` does: a running service may never need some of them.
+    async fn check_privileges(&self, _: &Self::Config, _: &Self::Connections) -> anyhow::Result<()> {
+        Ok(())
+    }
+
     /// Checks what it needs from NATS. A start continues when NATS does not answer; a `strict` check does not.
     async fn verify(
         &self,
@@ -287,7 +292,8 @@ async fn check_consumer<C>(process: &Process, registry: &Registry<C>, broker: &B
 pub(crate) async fn check<B: Backend>(service: &B, config: &B::Config) -> anyhow::Result<()> {
     let process = Process::new(service, Role::Serve);
     let connected = tokio::time::timeout(CHECK_PATIENCE, service.connect(config, &process)).await;
-    let _connections = connected.context("the database cannot be reached")??;
+    let connections = connected.context("the database cannot be reached")??;
+    service.check_privileges(config, &connections).await?;
     let options = BrokerOptions::of(B::process_config(config));
     let broker = Broker::connect_now(options, Arc::clone(&process.context)).await?;
     if !service.registry().is_empty() {

@@ -1,12 +1,13 @@
 //! A service under a role that owns nothing, given what `docs/security.md` says and no more.
 
+use mesh::testing::Running;
 use sqlx::error::DatabaseError;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, PgPool};
 use testkit::{Postgres, PostgresOptions};
 use uuid::Uuid;
 
 use crate::probe::{AnswerOpened, Opened, SERVICE, service};
-use crate::world::World;
+use crate::world::{World, execute};
 
 /// What an operator of the service `orders` is told to run.
 const PAGE: &str = include_str!("../../../../docs/security.md");
@@ -56,4 +57,35 @@ async fn a_service_does_its_work_under_a_role_that_owns_nothing() {
     }
     let elsewhere = PgConnection::connect(&url("neighbour")).await;
     assert!(elsewhere.is_err_and(|error| error.to_string().contains("permission denied")), "another's database");
+}
+
+#[tokio::test]
+async fn check_names_the_grant_for_each_privilege_that_is_missing() {
+    let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
+    postgres.create_role_database(SERVICE, SERVICE).await.unwrap();
+    postgres.create_role_database(ROLE, "unused").await.unwrap();
+    let owner = PgPool::connect(&postgres.url_for(SERVICE, SERVICE)).await.unwrap();
+    execute(&owner, statements()).await;
+    let mut world = World::on(&postgres).await;
+    world.database_url = postgres.url_for(ROLE, SERVICE);
+    let check = async || Running::check(&service(), &world.config()).await.map_err(|error| format!("{error:#}"));
+    check().await.unwrap();
+
+    for privilege in [
+        "usage on sequence mesh.outbox_seq_seq",
+        "select on sequence mesh.outbox_seq_seq",
+        "insert on table mesh.inbox",
+        "update on table mesh.history",
+        "delete on table mesh.held_event",
+        "select on table mesh.scheduled",
+        "execute on function mesh.ensure_partitions(integer)",
+        "execute on function mesh.incarnation()",
+    ] {
+        execute(&owner, format!("revoke {privilege} from {ROLE}, public")).await;
+        let refusal = check().await.unwrap_err();
+        let (_, remedy) = refusal.split_once("run as the owner: ").unwrap();
+        assert_eq!(remedy, format!("grant {privilege} to {ROLE};"));
+        execute(&owner, remedy).await;
+    }
+    check().await.unwrap();
 }
