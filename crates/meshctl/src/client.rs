@@ -6,6 +6,7 @@ pub mod control;
 pub(crate) mod credentials;
 pub mod heartbeat;
 pub mod operation;
+pub(crate) mod reader;
 pub(crate) mod seeds;
 pub mod selection;
 pub mod services;

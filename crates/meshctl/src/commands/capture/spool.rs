@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use crate::base::output::Progress;
 use crate::client::broker::Broker;
+use crate::client::reader::Scan;
 use crate::commands::flows::read;
 
 /// The events of one request to a service: a quarter of what a server lets pass by default.
@@ -125,10 +126,10 @@ impl Spool {
         from: DeliverPolicy,
         most: u64,
     ) -> anyhow::Result<bool> {
-        let consumer = read::open(broker, filter, from).await?;
-        let total = consumer.cached_info().num_pending;
+        let scan = Scan::open(broker, filter, from).await?;
+        let total = scan.total();
         if total <= most {
-            self.take(consumer, total).await?;
+            self.take(scan, total).await?;
         }
         Ok(total <= most)
     }
@@ -141,20 +142,20 @@ impl Spool {
         from: DeliverPolicy,
         most: u64,
     ) -> anyhow::Result<bool> {
-        let consumer = read::open(broker, filter, from).await?;
-        let total = consumer.cached_info().num_pending;
-        self.take(consumer, total.min(most)).await?;
+        let scan = Scan::open(broker, filter, from).await?;
+        let total = scan.total();
+        self.take(scan, total.min(most)).await?;
         Ok(total <= most)
     }
 
-    async fn take(&mut self, consumer: read::Ordered, total: u64) -> anyhow::Result<()> {
+    async fn take(&mut self, mut scan: Scan, total: u64) -> anyhow::Result<()> {
         if total == 0 {
             return Ok(());
         }
-        let (mut messages, mut progress) = (consumer.messages().await?, Progress::new("reading the stream", total));
+        let mut progress = Progress::new("reading the stream", total);
         // What is published meanwhile is not waited for: on a busy mesh the end would never come.
         for done in 1..=total {
-            let message = read::next(&mut messages).await?;
+            let Some(message) = scan.next().await? else { break };
             let info = message.info().map_err(|error| anyhow::anyhow!("a delivery without its sequence: {error}"))?;
             if message.headers.as_ref().is_none_or(|headers| self.may_want(headers)) {
                 let (raw, stored_at) = (flows::raw_message(&message), Timestamp::from_offset(info.published));
@@ -165,9 +166,6 @@ impl Spool {
                 }
             }
             progress.at(done);
-            if info.pending == 0 {
-                break;
-            }
         }
         Ok(())
     }

@@ -10,10 +10,10 @@ use uuid::Uuid;
 
 use crate::base::clock;
 use crate::client::broker::Broker;
+use crate::client::reader::Following;
 use crate::commands::dev::mesh::DevMesh;
 use crate::commands::flows;
 use crate::commands::flows::fact::StoredFact;
-use crate::commands::flows::read::Following;
 use crate::commands::flows::timeline::Timeline;
 
 use crate::base::outcome::Failure;

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use super::{Check, checks};
 use crate::client::broker::Broker;
 use crate::client::control;
+use crate::client::reader::Following;
 use crate::commands::flows::fact::ROUTE_PROBED;
-use crate::commands::flows::read::Following;
 use crate::project::nats::Declaration;
 
 /// How long the fact may take: longer than the lease of a relay that was killed.

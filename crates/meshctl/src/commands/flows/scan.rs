@@ -8,10 +8,10 @@ pub use flows::Since;
 use flows::{Kinds, RecordedEvent, Timeline, TimelineEvent};
 use uuid::Uuid;
 
-use super::read;
 use crate::base::outcome::Failure;
 use crate::base::output::Progress;
 use crate::client::broker::Broker;
+use crate::client::reader::{self, Scan};
 use crate::declarations;
 use crate::project::Project;
 
@@ -43,36 +43,28 @@ pub async fn since(broker: &Broker, start: Timestamp, now: Timestamp) -> anyhow:
 /// # Errors
 /// As [`since`].
 pub async fn of_kinds(broker: &Broker, kinds: &Kinds, start: Timestamp, now: Timestamp) -> anyhow::Result<Scanned> {
-    let consumer = read::open(broker, "evt.>", DeliverPolicy::ByStartTime { start_time: start.as_offset() }).await?;
-    let total = consumer.cached_info().num_pending;
+    let mut scan = Scan::open(broker, "evt.>", DeliverPolicy::ByStartTime { start_time: start.as_offset() }).await?;
+    let total = scan.total();
     if total > FACTS_MAX {
         return Err(Failure::usage(format!(
             "{total} events were stored since then, and no more than {FACTS_MAX} are looked at: name a later --since"
         )));
     }
     let mut flows: HashMap<Uuid, Vec<RecordedEvent>> = HashMap::new();
-    let mut as_of = 0;
-    if total > 0 {
-        let mut progress = Progress::new("reading the stream", total);
-        let mut messages = consumer.messages().await?;
-        loop {
-            let message = read::next(&mut messages).await?;
-            let info = message.info().map_err(|error| anyhow::anyhow!("a delivery without its place: {error}"))?;
-            let left = info.pending;
-            as_of = info.stream_sequence;
-            // What is no envelope is no fact of any flow.
-            if let Ok(fact) = RecordedEvent::read(&message)
-                && !fact.is_probe()
-            {
-                flows.entry(fact.metadata.correlation_id).or_default().push(fact.without_body());
-            }
-            progress.at(total.saturating_sub(left));
-            if left == 0 {
-                break;
-            }
+    let (mut as_of, mut read) = (0, 0);
+    let mut progress = Progress::new("reading the stream", total);
+    while let Some(message) = scan.next().await? {
+        as_of = message.info().map_or(as_of, |info| info.stream_sequence);
+        // A message without an envelope belongs to no flow.
+        if let Ok(event) = RecordedEvent::read(&message)
+            && !event.is_probe()
+        {
+            flows.entry(event.metadata.correlation_id).or_default().push(event.without_body());
         }
+        read += 1;
+        progress.at(read);
     }
-    let window = Window { start, is_whole_stream: !read::holds_older(broker, start).await?, as_of };
+    let window = Window { start, is_whole_stream: !reader::holds_older(broker, start).await?, as_of };
     Ok(told(flows, kinds, window, now))
 }
 

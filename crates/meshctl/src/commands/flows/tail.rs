@@ -11,10 +11,10 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::name::FlowName;
-use super::read::Following;
 use crate::base::outcome::Outcome;
 use crate::base::output::{Escaped, Format, reader_gone, say};
 use crate::client::broker::Broker;
+use crate::client::reader::Following;
 
 /// What to follow.
 #[derive(Debug, Clone, Args)]

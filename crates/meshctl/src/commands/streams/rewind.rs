@@ -16,7 +16,8 @@ use crate::base::confirm::confirm;
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::{Format, say};
 use crate::client::broker::Broker;
-use crate::commands::flows::read::{self, STREAM};
+use crate::client::reader::Scan;
+use crate::commands::flows::read::STREAM;
 use crate::commands::flows::scan::Since;
 
 /// The arguments of `streams rewind`.
@@ -135,11 +136,8 @@ pub async fn beginning(broker: &Broker, config: &Value) -> anyhow::Result<Option
 /// The first fact that was stored since then, of whatever type.
 async fn first_since(broker: &Broker, since: Since) -> anyhow::Result<Option<u64>> {
     let start_time = since.before(clock::now()).as_offset();
-    let consumer = read::open(broker, "evt.>", DeliverPolicy::ByStartTime { start_time }).await?;
-    if consumer.cached_info().num_pending == 0 {
-        return Ok(None);
-    }
-    let first = read::next(&mut consumer.messages().await?).await?;
+    let mut scan = Scan::open(broker, "evt.>", DeliverPolicy::ByStartTime { start_time }).await?;
+    let Some(first) = scan.next().await? else { return Ok(None) };
     let place = first.info().map_err(|error| anyhow::anyhow!("a delivery without its stream sequence: {error}"))?;
     Ok(Some(place.stream_sequence))
 }

@@ -8,9 +8,10 @@ use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use crate::base::outcome::Failure;
+use crate::base::output::say;
 use crate::client::broker::Broker;
+use crate::client::reader::Following;
 use crate::commands::flows::fact::StoredFact;
-use crate::commands::flows::read::Following;
 
 /// What is kept of one fact: enough to say how its flow ended and when, not its body.
 #[derive(Debug, Clone, PartialEq)]
@@ -41,7 +42,7 @@ impl Watched {
         let facts: Arc<Mutex<Facts>> = Arc::default();
         let read = Arc::clone(&facts);
         let reading = tokio::spawn(async move {
-            while let Ok(message) = messages.next().await {
+            while let Ok(message) = messages.next().await.inspect_err(|error| say(format_args!("{error:#}"))) {
                 if let Ok(fact) = StoredFact::read(&message) {
                     let mut facts = read.lock().unwrap_or_else(PoisonError::into_inner);
                     facts.entry(fact.metadata.correlation_id).or_default().push(Seen::of(&fact));

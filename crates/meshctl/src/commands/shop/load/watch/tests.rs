@@ -42,7 +42,7 @@ async fn store(broker: &Broker, order_id: Uuid) {
     broker.jetstream.publish_with_headers(subject, headers, "{}".into()).await.unwrap().await.unwrap();
 }
 
-/// The client makes another consumer, which begins with everything that is stored when the lost one had delivered nothing.
+/// The lost consumer had delivered nothing, so its successor cannot start after a delivery.
 #[tokio::test]
 async fn a_reader_that_loses_its_consumer_is_told_nothing_older() {
     let nats = Nats::start(NatsOptions::new()).await.unwrap();
