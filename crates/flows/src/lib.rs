@@ -4,12 +4,14 @@
 //! says what to ask the services, and [`cause::explain`] turns their [`Evidence`] into a [`Cause`] for each open step.
 //! Nothing here does I/O or reads a clock.
 
+mod anomaly;
 pub mod cause;
 mod event;
 mod evidence;
 mod heartbeat;
 mod kinds;
 mod occurrence;
+mod outline;
 pub mod progress;
 mod scheduled;
 mod since;
@@ -23,6 +25,7 @@ pub use evidence::{Delivered, Evidence, Unpublished, questions};
 pub use heartbeat::{Handler, Heartbeat, Retry};
 pub use kinds::Kinds;
 pub use occurrence::NewerVersion;
+pub use outline::Outline;
 pub use progress::Expected;
 pub use scheduled::Scheduled;
 pub use since::Since;

@@ -10,7 +10,8 @@ use serde::Serialize;
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::event::{RecordedEvent, display_name};
+use super::anomaly;
+use super::event::RecordedEvent;
 use super::kinds::Kinds;
 use super::occurrence::{NewerVersion, Occurrence, fold};
 use super::progress::{self, Expected};
@@ -101,6 +102,11 @@ impl TimelineEvent {
     /// The stream sequence of its last version. A subscriber that has passed it has had the event.
     pub fn last_place(&self) -> u64 {
         self.twins.iter().map(|twin| twin.stream_sequence).fold(self.stream_sequence, u64::max)
+    }
+
+    /// The stream sequence of its first version, which is its position in the timeline.
+    pub fn first_sequence(&self) -> u64 {
+        self.twins.iter().map(|twin| twin.stream_sequence).fold(self.stream_sequence, u64::min)
     }
 
     /// The numbers that its service gave to its majors; none when they are not known.
@@ -219,18 +225,12 @@ enum Causes {
 }
 
 fn anomalies(flow_id: Uuid, facts: &[TimelineEvent], ended_with: &[String], causes: Causes) -> Vec<String> {
-    let mut found = Vec::new();
-    if ended_with.len() > 1 {
-        let names: Vec<String> = ended_with.iter().map(|event| display_name(event)).collect();
-        found.push(format!("it ended in more than one way: {}", names.join(", ")));
-    }
+    let mut found = Vec::from_iter(anomaly::several_ends(ended_with));
     for event in facts {
-        let name = display_name(event.fact());
-        for place in &event.conflicts {
-            found.push(format!("{name} has other content at {place} than at {}, under one id", event.stream_sequence));
-        }
+        found
+            .extend(event.conflicts.iter().map(|other| anomaly::conflict(event.fact(), event.stream_sequence, *other)));
         if let (Some(cause), None, Causes::AllRead) = (event.caused_by, &event.because_of, causes) {
-            found.push(format!("the cause of {name}, {cause}, is not in the stream"));
+            found.push(anomaly::missing_cause(event.fact(), cause));
         }
     }
     found.extend(misnumbered(flow_id, facts));
@@ -251,15 +251,10 @@ fn misnumbered(flow_id: Uuid, facts: &[TimelineEvent]) -> Vec<String> {
         seen.sort_unstable();
         for pair in seen.windows(2) {
             match pair[1] - pair[0] {
-                0 => found.push(format!("{service} gave the number {} to two events", pair[0])),
+                0 => found.push(anomaly::repeated_number(service, pair[0])),
                 1 => {}
                 _ if ids::flow(key) != flow_id => {}
-                2 => found.push(format!("event number {} of {service} is not in the stream", pair[0] + 1)),
-                _ => found.push(format!(
-                    "events number {} to {} of {service} are not in the stream",
-                    pair[0] + 1,
-                    pair[1] - 1
-                )),
+                _ => found.push(anomaly::gap(service, pair[0] + 1, pair[1] - 1)),
             }
         }
     }

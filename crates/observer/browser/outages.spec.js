@@ -1,6 +1,7 @@
-// What a page says when it is not live, and what a viewer gets.
+// What a page says when it is not live, what a viewer gets, and the pages behind a proxy.
 const { spawn } = require("node:child_process");
 const { once } = require("node:events");
+const http = require("node:http");
 const net = require("node:net");
 const { expect, expectAccessible, freshness, heading, test } = require("./checks");
 const { dev, project, variable } = require("./mesh");
@@ -11,6 +12,19 @@ const TOKEN = "a-token-of-a-viewer";
 async function listen(server) {
   await once(server.listen(0, "127.0.0.1"), "listening");
   return /** @type {net.AddressInfo} */ (server.address()).port;
+}
+
+async function freeAddress() {
+  const placeholder = net.createServer();
+  const address = `127.0.0.1:${await listen(placeholder)}`;
+  await once(placeholder.close(), "close");
+  return address;
+}
+
+/** A second observer on the same database. @param {string} address @param {string} nats @param {string[]} flags */
+function observe(address, nats, flags) {
+  const settings = ["--listen", address, "--database-url", dev.observer.database_url, "--nats-url", nats, "--nats-creds", dev.observer.nats_creds];
+  return spawn(variable("MESHCTL"), ["observer", ...settings, ...flags], { env: {}, stdio: ["ignore", "ignore", "inherit"] });
 }
 
 /** A way to NATS that can be cut. */
@@ -59,12 +73,8 @@ test.describe("a second observer, with a login", { tag: "@shop" }, () => {
 
   test("a viewer cannot act, and still sees flows when NATS is down", async ({ page }) => {
     const nats = await linkToNats();
-    const placeholder = net.createServer();
-    const address = `127.0.0.1:${await listen(placeholder)}`;
-    await once(placeholder.close(), "close");
-    const settings = ["--listen", address, "--database-url", dev.observer.database_url, "--viewer-tokens", TOKEN];
-    const mesh = ["--nats-url", nats.url, "--nats-creds", dev.observer.nats_creds];
-    const observer = spawn(variable("MESHCTL"), ["observer", ...settings, ...mesh], { env: {}, stdio: ["ignore", "ignore", "inherit"] });
+    const address = await freeAddress();
+    const observer = observe(address, nats.url, ["--viewer-tokens", TOKEN]);
     try {
       await expect(() => page.goto(`http://${address}/dead`)).toPass({ timeout: 20_000 });
       await expect(page.getByRole("link", { name: `${project.reader}/` })).toBeVisible();
@@ -88,4 +98,44 @@ test.describe("a second observer, with a login", { tag: "@shop" }, () => {
       nats.cut();
     }
   });
+});
+
+test("behind a proxy with a port and a prefix, a timeline is paged, live and may post", { tag: "@shop" }, async ({ page }) => {
+  const [address, prefix] = [await freeAddress(), "/tools/observer"];
+  /** @type {string[]} */
+  const outside = [];
+  const proxy = http.createServer((request, response) => {
+    const { url = "", method, headers } = request;
+    if (!url.startsWith(`${prefix}/`)) outside.push(url);
+    const passed = http.request(`http://${address}${url.slice(prefix.length)}`, { method, headers: { ...headers, host: address } }, (answer) =>
+      answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
+    );
+    request.pipe(passed.on("error", () => response.destroy()));
+  });
+  const host = `127.0.0.1:${await listen(proxy)}`;
+  const observer = observe(address, dev.nats.url, ["--path-prefix", prefix, "--allowed-hosts", host]);
+  const events = page.locator("#events summary strong");
+  try {
+    await expect(() => page.goto(`http://${host}${prefix}/`)).toPass({ timeout: 20_000 });
+    await expect(freshness(page)).toHaveText("Live");
+    const flow = await project.start();
+    await page.getByRole("searchbox").fill(flow);
+    await page.keyboard.press("Enter");
+    await expect(events).toContainText(project.events);
+    await page.goto(`http://${host}${prefix}/flows/${flow}?limit=2`);
+    await expect(events).toHaveText(project.events.slice(0, 2));
+    await expectAccessible(page);
+    await page.getByRole("link", { name: "Later" }).first().click();
+    await expect(events.first()).toHaveText(project.events[2]);
+    await page.getByRole("link", { name: "First" }).first().click();
+    await expect(events).toHaveText(project.events.slice(0, 2));
+
+    const request = { method: "POST", headers: { "content-type": "application/json" }, body: "{}" };
+    const status = await page.evaluate(async ({ url, request }) => (await fetch(url, request)).status, { url: `${prefix}/api/v1/dead/preview`, request });
+    expect(status, "refused for its body, not for its origin").toBe(400);
+    expect(outside).toEqual([]);
+  } finally {
+    observer.kill();
+    proxy.close().closeAllConnections();
+  }
 });

@@ -57,7 +57,8 @@ pub struct Access {
     proxy_user_header: Option<HeaderName>,
     trusted_proxies: Vec<IpNet>,
     operators: Vec<String>,
-    allowed_hosts: Vec<String>,
+    /// Each name in lower case, with its port if it was given one.
+    allowed_hosts: Vec<(String, Option<u16>)>,
 }
 
 impl Access {
@@ -80,7 +81,9 @@ impl Access {
             }
         }
         let host = |name: &String| {
-            host_of(name.trim()).ok_or_else(|| format!("--allowed-hosts: {name:?} is not like observer.example.com"))
+            host_of(name.trim()).ok_or_else(|| {
+                format!("--allowed-hosts: {name:?} is not like observer.example.com or observer.example.com:8443")
+            })
         };
         let rules = Self {
             tokens,
@@ -106,27 +109,32 @@ impl Access {
     /// Refuses a name that somebody else's DNS may have pointed here, and a request that another site's page made.
     pub(crate) fn check_site(&self, method: &Method, headers: &HeaderMap) -> Result<(), Error> {
         let authority = text(headers, HOST.as_str()).unwrap_or_default();
-        if !host_of(authority).is_some_and(|host| self.allows_host(&host)) {
+        if !host_of(authority).is_some_and(|(host, _)| self.allows_host(&host)) {
             return Err(Error::Forbidden(format!("the Host {authority:?} is not among --allowed-hosts")));
         }
-        // A proxy may send another `Host` than the browser did. On localhost, other ports are other people's pages.
-        let is_ours = |origin: &str| {
-            origin.split_once("://").is_some_and(|(_, origin)| {
-                origin.eq_ignore_ascii_case(authority) || self.allowed_hosts.iter().any(|host| host == origin)
-            })
-        };
         let is_foreign = match headers.get(ORIGIN) {
-            Some(origin) => !origin.to_str().is_ok_and(is_ours),
+            Some(origin) => !origin.to_str().is_ok_and(|origin| self.allows_origin(origin, authority)),
             None => !method.is_safe() && text(headers, "sec-fetch-site").is_some_and(|site| site != "same-origin"),
         };
-        if is_foreign { Err(Error::Forbidden("the request comes from another Origin".to_owned())) } else { Ok(()) }
+        let refusal = "the request comes from another Origin; if that is the observer's own address, add its host and port to --allowed-hosts";
+        if is_foreign { Err(Error::Forbidden(refusal.to_owned())) } else { Ok(()) }
+    }
+
+    /// A proxy may send another `Host` than the browser did. Other ports of a host may serve other people's pages, so a port
+    /// has to be listed.
+    fn allows_origin(&self, origin: &str, request_host: &str) -> bool {
+        let Some((_, authority)) = origin.split_once("://") else { return false };
+        let is_listed = |(host, port): (String, Option<u16>)| {
+            self.allowed_hosts.iter().any(|allowed| allowed.0 == host && (port.is_none() || allowed.1 == port))
+        };
+        authority.eq_ignore_ascii_case(request_host) || host_of(authority).is_some_and(is_listed)
     }
 
     fn allows_host(&self, host: &str) -> bool {
         let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
         host == "localhost"
             || address.is_ok_and(|address| address.is_loopback() || self.authenticates())
-            || self.allowed_hosts.iter().any(|allowed| allowed == host)
+            || self.allowed_hosts.iter().any(|(allowed, _)| allowed == host)
     }
 
     pub(crate) fn identify(&self, peer: IpAddr, headers: &HeaderMap) -> Result<Caller, Error> {
@@ -164,9 +172,12 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     str::from_utf8(values.next().filter(|_| values.next().is_none())?.as_bytes()).ok()
 }
 
-fn host_of(authority: &str) -> Option<String> {
+/// The host in lower case, and the port.
+fn host_of(authority: &str) -> Option<(String, Option<u16>)> {
     let parsed: Authority = authority.parse().ok().filter(|_| !authority.contains('@'))?;
-    Some(parsed.host().to_ascii_lowercase())
+    // The parser takes a port that is no number for none.
+    let is_whole = parsed.port_u16().is_some() || parsed.host() == authority;
+    is_whole.then(|| (parsed.host().to_ascii_lowercase(), parsed.port_u16()))
 }
 
 fn digest(token: &str) -> [u8; 32] {

@@ -8,6 +8,8 @@ use axum::http::HeaderName;
 use clap::Args;
 use ipnet::IpNet;
 
+use crate::prefix::PathPrefix;
+
 const DEFAULT_RETENTION: &str = "14d";
 
 /// How the observer runs.
@@ -17,6 +19,9 @@ pub struct Config {
     /// The address to serve on. Any but a loopback address needs tokens or a trusted proxy
     #[arg(long, env = "OBSERVER_LISTEN", value_name = "ADDRESS", default_value = "127.0.0.1:8080")]
     pub listen: SocketAddr,
+    /// The path under which a proxy publishes the observer, such as /observer
+    #[arg(long, env = "OBSERVER_PATH_PREFIX", value_name = "PATH", default_value = "/")]
+    pub path_prefix: PathPrefix,
     /// The observer's own PostgreSQL database; its tables are created and migrated at start
     #[arg(long, env = "OBSERVER_DATABASE_URL", hide_env_values = true, value_name = "URL")]
     pub database_url: String,
@@ -60,7 +65,7 @@ pub struct AccessConfig {
     #[arg(long, env = "OBSERVER_OPERATORS", value_name = "NAMES", value_delimiter = ',')]
     #[arg(requires = "proxy_user_header")]
     pub operators: Vec<String>,
-    /// The host names that the observer is reached by, besides localhost; separated by commas
+    /// The host names that the observer is reached by, besides localhost, with the port if the address has one; separated by commas
     #[arg(long, env = "OBSERVER_ALLOWED_HOSTS", value_name = "NAMES", value_delimiter = ',')]
     pub allowed_hosts: Vec<String>,
 }
@@ -69,7 +74,14 @@ impl Config {
     /// The defaults, without authentication.
     pub fn new(listen: SocketAddr, database_url: String) -> Self {
         let retention = humantime::parse_duration(DEFAULT_RETENTION).unwrap_or(Duration::MAX);
-        Self { listen, database_url, retention, rebuild: false, access: AccessConfig::default() }
+        Self {
+            listen,
+            path_prefix: PathPrefix::default(),
+            database_url,
+            retention,
+            rebuild: false,
+            access: AccessConfig::default(),
+        }
     }
 }
 

@@ -19,6 +19,7 @@ use axum::routing::get;
 use crate::access::Access;
 use crate::error::Error;
 use crate::pages;
+use crate::prefix::PathPrefix;
 use crate::state::Observer;
 
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -39,8 +40,8 @@ const HEADERS: [(HeaderName, &str); 5] = [
     (CACHE_CONTROL, "no-store"),
 ];
 
-pub(crate) fn router(observer: &Observer, access: Access) -> Router {
-    Router::new()
+pub(crate) fn router(observer: &Observer, access: Access, prefix: PathPrefix) -> Router {
+    let routes = Router::new()
         .route("/livez", get("ok\n"))
         .route("/readyz", get(ready))
         .route("/metrics", get(metrics))
@@ -48,7 +49,18 @@ pub(crate) fn router(observer: &Observer, access: Access) -> Router {
         .with_state(observer.clone())
         .merge(pages::router(observer.clone()))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
-        .layer(middleware::from_fn_with_state(Arc::new(access), guard))
+        .layer(middleware::from_fn_with_state(Arc::new(access), guard));
+    // A router's layers run after it has chosen a route, so the prefix is stripped by one around it.
+    Router::new().fallback_service(routes).layer(middleware::from_fn_with_state(prefix, strip_prefix))
+}
+
+/// Serves every route with and without the prefix: some proxies strip it, and probes do not know it.
+async fn strip_prefix(State(prefix): State<PathPrefix>, mut request: Request, next: Next) -> Response {
+    if let Some(uri) = prefix.strip(request.uri()).filter(|_| !UNAUTHENTICATED.contains(&request.uri().path())) {
+        *request.uri_mut() = uri;
+    }
+    request.extensions_mut().insert(prefix);
+    next.run(request).await
 }
 
 async fn guard(

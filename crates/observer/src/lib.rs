@@ -26,12 +26,14 @@ mod client;
 mod clock;
 mod config;
 mod error;
+mod prefix;
 pub mod view;
 
 pub use access::{Access, Caller, Role};
 pub use client::{ControlError, Declarations, MeshClient};
 pub use config::{AccessConfig, Config};
 pub use error::Error;
-pub use query::{DeadFilter, FlowFilter};
+pub use prefix::PathPrefix;
+pub use query::{DeadFilter, FlowFilter, Paging};
 pub use server::Server;
 pub use state::Observer;

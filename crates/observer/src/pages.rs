@@ -14,14 +14,17 @@ use axum::Router;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, RawQuery, State};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::Response;
 use axum::routing::get;
 use minijinja::context;
 use minijinja::value::Serde;
 use serde::Deserialize;
 
-use crate::{FlowFilter, Observer};
+use crate::{FlowFilter, Observer, Paging};
 use page::{Failure, Page};
+
+/// The messages on one page of a timeline, unless the address has a `limit`.
+const TIMELINE_LIMIT: u32 = 100;
 
 pub(crate) fn router(observer: Observer) -> Router {
     Router::new()
@@ -55,15 +58,26 @@ async fn flows(State(observer): State<Observer>, page: Page, RawQuery(query): Ra
     .await
 }
 
-async fn flow(State(observer): State<Observer>, page: Page, id: Result<Path<String>, PathRejection>) -> Response {
+async fn flow(
+    State(observer): State<Observer>,
+    page: Page,
+    id: Result<Path<String>, PathRejection>,
+    RawQuery(query): RawQuery,
+) -> Response {
     let Path(id) = match id {
         Ok(id) => id,
         Err(rejection) => return page.fail(rejection.into()),
     };
-    match observer.flow(&page.caller, &id).await {
-        Ok(detail) => {
-            let timeline = timeline::draw(&detail);
-            page.render(StatusCode::OK, "flow.html", context! { detail => Serde(&detail), timeline => Serde(timeline) })
+    let paging = match Paging::parse(&query.unwrap_or_default()) {
+        Ok(paging) => paging,
+        Err(error) => return page.fail(error.into()),
+    };
+    let limit = paging.limit;
+    match observer.timeline(&page.caller, &id, &Paging { limit: limit.or(Some(TIMELINE_LIMIT)), ..paging }).await {
+        Ok(found) => {
+            let timeline = timeline::draw(&found.detail);
+            let content = context! { detail => Serde(&found), timeline => Serde(timeline), limit => Serde(limit) };
+            page.render(StatusCode::OK, "flow.html", content)
         }
         Err(error) if error.status() == StatusCode::NOT_FOUND => no_flow(&page, &id),
         Err(error) => page.fail(error.into()),
@@ -86,7 +100,7 @@ async fn search(
         Err(rejection) => return page.fail(Failure::bad_request(rejection.body_text())),
     };
     if text.is_empty() {
-        return Redirect::to("/flows").into_response();
+        return page.redirect("/flows");
     }
     let matches = match observer.lookup(&page.caller, text).await {
         Ok(found) => found.matches,
@@ -96,8 +110,8 @@ async fn search(
         [] => no_flow(&page, text),
         [only] => {
             let event = text.parse::<uuid::Uuid>().ok().filter(|_| only.matched == "event");
-            let anchor = event.map(|id| format!("#event-{id}")).unwrap_or_default();
-            Redirect::to(&format!("/flows/{}{anchor}", only.flow.flow_id)).into_response()
+            let anchor = event.map(|id| format!("?event={id}#event-{id}")).unwrap_or_default();
+            page.redirect(&format!("/flows/{}{anchor}", only.flow.flow_id))
         }
         _ => page.render(StatusCode::OK, "search.html", context! { q => text, matches => Serde(&matches) }),
     }

@@ -6,7 +6,9 @@ mod flow;
 mod list;
 mod mask;
 mod overview;
+mod paging;
 mod services;
 
 pub use filter::{DeadFilter, FlowFilter};
 pub(crate) use filter::{parameter, parse};
+pub use paging::Paging;

@@ -45,7 +45,8 @@ impl Server {
         let tasks = sync::spawn(&observer, config.retention);
         // A live update is a small write, which Nagle's algorithm would hold back. Without the option it is only slower.
         let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
-        let service = http::router(&observer, access).into_make_service_with_connect_info::<SocketAddr>();
+        let service = http::router(&observer, access, config.path_prefix.clone())
+            .into_make_service_with_connect_info::<SocketAddr>();
         let serve = axum::serve(listener, service).with_graceful_shutdown(observer.shutdown.clone().cancelled_owned());
         Ok(Self { observer, address, http: tokio::spawn(serve.into_future()), tasks })
     }

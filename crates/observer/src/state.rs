@@ -27,6 +27,9 @@ const CHANGES_BUFFERED: usize = 64;
 /// A capture reads the stream and is held in memory.
 const CAPTURES_AT_ONCE: usize = 2;
 
+/// Raised when a build derives other rows from the same events, so that the flows that an older one stored are corrected.
+const DERIVATION: u32 = 2;
+
 /// A running observer. The JSON API and the pages call the same methods of it.
 #[derive(Debug, Clone)]
 pub struct Observer(Arc<Shared>);
@@ -66,7 +69,7 @@ impl Model {
     fn new(declarations: Declarations) -> Self {
         let Declarations { services, flows, personal_fields, .. } = &declarations;
         let events: Vec<_> = services.iter().map(|service| &service.facts).collect();
-        let digest = STANDARD.encode(Sha256::digest(serde_json::json!([flows, events]).to_string()));
+        let digest = STANDARD.encode(Sha256::digest(serde_json::json!([DERIVATION, flows, events]).to_string()));
         Self { kinds: Kinds::new(services, flows, personal_fields.clone()), digest, declarations }
     }
 }

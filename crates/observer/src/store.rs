@@ -1,8 +1,10 @@
 //! The read model in PostgreSQL. `migrations/observer` describes its tables.
 
 mod activity;
+mod derive;
 mod events;
 mod flow;
+mod page;
 mod read;
 mod write;
 
@@ -15,8 +17,10 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 pub(crate) use activity::{Activity, Series, latency, minute_of};
-pub(crate) use events::{MESSAGES_MAX, Message, Row};
+pub(crate) use derive::Derived;
+pub(crate) use events::{Message, Row};
 pub(crate) use flow::{Category, Counted, Explanation, FlowRecord};
+pub(crate) use page::MessagePage;
 pub(crate) use read::Position;
 pub(crate) use write::{Changes, Finished};
 

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use crate::clock;
 use crate::heartbeats::Failures;
 use crate::state::Observer;
-use crate::store::{Explanation, Row};
+use crate::store::Explanation;
 use crate::view::{DeadLetter, Freshness};
 
 pub(crate) use ingest::reset;
@@ -116,12 +116,8 @@ async fn explain(observer: Observer) -> More {
     if flows.is_empty() {
         return Ok(false);
     }
-    let mut timelines = Vec::new();
-    let read = observer.store.events(&flows, |id, rows| {
-        let events = rows.iter().filter_map(Row::event).map(flows::RecordedEvent::without_body);
-        timelines.extend(Timeline::of(id, events.collect(), &model.kinds, now));
-    });
-    read.await?;
+    let derived = observer.store.derived(&flows, &model.kinds, now).await?;
+    let timelines: Vec<Timeline> = derived.into_iter().map(|flow| flow.timeline).collect();
     let whys = observer.explain(&timelines, EXPLAIN_TIMEOUT).await;
     let explained = timelines.iter().zip(&whys);
     let explanations = explained.map(|(flow, whys)| (flow.flow_id, Explanation::new(flow, whys, now))).collect();

@@ -107,15 +107,20 @@ pub(crate) async fn reply(request: RequestBuilder) -> (u16, Value) {
 }
 
 /// Starts `meshctl observer` on a free port.
-pub(crate) async fn observe(nats: &str, creds: &Path, database: &TestDatabase, flags: &[&str]) -> (ChildProcess, Api) {
+pub(crate) async fn observe(
+    nats: &str,
+    creds: Option<&Path>,
+    database: &TestDatabase,
+    flags: &[&str],
+) -> (ChildProcess, Api) {
     let program = Program::new("observer", MESHCTL)
         .args(["observer", "--listen", "127.0.0.1:0"])
         .args(flags)
         .clear_env()
         .current_dir(std::env::temp_dir())
         .env("OBSERVER_DATABASE_URL", database.url())
-        .env("MESH_NATS_URL", nats)
-        .env("MESH_NATS_CREDS", creds);
+        .env("MESH_NATS_URL", nats);
+    let program = creds.into_iter().fold(program, |program, creds| program.env("MESH_NATS_CREDS", creds));
     let process = ChildProcess::spawn(program).unwrap();
     let url = wait::until("the observer's address", PATIENCE, || async {
         let log = process.log_tail(50);
@@ -148,15 +153,30 @@ impl Bare {
         meshctl(command.arg("--nats-creds").arg(self.nats.creds_file(OPERATOR).unwrap()), &[0]).await;
     }
 
+    /// A command of the operator, who reaches NATS at `url`.
+    pub(crate) fn command(&self, url: &str, arguments: &[&str]) -> tokio::process::Command {
+        let mut command = tokio::process::Command::new(MESHCTL);
+        command.args(arguments).env_clear().env("MESH_NATS_URL", url).kill_on_drop(true);
+        command.env("MESH_NATS_CREDS", self.nats.creds_file(OPERATOR).unwrap());
+        command
+    }
+
     pub(crate) async fn observe(&self, flags: &[&str]) -> (ChildProcess, Api) {
-        observe(&self.nats.url(), self.nats.creds_file(OBSERVER).unwrap(), &self.database, flags).await
+        observe(&self.nats.url(), Some(self.nats.creds_file(OBSERVER).unwrap()), &self.database, flags).await
     }
 
     /// Returns the stream sequence of the last one.
     pub(crate) async fn publish(&self, events: impl IntoIterator<Item = Event>) -> u64 {
-        let (client, mut last) = (self.nats.admin().await.unwrap(), 0);
-        for event in events {
-            last = event.publish(&client).await;
+        let (stream, mut last) = (jetstream::new(self.nats.admin().await.unwrap()), 0);
+        for some in Vec::from_iter(events).chunks(100) {
+            let mut acks = Vec::new();
+            for event in some {
+                let (subject, headers) = event.message();
+                acks.push(stream.publish_with_headers(subject, headers, event.body.to_string().into()).await.unwrap());
+            }
+            for ack in acks {
+                last = ack.await.unwrap().sequence;
+            }
         }
         last
     }

@@ -54,7 +54,7 @@ impl Shop {
     }
 
     async fn observe(&self, database: &TestDatabase, flags: &[&str]) -> (ChildProcess, Api) {
-        observe(self.text("/nats/url"), Path::new(self.text("/observer/nats_creds")), database, flags).await
+        observe(self.text("/nats/url"), Some(Path::new(self.text("/observer/nats_creds"))), database, flags).await
     }
 
     async fn connect(&self, user: &str) -> async_nats::Client {

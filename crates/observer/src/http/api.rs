@@ -9,17 +9,18 @@ use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use serde::de::DeserializeOwned;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
-use utoipa::openapi::{Content, Ref, ResponseBuilder};
+use utoipa::openapi::{Content, Ref, ResponseBuilder, Server};
 use utoipa::{Modify, OpenApi};
 
 use super::live;
 use crate::access::Caller;
 use crate::error::Error;
-use crate::query::{DeadFilter, FlowFilter, parameter, parse};
+use crate::prefix::PathPrefix;
+use crate::query::{DeadFilter, FlowFilter, Paging, parameter, parse};
 use crate::state::Observer;
 use crate::view::{
-    Action, ActionRequest, DeadLetterDetail, DeadLetters, FlowDetail, FlowPage, Graph, Lookup, Operation, Preview,
-    PreviewRequest, Problem, Services, Status, Summary,
+    Action, ActionRequest, DeadLetterDetail, DeadLetters, FlowPage, Graph, Lookup, Operation, Preview, PreviewRequest,
+    Problem, Services, Status, Summary, TimelinePage,
 };
 
 type Reply<T> = Result<Json<T>, Error>;
@@ -28,7 +29,6 @@ type Who = Extension<Caller>;
 #[derive(OpenApi)]
 #[openapi(
     info(title = "Observer", description = "The flows, services and dead letters of a mesh."),
-    servers((url = "/api/v1")),
     paths(
         status, summary, flows, flow, capture, lookup, graph, services, dead, dead_letter, preview, redrive, discard,
         operation, live::live
@@ -59,7 +59,7 @@ impl Modify for Shared {
 
 pub(super) fn router() -> Router<Observer> {
     Router::new()
-        .route("/openapi.json", get(async || Json(Document::openapi())))
+        .route("/openapi.json", get(document))
         .route("/status", get(status))
         .route("/summary", get(summary))
         .route("/flows", get(flows))
@@ -76,6 +76,12 @@ pub(super) fn router() -> Router<Observer> {
         .route("/operations/{service}/{id}", get(operation))
         .route("/live", get(live::live))
         .fallback(async |uri: Uri| Error::NotFound(format!("there is no route /api/v1{}", uri.path())))
+}
+
+async fn document(Extension(prefix): Extension<PathPrefix>) -> Json<utoipa::openapi::OpenApi> {
+    let mut document = Document::openapi();
+    document.servers = Some(vec![Server::new(format!("{}/api/v1", prefix.as_str()))]);
+    Json(document)
 }
 
 /// Returns how current the read model is
@@ -97,12 +103,22 @@ async fn flows(State(observer): State<Observer>, caller: Who, RawQuery(query): R
     observer.flows(&caller, &FlowFilter::parse(&query.unwrap_or_default())?).await.map(Json)
 }
 
-/// Returns a flow's timeline, and why it has not finished
+/// Returns a flow's state, why it has not finished, and a page of its timeline
 #[utoipa::path(get, path = "/flows/{id}",
-    params(("id" = String, Path, description = "The flow's id, or the key that it started from")),
-    responses((status = OK, description = "The flow", body = FlowDetail)))]
-async fn flow(State(observer): State<Observer>, caller: Who, Path(id): Path<String>) -> Reply<FlowDetail> {
-    observer.flow(&caller, &id).await.map(Json)
+    params(
+        ("id" = String, Path, description = "The flow's id, or the key that it started from"),
+        ("cursor" = Option<String>, Query, description = "A cursor of another page of the timeline"),
+        ("event" = Option<uuid::Uuid>, Query, description = "Without a cursor: an event that the page is to have"),
+        ("limit" = Option<u32>, Query, description = "The messages on a page: at most, and by default, 1,000"),
+    ),
+    responses((status = OK, description = "The flow", body = TimelinePage)))]
+async fn flow(
+    State(observer): State<Observer>,
+    caller: Who,
+    Path(id): Path<String>,
+    RawQuery(query): RawQuery,
+) -> Reply<TimelinePage> {
+    observer.timeline(&caller, &id, &Paging::parse(&query.unwrap_or_default())?).await.map(Json)
 }
 
 /// Captures a flow for `meshctl replay`, with pseudonyms for personal fields

@@ -3,7 +3,7 @@
 use axum::Router;
 use axum::extract::rejection::{FormRejection, PathRejection, QueryRejection};
 use axum::extract::{Form, Path, Query, RawQuery, State};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::Response;
 use axum::routing::get;
 use minijinja::context;
 use minijinja::value::Serde;
@@ -80,9 +80,7 @@ async fn act(
         Ok::<_, Failure>(observer.act(&page.caller, action, &request).await?)
     };
     match started.await {
-        Ok(operation) => {
-            Redirect::to(&format!("/dead/{}/operations/{}", operation.service, operation.operation_id)).into_response()
-        }
+        Ok(operation) => page.redirect(&format!("/dead/{}/operations/{}", operation.service, operation.operation_id)),
         Err(failure) => page.fail(failure),
     }
 }

@@ -6,12 +6,12 @@ use axum::extract::rejection::{ExtensionRejection, FormRejection, PathRejection,
 use axum::extract::{Extension, FromRequestParts};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{Html, IntoResponse, Redirect, Response};
 use minijinja::value::Serde;
 use minijinja::{Value, context};
 
 use super::web;
-use crate::{Caller, Error, Observer};
+use crate::{Caller, Error, Observer, PathPrefix};
 
 /// The classes `hue-0` and up in the style sheet.
 const HUES: usize = 6;
@@ -20,6 +20,8 @@ const HUES: usize = 6;
 pub(super) struct Page {
     pub(super) caller: Caller,
     observer: Observer,
+    prefix: PathPrefix,
+    /// Without the prefix.
     path: String,
 }
 
@@ -34,7 +36,8 @@ impl FromRequestParts<Observer> for Page {
 
     async fn from_request_parts(parts: &mut Parts, observer: &Observer) -> Result<Self, Self::Rejection> {
         let Extension(caller) = Extension::from_request_parts(parts, observer).await?;
-        Ok(Self { caller, observer: observer.clone(), path: parts.uri.path().to_owned() })
+        let Extension(prefix) = Extension::from_request_parts(parts, observer).await?;
+        Ok(Self { caller, observer: observer.clone(), prefix, path: parts.uri.path().to_owned() })
     }
 }
 
@@ -47,6 +50,11 @@ impl Page {
         }
     }
 
+    /// Redirects to another of the observer's pages.
+    pub(super) fn redirect(&self, path: &str) -> Response {
+        Redirect::to(&format!("{}{path}", self.prefix.as_str())).into_response()
+    }
+
     pub(super) fn fail(&self, Failure { status, detail }: Failure) -> Response {
         self.render(status, "error.html", context! { code => status.as_u16(), detail })
     }
@@ -57,6 +65,7 @@ impl Page {
         let hues: BTreeMap<&str, usize> =
             mesh.services.iter().enumerate().map(|(index, service)| (service.name.as_str(), index % HUES)).collect();
         let values = context! {
+            root => self.prefix.as_str(),
             path => self.path.as_str(),
             user => Serde(&self.caller),
             is_operator => self.caller.is_operator(),

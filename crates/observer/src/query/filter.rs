@@ -159,7 +159,7 @@ fn position(cursor: &str) -> Option<Position> {
     Some(Position { started_at: clock::at(millis.parse().ok()?), flow_id: flow_id.parse().ok()? })
 }
 
-fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
+pub(super) fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
     let pairs = url::form_urlencoded::parse(query.as_bytes());
     pairs.map(|(name, value)| (name.into_owned(), value.trim().to_owned())).filter(|(_, value)| !value.is_empty())
 }

@@ -1,8 +1,9 @@
 //! One flow: its timeline, why it has not finished, and its capture.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
-use envelope::ids;
+use envelope::{Timestamp, ids};
 use flows::{Delivered, Timeline, TimelineEvent, display_name};
 use futures_util::future::join_all;
 use serde::Deserialize;
@@ -11,12 +12,13 @@ use uuid::Uuid;
 
 use super::list::row;
 use super::mask::Mask;
+use super::paging::Paging;
 use crate::access::Caller;
 use crate::clock;
 use crate::error::Error;
 use crate::state::{Model, Observer};
-use crate::store::{Explanation, FlowRecord, MESSAGES_MAX, Row};
-use crate::view::{Delivery, Event, ExpectedStep, FlowDetail, Time, Why};
+use crate::store::{Explanation, FlowRecord, MessagePage, Row};
+use crate::view::{Delivery, Event, ExpectedStep, FlowDetail, Time, TimelinePage, Why};
 
 /// How long a page waits for a service.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -25,7 +27,10 @@ const ASKED_MAX: usize = 200;
 
 /// What the events of one flow are shown with.
 struct Context<'a> {
+    /// The flow's kind and start.
     timeline: &'a Timeline,
+    /// The page's events, and their causes on other pages.
+    related: &'a [TimelineEvent],
     rows: &'a [Row],
     model: &'a Model,
     mask: &'a Mask,
@@ -33,37 +38,54 @@ struct Context<'a> {
 }
 
 impl Observer {
-    /// A flow by its id, or by the key that it started from.
+    /// A flow by its id, or by the key that it started from, with the first page of its timeline.
     ///
     /// # Errors
     /// When there is no such flow, or the database is unavailable.
     pub async fn flow(&self, caller: &Caller, name: &str) -> Result<FlowDetail, Error> {
+        Ok(self.timeline(caller, name, &Paging::default()).await?.detail)
+    }
+
+    /// A flow with one page of its timeline. Its state, count and anomalies are those of the whole flow.
+    ///
+    /// # Errors
+    /// When there is no such flow, the limit is out of range, or the database is unavailable.
+    pub async fn timeline(&self, caller: &Caller, name: &str, paging: &Paging) -> Result<TimelinePage, Error> {
         let (status, model, flow_id) = (self.status(), self.model(), ids::flow(name.trim()));
-        let mut rows = Vec::new();
-        self.store.events(&[flow_id], |_, found| rows = found).await?;
-        let now = clock::now();
-        let timeline = Timeline::of(flow_id, rows.iter().filter_map(Row::event).collect(), &model.kinds, now);
-        let mut timeline = timeline.ok_or_else(|| not_found(name))?;
+        let (limit, now) = (paging.checked_limit()?, clock::now());
+        let cursor = match (paging.cursor, paging.event) {
+            (None, Some(event_id)) => self.store.cursor_of(flow_id, event_id, limit).await?,
+            (cursor, _) => cursor.unwrap_or_default(),
+        };
+        let flow = self.store.derived(&[flow_id], &model.kinds, now).await?.pop().ok_or_else(|| not_found(name))?;
+        let mut page = self.store.messages(flow_id, cursor, limit).await?;
+        // After the page, so that it knows every body on it. Any page may quote a personal value of another.
+        let mask = self.mask_of(caller, [flow_id].into()).await?;
+        let related = fold(&mut page, flow_id, &model, now);
+        let is_shown = |event: &&TimelineEvent| {
+            page.rows.binary_search_by_key(&event.first_sequence(), |row| row.stream_sequence).is_ok()
+        };
+        let shown: Vec<&TimelineEvent> = related.iter().filter(is_shown).collect();
         let (mut whys, deliveries, scheduled) = tokio::join!(
-            self.explain(std::slice::from_ref(&timeline), ASK_TIMEOUT),
-            self.deliveries(&timeline, &model),
-            self.scheduled(&timeline, &model)
+            self.explain(std::slice::from_ref(&flow.timeline), ASK_TIMEOUT),
+            self.deliveries(&shown, &model),
+            self.scheduled(&flow.timeline, &model)
         );
         let whys = whys.pop().unwrap_or_default();
-        let mut mask = self.mask(caller);
-        rows.iter().for_each(|row| mask.learn(&row.body));
-        let record = FlowRecord::new(&timeline, &model.kinds, Some(Explanation::new(&timeline, &whys, now)), now);
+        let record = FlowRecord::new(&flow, &model.kinds, Some(Explanation::new(&flow.timeline, &whys, now)), now);
+        let mut timeline = flow.timeline;
         timeline.expect_scheduled(scheduled, now);
-        let context = Context { timeline: &timeline, rows: &rows, model: &model, mask: &mask, deliveries: &deliveries };
-        let events: Vec<Event> = timeline.facts.iter().map(|event| context.event(event)).collect();
-        let step = |step: &flows::Expected| ExpectedStep {
-            service: step.owner.clone(),
-            expect: step.expect.clone(),
-            because_of: step.because_of.clone(),
-            due_in_ms: step.due_in_ms,
+        let context = Context {
+            timeline: &timeline,
+            related: &related,
+            rows: &page.rows,
+            model: &model,
+            mask: &mask,
+            deliveries: &deliveries,
         };
-        let expected: Vec<ExpectedStep> = timeline.expected.iter().map(step).collect();
-        Ok(FlowDetail {
+        let events: Vec<Event> = shown.into_iter().map(|event| context.event(event)).collect();
+        let expected: Vec<ExpectedStep> = timeline.expected.iter().map(expected_step).collect();
+        let detail = FlowDetail {
             status,
             flow: row(record, &mask, now),
             why: whys.into_iter().map(|found| why(found, &mask)).collect(),
@@ -72,9 +94,12 @@ impl Observer {
             expected,
             ended_with: timeline.ended_with,
             anomalies: timeline.anomalies,
-            truncated: rows.len() == MESSAGES_MAX,
+            truncated: page.previous.or(page.next).is_some(),
             masked: mask.is_active(),
-        })
+        };
+        let [previous_cursor, next_cursor, last_cursor] =
+            [page.previous, page.next, page.last].map(|at| at.map(|at| at.to_string()));
+        Ok(TimelinePage { detail, previous_cursor, next_cursor, last_cursor })
     }
 
     /// The flow's id, and a file for `meshctl replay`. Personal fields hold pseudonyms, whoever asks.
@@ -106,13 +131,13 @@ impl Observer {
     }
 
     /// What the running services did with the events that they subscribe to.
-    async fn deliveries(&self, timeline: &Timeline, model: &Model) -> Vec<(String, Delivered)> {
+    async fn deliveries(&self, shown: &[&TimelineEvent], model: &Model) -> Vec<(String, Delivered)> {
         let running = self.heartbeats.by_service();
         let may_answer = |service: &String| running.contains_key(service) || !self.heartbeats.are_complete();
         let services = model.declarations.services.iter().filter(|entry| may_answer(&entry.service));
         let answers = services.map(async |entry| {
             let consumed = |event: &&TimelineEvent| entry.reactions.iter().any(|reaction| reaction.on == event.fact());
-            let events = timeline.facts.iter().rev().filter(consumed).take(ASKED_MAX);
+            let events = shown.iter().copied().rev().filter(consumed).take(ASKED_MAX);
             let events: Vec<Uuid> = events.map(|event| event.occurrence_id).collect();
             let request = (!events.is_empty()).then(|| json!({ "events": events }))?;
             let answer = tokio::time::timeout(ASK_TIMEOUT, self.mesh.control(&entry.service, "explain", &request));
@@ -125,7 +150,7 @@ impl Observer {
 
 impl Context<'_> {
     fn event(&self, event: &TimelineEvent) -> Event {
-        let Self { timeline, rows, model, mask, deliveries } = self;
+        let Self { timeline, related, rows, model, mask, deliveries } = self;
         let row = rows.iter().find(|row| row.stream_sequence == event.stream_sequence);
         let is_cause = |cause: &&TimelineEvent| {
             event.caused_by.is_some_and(|id| cause.id == id || cause.twins.iter().any(|version| version.id == id))
@@ -149,10 +174,10 @@ impl Context<'_> {
             handler: event.speaker.clone(),
             key: mask.text(&event.key),
             time: Time(event.time),
-            offset_ms: event.delay_ms,
+            offset_ms: event.time.unix_millis() - timeline.started_at.unix_millis(),
             stream_sequence: event.stream_sequence,
             stored_at: Time(event.stored_at),
-            caused_by: timeline.facts.iter().find(is_cause).map(|cause| cause.id),
+            caused_by: related.iter().find(is_cause).map(|cause| cause.id),
             depth: event.depth,
             setback: timeline.kind.as_ref().is_some_and(|kind| model.kinds.is_setback(kind, event.fact())),
             summary: flows::summary(&data, &event.key, &model.declarations.personal_fields),
@@ -161,6 +186,29 @@ impl Context<'_> {
             duplicates: event.duplicates.len(),
             deliveries: deliveries.iter().filter(|(_, it)| it.event_id == event.occurrence_id).map(delivery).collect(),
         }
+    }
+}
+
+/// Takes the page's messages, and folds them into events.
+fn fold(page: &mut MessagePage, flow_id: Uuid, model: &Model, now: Timestamp) -> Vec<TimelineEvent> {
+    let messages = std::mem::take(&mut page.events);
+    let hops: HashMap<Uuid, usize> = messages.iter().map(|it| (it.metadata.id, it.metadata.hops as usize)).collect();
+    let mut events = Timeline::of(flow_id, messages, &model.kinds, now).map(|it| it.facts).unwrap_or_default();
+    if page.previous.is_some() {
+        // A chain of causes may start on an earlier page.
+        for event in &mut events {
+            event.depth = event.depth.max(hops.get(&event.id).copied().unwrap_or_default());
+        }
+    }
+    events
+}
+
+fn expected_step(step: &flows::Expected) -> ExpectedStep {
+    ExpectedStep {
+        service: step.owner.clone(),
+        expect: step.expect.clone(),
+        because_of: step.because_of.clone(),
+        due_in_ms: step.due_in_ms,
     }
 }
 

@@ -80,7 +80,11 @@ impl Observer {
     async fn rows(&self, caller: &Caller, flows: Vec<FlowRecord>) -> Result<Vec<FlowRow>, Error> {
         // A key that is the flow's id is in every link to the flow, so masking it would hide nothing.
         let with_own_key = flows.iter().filter(|flow| Uuid::try_parse(&flow.key).is_err());
-        let mask = self.mask_of(caller, with_own_key.map(|flow| flow.flow_id).collect()).await?;
+        let (mut mask, ids) = (self.mask(caller), Vec::from_iter(with_own_key.map(|flow| flow.flow_id)));
+        if mask.is_active() && !ids.is_empty() {
+            // Only keys are masked here, and a list must not take longer because one of its flows is long.
+            self.store.first_messages(&ids, |_, rows| rows.iter().for_each(|row| mask.learn(&row.body))).await?;
+        }
         let now = clock::now();
         Ok(flows.into_iter().map(|flow| row(flow, &mask, now)).collect())
     }

@@ -39,7 +39,7 @@ impl Observer {
         let mut mask = self.mask(caller);
         if mask.is_active() && !flows.is_empty() {
             let flows = Vec::from_iter(flows);
-            self.store.events(&flows, |_, rows| rows.iter().for_each(|row| mask.learn(&row.body))).await?;
+            self.store.bodies(&flows, |body| mask.learn(body)).await?;
         }
         Ok(mask)
     }

@@ -1,5 +1,7 @@
 //! The table `event`: the messages of the stream, by flow.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use envelope::{Metadata, RawMessage, Timestamp, ids};
 use flows::RecordedEvent;
 use futures_util::TryStreamExt;
@@ -9,8 +11,10 @@ use uuid::Uuid;
 
 use super::{signed, storable};
 
-/// The messages that are read of one flow. A flow is derived again from all of them whenever it gets another.
-pub(crate) const MESSAGES_MAX: usize = 1_000;
+/// A flow with fewer messages is derived from all of them whenever it gets another. A longer one has an outline.
+pub(super) const MESSAGES_MAX: usize = 1_000;
+/// The versions of a dual-published event are committed together, so they are among this many neighbours.
+const NEIGHBOURS: i64 = 100;
 
 /// An event on its way into the table.
 #[derive(Debug)]
@@ -72,7 +76,7 @@ pub(super) async fn insert(connection: &mut PgConnection, messages: &[Message]) 
     .map(drop)
 }
 
-/// Calls `take` with the events of each of these flows that has any. Only one flow's events are in memory at a time.
+/// Calls `take` with the first [`MESSAGES_MAX`] messages of each of these flows that has any, one flow at a time.
 pub(super) async fn by_flow(
     executor: impl PgExecutor<'_>,
     flows: &[Uuid],
@@ -99,4 +103,46 @@ pub(super) async fn by_flow(
         let Some(row) = row else { return Ok(()) };
         current.push(row);
     }
+}
+
+/// Up to `limit` messages of a flow, starting at the stream sequence `from`.
+pub(super) async fn range(
+    connection: &mut PgConnection,
+    flow_id: Uuid,
+    from: u64,
+    limit: u32,
+) -> sqlx::Result<Vec<Row>> {
+    sqlx::query_as(
+        "select * from observer.event where flow_id = $1 and stream_sequence >= $2 order by stream_sequence limit $3",
+    )
+    .bind(flow_id)
+    .bind(signed(from))
+    .bind(i64::from(limit))
+    .fetch_all(connection)
+    .await
+}
+
+/// The messages outside a range of a flow that are its events' copies, causes or other versions, in the order of the stream.
+pub(super) async fn related(connection: &mut PgConnection, range: &[RecordedEvent]) -> sqlx::Result<Vec<Row>> {
+    let (Some(first), Some(last)) = (range.first(), range.last()) else { return Ok(Vec::new()) };
+    let named = range.iter().flat_map(|event| [Some(event.metadata.id), event.metadata.causation_id]);
+    let ids: BTreeSet<Uuid> = named.flatten().collect();
+    // `offset 0` makes the planner use the index of ids, not a scan of the flow for each id.
+    let query = sqlx::query_as(
+        "select e.* from unnest($2) as wanted (id)
+         cross join lateral (select * from observer.event where event_id = wanted.id offset 0) e
+         where e.flow_id = $1 and e.stream_sequence not between $3 and $4
+         union all
+         (select * from observer.event where flow_id = $1 and stream_sequence < $3 order by stream_sequence desc limit $5)
+         union all
+         (select * from observer.event where flow_id = $1 and stream_sequence > $4 order by stream_sequence limit $5)",
+    );
+    let query = query.bind(first.metadata.correlation_id).bind(Vec::from_iter(ids));
+    let query = query.bind(signed(first.stream_sequence)).bind(signed(last.stream_sequence)).bind(NEIGHBOURS);
+    Ok(distinct(query.fetch_all(connection).await?))
+}
+
+/// Each message once, in the order of the stream.
+pub(super) fn distinct(rows: Vec<Row>) -> Vec<Row> {
+    rows.into_iter().map(|row| (row.stream_sequence, row)).collect::<BTreeMap<_, _>>().into_values().collect()
 }

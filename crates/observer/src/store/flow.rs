@@ -10,7 +10,7 @@ use sqlx::FromRow;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::{signed, storable};
+use super::{Derived, signed, storable};
 use crate::clock;
 
 /// Most waits end sooner, and nobody is asked about those.
@@ -104,7 +104,8 @@ impl Explanation {
 }
 
 impl FlowRecord {
-    pub(crate) fn new(timeline: &Timeline, kinds: &Kinds, explanation: Option<Explanation>, now: Timestamp) -> Self {
+    pub(crate) fn new(flow: &Derived, kinds: &Kinds, explanation: Option<Explanation>, now: Timestamp) -> Self {
+        let timeline = &flow.timeline;
         let (is_open, last_sequence) = (timeline.state.is_open(), last_sequence(timeline));
         let explanation = explanation.filter(|known| is_open && known.last_sequence == last_sequence);
         let first_ask = || is_open.then(|| clock::at(now.unix_millis() + EXPLAIN_AFTER_MS).as_offset());
@@ -126,7 +127,7 @@ impl FlowRecord {
             started_at: timeline.started_at.as_offset(),
             duration_ms: timeline.duration_ms,
             last_sequence,
-            event_count: signed(timeline.facts.len() as u64),
+            event_count: signed(flow.event_count),
             due_at: timeline
                 .next_change_in_ms(kinds, now)
                 .map(|millis| clock::at(now.unix_millis().saturating_add(millis)).as_offset()),

@@ -1,10 +1,12 @@
 //! Queries of the read model. None takes longer as the number of flows grows.
 
 use envelope::Timestamp;
+use flows::Kinds;
+use futures_util::TryStreamExt;
 use sqlx::PgExecutor;
 use uuid::Uuid;
 
-use super::{Activity, Counted, FlowRecord, Row, Store, events, storable};
+use super::{Activity, Counted, Derived, FlowRecord, Row, Store, derive, events, storable};
 
 /// A place in the order of lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,8 +53,25 @@ impl Store {
         flows_by_id(&self.pool, ids).await
     }
 
-    /// Calls `take` with the events of each of these distinct flows.
-    pub(crate) async fn events(&self, flows: &[Uuid], take: impl FnMut(Uuid, Vec<Row>)) -> sqlx::Result<()> {
+    /// These distinct flows as they stand at `now`, in any order.
+    pub(crate) async fn derived(&self, flows: &[Uuid], kinds: &Kinds, now: Timestamp) -> sqlx::Result<Vec<Derived>> {
+        let (mut connection, mut derived) = (self.pool.acquire().await?, Vec::new());
+        derive::each(&mut connection, flows, kinds, now, |flow| derived.push(flow)).await?;
+        Ok(derived)
+    }
+
+    /// Calls `take` with the body of every message of these flows, one at a time.
+    pub(crate) async fn bodies(&self, flows: &[Uuid], mut take: impl FnMut(&[u8])) -> sqlx::Result<()> {
+        let query = sqlx::query_scalar::<_, Vec<u8>>("select body from observer.event where flow_id = any ($1)");
+        let mut bodies = query.bind(flows).fetch(&self.pool);
+        while let Some(body) = bodies.try_next().await? {
+            take(&body);
+        }
+        Ok(())
+    }
+
+    /// Calls `take` with the first messages of each of these distinct flows: all, unless it is long.
+    pub(crate) async fn first_messages(&self, flows: &[Uuid], take: impl FnMut(Uuid, Vec<Row>)) -> sqlx::Result<()> {
         events::by_flow(&self.pool, flows, take).await
     }
 

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use envelope::Timestamp;
-use flows::{Kinds, Timeline};
+use flows::Kinds;
 use sqlx::{PgConnection, Postgres, Transaction};
 use uuid::Uuid;
 
 use super::activity::{Deltas, MINUTES_KEPT};
-use super::{Category, Checkpoint, Explanation, FlowRecord, Message, Row, Series, Store};
-use super::{events, minute_of, read, signed};
+use super::{Category, Checkpoint, Explanation, FlowRecord, Message, Series, Store};
+use super::{derive, events, minute_of, read, signed};
 use crate::clock;
 
 /// The flows that one transaction expires or derives again, so that it does not hold up the stream for long.
@@ -86,7 +86,9 @@ impl Writer {
 
     /// Empties the read model, so that the stream is read from its start.
     pub(crate) async fn reset(&mut self, reason: &str) -> sqlx::Result<()> {
-        let truncate = sqlx::query("truncate observer.flow, observer.category, observer.event, observer.activity");
+        let truncate = sqlx::query(
+            "truncate observer.flow, observer.category, observer.event, observer.outline, observer.activity",
+        );
         truncate.execute(&mut *self.transaction).await?;
         sqlx::query(
             "update observer.checkpoint set stream_sequence = 0, stored_at_ns = 0, stream_created = null,
@@ -109,13 +111,15 @@ impl Writer {
         let stored = read::flows_by_id(&mut *self.transaction, flows).await?;
         let stored: HashMap<Uuid, FlowRecord> = stored.into_iter().map(|flow| (flow.flow_id, flow)).collect();
         let (now, mut derived) = (self.now, Vec::new());
-        events::by_flow(&mut *self.transaction, flows, |id, rows| {
-            let timeline = Timeline::of(id, rows.iter().filter_map(Row::event).collect(), kinds, now);
+        let outlines = derive::each(&mut self.transaction, flows, kinds, now, |flow| {
+            let id = flow.timeline.flow_id;
             let explanation = explanations.remove(&id).or_else(|| stored.get(&id)?.explanation());
-            let flow = timeline.map(|timeline| FlowRecord::new(&timeline, kinds, explanation, now));
-            derived.extend(flow.filter(|flow| stored.get(&id) != Some(flow)));
-        })
-        .await?;
+            let flow = FlowRecord::new(&flow, kinds, explanation, now);
+            derived.extend(Some(flow).filter(|flow| stored.get(&id) != Some(flow)));
+        });
+        for outline in outlines.await? {
+            outline.save(&mut self.transaction).await?;
+        }
         let mut counts: BTreeMap<i64, (&Category, i64)> = BTreeMap::new();
         for flow in &derived {
             let before = stored.get(&flow.flow_id);
@@ -169,6 +173,7 @@ impl Writer {
         .await?;
         sqlx::query(
             "with events as (delete from observer.event where flow_id = any ($1)),
+                  outlines as (delete from observer.outline where flow_id = any ($1)),
                   minutes as (delete from observer.activity where minute <= $2)
              delete from observer.category where flows = 0",
         )

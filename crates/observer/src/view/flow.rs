@@ -82,16 +82,31 @@ pub struct FlowDetail {
     pub why: Vec<Why>,
     /// The services that publish, consume or owe one of its events, in order of appearance.
     pub lanes: Vec<String>,
-    /// Its events, in the order of the stream.
+    /// The events of this page, in the order of the stream.
     pub events: Vec<Event>,
     /// Its open steps, most urgent first.
     pub expected: Vec<ExpectedStep>,
     /// Anomalies, as sentences.
     pub anomalies: Vec<String>,
-    /// Whether it has more messages than are read of one flow.
+    /// Whether it has events on other pages.
     pub truncated: bool,
     /// Whether personal values are masked for this caller.
     pub masked: bool,
+}
+
+/// A flow with one page of its timeline, and the cursors of the other pages.
+#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct TimelinePage {
+    /// The flow.
+    #[serde(flatten)]
+    pub detail: FlowDetail,
+    /// The `cursor` of the page before this one.
+    pub previous_cursor: Option<String>,
+    /// The `cursor` of the page after this one.
+    pub next_cursor: Option<String>,
+    /// The `cursor` of the page with the latest events, unless that is this one.
+    pub last_cursor: Option<String>,
 }
 
 /// Why a step is open.
@@ -139,7 +154,7 @@ pub struct Event {
     pub stream_sequence: u64,
     /// When the stream stored it.
     pub stored_at: Time,
-    /// The `id` of the event in this list that caused it.
+    /// The `id` of the flow's event that caused it, which may be on another page.
     pub caused_by: Option<Uuid>,
     /// The length of its chain of causes.
     pub depth: usize,

@@ -139,7 +139,8 @@ function connect() {
   if (document.hidden) return;
   const flow = content().dataset.flow;
   let refreshedAt = Date.now();
-  source = new EventSource(flow ? `/api/v1/live?flow=${flow}` : "/api/v1/live");
+  const live = `${document.documentElement.dataset.root ?? ""}/api/v1/live`;
+  source = new EventSource(flow ? `${live}?flow=${flow}` : live);
   source.addEventListener("error", reconnect);
   for (const type of ["status", "change"]) {
     source.addEventListener(type, (event) => {

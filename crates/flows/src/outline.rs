@@ -1,0 +1,160 @@
+//! A summary of a long flow that is updated message by message, and does not grow with the flow.
+//!
+//! A flow's state depends only on the first event of each name. The outline remembers where those are, and keeps the count
+//! and the anomalies, which depend on all events.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use envelope::{Timestamp, ids};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::anomaly;
+use crate::event::RecordedEvent;
+use crate::kinds::Kinds;
+use crate::timeline::Timeline;
+
+/// The anomalies of each kind that are remembered.
+const ANOMALIES_MAX: usize = 100;
+
+/// The summary of a flow's messages so far. It does not depend on the declarations.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outline {
+    events: u64,
+    /// The stream sequence of the first event of each name.
+    firsts: BTreeMap<String, u64>,
+    /// The stream sequence of the first event about the key that names the flow.
+    first_of_own_key: Option<u64>,
+    /// The time and stream sequence of the event that happened last, which ends the flow's duration.
+    latest: Option<(i64, u64)>,
+    last_sequence: u64,
+    /// By service and spelling of the flow's own key: the numbers that were seen, as sorted, inclusive ranges.
+    numbers: BTreeMap<String, BTreeMap<String, Vec<(u64, u64)>>>,
+    /// Causes that have not been seen, each with the name of its effect.
+    missing_causes: BTreeMap<Uuid, String>,
+    /// Anomalies that no later message resolves.
+    contradictions: Vec<String>,
+}
+
+impl Outline {
+    /// Adds the flow's next messages, in the order of the stream.
+    ///
+    /// `earlier` has messages that were added before, in the same order. It must include those that `new` repeats, names as
+    /// causes or publishes in another version.
+    pub fn add(&mut self, earlier: &[RecordedEvent], new: &[RecordedEvent]) {
+        let mut originals: HashMap<(Uuid, &str), &RecordedEvent> =
+            earlier.iter().rev().map(|message| (identity(message), message)).collect();
+        let mut seen: HashSet<Uuid> = earlier.iter().map(|message| message.metadata.id).collect();
+        let occurrence = |message: &RecordedEvent| (message.metadata.occurrence(), message.fact());
+        let mut occurrences: HashSet<(Uuid, String)> = earlier.iter().map(occurrence).collect();
+        for message in new {
+            if let Some(first) = originals.get(&identity(message)) {
+                if first.fingerprint != message.fingerprint {
+                    self.note(anomaly::conflict(&first.fact(), first.stream_sequence, message.stream_sequence));
+                }
+                continue;
+            }
+            originals.insert(identity(message), message);
+            seen.insert(message.metadata.id);
+            self.missing_causes.remove(&message.metadata.id);
+            self.add_number(message);
+            if occurrences.insert(occurrence(message)) {
+                self.add_event(message);
+                let missing = message.metadata.causation_id.filter(|cause| !seen.contains(cause));
+                if let Some(cause) = missing.filter(|_| self.missing_causes.len() < ANOMALIES_MAX) {
+                    self.missing_causes.insert(cause, message.fact());
+                }
+            }
+        }
+    }
+
+    /// The flow's events, without duplicates and further versions.
+    pub fn event_count(&self) -> u64 {
+        self.events
+    }
+
+    /// The stream sequence of the last event.
+    pub fn last_sequence(&self) -> u64 {
+        self.last_sequence
+    }
+
+    /// The stream sequences of the events that decide the flow's state, name and duration.
+    pub fn milestones(&self) -> Vec<u64> {
+        let others = [self.first_of_own_key, self.latest.map(|(_, sequence)| sequence), Some(self.last_sequence)];
+        self.firsts.values().copied().chain(others.into_iter().flatten()).collect()
+    }
+
+    /// The whole flow's state and anomalies, with the events of `sample` only.
+    ///
+    /// The sample must have the [milestones](Self::milestones), and may have any other messages up to the last event.
+    pub fn timeline(
+        &self,
+        flow_id: Uuid,
+        sample: Vec<RecordedEvent>,
+        kinds: &Kinds,
+        now: Timestamp,
+    ) -> Option<Timeline> {
+        let timeline = Timeline::of(flow_id, sample, kinds, now)?;
+        let mut anomalies = Vec::from_iter(anomaly::several_ends(&timeline.ended_with));
+        anomalies.extend(self.contradictions.iter().cloned());
+        anomalies.extend(self.missing_causes.iter().map(|(cause, event)| anomaly::missing_cause(event, *cause)));
+        for (service, keys) in &self.numbers {
+            let gaps = keys.values().flat_map(|ranges| ranges.windows(2));
+            anomalies.extend(gaps.map(|pair| anomaly::gap(service, pair[0].1 + 1, pair[1].0 - 1)));
+        }
+        Some(Timeline { anomalies, ..timeline })
+    }
+
+    fn add_event(&mut self, event: &RecordedEvent) {
+        let sequence = event.stream_sequence;
+        self.events += 1;
+        self.last_sequence = sequence;
+        self.firsts.entry(event.fact()).or_insert(sequence);
+        self.latest = self.latest.max(Some((event.metadata.time.unix_millis(), sequence)));
+        if is_about_own_key(event) {
+            self.first_of_own_key.get_or_insert(sequence);
+        }
+    }
+
+    fn add_number(&mut self, message: &RecordedEvent) {
+        let (service, number) = (message.service(), message.metadata.sequence);
+        if number == 0 || !is_about_own_key(message) {
+            return;
+        }
+        let ranges =
+            self.numbers.entry(service.to_owned()).or_default().entry(message.metadata.key.clone()).or_default();
+        let at = ranges.partition_point(|(_, last)| *last < number);
+        if ranges.get(at).is_some_and(|(first, _)| *first <= number) {
+            self.note(anomaly::repeated_number(service, number));
+            return;
+        }
+        ranges.insert(at, (number, number));
+        ranges.dedup_by(|next, range| {
+            let is_adjacent = range.1 + 1 == next.0;
+            if is_adjacent {
+                range.1 = next.1;
+            }
+            is_adjacent
+        });
+        // Beyond the limit, the newest gap is forgotten.
+        if ranges.len() > ANOMALIES_MAX + 1
+            && let Some((_, last)) = ranges.pop()
+        {
+            ranges[ANOMALIES_MAX].1 = last;
+        }
+    }
+
+    fn note(&mut self, contradiction: String) {
+        if self.contradictions.len() < ANOMALIES_MAX {
+            self.contradictions.push(contradiction);
+        }
+    }
+}
+
+fn identity(message: &RecordedEvent) -> (Uuid, &str) {
+    (message.metadata.id, &message.metadata.source)
+}
+
+fn is_about_own_key(message: &RecordedEvent) -> bool {
+    ids::flow(&message.metadata.key) == message.metadata.correlation_id
+}
