@@ -35,6 +35,7 @@ mod origin;
 mod path_search;
 mod pypi;
 mod python;
+mod release;
 mod version;
 
 pub use charts::{HelmMajor, buildah, hadolint, helm, kubectl, promtool};
@@ -142,6 +143,12 @@ pub async fn postgres_with_tls() -> Result<PostgresPrograms> {
 /// [`Error::Unavailable`] with the remedy when it cannot be had.
 pub async fn pgbouncer() -> Result<Tool> {
     blocking(|| PGBOUNCER.find()).await
+}
+
+/// Finds a PgBouncer that supports prepared statements in transaction mode. That of Debian 12 is too old.
+pub(crate) async fn pgbouncer_for_transactions() -> Result<Tool> {
+    let wanted = Packaged { oldest: Version::new(1, 21, 0), ..PGBOUNCER };
+    blocking(move || wanted.find().or_else(|_| wanted.find_in_release("trixie"))).await
 }
 
 /// Finds PostgreSQL of exactly this major version, wherever the machine keeps it, or installs it.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::debian::Apt;
-use super::{Version, cache, entries, path_search};
+use super::{Version, cache, entries, open_to_all, path_search, release};
 use crate::error::{Error, Result};
 use crate::process::Program;
 
@@ -61,6 +61,24 @@ impl Packaged {
         let tool = Tool { program: place.join(self.program), libraries: place.join("lib") };
         self.check(&tool)?;
         Ok(tool)
+    }
+
+    /// The program of a later release of Debian than the machine's.
+    pub(super) fn find_in_release(&self, codename: &str) -> Result<Tool> {
+        let tool_in = |place: &Path| Tool { program: place.join(self.program), libraries: PathBuf::new() };
+        let place = cache::once(&format!("debian-{codename}-{}", self.package), |partial| {
+            eprintln!("testkit: taking {} out of the package of Debian {codename}, once", self.program);
+            release::unpack(codename, self.package, self.program, partial).map_err(|why| {
+                Error::Unavailable(format!(
+                    "{} {} or newer could not be taken from Debian {codename} ({why}): put it on the PATH, and try again",
+                    self.program, self.oldest
+                ))
+            })?;
+            open_to_all(partial)?;
+            // A program that does not run here must not get into the cache.
+            self.check(&tool_in(partial))
+        })?;
+        Ok(tool_in(&place))
     }
 
     /// Whether a program is new enough.

@@ -32,13 +32,26 @@ impl Pooler {
     /// # Errors
     /// [`Error::Unavailable`] when it cannot be installed, and whatever keeps it from starting.
     pub async fn start(postgres: &Postgres, role: &str) -> Result<Pooler> {
+        Self::run(&install::pgbouncer().await?, postgres, role, "pool_mode = session").await
+    }
+
+    /// Starts one with `pool_mode = transaction`, which takes PgBouncer 1.21 or newer. `settings` are further lines of its
+    /// configuration, such as `default_pool_size = 2`.
+    ///
+    /// # Errors
+    /// As [`Pooler::start`].
+    pub async fn in_transaction_mode(postgres: &Postgres, role: &str, settings: &str) -> Result<Pooler> {
+        let mode = format!("pool_mode = transaction\nmax_prepared_statements = 200\n{settings}");
+        Self::run(&install::pgbouncer_for_transactions().await?, postgres, role, &mode).await
+    }
+
+    async fn run(program: &install::Tool, postgres: &Postgres, role: &str, mode: &str) -> Result<Pooler> {
         let server = postgres.address();
-        let program = install::pgbouncer().await?;
         let (port, home) = (Port::reserve()?, scratch::dir("pgbouncer")?);
         let users = home.path().join("users");
         let settings = format!(
             "[databases]\n* = host={} port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {}\nunix_socket_dir =\n\
-             auth_type = trust\nauth_file = {}\npool_mode = session\n\
+             auth_type = trust\nauth_file = {}\n{mode}\n\
              ignore_startup_parameters = extra_float_digits,options\n",
             server.ip(),
             server.port(),
@@ -61,6 +74,12 @@ impl Pooler {
         });
         ready.await.map_err(|timed_out| process.not_ready(timed_out))??;
         Ok(Pooler { server, port, _process: process, _home: home })
+    }
+
+    /// The address that it listens on.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.port.address()
     }
 
     /// A URL of the server, with the pooler's address in place of the server's.
