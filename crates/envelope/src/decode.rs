@@ -29,21 +29,45 @@ pub struct RawMessage {
 impl RawMessage {
     /// The event's data: the body, or in CloudEvents structured mode what the body wraps.
     pub fn data(&self) -> Cow<'_, [u8]> {
-        match foreign::unwrapped(&self.headers, &self.body) {
+        match foreign::to_binary(&self.headers, &self.body) {
             Ok(Some((_, data))) => data.into(),
             Ok(None) | Err(_) => self.body.as_slice().into(),
         }
     }
 
-    /// The same event as the mesh would have written it: in binary mode, with UUIDs, a flow, and `stored_at` as its time if it
-    /// has none. A message that needs no change, or cannot be read, stays as it is.
+    /// The same event as the mesh would have written it: in binary mode, with UUIDs, one key, a flow, and `stored_at` as its time
+    /// if it has none. A message that needs no change, or cannot be read, stays as it is.
     #[must_use]
     pub fn normalized(mut self, stored_at: Timestamp) -> Self {
-        if let Ok(Some(binary)) = foreign::unwrapped(&self.headers, &self.body) {
-            (self.headers, self.body) = binary;
-        }
-        foreign::complete(&mut self.headers, stored_at);
+        // The reason why it cannot be read is for `peek` to report.
+        let _ = self.normalize(stored_at);
         self
+    }
+
+    /// The same event in binary mode, marked so that readers do not [scope its occurrence id](crate::ids::of_source). Earlier
+    /// releases did not, and the inbox rows, dead letters and captures that they wrote name the event by the unscoped id.
+    #[must_use]
+    pub fn unscoped(mut self) -> Self {
+        if self.unwrap_structured().is_ok() {
+            foreign::finalize_id(&mut self.headers);
+        }
+        self
+    }
+
+    fn normalize(&mut self, stored_at: Timestamp) -> Result<(), DecodeError> {
+        self.unwrap_structured()?;
+        foreign::complete(&mut self.headers, &self.subject, stored_at);
+        Ok(())
+    }
+
+    fn unwrap_structured(&mut self) -> Result<(), DecodeError> {
+        match foreign::to_binary(&self.headers, &self.body) {
+            Ok(Some(binary)) => (self.headers, self.body) = binary,
+            Ok(None) => {}
+            Err(Unreadable::Headers(error)) => return Err(error.into()),
+            Err(Unreadable::Profile(error)) => return Err(error.into()),
+        }
+        Ok(())
     }
 }
 
@@ -139,15 +163,11 @@ pub fn peek_stored(raw: &RawMessage, stored_at: Timestamp) -> Result<Metadata, D
     };
     // The mesh's own events pay nothing for the forms of others.
     let metadata = match read(&raw.headers) {
-        Ok(metadata) => metadata,
-        Err(_) => {
-            let mut lines = match foreign::unwrapped(&raw.headers, &raw.body) {
-                Ok(binary) => binary.map_or_else(|| raw.headers.clone(), |(lines, _)| lines),
-                Err(Unreadable::Headers(error)) => return Err(error.into()),
-                Err(Unreadable::Profile(error)) => return Err(error.into()),
-            };
-            foreign::complete(&mut lines, stored_at);
-            read(&lines)?
+        Ok(metadata) if !metadata.is_external() => metadata,
+        _ => {
+            let mut normal = raw.clone();
+            normal.normalize(stored_at)?;
+            read(&normal.headers)?
         }
     };
     let bucket = bucket(&metadata.key);

@@ -1,118 +1,164 @@
 //! Rewrites what CloudEvents allows other producers to send into the one form that the strict decoder reads.
 //!
-//! That is structured mode, ids that are no UUIDs, and events without a time or a flow.
+//! Any source may use structured mode and ids that are no UUIDs, and leave out the time and the flow. All else applies to
+//! *external* sources only: a source `urn:mesh:<service>` is held to the mesh's own format. Rewriting twice changes nothing.
+//!
+//! The SQL function `mesh.read_cause` derives the same ids and flow; change the two together.
 
-use std::borrow::Cow;
-use std::collections::BTreeMap;
+mod lines;
+mod structured;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use crate::{HeaderError, MESSAGE_BYTES_MAX, ProfileError, Timestamp, headers, ids, percent, profile};
+use crate::{Subject, Timestamp, bucket, headers, ids, percent, subject::is_key};
+use lines::{Headers, raw_value, remove, rename, set_default, value};
+pub(crate) use structured::Unreadable;
 
-pub(crate) type Headers = Vec<(String, String)>;
+const MESH_SOURCE: &str = "urn:mesh:";
 
-/// The media type of one event in structured mode. Every other format of that mode begins like it.
-const STRUCTURED: &str = "application/cloudevents+json";
-const ANY_STRUCTURED: &str = "application/cloudevents";
+/// The extensions that refer to another event or to a flow.
+const REFERENCES: [&str; 3] = [headers::CE_CAUSATIONID, headers::CE_OCCURRENCEID, headers::CE_CORRELATIONID];
 
-/// The headers that hold ids.
-const IDS: [&str; 4] = [headers::CE_ID, headers::CE_CAUSATIONID, headers::CE_OCCURRENCEID, headers::CE_CORRELATIONID];
-
-/// Why a message in structured mode cannot be read.
-pub(crate) enum Unreadable {
-    Headers(HeaderError),
-    Profile(ProfileError),
+/// Whether `source` is a producer outside the mesh.
+pub(crate) fn is_external(source: &str) -> bool {
+    !source.starts_with(MESH_SOURCE)
 }
 
-/// The headers and the body that a message in structured mode would have in binary mode. None for any other message.
-pub(crate) fn unwrapped(lines: &Headers, body: &[u8]) -> Result<Option<(Headers, Vec<u8>)>, Unreadable> {
-    let media = structured_media(lines);
-    // The NATS binding of CloudEvents 1.0.2 has no headers at all, and some SDKs still send none.
-    if media.is_none() && raw_value(lines, headers::CE_SPECVERSION).is_some() {
-        return Ok(None);
+fn has_external_source(lines: &Headers) -> bool {
+    raw_value(lines, headers::CE_SOURCE).is_some_and(|raw| is_external(percent::decode(raw).as_deref().unwrap_or(raw)))
+}
+
+/// The headers and the data of the event in binary mode. None if they are those of the message.
+pub(crate) fn to_binary(lines: &Headers, body: &[u8]) -> Result<Option<(Headers, Vec<u8>)>, Unreadable> {
+    let unwrapped = structured::unwrapped(lines, body)?;
+    let (lines, data) = unwrapped.as_ref().map_or((lines, body), |(lines, data)| (lines, data));
+    // Data is optional, and an event without any has no fields. With `dataref` it has some, which are elsewhere.
+    if data.is_empty() && has_external_source(lines) && raw_value(lines, "ce-dataref").is_none() {
+        return Ok(Some((lines.clone(), b"{}".into())));
     }
-    let fields = serde_json::from_slice::<BTreeMap<String, &RawValue>>(body).ok();
-    let fields = match (fields.filter(|fields| fields.contains_key("specversion")), media) {
-        (None, None) => return Ok(None),
-        (Some(fields), None) => fields,
-        (Some(fields), Some(media)) if media == STRUCTURED => fields,
-        (_, Some(media)) => return Err(Unreadable::Headers(HeaderError::StructuredMode(media))),
-    };
-    // A map takes the last of two ids without a word.
-    profile::check_within(body, MESSAGE_BYTES_MAX).map_err(Unreadable::Profile)?;
-    let is_envelope = |name: &str| name.starts_with("ce-") || name == headers::CONTENT_TYPE;
-    let others = lines.iter().filter(|(name, _)| !is_envelope(&name.to_ascii_lowercase())).cloned();
-    let lines = others.chain(fields.iter().filter_map(|(name, value)| attribute(name, value))).collect();
-    Ok(Some((lines, data(&fields).map_err(Unreadable::Headers)?)))
+    Ok(unwrapped)
 }
 
-fn structured_media(lines: &Headers) -> Option<String> {
-    let media = raw_value(lines, headers::CONTENT_TYPE)?.split(';').next()?.trim();
-    let is_structured = media.get(..ANY_STRUCTURED.len())?.eq_ignore_ascii_case(ANY_STRUCTURED);
-    is_structured.then(|| media.to_ascii_lowercase())
-}
-
-/// The header of one attribute. None for the data, and for what can be no attribute.
-fn attribute(name: &str, value: &RawValue) -> Option<(String, String)> {
-    if name == "data" || !name.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-        return None;
+/// Keeps [`complete`] from scoping the occurrence id by the source.
+pub(crate) fn finalize_id(lines: &mut Headers) {
+    if has_external_source(lines) {
+        set_default(lines, headers::MESH_ID_FINAL, "true");
     }
-    let text = match value.get().as_bytes().first()? {
-        b'"' => serde_json::from_str(value.get()).ok()?,
-        b'{' | b'[' | b'n' => return None,
-        _ => value.get().to_owned(),
-    };
-    Some((format!("ce-{}", name.to_ascii_lowercase()), percent::encode(&text)))
 }
 
-/// SDKs write data that they were given as bytes into `data_base64`, even when it is JSON.
-fn data(fields: &BTreeMap<String, &RawValue>) -> Result<Vec<u8>, HeaderError> {
-    let field = |name| fields.get(name).map(|value| value.get()).filter(|json| *json != "null");
-    match (field("data"), field("data_base64")) {
-        (Some(_), Some(_)) => Err(HeaderError::Contradiction("data_base64".to_owned())),
-        (data, None) => Ok(data.unwrap_or_default().into()),
-        (None, Some(json)) => {
-            let bytes = serde_json::from_str::<String>(json).ok().and_then(|text| STANDARD.decode(text).ok());
-            // The value stays out of the error: it is the event's data.
-            bytes.ok_or(HeaderError::Invalid { name: "data_base64", value: "…".to_owned(), expected: "Base64" })
+/// Rewrites the headers of a message in binary mode on the NATS `subject`. Whatever else is wrong stays, for the decoder to name.
+pub(crate) fn complete(lines: &mut Headers, subject: &str, stored_at: Timestamp) {
+    let is_external = has_external_source(lines);
+    if is_external {
+        escape_literals(lines);
+        drop_unset(lines);
+    }
+    let Some(source) = value(lines, headers::CE_SOURCE) else { return };
+    if is_external && raw_value(lines, headers::MESH_ID_FINAL).is_none() {
+        scope_occurrence(lines, &source);
+        finalize_id(lines);
+    }
+    convert_ids(lines, &source);
+    set_default(lines, headers::CE_TIME, &stored_at.to_string());
+    let key = value(lines, headers::CE_PARTITIONKEY).or_else(|| value(lines, headers::CE_SUBJECT));
+    let flow = key.as_deref().map(ids::flow).filter(|flow| !flow.is_nil());
+    if let Some(flow) = flow.or_else(|| occurrence(lines)) {
+        set_default(lines, headers::CE_CORRELATIONID, &flow.to_string());
+    }
+    if is_external {
+        choose_key(lines, key, subject);
+        let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit()) && text.parse::<u64>().is_ok();
+        if value(lines, headers::CE_SEQUENCE).is_some_and(|sequence| !is_number(&sequence)) {
+            rename(lines, headers::CE_SEQUENCE, headers::CE_ORIGINALSEQUENCE);
         }
     }
 }
 
-/// Turns ids into UUIDs, and fills in the time and the flow. Whatever else is wrong stays, for the decoder to name.
-pub(crate) fn complete(lines: &mut Headers, stored_at: Timestamp) {
-    let Some(source) = value(lines, headers::CE_SOURCE).map(Cow::into_owned) else { return };
-    let original = value(lines, headers::CE_ID).filter(|id| Uuid::try_parse(id).is_err());
-    let original = original.map(|id| percent::encode(&id));
-    for (name, raw) in lines.iter_mut().filter(|(name, _)| IDS.iter().any(|id| name.eq_ignore_ascii_case(id))) {
-        if let Some(id) = percent::decode(raw).ok().filter(|id| !id.is_empty() && Uuid::try_parse(id).is_err()) {
+/// Not every SDK percent-encodes header values, so one that cannot be decoded stands for itself.
+fn escape_literals(lines: &mut Headers) {
+    for (name, raw) in lines {
+        let name = name.to_ascii_lowercase();
+        if !name.starts_with("ce-") && name != headers::CONTENT_TYPE {
+            continue;
+        }
+        // A control character takes two rounds and stays escaped. In an id, that would be the text of another id.
+        while let Err(why) = percent::decode(raw) {
+            if why == percent::DecodeValueError::Control && name == headers::CE_ID {
+                break;
+            }
+            *raw = percent::encode(raw.trim_matches([' ', '\t']));
+        }
+    }
+}
+
+/// SDKs write an attribute that is not set as an empty text, or as the nil UUID.
+fn drop_unset(lines: &mut Headers) {
+    let is_known = |name: &str| headers::ENVELOPE.iter().any(|known| known.eq_ignore_ascii_case(name));
+    lines.retain(|(name, raw)| !(is_known(name) && percent::decode(raw).is_ok_and(|value| value.is_empty())));
+    for name in REFERENCES {
+        if value(lines, name).is_some_and(|id| Uuid::try_parse(&id).is_ok_and(|id| id.is_nil())) {
+            remove(lines, name);
+        }
+    }
+}
+
+/// The occurrence id, if it is a UUID.
+fn occurrence(lines: &Headers) -> Option<Uuid> {
+    let id = value(lines, headers::CE_OCCURRENCEID).or_else(|| value(lines, headers::CE_ID))?;
+    Uuid::try_parse(&id).ok().filter(|id| !id.is_nil())
+}
+
+/// Even a UUID is unique within its source only. The id stays, since events of other sources name it as their cause. The
+/// occurrence id, by which inboxes deduplicate and from which reactions derive their ids, takes in the source.
+fn scope_occurrence(lines: &mut Headers, source: &str) {
+    if let Some(id) = occurrence(lines) {
+        remove(lines, headers::CE_OCCURRENCEID);
+        set_default(lines, headers::CE_OCCURRENCEID, &ids::of_source(id, source).to_string());
+    }
+}
+
+/// Turns ids that are no UUIDs into UUIDs.
+fn convert_ids(lines: &mut Headers, source: &str) {
+    let is_text =
+        |id: &str| !id.is_empty() && Uuid::try_parse(id).map_or(true, |id| id.is_nil() && is_external(source));
+    if let Some(id) = value(lines, headers::CE_ID).filter(|id| is_text(id)) {
+        set_default(lines, headers::CE_ORIGINALID, &id);
+    }
+    let holds_id = |name: &str| REFERENCES.iter().chain([&headers::CE_ID]).any(|id| name.eq_ignore_ascii_case(id));
+    for (name, raw) in lines.iter_mut().filter(|(name, _)| holds_id(name)) {
+        if let Some(id) = percent::decode(raw).ok().filter(|id| is_text(id)) {
             let is_flow = name.eq_ignore_ascii_case(headers::CE_CORRELATIONID);
-            *raw = if is_flow { ids::flow(&id) } else { ids::foreign(&source, &id) }.to_string();
+            *raw = if is_flow { ids::flow(&id) } else { ids::foreign(source, &id) }.to_string();
         }
     }
-    let mut add = |name: &str, default: &dyn Fn(&Headers) -> Option<String>| {
-        if raw_value(lines, name).is_none() {
-            let line = default(lines).map(|value| (name.to_owned(), value));
-            lines.extend(line);
-        }
+}
+
+/// Leaves one valid ordering key. An event whose key is outside the grammar gets a substitute that depends on that key alone,
+/// which preserves its order. An event without a key is in no order, and gets a key of its own.
+fn choose_key(lines: &mut Headers, sent: Option<String>, subject: &str) {
+    let key = match sent {
+        Some(key) if is_key(&key) => Some(key),
+        Some(key) => key_in_bucket(ids::flow(&key), bucket(&key)),
+        None => occurrence(lines).and_then(|id| key_in_bucket(id, Subject::parse(subject).ok()?.bucket())),
     };
-    add(headers::CE_ORIGINALID, &|_| original.clone());
-    add(headers::CE_TIME, &|_| Some(stored_at.to_string()));
-    add(headers::CE_CORRELATIONID, &|lines| {
-        let key = value(lines, headers::CE_PARTITIONKEY).or_else(|| value(lines, headers::CE_SUBJECT))?;
-        Some(ids::flow(&key).to_string())
-    });
+    let Some(key) = key else { return };
+    let names = [
+        (headers::CE_SUBJECT, headers::CE_ORIGINALSUBJECT),
+        (headers::CE_PARTITIONKEY, headers::CE_ORIGINALPARTITIONKEY),
+    ];
+    for (name, original) in names {
+        if value(lines, name).is_some_and(|sent| sent != key) {
+            rename(lines, name, original);
+        }
+    }
+    if raw_value(lines, headers::CE_SUBJECT).is_none() {
+        set_default(lines, headers::CE_PARTITIONKEY, &key);
+    }
 }
 
-fn raw_value<'a>(lines: &'a Headers, wanted: &str) -> Option<&'a str> {
-    lines.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value.as_str())
-}
-
-fn value<'a>(lines: &'a Headers, name: &str) -> Option<Cow<'a, str>> {
-    percent::decode(raw_value(lines, name)?).ok().filter(|value| !value.is_empty())
+/// `id` and one more character. FNV-1a maps 64 consecutive last bytes to 64 different buckets, so one of them fits.
+fn key_in_bucket(id: Uuid, wanted: u32) -> Option<String> {
+    ('?'..='~').map(|last| format!("{id}{last}")).find(|key| bucket(key) == wanted)
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use uuid::{Builder, Uuid};
 const EVENT_FAMILY: &[u8] = b"mesh.event.1";
 const NAMED_FAMILY: &[u8] = b"mesh.named.1";
 const MAJOR_FAMILY: &[u8] = b"mesh.major.1";
+const SOURCE_FAMILY: &[u8] = b"mesh.source.1";
 
 /// Frozen: another prefix would split every stored flow in two.
 const FLOW_PREFIX: &[u8] = b"urn:mesh:flow:";
@@ -57,11 +58,23 @@ pub fn flow(key: &str) -> Uuid {
 
 /// The id under which the mesh knows the event `id` of another producer.
 ///
-/// A UUID is itself. Any other id is unique within its `source` only, and gets the UUIDv5 of `urn:mesh:event:<source> <id>`
-/// in the URL namespace.
+/// A UUID other than nil is itself. Any other id gets the UUIDv5 of `urn:mesh:event:<source> <id>` in the URL namespace.
 pub fn foreign(source: &str, id: &str) -> Uuid {
-    // A source is a URI reference and has no space, so no two pairs give the same name.
-    id.parse().unwrap_or_else(|_| v5(FOREIGN_PREFIX, &format!("{} {id}", source.replace(' ', "%20"))))
+    let uuid = id.parse().ok().filter(|id: &Uuid| !id.is_nil());
+    // A source has no space, so no two pairs give the same name.
+    uuid.unwrap_or_else(|| v5(FOREIGN_PREFIX, &format!("{} {id}", as_uri(source))))
+}
+
+/// The occurrence id of the event to which `source`, a producer outside the mesh, gave the UUID `id`.
+///
+/// CloudEvents identifies an event by its source and its id together.
+pub fn of_source(id: Uuid, source: &str) -> Uuid {
+    assemble(id, SOURCE_FAMILY, "", as_uri(source).as_bytes())
+}
+
+/// A source is a URI reference. It reads with a space when an SDK did not encode the `%` of a `%20`.
+fn as_uri(source: &str) -> String {
+    source.replace(' ', "%20")
 }
 
 fn v5(prefix: &[u8], name: &str) -> Uuid {

@@ -5,7 +5,7 @@ mod read;
 use uuid::Uuid;
 
 use crate::{
-    EventType, EventTypeError, Timestamp, headers,
+    EventType, EventTypeError, Timestamp, foreign, headers,
     limits::{HEADERS_BYTES_MAX, HEADERS_RESERVED_BYTES},
     percent,
 };
@@ -64,8 +64,8 @@ pub struct Metadata {
     pub hops: u16,
     /// The trace context of the transaction that wrote the event.
     pub trace: Option<TraceContext>,
-    /// Shared by all dual-published versions of the event; absent when only major version 1 is published. See
-    /// [`Metadata::occurrence`].
+    /// Shared by all dual-published versions of the event; absent when only major version 1 is published. For a UUID
+    /// of a producer outside the mesh it is [scoped by the source](crate::ids::of_source). See [`Metadata::occurrence`].
     pub occurrence_id: Option<Uuid>,
     /// Unknown `ce-*` headers: the lower-case name with its prefix, and the decoded value.
     pub extensions: Vec<(String, String)>,
@@ -153,9 +153,15 @@ pub enum HeaderError {
 impl Metadata {
     /// The id that all dual-published versions of this event share. Consumers deduplicate by it.
     ///
-    /// It is the id of major version 1, so a consumer that knows only that version has recorded the same id.
+    /// For the mesh's own events it is the id of major version 1, so a consumer that knows only that version has recorded
+    /// the same id. Unlike [`id`](Self::id), it differs between two producers that use the same UUID.
     pub fn occurrence(&self) -> Uuid {
         self.occurrence_id.unwrap_or(self.id)
+    }
+
+    /// Whether the producer is outside the mesh: its source is not `urn:mesh:<service>`.
+    pub fn is_external(&self) -> bool {
+        foreign::is_external(&self.source)
     }
 
     /// All headers of the envelope, in a fixed order. The relay adds `Nats-*` and the trace context of its own hop.

@@ -36,11 +36,11 @@ pub(super) struct Occurrence {
 /// Folds messages, in the order of the stream, into occurrences, in the order of their first messages.
 pub(super) fn fold(messages: Vec<RecordedEvent>) -> Vec<Occurrence> {
     let mut folded: Vec<Occurrence> = Vec::new();
-    let mut by_id: HashMap<Uuid, usize> = HashMap::new();
+    let mut by_id: HashMap<(Uuid, String), usize> = HashMap::new();
     // A foreign publisher may give one occurrence to events of different names, which are different things.
     let mut by_occurrence: HashMap<(Uuid, String), usize> = HashMap::new();
     for message in messages {
-        let id = message.metadata.id;
+        let id = (message.metadata.id, message.metadata.source.clone());
         let occurrence = (message.metadata.occurrence(), message.fact());
         let known = by_id.get(&id).or_else(|| by_occurrence.get(&occurrence)).copied();
         let at = known.unwrap_or(folded.len());

@@ -36,11 +36,8 @@ Database = psycopg.AsyncConnection[TupleRow]
 
 async def handle(db: Database, headers: dict[str, str], booking_id: uuid.UUID, cents: int) -> None:
     async with db.transaction():
-        claim = await db.execute(
-            "insert into mesh.inbox (event_id, subscriber) values (%s, %s) on conflict do nothing",
-            [headers.get("ce-occurrenceid", headers["ce-id"]), SUBSCRIBER],
-        )
-        if claim.rowcount == 0:
+        claim = await db.execute("select mesh.claim(%s, %s)", [Jsonb(headers), SUBSCRIBER])
+        if await claim.fetchone() != (True,):
             return
         await db.execute("insert into receipt (booking_id, cents) values (%s, %s)", [booking_id, cents])
         await db.execute(

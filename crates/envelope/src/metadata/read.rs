@@ -79,7 +79,7 @@ impl<'a> Fields<'a> {
             return Err(invalid(headers::CE_SPECVERSION, version, "1.0"));
         }
         for name in [headers::CONTENT_TYPE, headers::CE_DATACONTENTTYPE] {
-            if let Some(media) = essence(name).filter(|media| media != JSON) {
+            if let Some(media) = essence(name).filter(|media| !is_json(media)) {
                 return Err(invalid(name, &media, JSON));
             }
         }
@@ -159,6 +159,11 @@ impl<'a> Fields<'a> {
         let extensions = self.0.into_iter().filter(|(name, _)| is_extension(name));
         extensions.map(|(name, value)| (name.into_owned(), value.into_owned())).collect()
     }
+}
+
+/// Whether a media type without parameters declares JSON, as CloudEvents defines it: `*/json` or `*/*+json`.
+fn is_json(media: &str) -> bool {
+    media.split_once('/').is_some_and(|(_, subtype)| subtype == "json" || subtype.ends_with("+json"))
 }
 
 /// The name in lower case.

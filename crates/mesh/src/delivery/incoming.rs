@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use envelope::{DecodeError, EventType, Metadata, RawMessage, Subject, Timestamp, fingerprint, ids, peek_stored};
+use envelope::{DecodeError, EventType, Metadata, RawMessage, Subject, Timestamp, fingerprint, ids, peek, peek_stored};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -14,6 +14,7 @@ pub(crate) struct Incoming {
     raw: RawMessage,
     metadata: Result<Metadata, DecodeError>,
     id: Uuid,
+    unscoped_id: Option<Uuid>,
     stream_sequence: u64,
     received_at: Instant,
     redelivered: bool,
@@ -27,7 +28,24 @@ impl Incoming {
             Ok(metadata) => metadata.occurrence(),
             Err(_) => content_id(&raw, stored_at),
         };
-        Self { raw, metadata, id, stream_sequence, received_at: Instant::now(), redelivered }
+        let may_be_scoped = metadata.as_ref().is_ok_and(|it| it.is_external() && it.occurrence_id.is_some());
+        let unscoped = may_be_scoped.then(|| peek(&raw.clone().unscoped()).ok()).flatten();
+        let unscoped_id = unscoped.map(|metadata| metadata.occurrence()).filter(|unscoped| *unscoped != id);
+        Self { raw, metadata, id, unscoped_id, stream_sequence, received_at: Instant::now(), redelivered }
+    }
+
+    /// The id under which earlier releases recorded it, if that is not [`id`](Self::id): they took the UUID of an external
+    /// producer as it was, whatever its source.
+    pub(crate) fn unscoped_id(&self) -> Option<Uuid> {
+        self.unscoped_id
+    }
+
+    /// The same message under its [unscoped id](Self::unscoped_id), if that is `recorded`. A delivery that began under that
+    /// id ends under it, so that its stored call, its idempotency key and the ids of its events stay the same.
+    pub(crate) fn recorded_as(&self, recorded: Uuid) -> Option<Self> {
+        let id = self.unscoped_id.filter(|id| *id == recorded)?;
+        let metadata = self.metadata.clone().map(|it| Metadata { occurrence_id: (id != it.id).then_some(id), ..it });
+        Some(Self { raw: self.raw.clone(), metadata, id, unscoped_id: None, ..*self })
     }
 
     pub(crate) fn raw(&self) -> &RawMessage {

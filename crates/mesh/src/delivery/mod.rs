@@ -16,6 +16,7 @@ mod poison;
 pub(crate) mod registry;
 mod reporting;
 mod running;
+mod unscoped;
 mod verdict;
 
 use std::sync::Arc;
@@ -92,6 +93,11 @@ impl<I: Inbox> Delivery<I> {
         next: &mut Next,
     ) -> Delivered {
         let not_begun = |verdict| Delivered { verdict, attempt: 0 };
+        let recorded = match self.as_recorded(subscriber.name(), incoming).await {
+            Ok(recorded) => recorded,
+            Err(error) => return not_begun(self.unavailable(&error)),
+        };
+        let incoming = recorded.as_ref().unwrap_or(incoming);
         if self.is_running(incoming, subscriber.name()) {
             // Another one would wait for the claim of the first, with a connection of its own.
             return not_begun(self.running_already());
@@ -141,7 +147,8 @@ impl<I: Inbox> Delivery<I> {
     /// Parks a delivery, which is then tried again by itself. False when that cannot be written.
     pub(crate) async fn park(&self, subscriber: &'static str, incoming: &Incoming, attempt: u32, why: &str) -> bool {
         let outcome = Outcome::Parked(ParkReason::Retrying(Duration::ZERO), why.to_owned());
-        self.keep(subscriber, incoming, attempt, &outcome).await.is_settled()
+        let Ok(recorded) = self.as_recorded(subscriber, incoming).await else { return false };
+        self.keep(subscriber, recorded.as_deref().unwrap_or(incoming), attempt, &outcome).await.is_settled()
     }
 
     /// Runs the handler for a delivery that was kept; the caller has counted the execution and keeps what does not settle.

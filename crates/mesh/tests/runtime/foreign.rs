@@ -1,10 +1,14 @@
-//! Events as the official CloudEvents SDK for Python writes them.
+//! CloudEvents of producers outside the mesh.
 
 use envelope::{RawMessage, bucket, ids};
+use mesh::testing::{Running, TestBed};
+use mesh::{DeadReason, Verdict};
+use serde_json::json;
 use uuid::Uuid;
 
-use crate::probe::{AnswerOpened, service};
-use crate::world::World;
+use crate::dead_letters::asking::Operator;
+use crate::probe::{Act, AnswerOpened, service};
+use crate::world::{World, execute};
 
 const REQUIREMENTS: &str = "cloudevents==2.2.0\ndeprecation==2.1.0\npackaging==26.4\npython-dateutil==4.0.0\n";
 
@@ -51,5 +55,65 @@ async fn an_event_of_the_sdk_has_one_effect_in_whichever_modes_it_comes() {
     assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0);
     assert_eq!(world.count("select count(distinct content) from mesh.inbox").await, 2);
     assert_eq!(world.stored().await[8].header("ce-correlationid"), key, "the answer is in the flow of the key");
+    running.stop().await.unwrap();
+}
+
+/// An event whose id and key are the UUID `id`.
+fn from_source(source: &str, id: u128, n: u32) -> RawMessage {
+    let id = Uuid::from_u128(id).to_string();
+    let attributes = [("specversion", "1.0"), ("type", "probe.opened.v1"), ("source", source)];
+    let attributes = attributes.into_iter().chain([("id", id.as_str()), ("subject", id.as_str())]);
+    RawMessage {
+        subject: format!("evt.probe.opened.v1.{}", bucket(&id)),
+        headers: attributes.map(|(name, value)| (format!("ce-{name}"), value.to_owned())).collect(),
+        body: json!({ "id": id, "n": n }).to_string().into(),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_uuid_from_two_sources_is_two_events_with_two_reactions() {
+    let (world, subscriber) = (World::start().await, AnswerOpened::always());
+    for (copy, source) in ["/eu", "/us", "/eu", "/us"].into_iter().enumerate() {
+        world.publish(&from_source(source, 7, 1), &copy.to_string()).await;
+    }
+    let running = world.run(service().subscribe(subscriber)).await;
+    world.until_acknowledged(6).await;
+    assert_eq!(world.count("select count(*) from effect").await, 2);
+    for (answer, source) in world.stored().await[4..].iter().zip(["/eu", "/us"]) {
+        assert_eq!(answer.id(), ids::derive(ids::of_source(Uuid::from_u128(7), source), "probe/answer-opened", 0));
+        assert_eq!(answer.header("ce-causationid"), Uuid::from_u128(7).to_string());
+    }
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_was_recorded_under_an_unscoped_uuid_has_no_second_effect_and_keeps_its_ids() {
+    let world = World::start().await;
+    // The rows of an earlier release: events 1 to 8 are handled, 2 without a digest, and 9 is a dead letter.
+    let earlier = AnswerOpened::script(|received| if received.event.n == 9 { Act::Reject } else { Act::Answer });
+    let bed = TestBed::new(service().subscribe(earlier), world.pool().clone());
+    for n in 1..=9 {
+        let verdict = if n == 9 { Verdict::Dead(DeadReason::Rejected) } else { Verdict::Handled };
+        assert_eq!(bed.deliver_message(from_source("/eu", n.into(), n).unscoped(), false).await[0].1, verdict);
+        world.publish(&from_source("/eu", n.into(), n), &n.to_string()).await;
+    }
+    assert_eq!(world.count("select count(*) from mesh.inbox where event_id::text like '%-00000000000_'").await, 9);
+    execute(world.pool(), "update mesh.inbox set content = null where event_id::text like '%2'").await;
+    execute(world.pool(), "update mesh.dead_letter set headers = replace(headers, 'mesh-id-final', 'other')").await;
+    world.publish(&from_source("/us", 1, 10), "of another producer").await;
+
+    // With one worker, the backlog is offered a shared transaction.
+    let (subscriber, mut config) = (AnswerOpened::always(), world.config());
+    config.process.concurrency = 1;
+    let running = Running::start(service().subscribe(subscriber.clone()), config).await.unwrap();
+    let handled = || subscriber.entries().iter().map(|entry| entry.n).collect::<Vec<_>>();
+    // Ten messages and nine answers.
+    world.until_acknowledged(19).await;
+    Operator::of(&world).await.redrive(json!({ "reason": "rejected" }), 1).await;
+    world.until_acknowledged(20).await;
+    world.publish(&from_source("/eu", 9, 9), "after the redrive").await;
+    world.until_acknowledged(21).await;
+    assert_eq!(handled(), [10, 9]);
+    assert_eq!(subscriber.entries()[1].answer, ids::derive(Uuid::from_u128(9), "probe/answer-opened", 0));
     running.stop().await.unwrap();
 }

@@ -1,6 +1,6 @@
 //! `mesh.publish` against `Tx::publish`: the same rows, and the same refusals.
 
-use envelope::{Event, Metadata, ids};
+use envelope::{Event, Metadata, RawMessage, bucket, ids, peek};
 use mesh::testing::{TestBed, message};
 use serde_json::{Value, json};
 use sqlx::{Acquire, PgConnection};
@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::probe::{AnswerOpened, Answered, Opened, service};
 use crate::relay::burst::assert_ordered;
-use crate::world::{World, database};
+use crate::world::{World, database, execute};
 
 const TYPE: &str = "probe.answered.v1";
 
@@ -89,7 +89,7 @@ async fn every_key_gets_the_flow_and_the_subject_that_the_runtime_gives_it() {
         let lines = headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let read = Metadata::from_headers(lines.chain([("ce-time", "2026-01-31T09:30:00.000Z")])).unwrap();
         assert_eq!((read.correlation_id, &read.key, id.get_version_num()), (ids::flow(&key), &key, 7));
-        let bucket = envelope::bucket(&key);
+        let bucket = bucket(&key);
         assert_eq!((subject, u32::from(group.unsigned_abs())), (format!("evt.{TYPE}.{bucket}"), bucket / 4));
     }
 }
@@ -146,7 +146,8 @@ async fn a_bad_type_key_or_cause_is_refused_by_name() {
         (TYPE, &nil, None, "is the nil UUID"),
         (TYPE, "k", with(cause(7), "mesh-hops", "32"), "33 hops from"),
         (TYPE, "k", with(cause(7), "mesh-hops", "-1"), "mesh-hops of the cause"),
-        (TYPE, "k", with(cause(7), "ce-correlationid", "flow"), "ce-correlationid of the cause"),
+        (TYPE, "k", with(cause(7), "ce-correlationid", &nil), "ce-correlationid of the cause is the nil UUID"),
+        (TYPE, "k", Some(json!({ "ce-id": "A 17" })), "ce-source of the cause is missing"),
         (TYPE, "k", Some(json!({})), "ce-id of the cause"),
         (TYPE, "k", Some(json!([])), "not a JSON object"),
     ] {
@@ -154,4 +155,147 @@ async fn a_bad_type_key_or_cause_is_refused_by_name() {
         assert!(refusal.starts_with("mesh.publish: ") && refusal.contains(expected), "{refusal}");
     }
     publish(&mut db, [TYPE, "k", "{}"], with(cause(7), "mesh-hops", "31")).await.unwrap();
+}
+
+/// CloudEvents without data, each as its attributes.
+fn cloud_events() -> Vec<Value> {
+    let (uuid, nil) = (Uuid::from_u128(0xabc << 100 | 7), Uuid::nil());
+    let variants = [
+        json!({}),
+        json!({ "id": uuid }),
+        json!({ "id": uuid, "source": "/shop/ü 2" }),
+        json!({ "id": uuid.urn().to_string(), "source": "urn:mesh:probe" }),
+        json!({ "id": nil }),
+        json!({ "id": "20% \"off\" é", "source": "/a%ffb" }),
+        json!({ "id": "v2", "occurrenceid": uuid }),
+        json!({ "id": uuid, "occurrenceid": "A 17" }),
+        json!({ "id": uuid, "occurrenceid": nil, "correlationid": nil }),
+        json!({ "id": 17, "correlationid": "BK-7Q2X" }),
+        json!({ "correlationid": uuid, "occurrenceid": "", "partitionkey": "" }),
+        json!({ "partitionkey": "T-2", "sequence": "0/16B3748" }),
+        json!({ "subject": "my file.jpg" }),
+        json!({ "subject": nil }),
+        json!({ "subject": null, "id": uuid }),
+    ];
+    let event = |more: Value| {
+        let mut event = json!({ "specversion": "1.0", "id": "A 17", "source": "/shop", "type": "probe.opened.v1", "subject": "T-1" });
+        event.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        event
+    };
+    variants.map(event).into()
+}
+
+/// The headers of an event in binary mode.
+fn binary(event: &Value, encode: fn(&str) -> String) -> Vec<(String, String)> {
+    let attributes = event.as_object().unwrap().iter().filter(|(_, value)| !value.is_null());
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    attributes.map(|(name, value)| (format!("Ce-{name}"), encode(&text(value)))).collect()
+}
+
+#[tokio::test]
+async fn any_cloud_event_is_a_cause_with_the_ids_and_the_flow_that_the_runtime_gives_it() {
+    let database = database().await;
+    let mut db = database.pool().acquire().await.unwrap();
+    for event in cloud_events() {
+        let literal = binary(&event, str::to_owned);
+        let encoded = binary(&event, |text| text.bytes().map(|byte| format!("%{byte:02x}")).collect());
+        let quoted = binary(&event, |text| format!("\"{}\"", text.replace('%', "%25").replace('"', "\\\"")));
+        let key =
+            ["partitionkey", "subject"].iter().find_map(|name| event[name].as_str().filter(|key| !key.is_empty()));
+        let subject = format!("evt.probe.opened.v1.{}", bucket(key.unwrap_or_default()));
+        let read = peek(&RawMessage { subject, headers: literal.clone(), body: "{}".into() }).unwrap();
+        let lists = literal.iter().map(|(name, value)| (name, json!([value]))).collect();
+        for cause in [literal, encoded, quoted].map(Value::from_iter).into_iter().chain([lists, event]) {
+            let mut tx = db.begin().await.unwrap();
+            let id = publish(&mut tx, [TYPE, "k", "{}"], Some(cause.clone())).await.unwrap();
+            assert_eq!(id, ids::derive(read.occurrence(), "probe/answer-opened", 0), "{cause}");
+            let headers: String =
+                sqlx::query_scalar("select headers from mesh.outbox").fetch_one(&mut *tx).await.unwrap();
+            for (name, id) in [("correlationid", read.correlation_id), ("causationid", read.id)] {
+                assert!(headers.contains(&format!(r#"["ce-{name}","{id}"]"#)), "{cause}: {headers}");
+            }
+            tx.rollback().await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_claim_goes_by_source_and_id_and_respects_one_that_the_program_inserted() {
+    let database = database().await;
+    let (old, new) = (Uuid::from_u128(1).to_string(), Uuid::from_u128(2).to_string());
+    execute(database.pool(), format!("insert into mesh.inbox (event_id, subscriber) values ('{old}', 's')")).await;
+    for (source, id, subscriber, is_first) in [
+        ("/eu", "A 17", "s", true),
+        ("/eu", "A 17", "s", false),
+        ("/eu", "A 17", "other", true),
+        ("/eu", &new, "s", true),
+        ("/us", &new, "s", true),
+        ("/us", &new, "s", false),
+        ("/eu", &old, "s", false),
+    ] {
+        let claim = sqlx::query_scalar("select mesh.claim($1, $2)").bind(json!({ "ce-source": source, "ce-id": id }));
+        let claimed: bool = claim.bind(subscriber).fetch_one(database.pool()).await.unwrap();
+        assert_eq!(claimed, is_first, "{source} {id} {subscriber}");
+    }
+}
+
+#[tokio::test]
+async fn the_usual_types_are_taken_and_a_body_without_a_type_is_still_json() {
+    let database = database().await;
+    let mut db = database.pool().acquire().await.unwrap();
+    let uuid = Uuid::from_u128(0xab).to_string();
+    let keys = ["", "::text", "::varchar", "::integer", "::bigint"].map(|cast| ("17", cast));
+    // `json` keeps the spelling.
+    let bodies = [("", r#"{"b":1,"a":2}"#), ("::json", r#"{"b":1,"a":2}"#), ("::jsonb", r#"{"a": 2, "b": 1}"#)];
+    for type_cast in ["", "::text", "::varchar"] {
+        for (key, key_cast) in keys.into_iter().chain([(uuid.as_str(), "::uuid")]) {
+            for (body_cast, stored) in bodies {
+                let (event_type, typed_key) = (format!("'{TYPE}'{type_cast}"), format!("'{key}'{key_cast}"));
+                let body = format!(r#"'{{"b":1,"a":2}}'{body_cast}"#);
+                let call = format!(
+                    "select mesh.publish({event_type}, {typed_key}, {body}),
+                            mesh.publish(body => {body}, emitter => 'e', key => {typed_key}, event_type => {event_type})"
+                );
+                sqlx::raw_sql(sqlx::AssertSqlSafe(call.clone())).execute(&mut *db).await.unwrap();
+                let rows = sqlx::query_as("delete from mesh.outbox returning partition_key, payload");
+                let rows: Vec<(String, Vec<u8>)> = rows.fetch_all(&mut *db).await.unwrap();
+                assert_eq!(rows, vec![(key.to_owned(), stored.as_bytes().to_vec()); 2], "{call}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn migrations_and_functions_do_not_depend_on_standard_conforming_strings() {
+    let empty = testkit::database("empty", |_| async { Ok::<_, sqlx::Error>(()) }).await.unwrap();
+    let off = "do $$ begin
+                   execute format('alter database %I set standard_conforming_strings = off', current_database());
+               end $$";
+    execute(empty.pool(), off).await;
+    mesh::testing::migrate(&service(), empty.url()).await.unwrap();
+    let mut db = <PgConnection as sqlx::Connection>::connect(empty.url()).await.unwrap();
+    let setting = sqlx::query_scalar::<_, String>("show standard_conforming_strings").fetch_one(&mut db).await;
+    assert_eq!(setting.unwrap(), "off");
+    let cause = json!({ "ce-source": "/shop", "ce-id": r#""A%20\"17""# });
+    let id = publish(&mut db, [TYPE, "k", r#"{"a":"\ud83e\udd80"}"#], Some(cause)).await.unwrap();
+    assert_eq!(id, ids::derive(ids::foreign("/shop", "A \"17"), "probe/answer-opened", 0));
+    assert!(publish(&mut db, [TYPE, "k", r#"{"a":"\ud83e"}"#], None).await.unwrap_err().contains("lone surrogate"));
+}
+
+/// Measures bytes, since time says little on a busy machine: a call copies the one setting that holds its counter.
+#[tokio::test]
+async fn many_causes_in_one_transaction_are_counted_apart_and_a_call_copies_few_of_their_counters() {
+    let database = database().await;
+    let mut tx = database.pool().begin().await.unwrap();
+    let causes: Vec<_> = (1..=500).map(Uuid::from_u128).collect();
+    let calls = "select mesh.publish('probe.answered.v1', id, '{}', jsonb_build_object('ce-id', id), 'e')
+                 from unnest($1::uuid[]) id";
+    for ordinal in 0..2 {
+        let published: Vec<Uuid> = sqlx::query_scalar(calls).bind(&causes).fetch_all(&mut *tx).await.unwrap();
+        assert_eq!(published, causes.iter().map(|id| ids::derive(*id, "probe/e", ordinal)).collect::<Vec<_>>());
+    }
+    let sizes = "select max(size), sum(size) from generate_series(0, 255) n,
+                 length(current_setting('mesh.published_' || lpad(to_hex(n), 2, '0'), true)) size";
+    let (largest, all): (i32, i64) = sqlx::query_as(sizes).fetch_one(&mut *tx).await.unwrap();
+    assert!(i64::from(largest) * 30 < all, "{largest} of {all} bytes");
 }

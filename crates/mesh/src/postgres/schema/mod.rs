@@ -95,11 +95,14 @@ pub(crate) async fn migrate(options: &PgConnectOptions, service: &Migrator) -> R
     while !has_locked(&mut holder).await? {
         tokio::time::sleep(AGAIN).await;
     }
-    for migrator in [&MESH, service] {
+    // Backslashes in the runtime's migrations are literal. The service's own are written for the database's setting.
+    let strings = ["set standard_conforming_strings = on", "reset standard_conforming_strings"];
+    for (migrator, strings) in [&MESH, service].into_iter().zip(strings) {
         // Even with nothing to apply, the library would create a history in the first schema of the path.
         if pending(&mut connection, migrator).await?.is_empty() {
             continue;
         }
+        sqlx::query(strings).execute(&mut connection).await?;
         for migration in migrator.iter() {
             apply(&mut connection, migrator, migration).await?;
         }

@@ -35,6 +35,7 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage]) -> Outco
 fn garbled(message: &RawMessage) -> anyhow::Result<RawMessage> {
     let mut metadata = peek(message)?;
     metadata.id = Uuid::from_u128(metadata.id.as_u128() ^ 1 << 32);
+    metadata.occurrence_id = None;
     Ok(RawMessage { headers: metadata.to_headers()?, body: b"{\"broken".to_vec(), ..message.clone() })
 }
 
@@ -42,6 +43,7 @@ fn garbled(message: &RawMessage) -> anyhow::Result<RawMessage> {
 fn newer(message: &RawMessage) -> anyhow::Result<RawMessage> {
     let mut metadata = peek(message)?;
     metadata.id = Uuid::from_u128(metadata.id.as_u128() ^ 1 << 33);
+    metadata.occurrence_id = None;
     metadata.event_type.major += 1;
     let subject = Subject::new(&metadata.event_type, &metadata.key)?;
     let headers = metadata.to_headers()?;

@@ -402,6 +402,7 @@ impl KvRedriver {
             RawMessage { subject: String::new(), headers: Vec::new(), body: Vec::new() }
         });
         let incoming = Incoming::new(raw, *stream_sequence, Timestamp::from_offset(held.kept_at()), true);
+        let incoming = incoming.recorded_as(*event_id).unwrap_or(incoming);
         // Without an envelope it has the id of its bytes, which went by the time at which they were stored.
         let read_as = if incoming.metadata().is_ok() { incoming.id() } else { *event_id };
         Ok((Arc::new(incoming), read_as))

@@ -252,7 +252,8 @@ fn incoming(kept: &Kept) -> serde_json::Result<Arc<Incoming>> {
     let headers = serde_json::from_str(&kept.headers)?;
     let raw = RawMessage { subject: kept.subject.clone(), headers, body: kept.payload.clone() };
     let stored_at = Timestamp::from_offset(kept.kept_at);
-    Ok(Arc::new(Incoming::new(raw, kept.stream_sequence.unsigned_abs(), stored_at, true)))
+    let incoming = Incoming::new(raw, kept.stream_sequence.unsigned_abs(), stored_at, true);
+    Ok(Arc::new(incoming.recorded_as(kept.event_id).unwrap_or(incoming)))
 }
 
 fn report(letter: Letter, kept: &Kept, subscriber: &'static str, verdict: &Verdict) {
