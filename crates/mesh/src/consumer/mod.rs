@@ -85,7 +85,8 @@ impl<I: Inbox> Consumer<I> {
         readiness: Readiness,
         concurrency: usize,
     ) -> Self {
-        let sharing = if I::SHARES { Sharing::new(registry.takes_batches_only()) } else { Sharing::none() };
+        let shares = I::SHARES && registry.iter().any(|subscriber| subscriber.shares_transactions());
+        let sharing = if shares { Sharing::new(registry.takes_batches_only()) } else { Sharing::none() };
         Self {
             name,
             broker,

@@ -32,6 +32,7 @@ impl<I: Inbox> Delivery<I> {
         I::SHARES
             && plain
             && !is_held
+            && subscriber.shares_transactions()
             && subscriber.call_permits().is_none()
             && next == Next::First
             && !self.running.contains(incoming.id(), subscriber.name())

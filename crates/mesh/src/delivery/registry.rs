@@ -39,6 +39,11 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
         false
     }
 
+    /// Whether its deliveries may share a transaction with others.
+    fn shares_transactions(&self) -> bool {
+        true
+    }
+
     /// The limit on concurrent calls, for a subscriber that calls another system.
     fn call_permits(&self) -> Option<&Semaphore> {
         None
@@ -107,6 +112,10 @@ impl<S: Subscriber<Context>, Context: Send + 'static> ErasedSubscriber<Context> 
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared<Context>>, DecodeError> {
         let received = received(incoming, attempt)?;
         Ok(Box::new(Pending { subscriber: self, received }))
+    }
+
+    fn shares_transactions(&self) -> bool {
+        S::SHARES_TRANSACTIONS
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Outage>> {

@@ -56,6 +56,17 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
     /// catalogue and the service's permissions from it.
     const PUBLISHES: Publishes = Publishes::UNSTATED;
 
+    /// Whether deliveries of different keys may share a transaction and its commit, which is several times faster under load.
+    ///
+    /// Handlers then run one after the other. Each starts with the connection's own settings, role and `search_path`, and with no
+    /// cursor or temporary table. Its deferred constraints and triggers run when it returns.
+    ///
+    /// Turn it off when the handler needs what only a transaction of its own gives:
+    /// - its own `now()` or transaction id;
+    /// - a lock, advisory ones included, that excludes every other delivery, since handlers of one transaction hold locks together;
+    /// - a notification for each delivery, since PostgreSQL merges equal ones within a transaction.
+    const SHARES_TRANSACTIONS: bool = true;
+
     /// The retry and timeout policy.
     fn policy(&self) -> Policy {
         Policy::default()

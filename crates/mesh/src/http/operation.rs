@@ -64,8 +64,8 @@ pub trait Operation: Send + Sync + 'static {
     /// Whether requests that arrive at the same time may share a transaction and its commit, as deliveries do. They run one after
     /// the other. When one of them fails, all are rolled back and run again alone.
     ///
-    /// Turn it on for a busy operation that is quick and rarely refuses. Leave it off when `execute` depends on having the
-    /// transaction to itself, for example through `set local` or `now()`.
+    /// Turn it on for a busy operation that is quick and rarely refuses. Leave it off when `execute` needs the
+    /// transaction to itself; [`Subscriber::SHARES_TRANSACTIONS`](crate::Subscriber::SHARES_TRANSACTIONS) says when.
     const SHARES_TRANSACTIONS: bool = false;
 
     /// The parameters of the route: `()` for none, a type for one, a tuple or a struct for several.

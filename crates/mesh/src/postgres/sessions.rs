@@ -7,7 +7,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use sqlx::{PgConnection, PgPool, Postgres, Transaction};
+use sqlx::{AssertSqlSafe, PgConnection, PgPool, Postgres, SqlStr, Transaction};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -22,6 +22,9 @@ const IDLE_MAX: Duration = Duration::from_millis(250);
 
 /// How long a connection is kept before the pool sees it again, and can retire it.
 const KEPT_FOR: Duration = Duration::from_secs(60);
+
+/// A statement that fails only when its transaction has failed.
+pub(crate) const CHECK: SqlStr = SqlStr::from_static("select");
 
 /// The statements that begin one kind of transaction.
 #[derive(Debug, Clone, Copy)]
@@ -114,17 +117,18 @@ impl Sessions {
         Ok(Session { transaction, kept })
     }
 
-    /// Commits. After a failed statement COMMIT rolls back and still reports success, while any other statement is an error. So
-    /// one goes first, unless the caller `has_checked` that its last statement succeeded.
-    pub(crate) async fn commit(&self, mut session: Session, has_checked: bool) -> sqlx::Result<()> {
+    /// Runs the `last` statements and commits. After a failed statement COMMIT rolls back and still reports success, while any
+    /// other statement is an error. So pass at least [`CHECK`], unless the previous statement is known to have succeeded.
+    pub(crate) async fn commit_after(&self, mut session: Session, last: Option<SqlStr>) -> sqlx::Result<()> {
         let is_kept = session.kept.as_ref().is_some_and(|kept| kept.since.elapsed() < KEPT_FOR);
         if !is_kept || self.places.is_closed() {
-            if !has_checked {
-                sqlx::query!("select 1 as sound").fetch_one(&mut *session).await?;
+            if let Some(last) = last {
+                sqlx::raw_sql(last).execute(&mut *session).await?;
             }
             return session.transaction.commit().await;
         }
-        sqlx::raw_sql(if has_checked { "commit" } else { "select; commit" }).execute(&mut *session).await?;
+        let statements = last.map_or_else(|| "commit".to_owned(), |last| format!("{}; commit", last.as_str()));
+        sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut *session).await?;
         self.idle().push((session, Instant::now()));
         Ok(())
     }

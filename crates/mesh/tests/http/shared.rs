@@ -35,6 +35,18 @@ async fn requests_share_commits_and_each_has_its_own_event_and_stored_reply() {
 }
 
 #[tokio::test]
+async fn a_local_setting_ends_with_its_request() {
+    let shop = Shop::open().await;
+    let note = "alter table tally add found text default nullif(current_setting('app.tenant', true), ''),
+                                  add tenant text default set_config('app.tenant', 'mine', true)";
+    sqlx::raw_sql(note).execute(shop.bed.pool()).await.unwrap();
+    at_once((0..40).map(|n| shop.add(&format!("/together/t{n}"), &format!("k-{n}")))).await;
+    let counts = sqlx::query_as("select count(tenant), count(found), count(distinct xmin::text) < 40 from tally");
+    let counts: (i64, i64, bool) = counts.fetch_one(shop.bed.pool()).await.unwrap();
+    assert_eq!(counts, (40, 0, true), "requests, those that found a tenant, and whether any shared a commit");
+}
+
+#[tokio::test]
 async fn one_key_has_one_effect_within_a_shared_transaction() {
     let shop = Shop::open().await;
     let answers = at_once((0..40).map(|n| shop.add("/together/a", &format!("k-{}", n / 4)))).await;

@@ -5,6 +5,7 @@ mod effects;
 mod fatal;
 mod faults;
 mod gateway;
+mod isolation;
 mod late;
 mod order;
 mod pinned;

@@ -1,10 +1,12 @@
 //! A database transaction that can also speak: the only way to publish a fact.
 
 mod begin;
+mod clean_up;
 mod origin;
 pub(crate) mod publisher;
 mod repeat;
 pub(crate) mod scheduling;
+mod shared;
 
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
@@ -20,7 +22,8 @@ use crate::base::metrics;
 use crate::outbox::handover::Committed;
 use crate::outbox::{self, PublishError, StagedFact};
 use crate::postgres::errors::is_outage;
-use crate::postgres::sessions::Session;
+use crate::postgres::sessions::{CHECK, Session};
+use clean_up::CleanUp;
 use origin::Lineage;
 use repeat::Repeat;
 
@@ -71,6 +74,8 @@ pub struct Tx {
     told: HashMap<Uuid, u32>,
     /// Business effects that are undone if the transaction commits, by what is done for it.
     undone: Vec<&'static str>,
+    /// Present when several handlers share this transaction.
+    clean_up: Option<CleanUp>,
     pub(crate) repeat: Repeat,
 }
 
@@ -108,6 +113,7 @@ impl Tx {
             staged_before: 0,
             told: HashMap::new(),
             undone: Vec::new(),
+            clean_up: None,
             repeat: Repeat::default(),
         }
     }
@@ -279,15 +285,17 @@ impl Tx {
     /// An error of the COMMIT itself leaves the outcome *unknown*: the work is repeated, and the inbox or the idempotency
     /// key decides.
     pub(crate) async fn commit(mut self) -> sqlx::Result<()> {
+        // The last handler's settings, such as `synchronous_commit`, must not decide how the others' work is committed.
+        let clean_up = self.clean_up.as_mut().and_then(CleanUp::take_due);
         if self.staged.is_empty() {
-            self.database.sessions.commit(self.inner, false).await?;
+            self.database.sessions.commit_after(self.inner, clean_up.or(Some(CHECK))).await?;
         } else {
             let positions = outbox::insert(&mut self.inner, &self.staged).await?;
             // A trigger may have dropped rows.
             let is_whole = positions.len() == self.staged.len();
             let rows = self.staged.into_iter().zip(positions).collect();
             let committed = Committed { rows, visible_after: Instant::now() };
-            self.database.sessions.commit(self.inner, true).await?;
+            self.database.sessions.commit_after(self.inner, clean_up).await?;
             if is_whole && self.database.handover.offer(committed) {
                 self.context.wake.tell_peers();
             } else {
@@ -346,52 +354,6 @@ impl Tx {
             extensions: Vec::new(),
         };
         self.keep(vec![StagedFact::new(&metadata, b"{}".to_vec())?], None);
-        Ok(())
-    }
-}
-
-impl Tx {
-    /// Begins a transaction for several handlings. What it does before [`Tx::begin_parts`] belongs to all of them.
-    pub(crate) async fn begin_shared(database: &Database, context: &Arc<ServiceContext>) -> sqlx::Result<Self> {
-        Ok(Self::around(database.begin(begin::SHARED, context).await?, database, context, "", Origin::Batch))
-    }
-
-    /// Begins the first part.
-    ///
-    /// # Errors
-    /// When the database fails.
-    pub(crate) async fn begin_parts(&mut self) -> sqlx::Result<()> {
-        sqlx::raw_sql("savepoint part").execute(&mut *self.inner).await?;
-        Ok(())
-    }
-
-    /// Turns the open part to a handling of `name`.
-    pub(crate) fn turn_to(&mut self, name: &str, origin: Origin) {
-        self.emitter = format!("{}/{name}", self.context.name);
-        self.origin = origin;
-        self.trace = crate::base::telemetry::trace::current_context();
-        self.staged_before = self.staged.len();
-        self.told.clear();
-    }
-
-    /// Keeps what the open part did and begins the next one.
-    ///
-    /// # Errors
-    /// When the database fails, and when a statement of the part failed and its error was swallowed: then the part has to
-    /// be taken back.
-    pub(crate) async fn keep_part(&mut self) -> sqlx::Result<()> {
-        sqlx::raw_sql("release savepoint part; savepoint part").execute(&mut *self.inner).await?;
-        Ok(())
-    }
-
-    /// Takes back what the open part did and begins it anew.
-    ///
-    /// # Errors
-    /// When the database fails.
-    pub(crate) async fn take_back_part(&mut self) -> sqlx::Result<()> {
-        self.staged.truncate(self.staged_before);
-        self.told.clear();
-        sqlx::raw_sql("rollback to savepoint part").execute(&mut *self.inner).await?;
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use crate::probe::{Act, AnswerOpened, Answered, Entry, LOCK, Opened, service};
 use crate::world::{PATIENCE, World};
 
-const FACTS: u32 = 200;
+pub(super) const FACTS: u32 = 200;
 
 /// One fact for each of many keys.
 fn facts() -> Vec<Opened> {
@@ -22,7 +22,7 @@ fn facts() -> Vec<Opened> {
 }
 
 /// The facts wait on the stream when the service starts, which delivers one transaction at a time.
-async fn run(world: &World, service: Service) -> Running {
+pub(super) async fn run(world: &World, service: Service) -> Running {
     let publisher = world.run(crate::probe::service()).await;
     publisher.publish(&facts()).await.unwrap();
     world.until_published().await;

@@ -157,16 +157,15 @@ async fn run_all(tx: &mut Tx, units: &[Unit], claimed: &[bool], undo: Undo) -> R
 pub(crate) async fn run(tx: &mut Tx, part: Part, units: &[Unit], undo: Undo) -> Result<Ran, Broken> {
     let Some(first) = part.units.first().map(|&index| &units[index]) else { return Ok(Ran::Failed) };
     let name = first.subscriber.name();
+    let origin = match part.handler {
+        Handler::One(_) => first.incoming.metadata().map_or(Origin::Batch, Origin::from),
+        Handler::Many(_) => Origin::Batch,
+    };
+    tx.turn_to(name, origin).instrument(first.span.clone()).await?;
     let handled = async {
         match part.handler {
-            Handler::One(prepared) => {
-                tx.turn_to(name, first.incoming.metadata().map_or(Origin::Batch, Origin::from));
-                prepared.run(tx).await.map(|handled| vec![handled])
-            }
-            Handler::Many(prepared) => {
-                tx.turn_to(name, Origin::Batch);
-                prepared.run(tx).await
-            }
+            Handler::One(prepared) => prepared.run(tx).await.map(|handled| vec![handled]),
+            Handler::Many(prepared) => prepared.run(tx).await,
         }
     };
     // A handler that takes too long is left where it is, and the transaction ends with it: the other deliveries wait

@@ -1,0 +1,80 @@
+//! Does between two handlers of a shared transaction what a commit would do, so that the second starts as in a new transaction.
+//!
+//! Deferred constraints are checked and deferred triggers fire, still under the first handler's settings. Then its cursors,
+//! temporary tables, role and settings go. Releasing a savepoint does none of this. PostgreSQL has no way to renew `now()` or to
+//! release locks before the end; see [`Subscriber::SHARES_TRANSACTIONS`](crate::Subscriber::SHARES_TRANSACTIONS).
+
+use std::sync::Arc;
+
+use sqlx::{AssertSqlSafe, PgConnection, SqlSafeStr, SqlStr};
+
+/// `reset all` is the only way to clear a setting such as `app.tenant`, because PostgreSQL does not list those. It leaves the role.
+const RESET: &str = "close all; discard temp; reset session authorization; reset role; reset all";
+
+/// Finds what differs from one database to the next. It is asked for each transaction, since a migration may run at any time.
+///
+/// A pooler applies a client's start-up parameters with `set`, so `reset all` would lose them. Setting one to null shows the value
+/// that a reset gives, and the outer `set_config` puts the first value back.
+const SURVEY: &str = "
+    with deferrable_constraint as (
+        select format('%s.%I', c.connamespace::regnamespace, c.conname) as name, c.condeferred
+        from pg_trigger t
+        cross join lateral (select * from pg_constraint where oid = t.tgconstraint offset 0) c
+        where t.tgdeferrable
+    ), parameter as materialized (
+        select name, current_setting(name) as value
+        from unnest('{application_name, client_encoding, DateStyle, IntervalStyle, search_path,
+                      standard_conforming_strings, TimeZone}'::text[]) as name
+    )
+    select exists (select from deferrable_constraint) as has_deferrable,
+           (select string_agg(distinct name, ', ') from deferrable_constraint where not condeferred) as initially_immediate,
+           (select string_agg(format('set_config(%L, %L, false)', name, set_config(name, value, true)), ', ')
+            from parameter where value <> set_config(name, null, true)) as pooler_settings,
+           current_setting('lock_timeout') as lock_timeout,
+           current_setting('statement_timeout') as statement_timeout";
+
+/// The answer to [`SURVEY`]. The server has quoted every name and value in it.
+#[derive(Debug, sqlx::FromRow)]
+struct Survey {
+    has_deferrable: bool,
+    initially_immediate: Option<String>,
+    pooler_settings: Option<String>,
+    lock_timeout: String,
+    statement_timeout: String,
+}
+
+/// The statements that end a handler's part of one transaction. They take one round trip.
+#[derive(Debug)]
+pub(super) struct CleanUp {
+    statements: SqlStr,
+    /// Whether a handler has run since the statements last did.
+    is_due: bool,
+}
+
+impl CleanUp {
+    /// Notes the state of a transaction in which no handler has run yet.
+    pub(super) async fn prepare(connection: &mut PgConnection) -> sqlx::Result<Self> {
+        let survey: Survey = sqlx::query_as(SURVEY).fetch_one(connection).await?;
+        let mut statements = Vec::new();
+        if survey.has_deferrable {
+            // No statement returns constraints to their declared modes, so those are spelled out.
+            statements.push("set constraints all immediate; set constraints all deferred".to_owned());
+            statements.extend(survey.initially_immediate.map(|names| format!("set constraints {names} immediate")));
+        }
+        statements.push(RESET.to_owned());
+        statements.extend(survey.pooler_settings.map(|calls| format!("select {calls}")));
+        statements.push(format!("set local lock_timeout = '{}'", survey.lock_timeout));
+        statements.push(format!("set local statement_timeout = '{}'", survey.statement_timeout));
+        Ok(Self { statements: AssertSqlSafe(Arc::<str>::from(statements.join("; "))).into_sql_str(), is_due: false })
+    }
+
+    /// Notes that a handler begins. Returns the statements if they have to run first.
+    pub(super) fn begin_part(&mut self) -> Option<SqlStr> {
+        std::mem::replace(&mut self.is_due, true).then(|| self.statements.clone())
+    }
+
+    /// Returns the statements if a handler has run since they last did.
+    pub(super) fn take_due(&mut self) -> Option<SqlStr> {
+        std::mem::take(&mut self.is_due).then(|| self.statements.clone())
+    }
+}

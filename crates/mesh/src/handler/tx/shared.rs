@@ -1,0 +1,61 @@
+//! One transaction for several handlers, which run one after the other. Each handler's work is a *part*.
+
+use std::sync::Arc;
+
+use sqlx::AssertSqlSafe;
+
+use super::clean_up::CleanUp;
+use super::{Database, Origin, Tx, begin};
+use crate::base::context::ServiceContext;
+
+impl Tx {
+    /// Begins a transaction for several handlers. Statements before [`Tx::begin_parts`] belong to all of them.
+    pub(crate) async fn begin_shared(database: &Database, context: &Arc<ServiceContext>) -> sqlx::Result<Self> {
+        let mut session = database.begin(begin::SHARED, context).await?;
+        let clean_up = Some(CleanUp::prepare(&mut session).await?);
+        Ok(Self { clean_up, ..Self::around(session, database, context, "", Origin::Batch) })
+    }
+
+    /// Gives each of the following parts a savepoint.
+    pub(crate) async fn begin_parts(&mut self) -> sqlx::Result<()> {
+        sqlx::raw_sql("savepoint part").execute(&mut *self.inner).await?;
+        Ok(())
+    }
+
+    /// Ends the previous part, if it is still open, and begins one for the handler `name`.
+    ///
+    /// # Errors
+    /// When the database fails, or the previous part does not end well: see [`Tx::keep_part`].
+    pub(crate) async fn turn_to(&mut self, name: &str, origin: Origin) -> sqlx::Result<()> {
+        if let Some(statements) = self.clean_up.as_mut().and_then(CleanUp::begin_part) {
+            sqlx::raw_sql(statements).execute(&mut *self.inner).await?;
+        }
+        self.emitter = format!("{}/{name}", self.context.name);
+        self.origin = origin;
+        self.trace = crate::base::telemetry::trace::current_context();
+        self.staged_before = self.staged.len();
+        self.told.clear();
+        Ok(())
+    }
+
+    /// Ends the open part, keeps its work and sets the next savepoint.
+    ///
+    /// # Errors
+    /// When the database fails, a deferred constraint is violated, or the handler swallowed a statement's error. The part must
+    /// then be rolled back.
+    pub(crate) async fn keep_part(&mut self) -> sqlx::Result<()> {
+        let clean_up = self.clean_up.as_mut().and_then(CleanUp::take_due).unwrap_or(sqlx::SqlStr::from_static(""));
+        let statements = format!("{}; release savepoint part; savepoint part", clean_up.as_str());
+        sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut *self.inner).await?;
+        Ok(())
+    }
+
+    /// Rolls the open part back to its savepoint, which also undoes its settings.
+    pub(crate) async fn take_back_part(&mut self) -> sqlx::Result<()> {
+        self.clean_up.as_mut().and_then(CleanUp::take_due);
+        self.staged.truncate(self.staged_before);
+        self.told.clear();
+        sqlx::raw_sql("rollback to savepoint part").execute(&mut *self.inner).await?;
+        Ok(())
+    }
+}
