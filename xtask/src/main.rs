@@ -53,6 +53,8 @@ enum Verb {
         #[arg(long)]
         build_lints: bool,
     },
+    /// Run the tests of `cargo test --workspace`, with test programs side by side, and print each program's time
+    Test,
     /// Everything that continuous integration checks, in its order
     Ci {
         /// As for `lint`
@@ -65,6 +67,7 @@ enum Verb {
 mod tests;
 
 fn main() -> ExitCode {
+    let exit_code = |passed| if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     let ended = match Cli::parse().verb {
         Verb::Tidy(tidy) => tidy.run().map(|()| ExitCode::SUCCESS),
         Verb::SqlxPrepare(prepare) => prepare.run().map(|()| ExitCode::SUCCESS),
@@ -77,9 +80,8 @@ fn main() -> ExitCode {
         Verb::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
         Verb::Scripts => ci::scripts::check().map(|()| ExitCode::SUCCESS),
         Verb::Lint { build_lints } => ci::lint(build_lints).map(|()| ExitCode::SUCCESS),
-        Verb::Ci { build_lints } => {
-            ci::run(build_lints).map(|passed| if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-        }
+        Verb::Test => ci::tests(|| Ok(None)).map(exit_code),
+        Verb::Ci { build_lints } => ci::run(build_lints).map(exit_code),
     };
     ended.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
