@@ -540,7 +540,9 @@ async fn what_is_planted_beside_the_shop_is_found() {
         let (code, found) = caller.run(&check).await;
         let rules: Vec<&str> =
             found["findings"].as_array().unwrap().iter().map(|finding| finding["rule"].as_str().unwrap()).collect();
-        assert_eq!((code, rules.contains(&rule)), (1, true), "{rule}: {rules:?}");
+        // An event without a subscriber may be for other teams.
+        let expected = i32::from(rule != "unheard-fact");
+        assert_eq!((code, rules.contains(&rule)), (expected, true), "{rule}: {rules:?}");
     }
 }
 

@@ -84,14 +84,14 @@ fn endless_cycles(graph: &Graph) -> Vec<Finding> {
     endless.map(finding).collect()
 }
 
-/// Events without a subscriber. An end or a compensation may have none; a failure may not.
+/// Events without a subscriber. Only a failure needs one: any other event may be published for other teams.
 fn unheard(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
     for fact in graph.facts.iter().filter(|fact| graph.hearing(&fact.fact).next().is_none()) {
         if fact.is(OutcomeKind::Failure) {
             findings.push(Finding::error("unheard-failure", &fact.fact, "the flow fails, and nobody reacts to it"));
         } else if !fact.is(OutcomeKind::End) && !fact.is(OutcomeKind::Undo) {
-            findings.push(Finding::error("unheard-fact", &fact.fact, "nobody subscribes to it"));
+            findings.push(Finding::warning("unheard-fact", &fact.fact, "no service here subscribes to it"));
         }
     }
     findings

@@ -113,7 +113,6 @@ fn facts_that_nobody_hears_and_failures_that_nobody_hears_are_told_apart() {
     assert_eq!(
         found,
         [
-            pair("unheard-fact", "carrier.taken"),
             pair("unheard-failure", "carrier.refused"),
             pair("unsaid-fact", "parcels.withdrawn"),
             pair("unsaid-fact", "parcels.delivered"),
@@ -121,6 +120,20 @@ fn facts_that_nobody_hears_and_failures_that_nobody_hears_are_told_apart() {
             pair("undo-unreachable", "parcels.booked"),
         ]
     );
+}
+
+#[test]
+fn an_event_for_other_teams_is_a_warning() {
+    for roles in [&[][..], &["note"], &["entry"]] {
+        let prices = json!({
+            "service": "prices",
+            "facts": [fact("prices.changed", roles)],
+            "actions": [{ "name": "change", "emits": ["prices.changed"] }],
+            "reactions": [],
+        });
+        let expected = Finding::warning("unheard-fact", "prices.changed", "no service here subscribes to it");
+        assert_eq!(check::all(&catalogue(vec![prices])), [expected]);
+    }
 }
 
 #[test]

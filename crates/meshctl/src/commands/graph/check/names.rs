@@ -37,7 +37,9 @@ pub(super) fn check(catalogue: &Catalogue, graph: &Graph) -> Vec<Finding> {
             findings.extend(emitted(graph, service, speaker, fact));
         }
     }
-    if !graph.facts.iter().any(|fact| fact.is(OutcomeKind::Entry)) {
+    // A project that only publishes notes for other teams has no flow to begin.
+    let has_flow = graph.facts.iter().flat_map(|fact| &fact.outcome).any(|role| *role != OutcomeKind::Note);
+    if has_flow && !graph.facts.iter().any(|fact| fact.is(OutcomeKind::Entry)) {
         // Without one, every question about paths would be answered by "there is none".
         findings.push(Finding::error("no-entry", "catalogue", "no event begins a flow"));
     }
