@@ -6,3 +6,4 @@ pub(crate) mod json;
 pub mod outcome;
 pub mod output;
 pub(crate) mod signals;
+pub(crate) mod text;

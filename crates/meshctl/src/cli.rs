@@ -1,6 +1,8 @@
 //! The command line, and the dispatch to its subcommands.
 
-use clap::{CommandFactory, Parser, Subcommand};
+mod names;
+
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use futures_util::future::LocalBoxFuture;
 
@@ -102,6 +104,15 @@ enum Verb {
 }
 
 impl Cli {
+    /// Parses this process's command line, with the project's services and subscribers in any spelling that `new` takes.
+    /// Exits on a usage error.
+    pub fn parse_in_project() -> Self {
+        let typed = Self::parse();
+        let Ok(Some(project)) = typed.selection.project() else { return typed };
+        let command = names::Names::of(&project).respell(Self::command());
+        Self::from_arg_matches(&command.get_matches()).unwrap_or(typed)
+    }
+
     /// Runs the subcommand.
     ///
     /// # Errors

@@ -3,7 +3,6 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::Parser;
 use meshctl::cli::Cli;
 use meshctl::outcome::exit_code;
 
@@ -19,5 +18,5 @@ fn main() -> ExitCode {
     if let Some(code) = runtime.block_on(meshctl::relay::run_if_asked()) {
         return code;
     }
-    exit_code(runtime.block_on(Cli::parse().run()))
+    exit_code(runtime.block_on(Cli::parse_in_project().run()))
 }

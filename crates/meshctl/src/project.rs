@@ -122,8 +122,8 @@ impl Project {
     pub fn load(folder: &Path) -> anyhow::Result<Self> {
         let path = folder.join(FILE);
         let unreadable = |error: std::io::Error| Failure::usage(format!("cannot read {}: {error}", path.display()));
-        let text = std::fs::read_to_string(&path).map_err(unreadable)?;
-        file::parse(&text, &folder.canonicalize().map_err(unreadable)?)
+        let bytes = std::fs::read(&path).map_err(unreadable)?;
+        file::parse(&bytes, &folder.canonicalize().map_err(unreadable)?)
             .map_err(|mistake| Failure::usage(format!("{}:{mistake}", path.display())))
     }
 
@@ -133,9 +133,13 @@ impl Project {
     /// A usage error that lists the services.
     pub fn service(&self, name: &str) -> anyhow::Result<&Service> {
         self.services.iter().find(|service| service.name == name).ok_or_else(|| {
-            let names: Vec<&str> = self.services.iter().map(|service| service.name.as_str()).collect();
+            let names: Vec<&str> = self.service_names().collect();
             Failure::usage(format!("{} has no service `{name}`; its services are {}", self.name, names.join(", ")))
         })
+    }
+
+    pub(crate) fn service_names(&self) -> impl Iterator<Item = &str> {
+        self.services.iter().map(|service| service.name.as_str())
     }
 
     /// The project without these services.
@@ -169,7 +173,7 @@ impl Project {
         let (stream, users) = (self.nats.join("stream.json"), self.nats.join("users.json"));
         let mut side_streams = folder::side_streams(&self.nats.join("streams"))?;
         let stream: Config = if stream.is_file() {
-            read_json(&stream)?
+            nats::config::read(&stream)?
         } else {
             side_streams.entry("OPS".to_owned()).or_insert(serde_json::from_str(DEFAULT_OPS_STREAM)?);
             serde_json::from_str(DEFAULT_STREAM)?

@@ -37,22 +37,40 @@ impl Project {
         let output = output.current_dir(parent).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let project = Self(parent.join(name));
+        project.profiles_name_its_dependencies_only();
         project.share_dependencies();
         project
     }
 
+    /// Cargo warns about any other. The build cannot show that, since `share_dependencies` adds packages.
+    fn profiles_name_its_dependencies_only(&self) {
+        // Cargo drops the unused packages from the lock file, and the next step needs their versions.
+        let lock = self.read("Cargo.lock");
+        let tree = self.run(0, "cargo tree --workspace --prefix none");
+        fs::write(self.0.join("Cargo.lock"), lock).unwrap();
+        let manifest: toml::Table = self.read("Cargo.toml").parse().unwrap();
+        for package in manifest["profile"]["dev"]["package"].as_table().unwrap().keys().filter(|name| *name != "*") {
+            assert!(tree.contains(&format!("\n{package} v")), "the project does not depend on {package}");
+        }
+    }
+
     /// Cargo reuses a compiled dependency only with the same features, and those are the union of what a whole workspace asks
-    /// for. So the project gets all dependencies of ours, which it does not use, and compiles nothing but the mesh and itself.
+    /// for. So one more member, without code, has all dependencies of ours, and nothing is compiled but the mesh and the
+    /// project. The generated packages stay as they are, so one that lacks a dependency does not compile.
     fn share_dependencies(&self) {
         let ours: toml::Table = fs::read_to_string(checkout().join("Cargo.toml")).unwrap().parse().unwrap();
-        let mut manifest = self.read("events/Cargo.toml");
+        let mut manifest = "[package]\nname = \"same-features\"\nedition.workspace = true\n".to_owned();
+        manifest.push_str("[lib]\npath = \"lib.rs\"\ntest = false\ndoctest = false\n[dependencies]\n");
         for (name, dependency) in ours["workspace"]["dependencies"].as_table().unwrap() {
-            if dependency.get("path").is_none() && !manifest.contains(&format!("\n{name}.workspace")) {
+            if dependency.get("path").is_none() {
                 manifest.push_str(&format!("{name} = {dependency}\n"));
             }
         }
         manifest.push_str("mesh = { workspace = true, features = [\"testing\"] }\n");
-        fs::write(self.0.join("events/Cargo.toml"), manifest).unwrap();
+        let package = self.0.join("services/same-features");
+        fs::create_dir(&package).unwrap();
+        fs::write(package.join("Cargo.toml"), manifest).unwrap();
+        fs::write(package.join("lib.rs"), "//! No code.\n").unwrap();
     }
 
     fn read(&self, path: &str) -> String {
@@ -86,7 +104,8 @@ impl Project {
         let output = command.envs(self.environment()).args(words).current_dir(&self.0).output().unwrap();
         let (printed, told) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         assert_eq!(output.status.code(), Some(code), "{line}:\n{printed}\n{told}");
-        assert!(!told.contains("warning: unused"), "{line}:\n{told}");
+        let warnings = ["warning: unused", "warning: profile", "warning: `travel-", "warning: `billing-"];
+        assert!(!warnings.iter().any(|warning| told.contains(warning)), "{line}:\n{told}");
         if code == 0 { printed.into_owned() } else { format!("{printed}{told}") }
     }
 }
@@ -175,13 +194,32 @@ fn the_example_works_as_it_comes(travel: &Project) {
     travel.run(0, "meshctl contracts check");
 }
 
-/// One of everything that `new` makes. `confirm-trip` gets a body that publishes the new event.
+/// A second major version with an upcast, which needs `serde_json`.
+const UPCAST: &str = r#"
+/// A trip has another date.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "trips", key = trip_id, major = 2, upcast(from = 1, with = upcast))]
+pub struct TripMoved {
+    /// The trip.
+    pub trip_id: Uuid,
+}
+
+fn upcast(body: serde_json::Value) -> Result<serde_json::Value, String> {
+    Ok(body)
+}
+"#;
+
+/// One of everything that `new` makes, a GET route and an upcast. `confirm-trip` gets a body that publishes the new event.
 fn grow(travel: &Project) {
     travel.run(0, "meshctl new service mailer --no-database --no-sync");
     travel.run(0, "meshctl new subscriber send-apology --service mailer --on trips.trip_cancelled --no-sync");
     travel.run(0, "meshctl new event TripConfirmed --service trips --no-sync");
     travel.run(0, "meshctl new subscriber confirm-trip --service trips --on FlightBooked --no-sync");
     travel.run(0, "cargo fmt --check");
+
+    fs::write(travel.0.join("events/src/lib.rs"), travel.read("events/src/lib.rs") + UPCAST).unwrap();
+    let route = r#".routes(axum::Router::new().route("/seats", axum::routing::get(async || "2"))).flow("#;
+    travel.replace("services/trips/src/main.rs", ".flow(", route);
 
     // The browser tests wait for this step to be late.
     let step = ".or::<FlightRefused>()";
@@ -193,6 +231,8 @@ fn grow(travel: &Project) {
     travel.replace(handler, "Ok(Handled::Effect)", publish);
     assert!(travel.run(1, "meshctl sync --check").contains("differs contracts/catalogue/trips.json"));
     travel.run(0, "meshctl sync --no-build");
+    // Nobody subscribes to the new event.
+    travel.run(0, "meshctl graph --check");
     let tests = travel.run(0, "cargo test");
     for test in ["confirm_trip::tests::it_conforms", "book_flight_conforms", "the_captured_flow_replays"] {
         assert!(tests.contains(&format!("{test} ... ok")), "{tests}");
@@ -218,6 +258,8 @@ async fn the_observer_shows_it_in_a_browser(run: &Run<'_>) {
 
 fn a_second_repository_subscribes(parent: &Path, run: &Run<'_>) {
     let billing = Project::init(parent, "billing", "--service invoices");
+    // The name of this event is also that of a type which every subscriber imports.
+    billing.run(0, "meshctl new subscriber NoteMail --service Invoices --on mail.received --key id --no-sync");
     billing.run(0, "meshctl new subscriber open-invoice --service invoices --on trips.trip_requested --from ../travel");
     assert!(billing.run(0, "cargo test").contains("open_invoice::tests::it_conforms ... ok"));
     let need: Value =

@@ -1,12 +1,13 @@
 //! The one reader of JSON files. It takes them as editors and shells save them: with a byte order mark, or in UTF-16.
 
-use std::borrow::Cow;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 
 use crate::base::outcome::Failure;
+use crate::base::text;
+pub(crate) use crate::base::text::plain;
 
 /// Reads a file as JSON of this form.
 pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
@@ -15,26 +16,27 @@ pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
 
 /// Reads the content of the file `path`.
 pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8], path: &Path) -> anyhow::Result<T> {
-    serde_json::from_slice(&plain(bytes)).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
+    serde_json::from_slice(&plain(bytes)).map_err(|error| {
+        let problem = hidden_cause(bytes, &error).unwrap_or_else(|| error.to_string());
+        Failure::usage(format!("{}: {problem}", path.display()))
+    })
+}
+
+/// The cause of a syntax error that an editor does not show: the file's encoding, or a lookalike character.
+fn hidden_cause(bytes: &[u8], error: &serde_json::Error) -> Option<String> {
+    match text::decode(bytes) {
+        Err(line) => Some(format!("line {line}: {}", text::NOT_UTF_8)),
+        Ok(_) if error.is_data() => None,
+        Ok(text) => {
+            // A string that is not closed is reported at column 0 of the next line.
+            let line = error.line().saturating_sub(usize::from(error.column() == 0));
+            text::lookalike(&text, line).map(|problem| format!("line {line}: {problem}"))
+        }
+    }
 }
 
 pub(crate) fn read_bytes(path: &Path) -> anyhow::Result<Vec<u8>> {
     fs::read(path).map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
-}
-
-/// The text in UTF-8 without a byte order mark. What is not valid stays as it is, for the parser to refuse.
-pub(crate) fn plain(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let utf16 = |units: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = units.as_chunks();
-        let text = String::from_utf16(&pairs.iter().map(|pair| unit(*pair)).collect::<Vec<_>>());
-        text.ok().filter(|_| rest.is_empty()).map_or(Cow::Borrowed(bytes), |text| Cow::Owned(text.into_bytes()))
-    };
-    match bytes {
-        [0xef, 0xbb, 0xbf, text @ ..] => Cow::Borrowed(text),
-        [0xff, 0xfe, units @ ..] => utf16(units, u16::from_le_bytes),
-        [0xfe, 0xff, units @ ..] => utf16(units, u16::from_be_bytes),
-        _ => Cow::Borrowed(bytes),
-    }
 }
 
 /// The files of a folder whose name ends in `.json`, sorted.
@@ -69,6 +71,22 @@ mod tests {
         ];
         for bytes in saved {
             assert_eq!(parse::<Value>(&bytes, Path::new("a.json")).unwrap(), json!({ "city": "Zürich 🚆" }));
+        }
+    }
+
+    #[test]
+    fn a_lookalike_or_another_encoding_is_named_as_the_cause() {
+        let utf_16_without_mark: Vec<u8> = "{}".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for (bytes, expected) in [
+            ("{\n\u{a0} \"a\": 1}".as_bytes(), "line 2: column 1 has a no-break space (U+00A0)"),
+            ("{\n\"a\": \"b”\n}".as_bytes(), "line 2: column 8 has a curly quote (U+201D)"),
+            ("{\"a\": –1}".as_bytes(), "line 1: column 7 has a typographic dash (U+2013)"),
+            ("{\"a\": \"“b”\" \"c\": 1}".as_bytes(), "expected `,` or `}` at line 1"),
+            (b"{\n\"a\": \"Z\xfcrich\"}".as_slice(), "line 2: the text is not UTF-8"),
+            (utf_16_without_mark.as_slice(), "line 1: the text is not UTF-8"),
+        ] {
+            let error = parse::<Value>(bytes, Path::new("a.json")).unwrap_err().to_string();
+            assert!(error.starts_with(&format!("a.json: {expected}")), "{error}");
         }
     }
 

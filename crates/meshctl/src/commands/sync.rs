@@ -9,6 +9,7 @@ mod helm;
 mod nats;
 mod needs;
 mod plan;
+mod removal;
 pub(crate) mod sample;
 mod schemas;
 
@@ -39,6 +40,9 @@ pub struct SyncFiles {
     /// deployed
     #[arg(long, value_name = "EVENT", conflicts_with = "check")]
     redraft: Vec<String>,
+    /// Remove the files of a service that mesh.toml no longer lists, including its released schemas; may be repeated
+    #[arg(long, value_name = "SERVICE", conflicts_with = "check")]
+    remove: Vec<String>,
 }
 
 /// The files that differ from the code.
@@ -47,6 +51,9 @@ pub(crate) struct Report {
     /// Whether the changes were made.
     written: bool,
     changes: Vec<Change>,
+    /// The services that have left `mesh.toml` and still have generated files.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    leftovers: Vec<String>,
 }
 
 impl SyncFiles {
@@ -58,7 +65,7 @@ impl SyncFiles {
         let project = selection.project()?.ok_or_else(no_project)?;
         let report = self.of(&project).await?;
         format.print(&report)?;
-        Ok(Outcome::from_answer(report.written || report.changes.is_empty()))
+        Ok(Outcome::from_answer(report.written || (report.changes.is_empty() && report.leftovers.is_empty())))
     }
 
     pub(crate) async fn of(&self, project: &Project) -> anyhow::Result<Report> {
@@ -72,6 +79,7 @@ impl SyncFiles {
         for event in &self.redraft {
             schemas::discard(&mut plan, project, event)?;
         }
+        let notes = removal::plan(&mut plan, project, &self.remove)?;
         let mut entries = catalogue::entries(&plan, project, services)?;
         schemas::plan(&mut plan, project, services, &entries)?;
         let schemas = schemas::published(&plan, project, &entries)?;
@@ -79,9 +87,11 @@ impl SyncFiles {
         catalogue::plan(&mut plan, project, services, &entries, &schemas)?;
         nats::plan(&mut plan, project, services, &entries)?;
         helm::plan(&mut plan, project, services)?;
-        let report = Report { written: !self.check, changes: plan.changes() };
+        let leftovers = removal::leftovers(&plan, project)?;
+        let report = Report { written: !self.check, changes: plan.changes(), leftovers };
         if report.written {
             plan.write()?;
+            notes.iter().for_each(say);
             warn_of_broken_rules(project, &report);
         }
         Ok(report)
@@ -107,6 +117,14 @@ impl Report {
     pub(crate) fn changed(&self) -> usize {
         self.changes.len()
     }
+
+    /// The sentence that names the command for the leftovers, if there are any.
+    pub(crate) fn leftovers(&self) -> Option<String> {
+        (!self.leftovers.is_empty()).then(|| {
+            let (file, names, flags) = (project::FILE, self.leftovers.join(", "), self.leftovers.join(" --remove "));
+            format!("{file} no longer lists {names}: remove their generated files with `meshctl sync --remove {flags}`")
+        })
+    }
 }
 
 impl fmt::Display for Report {
@@ -114,11 +132,13 @@ impl fmt::Display for Report {
         for change in &self.changes {
             writeln!(f, "{:<7} {}", change.action.word(self.written), change.path.display())?;
         }
-        match (self.changes.is_empty(), self.written) {
-            (true, _) => f.write_str("every file matches the code"),
-            (false, true) => Ok(()),
-            (false, false) => f.write_str("these files differ from the code: run `meshctl sync`"),
-        }
+        let leftovers = self.leftovers();
+        let summary = match (self.changes.is_empty(), self.written) {
+            (true, _) if leftovers.is_none() => Some("every file matches the code"),
+            (false, false) => Some("these files differ from the code: run `meshctl sync`"),
+            _ => None,
+        };
+        f.write_str(&summary.into_iter().chain(leftovers.as_deref()).collect::<Vec<_>>().join("\n"))
     }
 }
 

@@ -10,6 +10,7 @@ use toml::Spanned;
 
 use super::environment::SET_FOR_EACH_SERVICE;
 use super::{Program, Project, Service};
+use crate::base::text;
 use crate::project::permissions::OPERATOR;
 
 type Variables = BTreeMap<Spanned<String>, String>;
@@ -111,12 +112,15 @@ impl fmt::Display for Mistake {
 /// A problem and the bytes that it is about.
 type Located = (Range<usize>, String);
 
-pub(super) fn parse(text: &str, root: &Path) -> Result<Project, Mistake> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let file = toml::from_str(text).map_err(|error| (error.span().unwrap_or_default(), explained(error.message())));
+pub(super) fn parse(bytes: &[u8], root: &Path) -> Result<Project, Mistake> {
+    let text = text::decode(bytes).map_err(|line| Mistake { line, problem: text::NOT_UTF_8.to_owned() })?;
+    // TOML does not take a carriage return alone as the end of a line.
+    let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
+    let file = toml::from_str(&text).map_err(|error| (error.span().unwrap_or_default(), explained(error.message())));
     file.and_then(|file| project(file, root)).map_err(|(span, problem)| {
         let line = 1 + text.bytes().take(span.start).filter(|byte| *byte == b'\n').count();
-        Mistake { line, problem }
+        let lookalike = text::lookalike(&text, line).filter(|_| text.parse::<toml::Table>().is_err());
+        Mistake { line, problem: lookalike.unwrap_or(problem) }
     })
 }
 
@@ -128,6 +132,7 @@ fn explained(message: &str) -> String {
     };
     let known: Vec<&str> = expected.split('`').skip(1).step_by(2).collect();
     let nearest = known.iter().min_by_key(|key| strsim::damerau_levenshtein(key, unknown)).unwrap_or(&"");
+    let unknown = unknown.escape_debug();
     format!("unknown key `{unknown}`; did you mean `{nearest}`? The keys here are {}", known.join(", "))
 }
 
@@ -138,7 +143,7 @@ fn project(file: File, root: &Path) -> Result<Project, Located> {
         return Err((project.name.span(), format!("{name:?} cannot name a project: use letters, digits, - and _")));
     }
     if let Some(request) = demo.requests.iter().find(|request| !services.contains_key(&request.service)) {
-        let name = request.service();
+        let name = request.service().escape_debug();
         return Err((
             request.service.span(),
             format!("there is no service `{name}`: add [services.{name}], or name another"),

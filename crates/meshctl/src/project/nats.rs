@@ -1,5 +1,6 @@
 //! The folder `nats/`: streams, buckets, consumers and users, in the formats of the JetStream API and the NATS server.
 
+pub(crate) mod config;
 pub(crate) mod folder;
 
 use std::collections::BTreeMap;
@@ -81,7 +82,7 @@ impl Declaration {
     /// # Errors
     /// When a file is missing or malformed, or its name and the name in it differ.
     pub fn load(directory: &Path) -> anyhow::Result<Self> {
-        let stream: Config = read_json(&directory.join(STREAM_FILE))?;
+        let stream = config::read(&directory.join(STREAM_FILE))?;
         folder::name_of(&stream).context(STREAM_FILE)?;
         let users: Users = read_json(&directory.join("users.json"))?;
         Ok(Self {

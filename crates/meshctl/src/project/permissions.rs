@@ -23,13 +23,19 @@ pub const OBSERVER: &str = "mesh-observer";
 /// `inbox_<service>` for instance.
 pub fn users(services: &[ServiceEntry], stream: &str, buckets: &[String]) -> Users {
     let service = |entry: &ServiceEntry| {
-        let suffix = format!("_{}", entry.service);
-        service(entry, stream, buckets.iter().filter(|bucket| bucket.ends_with(&suffix)))
+        let names = || services.iter().map(|entry| entry.service.as_str());
+        let is_own = |bucket: &&String| bucket_owner(bucket, names()) == Some(entry.service.as_str());
+        service(entry, stream, buckets.iter().filter(is_own))
     };
     let mut users: Vec<User> = services.iter().map(service).collect();
     users.sort_by(|a, b| a.name.cmp(&b.name));
     users.push(operator());
     Users { users }
+}
+
+/// The service that a bucket belongs to. The longest name wins: `inbox_order_history` is not a bucket of `history`.
+pub(crate) fn bucket_owner<'a>(bucket: &str, services: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    services.into_iter().filter(|service| bucket.ends_with(&format!("_{service}"))).max_by_key(|service| service.len())
 }
 
 /// Lets the users do the same in a JetStream domain, from a leaf node. A server of the domain itself checks the plain subjects.

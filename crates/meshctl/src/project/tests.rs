@@ -14,7 +14,7 @@ database = false
 env = { AUDIT_FILE = "{data}/audit.log" }
 "#;
 
-fn load(text: &str) -> (tempfile::TempDir, anyhow::Result<Project>) {
+fn load(text: &(impl AsRef<[u8]> + ?Sized)) -> (tempfile::TempDir, anyhow::Result<Project>) {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join(FILE), text).unwrap();
     let project = Project::load(folder.path());
@@ -23,7 +23,9 @@ fn load(text: &str) -> (tempfile::TempDir, anyhow::Result<Project>) {
 
 #[test]
 fn a_project_has_defaults_however_its_file_was_saved() {
-    for text in [TRAVEL.to_owned(), format!("\u{feff}{}", TRAVEL.replace('\n', "\r\n"))] {
+    let windows = format!("\u{feff}{}", TRAVEL.replace('\n', "\r\n"));
+    let utf_16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for text in [TRAVEL.into(), TRAVEL.replace('\n', "\r").into(), windows.into(), utf_16] {
         let (folder, project) = load(&text);
         let (root, project) = (folder.path().canonicalize().unwrap(), project.unwrap());
         assert_eq!((&project.contracts, &project.nats), (&root.join("contracts"), &root.join("nats")));
@@ -76,4 +78,38 @@ fn only_a_listed_service_can_be_left_out() {
     assert_eq!(project.clone().without(&["audit".into()]).unwrap().services.len(), 1);
     let error = project.without(&["mailer".into()]).unwrap_err();
     assert_eq!(error.to_string(), "travel has no service `mailer`; its services are audit, trips");
+}
+
+#[test]
+fn a_lookalike_is_named_wherever_it_breaks_the_syntax() {
+    for letter in ['\u{a0}', '\u{2009}', '\u{200b}', '\u{2060}', '“', '’', '–', '＝', '`'] {
+        // TRAVEL is ASCII, and has neither comments nor escapes.
+        for at in 0..TRAVEL.len() {
+            let (before, after) = TRAVEL.split_at(at);
+            let is_in_string = before.matches('"').count() % 2 == 1;
+            let text = format!("{before}{letter}{after}");
+            let mistake =
+                file::parse(text.as_bytes(), Path::new("/")).err().map(|it| it.to_string()).unwrap_or_default();
+            let (line, column) = (before.split('\n').count(), before.rsplit('\n').next().unwrap().len() + 1);
+            let is_named = mistake.starts_with(&format!("{line}: column {column} has"))
+                && mistake.contains(&format!("U+{:04X}", u32::from(letter)));
+            assert_eq!(is_named, !is_in_string, "{text}\n{mistake}");
+        }
+    }
+}
+
+#[test]
+fn a_curly_closing_quote_and_another_encoding_are_named() {
+    let curly = load(&TRAVEL.replace("\"travel\"", "\"travel”")).1.unwrap_err().to_string();
+    assert!(curly.ends_with("mesh.toml:2: column 15 has a curly quote (U+201D): replace it with \""), "{curly}");
+    let latin_1 = load(b"[project]\n# Z\xfcrich\n").1.unwrap_err().to_string();
+    assert!(latin_1.ends_with("mesh.toml:2: the text is not UTF-8: save the file as UTF-8"), "{latin_1}");
+}
+
+#[test]
+fn a_bucket_belongs_to_the_service_with_the_longest_matching_name() {
+    let services = ["history", "order_history"];
+    assert_eq!(permissions::bucket_owner("inbox_order_history", services), Some("order_history"));
+    assert_eq!(permissions::bucket_owner("inbox_history", services), Some("history"));
+    assert_eq!(permissions::bucket_owner("inbox_prehistory", services), None);
 }

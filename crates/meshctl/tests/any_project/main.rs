@@ -3,6 +3,7 @@
 
 mod flows;
 mod kubernetes;
+mod lifecycle;
 mod owners;
 mod pods;
 mod travel;

@@ -26,6 +26,29 @@ async fn max_bytes(world: &World) -> Value {
 }
 
 #[tokio::test]
+async fn the_output_of_nats_info_is_a_declaration() {
+    let world = World::new(&OPERATOR).await;
+    let bucket = fs::read(checkout("nats/buckets/dead_notifications.json")).unwrap();
+    let files = [
+        ("travel/nats/stream.json", "STREAM.INFO.EVT"),
+        ("travel/nats/consumers/trips.json", "CONSUMER.INFO.EVT.trips"),
+        ("travel/nats/buckets/dead_notifications.json", "STREAM.INFO.KV_dead_notifications"),
+    ];
+    world.write(files[2].0, &serde_json::from_slice(&bucket).unwrap());
+    world.expect(0, "travel", "streams apply").await;
+    for (file, subject) in files {
+        world.write(file, &ask(&world, subject, json!({})).await);
+    }
+    world.expect(0, "travel", "streams diff").await;
+
+    world.edit(files[0].0, |info| info["config"]["max_bytes"] = json!(50_000_000));
+    world.expect(0, "travel", "streams apply").await;
+    assert_eq!(max_bytes(&world).await, 50_000_000);
+    world.edit(files[0].0, |info| info["max_bytes"] = json!(60_000_000));
+    assert!(world.expect(2, "travel", "streams apply").await.err.contains("max_bytes is beside it"));
+}
+
+#[tokio::test]
 async fn a_second_project_subscribes_and_neither_sees_drift() {
     let world = World::new(&OPERATOR).await;
     world.write("travel/nats/stream.json", &limited(1 << 20));

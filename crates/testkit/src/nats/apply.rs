@@ -87,7 +87,10 @@ async fn request(client: &Client, subject: &str, body: &Value) -> Result<Value> 
 
 fn read(file: &Path) -> Result<Value> {
     let bytes = fs::read(file).map_err(Error::io(format!("read {}", file.display())))?;
-    serde_json::from_slice(&bytes).map_err(|error| Error::Unusable(format!("{} is not JSON: {error}", file.display())))
+    let mut content: Value = serde_json::from_slice(&bytes)
+        .map_err(|error| Error::Unusable(format!("{} is not JSON: {error}", file.display())))?;
+    // The output of `nats stream info --json` has the configuration in a field.
+    Ok(content.get_mut("config").map(Value::take).unwrap_or(content))
 }
 
 fn text<'a>(config: &'a Value, field: &str, file: &Path) -> Result<&'a str> {

@@ -61,7 +61,10 @@ pub(super) fn check<G>(trial: &Trial<G>, declared: &Declared) -> Outcome {
     if let Err(seen) = declares(&entry, name, &reads) {
         return trial.broken(Rule::Declared, format!("{} {seen}", declared.catalogue));
     }
-    let durable: Durable = read(declared.durable)?;
+    // The file may be the output of `nats consumer info --json`.
+    let file: serde_json::Value = read(declared.durable)?;
+    let durable = Durable::deserialize(file.get("config").unwrap_or(&file))
+        .with_context(|| format!("{} has another form", declared.durable))?;
     if durable.durable_name != service {
         let seen = format!("{} is the durable {:?}, not {service}", declared.durable, durable.durable_name);
         return trial.broken(Rule::Declared, seen);

@@ -11,7 +11,7 @@ use testkit::{ChildProcess, Nats, Postgres};
 use super::home::Home;
 use super::ports::Port;
 use super::replica::{Plan, Replica, probes};
-use super::servers::nats_users;
+use super::servers::{nats_users, postgres_name};
 use crate::base::output::say;
 use crate::client::broker::Broker;
 use crate::client::target::{DevRecord, NatsRecord, Target};
@@ -145,8 +145,9 @@ impl DevMesh {
             logs: self.home.logs().to_owned(),
         };
         if plan.launch.service.database {
-            self.postgres.create_role_database(&name, &name).await?;
-            plan.database_url = Some(self.postgres.url_for(&name, &name));
+            let role = postgres_name(&name);
+            self.postgres.create_role_database(&role, &role).await?;
+            plan.database_url = Some(self.postgres.url_for(&role, &role));
             plan.migrate().await?;
         }
         Ok(plan)

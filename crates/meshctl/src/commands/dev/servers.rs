@@ -17,3 +17,11 @@ fn nats_user(user: &User) -> NatsUser {
         .inbox_prefix(&user.inbox_prefix);
     if permissions.allow_responses { nats_user.allow_responses() } else { nats_user }
 }
+
+/// The name of a service's PostgreSQL role and database: its own, unless PostgreSQL reserves that. No service has a
+/// hyphen in its name, so the substitute is free.
+pub(crate) fn postgres_name(service: &str) -> String {
+    // A role's tables go into the schema of the same name, if there is one.
+    let is_reserved = ["information_schema", "none", "public", "template0", "template1"].contains(&service);
+    if is_reserved || service.starts_with("pg_") { format!("service-{service}") } else { service.to_owned() }
+}

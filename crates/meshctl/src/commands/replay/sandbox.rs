@@ -18,7 +18,7 @@ use crate::client::state_dir::{RunLock, StateDir};
 use crate::client::target::{DevRecord, NatsRecord, Target};
 use crate::commands::dev::ports::Port;
 use crate::commands::dev::replica::{Plan, Replica, probes};
-use crate::commands::dev::servers::nats_users;
+use crate::commands::dev::servers::{nats_users, postgres_name};
 use crate::commands::streams;
 use crate::project::Project;
 use crate::project::nats::Declaration;
@@ -127,7 +127,11 @@ impl Servers {
         mesh.relays = relays;
         if let Some(postgres) = &self.postgres {
             for load in &self.loads {
-                load.run(postgres, &postgres.url_for(&load.service, &database(&load.service, self.runs))).await?;
+                load.run(
+                    postgres,
+                    &postgres.url_for(&postgres_name(&load.service), &database(&load.service, self.runs)),
+                )
+                .await?;
             }
         }
         Ok(mesh)
@@ -152,8 +156,8 @@ impl Servers {
             postgres
                 .execute(&format!("drop database if exists {} with (force)", database(name, self.runs - 1)))
                 .await?;
-            postgres.create_role_database(name, &database(name, self.runs)).await?;
-            plan.database_url = Some(postgres.url_for(name, &database(name, self.runs)));
+            postgres.create_role_database(&postgres_name(name), &database(name, self.runs)).await?;
+            plan.database_url = Some(postgres.url_for(&postgres_name(name), &database(name, self.runs)));
             plan.migrate().await?;
         }
         // Not `serve`, which would offer to take the service's steps.

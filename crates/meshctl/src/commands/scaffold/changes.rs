@@ -52,6 +52,7 @@ impl Changes {
         let path = self.root.join(path);
         let saved = read(&path)?;
         let before = saved.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let before = if before.contains('\n') { before } else { before.replace('\r', "\n") };
         let mut after = add(&before).with_context(|| path.display().to_string())?;
         if is_rust(&path) && formatted(&self.root, &before).as_ref() == Some(&before) {
             after = formatted(&self.root, &after).unwrap_or(after);
@@ -111,6 +112,7 @@ impl fmt::Display for Report {
             None | Some(0) => {}
             Some(files) => writeln!(f, "synced  {files} generated file(s)")?,
         }
+        self.synced.iter().filter_map(sync::Report::leftovers).try_for_each(|line| writeln!(f, "{line}"))?;
         write!(f, "\n{}", self.next)
     }
 }

@@ -20,7 +20,7 @@ pub(super) const EVENTS: &str = "events/src/lib.rs";
 #[derive(Debug, Clone, Args)]
 pub(super) struct NewEvent {
     /// The event's name, in the past tense, such as HotelBooked
-    #[arg(value_parser = Name::parse)]
+    #[arg(value_parser = Name::parse_event)]
     name: Name,
     /// The service that publishes it
     #[arg(long)]

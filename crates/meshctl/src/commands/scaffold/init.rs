@@ -78,7 +78,7 @@ impl Init {
         let (about, services) = match &self.service {
             None => example(&mut changes, &project),
             Some(name) => {
-                service::create(&mut changes, &project, name, !self.no_database);
+                service::create(&mut changes, &project, name, !self.no_database, &[]);
                 changes.create("events/src/lib.rs", template!("project/events.rs.in"));
                 changes.next = service::next(name);
                 ("", service::table(name, !self.no_database))
@@ -88,8 +88,15 @@ impl Init {
             changes.next = changes.next.replacen('\n', &format!("\n  cd {}\n", folder.display()), 1);
         }
         let first = self.service.as_ref().map_or("trips", Name::snake);
-        let values =
-            [("project", &*project), ("service", first), ("about", about), ("rust", env!("CARGO_PKG_RUST_VERSION"))];
+        // Kubernetes takes no underscore in a name.
+        let namespace = project.replace('_', "-");
+        let values = [
+            ("project", &*project),
+            ("namespace", &namespace),
+            ("service", first),
+            ("about", about),
+            ("rust", env!("CARGO_PKG_RUST_VERSION")),
+        ];
         changes.create(project::FILE, fill(template!("project/mesh.toml.in"), &values) + &services);
         changes.create("README.md", fill(template!("project/README.md.in"), &values));
         changes.create("Dockerfile", fill(template!("project/Dockerfile.in"), &values));
@@ -122,19 +129,20 @@ fn example(changes: &mut Changes, project: &str) -> (&'static str, String) {
         changes.create(path, text);
     }
     for name in ["flights", "trips"] {
-        service::package(changes, project, name, true);
+        service::package(changes, project, name, true, &[]);
     }
     "Next:\n  meshctl demo\n  cargo test".clone_into(&mut changes.next);
     (template!("travel/about.md.in"), template!("travel/mesh.toml.in").to_owned())
 }
 
-/// The folder's name, as far as Cargo takes it for a package and Docker for an image.
+/// The folder's name, as far as Cargo takes it for a package, Docker for an image and Kubernetes for a namespace.
 fn project_name(root: &Path) -> anyhow::Result<String> {
-    let folder = root.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    let folder = root.file_name().unwrap_or_default().to_string_lossy().to_lowercase().replace("__", "-");
     let words = folder.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-    let name = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-");
-    if name.starts_with(|first: char| first.is_ascii_lowercase()) {
+    let name = words.map(|word| word.trim_matches('_')).filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-");
+    if name.starts_with(|first: char| first.is_ascii_lowercase()) && name.len() <= 63 {
         return Ok(name);
     }
-    Err(Failure::usage(format!("{} cannot name a project: choose a folder that begins with a letter", root.display())))
+    let rule = "choose a folder whose name begins with a letter and has at most 63 characters";
+    Err(Failure::usage(format!("{} cannot name a project: {rule}", root.display())))
 }

@@ -12,7 +12,10 @@ const OURS: &str = include_str!("../../../../../Cargo.toml");
 pub(super) const LOCK: &str = include_str!("../../../../../Cargo.lock");
 
 const MESH_CRATES: [&str; 3] = ["contracts", "mesh", "testkit"];
-const THIRD_PARTY: [&str; 7] = ["schemars", "serde", "serde_json", "sqlx", "tokio", "tracing", "uuid"];
+const THIRD_PARTY: [&str; 9] =
+    ["anyhow", "axum", "schemars", "serde", "serde_json", "sqlx", "tokio", "tracing", "uuid"];
+/// The shop's allocator. A project does not depend on it, and Cargo warns about a profile for an absent package.
+const SHOP_ONLY: &str = "libmimalloc-sys";
 
 /// Where a project gets the mesh's crates.
 #[derive(Debug, PartialEq, Eq)]
@@ -63,7 +66,8 @@ pub(super) fn of(project: &str, origin: &Origin) -> String {
     let mut dependencies: Vec<&str> = lines.map(|line| line.split(" # ").next().unwrap_or(line).trim_end()).collect();
     dependencies.sort_unstable();
     let profile = ["[profile.dev]", "[profile.dev.package]"].map(|header| {
-        let settings = table(&ours, header).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let settings = table(&ours, header)
+            .filter(|line| !line.is_empty() && !line.starts_with('#') && !line.starts_with(SHOP_ONLY));
         [header].into_iter().chain(settings).collect::<Vec<_>>().join("\n")
     });
     let profile = profile.join("\n\n# Debug builds optimise only the dependencies that an event passes through.\n");

@@ -1,5 +1,6 @@
 //! A name as a user types it, in the spellings that Rust, subjects and the inbox ask for.
 
+use envelope::EventType;
 use heck::{ToKebabCase, ToSnakeCase, ToUpperCamelCase};
 
 /// Words that cannot name a module or a field.
@@ -10,6 +11,9 @@ const KEYWORDS: &str = "abstract as async await become box break const continue 
 /// Modules and crates that the generated code refers to.
 const TAKEN: &str =
     "contracts core event events lib main mesh schemars serde serde_json sqlx std testkit tests tokio tracing uuid";
+
+/// Types that an event's file refers to.
+const IN_EVENT_FILE: [&str; 6] = ["Deserialize", "JsonSchema", "Option", "Serialize", "String", "Vec"];
 
 /// Words that make a module, a type and a part of a subject.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +31,22 @@ impl Name {
             return Err(format!("`{snake}` has a meaning in the generated code: choose another name"));
         }
         Ok(Self(snake))
+    }
+
+    /// The same for an event's type.
+    pub(super) fn parse_event(text: &str) -> Result<Self, String> {
+        let name = Self::parse(text)?;
+        if IN_EVENT_FILE.contains(&name.camel().as_str()) {
+            return Err(format!("`{}` has a meaning in the generated code: choose another name", name.camel()));
+        }
+        Ok(name)
+    }
+
+    /// The names for the type of another project's event, in order of preference. That event cannot be renamed, so its
+    /// domain is added where its name is reserved or taken.
+    pub(super) fn candidates(event: &EventType) -> impl Iterator<Item = Self> {
+        let qualified = Self(format!("{}_{}", event.domain, event.name).to_snake_case());
+        Self::parse_event(&event.name).into_iter().chain([qualified])
     }
 
     pub(super) fn snake(&self) -> &str {

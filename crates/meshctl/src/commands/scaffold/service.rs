@@ -7,11 +7,15 @@ use super::name::Name;
 use super::source_file::read;
 use super::{fill, template};
 use crate::base::outcome::Failure;
-use crate::project::permissions::OPERATOR;
+use crate::project::permissions::{OBSERVER, OPERATOR};
 use crate::project::{FILE, Project};
 
 /// Folders of Cargo's output, which no binary may be named after.
 const OF_CARGO: [&str; 4] = ["build", "deps", "examples", "incremental"];
+/// Words that YAML reads as a boolean or null, so that a Kubernetes manifest cannot have them as a plain name or label.
+const OF_YAML: [&str; 7] = ["n", "no", "null", "off", "on", "y", "yes"];
+/// Dependencies that the generated code does not use yet. A service goes without those that its workspace lacks.
+const OPTIONAL: [&str; 2] = ["anyhow", "axum"];
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct NewService {
@@ -28,10 +32,15 @@ pub(super) struct NewService {
 
 pub(super) fn parse_name(text: &str) -> Result<Name, String> {
     let name = Name::parse(text)?;
-    if name.snake() == OPERATOR || OF_CARGO.contains(&name.snake()) {
-        return Err(format!("`{}` is reserved: choose another name", name.snake()));
-    }
-    Ok(name)
+    let reserved_by = match name.snake() {
+        OPERATOR => "the NATS user of meshctl",
+        _ if name.kebab() == OBSERVER => "the NATS user of the observer",
+        "flows" => "the catalogue's flows.json",
+        snake if OF_CARGO.contains(&snake) => "Cargo",
+        snake if OF_YAML.contains(&snake) => "YAML",
+        _ => return Ok(name),
+    };
+    Err(format!("`{}` is reserved by {reserved_by}: choose another name", name.snake()))
 }
 
 impl NewService {
@@ -43,23 +52,29 @@ impl NewService {
         if project.service(name).is_ok() {
             return Err(Failure::usage(format!("{FILE} has a service `{name}` already: choose another name")));
         }
+        // On Kubernetes, the service `a_deploy` and the deploy user of `a` would both have the Secret `a-deploy-nats`.
+        let deploys = |user: &str, service: &str| user.strip_suffix("_deploy") == Some(service);
+        if let Some(other) = project.service_names().find(|other| deploys(name, other) || deploys(other, name)) {
+            return Err(Failure::usage(format!("`{name}` and `{other}` would share a Secret: choose another name")));
+        }
         let catalogue = project.contracts.join("catalogue").join(format!("{name}.json"));
         refuse_existing([project.root.join("services").join(name), catalogue])?;
-        check_workspace(project, name)?;
+        let omitted = check_workspace(project, name)?;
         let mut changes = Changes::new(&project.root);
-        create(&mut changes, &project.name, &self.name, !self.no_database);
+        create(&mut changes, &project.name, &self.name, !self.no_database, &omitted);
         changes.edit(FILE, |text| Ok(format!("{}\n{}", text.trim_end(), table(&self.name, !self.no_database))))?;
         changes.next = next(&self.name);
         Ok(changes)
     }
 }
 
-/// A workspace that `init` did not make may lack what the new package inherits.
-fn check_workspace(project: &Project, service: &str) -> anyhow::Result<()> {
+/// A workspace that `init` did not make may lack what the new package inherits. Returns the optional dependencies that
+/// it lacks.
+fn check_workspace(project: &Project, service: &str) -> anyhow::Result<Vec<&'static str>> {
     let path = project.root.join("Cargo.toml");
     let manifest: toml::Table = toml::from_str(read(&path)?.trim_start_matches('\u{feff}'))?;
     let setting = |name: &str| manifest.get("workspace").and_then(|workspace| workspace.get(name));
-    let mut missing = Vec::new();
+    let (mut missing, mut omitted) = (Vec::new(), Vec::new());
     let members = setting("members").and_then(toml::Value::as_array).into_iter().flatten();
     let member = format!("services/{service}");
     if !members.filter_map(toml::Value::as_str).any(|listed| listed == "services/*" || listed == member) {
@@ -69,28 +84,34 @@ fn check_workspace(project: &Project, service: &str) -> anyhow::Result<()> {
         template!("service/Cargo.toml.in").lines().filter_map(|line| line.strip_suffix(".workspace = true"));
     for name in inherited {
         let table = if ["version", "edition", "publish"].contains(&name) { "package" } else { "dependencies" };
-        if setting(table).and_then(|table| table.get(name)).is_none() {
-            missing.push(format!("workspace.{table}.{name}"));
+        match setting(table).and_then(|table| table.get(name)) {
+            Some(_) => {}
+            None if OPTIONAL.contains(&name) => omitted.push(name),
+            None => missing.push(format!("workspace.{table}.{name}")),
         }
     }
     if missing.is_empty() {
-        return Ok(());
+        return Ok(omitted);
     }
     Err(Failure::usage(format!("nothing was written: first add to {}: {}", path.display(), missing.join(", "))))
 }
 
 /// The files that every service has, whatever its code.
-pub(super) fn package(changes: &mut Changes, project: &str, service: &str, database: bool) {
-    let manifest = fill(template!("service/Cargo.toml.in"), &[("project", project), ("service", service)]);
+pub(super) fn package(changes: &mut Changes, project: &str, service: &str, database: bool, omitted: &[&str]) {
+    // A project's name may begin with a digit, and a package's may not.
+    let prefix =
+        if project.starts_with(char::is_alphabetic) { project.to_owned() } else { format!("project-{project}") };
+    let manifest = fill(template!("service/Cargo.toml.in"), &[("project", &prefix), ("service", service)]);
+    let manifest = omitted.iter().fold(manifest, |text, name| text.replace(&format!("{name}.workspace = true\n"), ""));
     changes.create(format!("services/{service}/Cargo.toml"), manifest);
     if database {
         changes.create(format!("services/{service}/build.rs"), template!("service/build.rs.in"));
     }
 }
 
-pub(super) fn create(changes: &mut Changes, project: &str, name: &Name, database: bool) {
+pub(super) fn create(changes: &mut Changes, project: &str, name: &Name, database: bool, omitted: &[&str]) {
     let service = name.snake();
-    package(changes, project, service, database);
+    package(changes, project, service, database, omitted);
     let mut add = |path: &str, template: &str| {
         changes.create(format!("services/{service}/{path}"), fill(template, &[("service", service)]));
     };

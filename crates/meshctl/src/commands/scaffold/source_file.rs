@@ -8,10 +8,15 @@ use std::process::{Command, Stdio};
 use anyhow::Context;
 
 use crate::base::outcome::Failure;
+use crate::base::{json, text};
 use crate::project::{Program, Project};
 
+/// The text of a file, with its byte order mark if it has one.
 pub(super) fn read(path: &Path) -> anyhow::Result<String> {
-    fs::read_to_string(path).map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
+    let bytes = json::read_bytes(path)?;
+    let not_text = |line: usize| Failure::usage(format!("{}:{line}: {}", path.display(), text::NOT_UTF_8));
+    let text = text::decode(&bytes).map_err(not_text)?;
+    Ok(if text.as_bytes() == bytes { text } else { format!("\u{feff}{text}") })
 }
 
 /// The `main.rs` or `lib.rs` that calls the service's constructor.
@@ -29,9 +34,11 @@ fn crate_roots(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
+        // A service may be called `target` too.
+        let is_build_output = name == "target" && !entry.path().join("Cargo.toml").is_file();
         if name == "main.rs" || name == "lib.rs" {
             found.push(entry.path());
-        } else if entry.file_type().is_ok_and(|kind| kind.is_dir()) && name != "target" && !name.starts_with('.') {
+        } else if entry.file_type().is_ok_and(|kind| kind.is_dir()) && !is_build_output && !name.starts_with('.') {
             found.extend(crate_roots(&entry.path()));
         }
     }

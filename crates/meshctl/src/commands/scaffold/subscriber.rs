@@ -19,8 +19,8 @@ use crate::commands::sync::sample;
 use crate::project::contracts::folder::ContractFolder;
 use crate::project::{FILE, Project};
 
-/// Types that a subscriber's file imports.
-const IMPORTED: [&str; 8] = ["Failure", "Handled", "Kv", "Publishes", "Received", "Result", "Subscriber", "Tx"];
+/// Names that a subscriber's file imports or uses.
+const IMPORTED: [&str; 9] = ["Failure", "Handled", "Kv", "Ok", "Publishes", "Received", "Result", "Subscriber", "Tx"];
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct NewSubscriber {
@@ -53,6 +53,17 @@ enum Sample {
     Body(Value),
 }
 
+impl Consumed {
+    /// What follows `use events::`, and the type's name in the subscriber's file.
+    fn import(&self) -> (String, String) {
+        let camel = &self.camel;
+        if IMPORTED.contains(&camel.as_str()) {
+            return (format!("{camel} as {camel}Event"), format!("{camel}Event"));
+        }
+        (camel.clone(), camel.clone())
+    }
+}
+
 impl NewSubscriber {
     pub(super) fn changes(&self, project: &Project) -> anyhow::Result<Changes> {
         let Self { name, service, .. } = self;
@@ -64,14 +75,16 @@ impl NewSubscriber {
         if entries.flat_map(|entry| entry.reactions).any(|reaction| reaction.subscriber == kebab) {
             return Err(Failure::usage(format!("{service} has a subscriber `{kebab}` already: choose another name")));
         }
-        if camel == consumed.camel || IMPORTED.contains(&camel.as_str()) {
+        if camel == consumed.import().1 || IMPORTED.contains(&camel.as_str()) {
             return Err(Failure::usage(format!("`{camel}` is taken: name the subscriber after what it does")));
         }
 
         let package = main.ancestors().find(|folder| folder.join("Cargo.toml").is_file()).unwrap_or(&project.root);
         let (table, database) = (format!("{module}_log"), project.service(service)?.database);
+        let (import, event) = consumed.import();
         let values = [
-            ("Event", &*consumed.camel),
+            ("import", &*import),
+            ("Event", &event),
             ("Subscriber", &camel),
             ("subscriber", &kebab),
             ("table", &table),
@@ -133,24 +146,22 @@ impl NewSubscriber {
             let (event_type, schema) = self.by_key(&own)?;
             (event_type, schema, None)
         };
-        let name = Name::parse(&event_type.name).map_err(Failure::usage)?;
         let is_own = own.iter().any(|event| event.event_type.same_fact(&event_type));
         let title = schema["title"].as_str().filter(|title| is_own && event::exports(project, title).unwrap_or(false));
-        let camel = title.map_or_else(|| name.camel(), str::to_owned);
-        let module = project.root.join(event::EVENTS).with_file_name(format!("{}.rs", name.snake()));
-        let was_added = read(&module).is_ok_and(|text| text.contains(&format!("domain = \"{}\"", event_type.domain)));
-        if title.is_none() && !was_added {
-            event::add_module(changes, project, &name, foreign::module(&event_type, &camel, &schema))?;
-        }
+        let camel = match title {
+            Some(title) => title.to_owned(),
+            None => foreign_type(changes, project, &event_type, &schema)?,
+        };
         Ok(Consumed { camel, sample: file.map_or_else(|| Sample::Body(sample::of(&schema)), Sample::File) })
     }
 
     /// The newest major of the event that `--on` names.
     fn choose<'a, T>(&self, events: impl Iterator<Item = (&'a EventType, T)>) -> anyhow::Result<Option<T>> {
+        let words = |name: &str| name.split('.').map(str::to_snake_case).collect::<Vec<_>>();
         let is_named = |event: &EventType| match self.on.matches('.').count() {
-            0 => event.name == self.on.to_snake_case(),
-            1 => event.fact() == self.on,
-            _ => event.to_string() == self.on,
+            0 => words(&event.name) == words(&self.on),
+            1 => words(&event.fact()) == words(&self.on),
+            _ => words(&event.to_string()) == words(&self.on),
         };
         let mut named: Vec<_> = events.filter(|(event, _)| is_named(event)).collect();
         named.sort_by_key(|(event, _)| *event);
@@ -192,6 +203,22 @@ impl NewSubscriber {
             json!({ "properties": { key: field }, "required": [key], "type": "object", "x-event": { "key": key } }),
         ))
     }
+}
+
+/// The type for an event that the project does not define; it is added unless an earlier subscriber has done so.
+fn foreign_type(changes: &mut Changes, project: &Project, of: &EventType, schema: &Value) -> anyhow::Result<String> {
+    for name in Name::candidates(of) {
+        let (module, camel) =
+            (project.root.join(event::EVENTS).with_file_name(format!("{}.rs", name.snake())), name.camel());
+        if read(&module).is_ok_and(|text| text.contains(&format!("domain = \"{}\"", of.domain))) {
+            return Ok(camel);
+        }
+        if !module.exists() && !event::exports(project, &camel)? {
+            event::add_module(changes, project, &name, foreign::module(of, &camel, schema))?;
+            return Ok(camel);
+        }
+    }
+    Err(Failure::usage(format!("{} has types with the names that {of} would get: rename one", event::EVENTS)))
 }
 
 fn listed<'a>(events: impl Iterator<Item = &'a EventType>) -> String {

@@ -81,6 +81,12 @@ async fn new_changes_nothing_when_it_refuses() {
     for (line, why) in [
         ("new service trips", "has a service `trips` already"),
         ("new service operator", "is reserved"),
+        ("new service Flows", "is reserved by the catalogue's flows.json"),
+        ("new service no", "is reserved by YAML"),
+        ("new service mesh-observer", "is reserved by the NATS user of the observer"),
+        ("new service trips-deploy", "would share a Secret"),
+        ("new event String --service trips", "choose another name"),
+        ("new subscriber ok --service trips --on FlightBooked", "`Ok` is taken"),
         ("new service ../up", "begin with a letter"),
         ("new event trip-requested --service trips", "has a `TripRequested` already"),
         ("new event Moved --service hotels", "its services are flights, trips"),
@@ -113,6 +119,35 @@ async fn an_edited_file_keeps_its_lines_and_how_it_was_saved() {
     assert!(event.contains("key = booking_code") && event.contains(r#"rename = "bookingCode""#), "{event}");
 }
 
+#[tokio::test]
+async fn a_service_is_added_to_a_workspace_without_axum_and_to_a_file_in_utf_16() {
+    let (_parent, folder) = travel().await;
+    let read = |path: &str| fs::read_to_string(folder.join(path)).unwrap();
+    fs::write(folder.join("Cargo.toml"), read("Cargo.toml").replace("\naxum = ", "\n# axum = ")).unwrap();
+    let saved = format!("\u{feff}{}", read("mesh.toml"));
+    fs::write(folder.join("mesh.toml"), saved.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+    meshctl("new service hotels", &folder).await.unwrap();
+    let manifest = read("services/hotels/Cargo.toml");
+    assert!(manifest.contains("anyhow") && !manifest.contains("axum"), "{manifest}");
+    assert_eq!(Project::load(&folder).unwrap().service_names().collect::<Vec<_>>(), ["flights", "hotels", "trips"]);
+}
+
+#[tokio::test]
+async fn an_event_of_another_project_gets_its_domain_where_its_name_is_reserved_or_taken() {
+    let (_parent, folder) = travel().await;
+    for (subscriber, event, expected) in [
+        ("a", "rooms.created", "Created"),
+        ("b", "cars.created", "CarsCreated"),
+        ("c", "cars.created", "CarsCreated"),
+        ("d", "games.match", "GamesMatch"),
+        ("e", "mail.received", "Received as ReceivedEvent"),
+    ] {
+        meshctl(&format!("new subscriber {subscriber} --service trips --on {event} --key id"), &folder).await.unwrap();
+        let code = fs::read_to_string(folder.join(format!("services/trips/src/{subscriber}.rs"))).unwrap();
+        assert!(code.contains(&format!("use events::{expected};")), "{code}");
+    }
+}
+
 #[test]
 fn an_item_goes_below_the_header_and_not_under_an_attribute() {
     for (before, after) in [
@@ -135,10 +170,11 @@ fn a_call_goes_behind_the_constructor_of_the_named_service() {
 fn a_project_names_the_mesh_by_git_and_has_our_features_and_profile() {
     let origin = Origin::choose(Some("ssh://git@example.org/mesh.git#0a1b")).unwrap();
     let theirs: toml::Table = manifest::of("travel", &origin).parse().unwrap();
-    let ours: toml::Table = include_str!("../../../../../Cargo.toml").parse().unwrap();
+    let mut ours: toml::Table = include_str!("../../../../../Cargo.toml").parse().unwrap();
+    ours["profile"]["dev"]["package"].as_table_mut().unwrap().remove("libmimalloc-sys");
     assert_eq!(theirs["profile"]["dev"], ours["profile"]["dev"]);
     let dependencies = theirs["workspace"]["dependencies"].as_table().unwrap();
-    assert_eq!(dependencies.len(), 11);
+    assert_eq!(dependencies.len(), 13);
     for (name, dependency) in dependencies {
         match name.as_str() {
             "events" => assert_eq!(dependency["path"].as_str(), Some("events")),

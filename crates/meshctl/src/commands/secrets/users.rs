@@ -48,7 +48,7 @@ pub(super) fn of_team(project: &Project, namespace: &str) -> anyhow::Result<Vec<
 }
 
 fn with_deploy_users(users: Vec<User>, project: &Project, declaration: &Declaration, namespace: &str) -> Vec<Admitted> {
-    let deploying = project.services.iter().map(|service| deploy_user(&service.name, declaration, namespace));
+    let deploying = project.services.iter().map(|service| deploy_user(&service.name, project, declaration, namespace));
     let admitted = |User { name, permissions, .. }| Admitted {
         name,
         project: project.name.clone(),
@@ -59,7 +59,7 @@ fn with_deploy_users(users: Vec<User>, project: &Project, declaration: &Declarat
 }
 
 /// What `streams apply --for-service` needs for one service's consumer, buckets and declarations, and for no other's.
-fn deploy_user(service: &str, declaration: &Declaration, namespace: &str) -> User {
+fn deploy_user(service: &str, project: &Project, declaration: &Declaration, namespace: &str) -> User {
     let stream = declaration.stream_name();
     let mut requests = vec![
         "INFO".to_owned(),
@@ -69,7 +69,8 @@ fn deploy_user(service: &str, declaration: &Declaration, namespace: &str) -> Use
         format!("CONSUMER.LIST.{stream}"),
         format!("CONSUMER.CREATE.{stream}.{service}"),
     ];
-    for bucket in declaration.buckets.keys().filter(|bucket| bucket.ends_with(&format!("_{service}"))) {
+    let is_own = |bucket: &&String| permissions::bucket_owner(bucket, project.service_names()) == Some(service);
+    for bucket in declaration.buckets.keys().filter(is_own) {
         requests.extend(["INFO", "CREATE", "UPDATE"].map(|verb| format!("STREAM.{verb}.KV_{bucket}")));
     }
     let mut publish: Vec<String> = requests.iter().map(|request| format!("$JS.API.{request}")).collect();

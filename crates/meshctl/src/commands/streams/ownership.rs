@@ -7,7 +7,8 @@ use serde::Serialize;
 use super::plan::FieldChange;
 use super::{Action, AssetKind, Live, Plan, Verdict};
 use crate::declarations::{Installed, Record, Submission, asset};
-use crate::project::nats::{Config, Declaration};
+use crate::project::nats::Declaration;
+use crate::project::nats::config::without_server_notes;
 
 /// One owner's declarations among those of the others.
 pub(super) struct Ownership<'a> {
@@ -105,13 +106,4 @@ impl Ownership<'_> {
         });
         foreign
     }
-}
-
-/// The server notes its version in the metadata, which no declaration may repeat.
-fn without_server_notes(live: &Config) -> Config {
-    let mut config = live.clone();
-    if let Some(metadata) = config.get_mut("metadata").and_then(|metadata| metadata.as_object_mut()) {
-        metadata.retain(|name, _| !name.starts_with("_nats."));
-    }
-    config
 }

@@ -13,6 +13,7 @@ use super::plan::Plan;
 use super::schemas::{Schemas, is_published};
 use crate::base::outcome::Failure;
 use crate::project::Project;
+use crate::project::catalogue::FLOWS;
 
 /// The whole catalogue as it will be: the entries of the described services follow their code, the others stay.
 pub(super) fn entries(
@@ -33,13 +34,18 @@ pub(super) fn entries(
         entries.insert(entry.service.clone(), entry);
     }
     for service in services {
+        if entry_path(project, &service.service).ends_with(FLOWS) {
+            return Err(Failure::usage(format!(
+                "the catalogue reserves {FLOWS}: give the service `flows` another name"
+            )));
+        }
         let before = entries.remove(&service.service).unwrap_or_default();
         entries.insert(service.service.clone(), entry(plan, project, service, before)?);
     }
     Ok(entries.into_values().collect())
 }
 
-fn entry_path(project: &Project, service: &str) -> PathBuf {
+pub(super) fn entry_path(project: &Project, service: &str) -> PathBuf {
     project.contracts.join("catalogue").join(format!("{service}.json"))
 }
 

@@ -1,5 +1,7 @@
 //! `helm/values/`: each service's values for the chart `service`.
 
+use std::path::PathBuf;
+
 use contracts::description::ServiceDescription;
 use serde_json::{Value, json};
 
@@ -9,28 +11,45 @@ use crate::project::Project;
 use crate::project::catalogue::FLOWS;
 use crate::project::nats::Config;
 
+pub(super) const FOLDER: &str = "helm/values";
+
 /// The first line of a file that follows the code. Helm merges several files, so a person's own values go into a second one.
 const MARK: &str =
     "# Written by `meshctl sync`. Put your own values into a second file, or remove this line to edit this one.";
 
 pub(super) fn plan(plan: &mut Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<()> {
     for service in services {
-        let path = project.root.join("helm/values").join(format!("{}.yaml", service.service));
         let values = values(&project.name, service) + &provisioning(plan, project, service, services)?;
-        let written =
-            plan.bytes(&path)?.map(|bytes| String::from_utf8_lossy(&json::plain(&bytes)).replace("\r\n", "\n"));
+        let written = read(plan, project, &service.service)?;
         if written.is_none_or(|written| written.starts_with(MARK) && written != values) {
-            plan.set(path, values.into_bytes());
+            plan.set(path(project, &service.service), values.into_bytes());
         }
     }
     Ok(())
+}
+
+pub(super) fn path(project: &Project, service: &str) -> PathBuf {
+    project.root.join(FOLDER).join(format!("{service}.yaml"))
+}
+
+/// Whether the service has values that `sync` wrote for it, and that nobody has taken over.
+pub(super) fn is_generated(plan: &Plan, project: &Project, service: &str) -> anyhow::Result<bool> {
+    // A copy under another name, such as staging.yaml, has the mark too.
+    let own_name = format!("\n  service: {}\n", json!(service));
+    Ok(read(plan, project, service)?.is_some_and(|written| written.starts_with(MARK) && written.contains(&own_name)))
+}
+
+fn read(plan: &Plan, project: &Project, service: &str) -> anyhow::Result<Option<String>> {
+    let bytes = plan.bytes(&path(project, service))?;
+    Ok(bytes.map(|bytes| String::from_utf8_lossy(&json::plain(&bytes)).replace("\r\n", "\n")))
 }
 
 fn values(project: &str, service: &ServiceDescription) -> String {
     // Kubernetes takes no underscore in a name.
     let name = service.service.replace('_', "-");
     let database = if service.database { format!("existingSecret: {name}-app") } else { "enabled: false".to_owned() };
-    let project = project.to_lowercase();
+    // An image's name begins and ends with a letter or a digit.
+    let project = project.trim_matches(['-', '_']).to_lowercase();
     format!(
         "{MARK}\nnameOverride: \"{name}\"\nimage:\n  repository: {project}/{name}\nnats:\n  existingSecret: {name}-nats\n\
          database:\n  {database}\n"
@@ -46,14 +65,14 @@ fn provisioning(
 ) -> anyhow::Result<String> {
     let name = &service.service;
     let mut text = format!("provisioning:\n  service: {}\n", json!(name));
-    if let Some(consumer) = plan.json::<Config>(&project.nats.join(format!("consumers/{name}.json")))? {
+    if let Some(consumer) = plan.config(&project.nats.join(format!("consumers/{name}.json")))? {
         text += &block(1, "consumer", &consumer);
     }
     if !service.buckets.is_empty() {
         text += "  buckets:\n";
     }
     for bucket in &service.buckets {
-        let config = plan.json::<Config>(&project.nats.join(format!("buckets/{bucket}.json")))?;
+        let config = plan.config(&project.nats.join(format!("buckets/{bucket}.json")))?;
         text += &block(2, bucket, &config.unwrap_or_default());
     }
     let read = |file: &str| plan.json::<Value>(&project.contracts.join(file));

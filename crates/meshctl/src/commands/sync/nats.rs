@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::catalogue::keep_order;
 use super::plan::Plan;
 use crate::project::Project;
-use crate::project::nats::{Config, User, Users};
+use crate::project::nats::{User, Users};
 use crate::project::permissions::{self, OPERATOR};
 
 const SECOND_NS: u64 = 1_000_000_000;
@@ -26,7 +26,7 @@ pub(super) fn plan(
     for entry in entries.iter().filter(|entry| is_listed(&entry.service)) {
         consumer(plan, project, entry, is_described(&entry.service))?;
     }
-    let stream: Value = plan.json(&project.nats.join("stream.json"))?.unwrap_or_default();
+    let stream = plan.config(&project.nats.join("stream.json"))?.map_or(Value::Null, Value::Object);
     for name in services.iter().flat_map(|service| &service.buckets) {
         let path = project.nats.join("buckets").join(format!("{name}.json"));
         // Nothing in an existing bucket follows from the code.
@@ -65,17 +65,18 @@ fn consumer(plan: &mut Plan, project: &Project, entry: &ServiceEntry, is_describ
     let name = &entry.service;
     let path = project.nats.join("consumers").join(format!("{name}.json"));
     let filters = permissions::filters(entry);
-    match plan.json::<Config>(&path)? {
+    match plan.config(&path)? {
         Some(_) if !is_described => Ok(()),
         // A consumer without filters would receive every event.
         _ if filters.is_empty() => {
             plan.remove(path);
             Ok(())
         }
-        Some(mut config) => {
+        Some(before) => {
+            let mut config = before.clone();
             config.remove("filter_subject");
             config.insert("filter_subjects".to_owned(), json!(filters));
-            plan.set_json(path, &config)
+            if config == before { Ok(()) } else { plan.set_json(path, &config) }
         }
         None => {
             let config = json!({

@@ -51,7 +51,7 @@ pub(super) fn plan(
     Ok(())
 }
 
-fn is_generated(need: &Value) -> bool {
+pub(super) fn is_generated(need: &Value) -> bool {
     need["$comment"] == MARK
 }
 

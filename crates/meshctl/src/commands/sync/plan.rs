@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use crate::base::json;
 use crate::base::outcome::Failure;
+use crate::project::nats::{Config, config};
 
 /// New contents by absolute path; none for a file that goes.
 #[derive(Debug)]
@@ -68,8 +69,12 @@ impl Plan {
     /// A JSON file. One that cannot be read is an error, never replaced: it may hold a person's settings.
     pub(super) fn json<T: DeserializeOwned>(&self, path: &Path) -> anyhow::Result<Option<T>> {
         let Some(bytes) = self.bytes(path)? else { return Ok(None) };
-        serde_json::from_slice(&json::plain(&bytes))
-            .map_err(|error| Failure::usage(format!("{}: {error}; correct the file, or delete it", path.display())))
+        json::parse(&bytes, path).map_err(|error| Failure::usage(format!("{error}; correct the file, or delete it")))
+    }
+
+    /// The configuration in the file of a stream, a bucket or a consumer.
+    pub(super) fn config(&self, path: &Path) -> anyhow::Result<Option<Config>> {
+        self.json(path)?.map(|file| config::of_file(file, path)).transpose()
     }
 
     /// Every file below a folder, sorted.
@@ -120,11 +125,20 @@ impl Plan {
             let path = self.root.join(&change.path);
             let written = match self.files.get(&path).and_then(Option::as_ref) {
                 Some(bytes) => path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, bytes)),
-                None => fs::remove_file(&path),
+                None => fs::remove_file(&path).map(|()| self.remove_empty_folders(&path)),
             };
             written.with_context(|| format!("cannot write {}", path.display()))?;
         }
         Ok(())
+    }
+
+    /// Removes the folders that a removed file leaves empty: an empty `catalogue/` would be an error.
+    fn remove_empty_folders(&self, file: &Path) {
+        for folder in file.ancestors().skip(1).take_while(|folder| *folder != self.root) {
+            if fs::remove_dir(folder).is_err() {
+                break;
+            }
+        }
     }
 }
 

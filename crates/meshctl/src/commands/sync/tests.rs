@@ -216,6 +216,56 @@ fn a_service_publishes_its_own_events_only() {
 }
 
 #[test]
+fn the_output_of_nats_consumer_info_keeps_its_settings_and_follows_the_code() {
+    let mut travel = Travel::synced();
+    let (consumer, stream) = ("nats/consumers/flights.json", "nats/stream.json");
+    travel.edit(consumer, |file| *file = json!({ "name": "flights", "config": file.take(), "num_pending": 0 }));
+    assert_eq!(travel.sync().unwrap(), [""; 0]);
+
+    travel.write(stream, r#"{ "config": { "name": "EVT", "num_replicas": 3 }, "state": {} }"#);
+    travel.code[0]["buckets"] = json!(["dead_flights"]);
+    travel.code[0]["subscribers"][0]["hears"] = json!("trips.trip_cancelled.v1");
+    travel.sync().unwrap();
+    assert_eq!(travel.json("nats/buckets/dead_flights.json")["num_replicas"], 3);
+    let config = travel.json(consumer);
+    assert_eq!(
+        (&config["filter_subjects"], &config["max_waiting"]),
+        (&json!(["evt.trips.trip_cancelled.v1.*"]), &json!(64))
+    );
+}
+
+#[test]
+fn removing_a_service_leaves_the_files_of_the_others() {
+    let mut travel = Travel::synced();
+    let remove = |name: &str| SyncFiles { remove: vec![name.to_owned()], ..SyncFiles::default() };
+    travel.code[1]["buckets"] = json!(["inbox_trips"]);
+    travel.sync().unwrap();
+    assert!(travel.run(&remove("trips")).unwrap_err().to_string().contains("still lists `trips`"));
+
+    travel.write("mesh.toml", "[project]\nname = \"travel\"\n[services.flights]\n");
+    travel.code.as_array_mut().unwrap().pop();
+    for unknown in ["trip", "operator", "flows", ".."] {
+        assert!(travel.run(&remove(unknown)).unwrap_err().to_string().contains("has no files"), "{unknown}");
+    }
+    travel.run(&remove("trips")).unwrap();
+    let exists = |path: &str| travel.folder.path().join(path).exists();
+    for gone in
+        [REQUESTED, "contracts/needs/trips", "nats/buckets", "nats/consumers/trips.json", "helm/values/trips.yaml"]
+    {
+        assert!(!exists(gone), "{gone}");
+    }
+    for remaining in
+        ["contracts/schemas/flights.flight_booked", "nats/consumers/flights.json", "helm/values/flights.yaml"]
+    {
+        assert!(exists(remaining), "{remaining}");
+    }
+    assert!(!travel.json("contracts/schemas/lock.json").to_string().contains("trips."));
+    // `flights` still reads the field.
+    assert_eq!(travel.json("contracts/personal.json")["fields"], json!(["traveller"]));
+    assert_eq!(travel.sync().unwrap(), [""; 0]);
+}
+
+#[test]
 fn a_sample_fits_patterns_ranges_and_lists() {
     let text = |pattern: &str| json!({ "type": "string", "pattern": pattern });
     for schema in [

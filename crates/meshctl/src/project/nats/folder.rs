@@ -7,8 +7,8 @@ use anyhow::Context;
 use envelope::Timestamp;
 use serde_json::Value;
 
-use super::Config;
-use crate::base::json::{json_files, read_json};
+use super::{Config, config};
+use crate::base::json::json_files;
 use crate::base::outcome::Failure;
 
 /// The configurations in a folder, by file name. A missing folder declares nothing. `mistake` gets each one's path, file
@@ -19,7 +19,7 @@ fn read(
 ) -> anyhow::Result<BTreeMap<String, Config>> {
     let mut configs = BTreeMap::new();
     for path in if directory.is_dir() { json_files(directory)? } else { Vec::new() } {
-        let config: Config = read_json(&path)?;
+        let config = config::read(&path)?;
         let name = name_of(&config).with_context(|| path.display().to_string())?;
         let file = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
         mistake(path.display(), file, name, &config).map_or(Ok(()), Err)?;
@@ -68,7 +68,10 @@ pub(super) fn says_where_it_begins(config: &Config) -> bool {
     }
 }
 
+const NO_NAME: &str = "there is no name in it: write a JetStream configuration, or the output of `nats stream info --json` \
+     or `nats consumer info --json`; a bucket is the stream KV_<bucket>";
+
 pub(super) fn name_of(config: &Config) -> anyhow::Result<&str> {
     let name = config.get("name").and_then(Value::as_str).filter(|name| !name.is_empty());
-    name.ok_or_else(|| Failure::usage("there is no name in it"))
+    name.ok_or_else(|| Failure::usage(NO_NAME))
 }

@@ -1,0 +1,108 @@
+//! Services come and go under any name that `new` accepts. Nothing is compiled here.
+
+use std::fs;
+
+use charts::{Helm, Values};
+use serde_json::{Value, json};
+use testkit::install::HelmMajor;
+
+use crate::travel::{OPERATOR, World, checkout, run};
+
+async fn init(world: &World, arguments: &str) {
+    let mut init = world.command("elsewhere", &format!("init {arguments} --mesh"));
+    init.arg(checkout(""));
+    let ran = run(init).await;
+    assert_eq!(ran.code, 0, "{ran:?}");
+}
+
+fn read(world: &World, path: &str) -> String {
+    fs::read_to_string(world.path(path)).unwrap()
+}
+
+#[tokio::test]
+async fn a_name_works_as_it_was_typed() {
+    let world = World::new(&OPERATOR).await;
+    init(&world, "my_shop --service order-history").await;
+    let shop = "elsewhere/my_shop";
+    for line in [
+        "new event OrderFiled --service order-history --no-sync",
+        "new subscriber FileOrder --service OrderHistory --on orders.placed --key id --no-sync",
+        "new service target --no-sync",
+        "new event TargetMet --service target --no-sync",
+        "nats keys keys --user order-history --user other-team",
+    ] {
+        world.expect(0, shop, line).await;
+    }
+    assert!(read(&world, &format!("{shop}/events/src/order_filed.rs")).contains(r#"domain = "order_history""#));
+    for seed in ["order_history.nk", "other-team.nk"] {
+        assert!(world.path(&format!("{shop}/keys/{seed}")).is_file(), "{seed}");
+    }
+    assert!(read(&world, &format!("{shop}/README.md")).contains("--namespace my-shop`"));
+
+    // The release has a hyphen in its name, and the consumer that it scales on an underscore.
+    let file = world.path(&format!("{shop}/helm/values/order_history.yaml"));
+    let values = Values::new().file(file.to_str().unwrap()).release("order-history").set("nats.url=nats://nats:4222");
+    let values = values.set("autoscaling.mode=keda").set("autoscaling.keda.monitoringEndpoint=nats:8222");
+    let text = Helm::find(HelmMajor::Four).await.unwrap().template("service", &values).unwrap().text;
+    assert!(text.contains(r#"consumer: "order_history""#), "{text}");
+}
+
+#[tokio::test]
+async fn dev_starts_services_whose_names_postgresql_reserves() {
+    let world = World::new(&OPERATOR).await;
+    let names = ["public", "none", "pg_stats", "template0", "template1"];
+    let table = |name: &str| format!("[services.{name}]\ncommand = [\"sleep\", \"600\"]\n");
+    let file = format!("[project]\nname = \"reserved\"\n{}", names.map(table).concat());
+    fs::write(world.path("elsewhere/mesh.toml"), file).unwrap();
+
+    // The servers are found as the other tests find them, so the environment is inherited.
+    let mut dev = tokio::process::Command::new(env!("CARGO_BIN_EXE_meshctl"));
+    dev.args(["dev", "--seconds", "0", "--without", "observer", "--json"]).current_dir(world.path("elsewhere"));
+    dev.arg("--state-dir").arg(world.path("state"));
+    let ran = run(dev).await;
+    // For root, the data of PostgreSQL is where its account may go.
+    if let Ok(elsewhere) = fs::read_link(world.path("state/postgres")) {
+        fs::remove_dir_all(elsewhere).unwrap();
+    }
+    assert_eq!(ran.code, 0, "{ran:?}");
+    let record: Value = serde_json::from_str(&ran.out).unwrap();
+    for name in names {
+        let url = record["services"][name][0]["database_url"].as_str().unwrap();
+        assert!(url.ends_with(&format!("/service-{name}")), "{url}");
+    }
+}
+
+#[tokio::test]
+async fn sync_names_the_command_that_removes_the_files_of_deleted_services() {
+    let world = World::new(&OPERATOR).await;
+    init(&world, "mine").await;
+    let mine = "elsewhere/mine";
+    fs::remove_dir_all(world.path(&format!("{mine}/services"))).unwrap();
+    fs::write(world.path(&format!("{mine}/mesh.toml")), "[project]\nname = \"mine\"\n").unwrap();
+
+    let command = "sync --remove flights --remove trips";
+    for (code, line) in [(0, "sync"), (1, "sync --check")] {
+        let ran = world.expect(code, mine, line).await;
+        assert!(ran.out.contains(&format!("`meshctl {command}`")), "{ran:?}");
+    }
+    assert!(world.expect(0, mine, command).await.err.contains("`traveller` is not masked any more"));
+    world.expect(0, mine, "sync --check").await;
+
+    for gone in ["contracts/catalogue", "contracts/needs", "contracts/asyncapi.json", "nats/consumers", "helm"] {
+        assert!(!world.path(&format!("{mine}/{gone}")).exists(), "{gone}");
+    }
+    for (file, expected) in [
+        ("contracts/flows.json", json!([])),
+        ("contracts/personal.json", json!({ "fields": [] })),
+        ("contracts/schemas/lock.json", json!({})),
+        ("nats/users.json", json!({ "users": [] })),
+    ] {
+        assert_eq!(
+            serde_json::from_str::<Value>(&read(&world, &format!("{mine}/{file}"))).unwrap(),
+            expected,
+            "{file}"
+        );
+    }
+    world.expect(0, mine, "streams apply").await;
+    world.expect(0, mine, "doctor").await;
+}
