@@ -151,7 +151,7 @@ const TOLD_WITHIN: Duration = Duration::from_secs(90);
 
 /// What looks alive and stands still is the one thing that nobody notices.
 #[tokio::test]
-async fn who_follows_facts_is_told_what_comes_after_an_outage_or_that_it_is_over() {
+async fn tail_resumes_after_an_outage() {
     let nats = closed_server().await;
     let caller = Caller::of(&nats);
     assert_eq!(caller.code(&["streams", "apply"]).await, 0);
@@ -166,12 +166,10 @@ async fn who_follows_facts_is_told_what_comes_after_an_outage_or_that_it_is_over
     store(&nats, "evt.after.it.v1.0").await;
     let told = timeout(TOLD_WITHIN, named(&mut said, "evt.after.it.v1.0")).await;
     assert!(told.is_ok(), "it stands still and says nothing");
-    if told.unwrap().is_none() {
-        assert_eq!(tail.wait().await.unwrap().code(), Some(3), "more may come");
-    }
+    assert!(told.unwrap().is_some(), "it has ended");
 }
 
-/// The consumer is gone with the server. The client makes another, which begins with everything when it was told nothing yet.
+/// The consumer is gone with the server. It had delivered nothing, so its successor cannot start after a delivery.
 #[tokio::test]
 async fn who_follows_what_comes_next_is_told_nothing_older_after_an_outage() {
     const FLOW: &str = "0198c2f0-0000-7000-8000-000000000001";
@@ -202,10 +200,8 @@ async fn who_follows_what_comes_next_is_told_nothing_older_after_an_outage() {
         let mut said = BufReader::new(tail.stderr.take().unwrap()).lines();
         let told = timeout(TOLD_WITHIN, named(&mut said, "evt.")).await;
         assert!(told.is_ok(), "it stands still and says nothing");
-        match told.unwrap() {
-            Some(line) => assert!(line.contains("evt.after.it"), "{line}"),
-            None => assert_eq!(tail.wait().await.unwrap().code(), Some(3), "more may come"),
-        }
+        let line = told.unwrap().unwrap_or_default();
+        assert!(line.contains("evt.after.it"), "{line}");
     }
 }
 
