@@ -15,7 +15,8 @@ ARG PROGRAM
 ARG TARGETARCH
 LABEL org.opencontainers.image.title="${PROGRAM}" \
       org.opencontainers.image.licenses="Apache-2.0"
-COPY --chmod=0444 target/image/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
+# BuildKit gives this mode to the folders that it creates as well. Without the execute bit the user could not enter /etc.
+COPY --chmod=0555 target/image/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --chmod=0555 target/image/${TARGETARCH}/${PROGRAM} /app
 # By number: who checks that it is not root cannot look a name up, and there is no /etc/passwd.
 USER 65532:65532

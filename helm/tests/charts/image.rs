@@ -29,3 +29,15 @@ fn the_image_is_one_program_and_a_user_by_number() {
     let values = read("helm/service/values.yaml").unwrap();
     assert!(values.contains("runAsUser: 65532") && values.contains("runAsGroup: 65532"));
 }
+
+/// BuildKit gives the mode of `--chmod` to the folders that a `COPY` creates. Buildah does not, so building with it would not tell.
+#[test]
+fn every_user_can_enter_the_folders_that_a_dockerfile_creates() {
+    for file in ["Dockerfile", "crates/meshctl/templates/project/Dockerfile.in"] {
+        for line in read(file).unwrap().lines().filter(|line| !line.starts_with('#')) {
+            for mode in line.split_whitespace().filter_map(|word| word.strip_prefix("--chmod=")) {
+                assert_eq!(u32::from_str_radix(mode, 8).unwrap() & 0o555, 0o555, "{file}: {line}");
+            }
+        }
+    }
+}

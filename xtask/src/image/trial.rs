@@ -21,7 +21,7 @@ const PROGRAM: &str = "notifications";
 /// The user of the charts.
 const USER: &str = "65532:65532";
 /// All that is in an image, with what may be done with it.
-const FILES: [&str; 2] = ["444 ./etc/ssl/certs/ca-certificates.crt", "555 ./app"];
+const FILES: [&str; 2] = ["555 ./etc/ssl/certs/ca-certificates.crt", "555 ./app"];
 /// Of the image on this machine.
 const NAME: &str = "localhost/event-mesh/trial:trial";
 
@@ -82,6 +82,10 @@ fn check(image: &Layout, root: &Path) -> anyhow::Result<()> {
     let mut files: Vec<&str> = found.lines().collect();
     files.sort_unstable();
     ensure!(files == FILES, "the image holds {files:?}");
+    let mut find = Command::new("find");
+    let closed =
+        tree::output(find.args([".", "-mindepth", "1", "-type", "d", "!", "-perm", "-o=rx"]).current_dir(root))?;
+    ensure!(closed.is_empty(), "the image's user cannot enter these folders:\n{closed}");
     Ok(())
 }
 
