@@ -68,6 +68,9 @@ mod store;
 #[cfg(feature = "testing")]
 pub mod testing;
 
+#[cfg(feature = "shared-features")]
+use shared_features as _;
+
 pub use base::backoff::Backoff;
 pub use base::context::ServiceContext;
 pub use base::ops::{Ops, OpsEvent};

@@ -30,7 +30,7 @@ spec:
         {{- if not (has $alert $rule.excludeRules) }}
         - {{ tpl ($.Files.Get $path) (merge (dict "alert" $alert) $context) | trim | nindent 10 | trim }}
           labels:
-            {{- $severity := ternary "warning" "critical" (contains "/observer/" $path) }}
+            {{- $severity := ternary "warning" "critical" (or (contains "/observer/" $path) (eq $alert "MeshCertificateExpiring")) }}
             {{- $ours := dict "severity" $severity "namespace" $.Release.Namespace }}
             {{- toYaml (merge dict ($rule.additionalLabels | default dict) $ours) | nindent 12 }}
         {{- end }}

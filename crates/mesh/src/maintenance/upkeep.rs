@@ -86,6 +86,7 @@ pub(crate) async fn check_broker(broker: &Broker, lifecycle: &Lifecycle) {
     metrics::broker_connected(alive);
     if alive {
         lifecycle.readiness().holds(Check::Broker);
+        broker.measure_certificates().await;
     } else {
         lifecycle.readiness().fails(Check::Broker, "NATS does not answer");
     }

@@ -22,6 +22,11 @@ impl NatsTls {
     pub(super) fn for_marked_files(&self) -> Option<ClientConfig> {
         let mut paths = self.ca.iter().chain(self.client.iter().flat_map(|(certificate, key)| [certificate, key]));
         paths.find_map(|path| text_file::read_if_marked(path))?;
+        self.client_config()
+    }
+
+    /// A configuration that reads the files in each handshake.
+    pub(super) fn client_config(&self) -> Option<ClientConfig> {
         let provider = Arc::new(ring::default_provider());
         let files =
             Arc::new(Files { ca: self.ca.clone(), client: self.client.clone(), provider: Arc::clone(&provider) });
@@ -38,7 +43,7 @@ struct Files {
 }
 
 /// Everything of one kind in a PEM file.
-fn read<T: PemObject>(path: &Path) -> Result<Vec<T>, Error> {
+pub(super) fn read<T: PemObject>(path: &Path) -> Result<Vec<T>, Error> {
     let unreadable = |error: &dyn std::fmt::Display| Error::General(format!("{}: {error}", path.display()));
     let text = text_file::read(path).map_err(|error| unreadable(&error))?;
     T::pem_slice_iter(text.as_bytes()).collect::<Result<_, _>>().map_err(|error| unreadable(&error))

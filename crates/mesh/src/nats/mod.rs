@@ -5,6 +5,7 @@ mod acks;
 mod answer;
 pub(crate) mod batch;
 pub(crate) mod bucket;
+mod certificates;
 mod credentials;
 mod events;
 mod fit;
@@ -102,6 +103,7 @@ pub(crate) struct Broker {
     replacing: Mutex<()>,
     /// Whether servers that others tell of are left out, because one of them has no address.
     named_only: AtomicBool,
+    certificates: certificates::Schedule,
 }
 
 /// A client and which one in a row it is.
@@ -136,7 +138,15 @@ impl Broker {
         let connection = open(&options, &context, &events, 0, false).await?;
         let (current, _) = watch::channel(connection);
         let (replacing, named_only) = (Mutex::new(()), AtomicBool::new(false));
-        Ok(Arc::new(Self { options, context, events, current, replacing, named_only }))
+        Ok(Arc::new(Self {
+            options,
+            context,
+            events,
+            current,
+            replacing,
+            named_only,
+            certificates: certificates::Schedule::default(),
+        }))
     }
 
     /// The same for whoever only looks: a server that does not answer, or does not take us, is an error that says why.

@@ -119,6 +119,32 @@ async fn credentials_and_certificates_work_as_windows_saves_them() {
 }
 
 #[test]
+fn the_expiry_of_each_certificate_is_a_gauge_even_while_one_server_is_down() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let nats = runtime.block_on(Nats::start(NatsOptions::new().mutual_tls())).unwrap();
+    let stopped = runtime.block_on(Nats::start(NatsOptions::new())).unwrap();
+    runtime.block_on(stopped.kill9());
+    let files = nats.tls_files().unwrap();
+    let tls =
+        NatsTls { ca: Some(files.authority.clone()), client: Some((files.certificate.clone(), files.key.clone())) };
+    let options = BrokerOptions { url: format!("{},{}", stopped.url(), nats.url()), credentials: None, tls };
+    let text = crate::base::metrics::Exposition::of(|| {
+        runtime.block_on(async {
+            let (broker, lifecycle) = (broker(options).await, crate::base::lifecycle::Lifecycle::new());
+            let alive = || async { if broker.is_alive().await { Ok(()) } else { Err("no answer") } };
+            wait::until("an answer", Duration::from_secs(20), alive).await.unwrap();
+            crate::maintenance::upkeep::check_broker(&broker, &lifecycle).await;
+        });
+    });
+    // The default of rcgen, which makes the certificates of tests.
+    let expires = time::macros::datetime!(4096-01-01 0:00 UTC).unix_timestamp();
+    for name in ["server", "authority", "client"] {
+        let expected = format!("nats_certificate_expiry_timestamp_seconds{{certificate=\"{name}\"}} {expires}\n");
+        assert!(text.contains(&expected), "{expected} in\n{text}");
+    }
+}
+
+#[test]
 fn a_list_of_servers_is_taken_apart() {
     let list = servers("nats://a:4222, nats://b:4223").unwrap();
     let hosts: Vec<_> = list.iter().map(|server| (server.host().to_owned(), server.port())).collect();

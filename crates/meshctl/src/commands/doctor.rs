@@ -1,5 +1,6 @@
 //! `doctor`: checks a running mesh and suggests fixes.
 
+mod certificates;
 mod checks;
 mod examine;
 mod expected;

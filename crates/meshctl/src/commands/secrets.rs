@@ -6,6 +6,7 @@
 mod certificates;
 mod keyring;
 mod objects;
+mod renewal;
 mod users;
 
 use std::io::{IsTerminal, Write};
@@ -57,6 +58,13 @@ pub(crate) enum Verb {
         /// The step
         step: Step,
     },
+    /// Replace the certificates of NATS and their authority, in three steps; let the cluster take up each before the next
+    Renew {
+        #[command(flatten)]
+        folder: Folder,
+        /// The step
+        step: Step,
+    },
     /// Remove a user and its keys, and a service's deploy user with it
     Revoke {
         #[command(flatten)]
@@ -81,11 +89,11 @@ pub(crate) struct Folder {
 /// A step of a rotation. Servers and pods see a changed object at different times, so one step would lock a service out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Step {
-    /// The servers admit a new key beside the old one
+    /// The new key or certificate is accepted beside the old one
     Add,
-    /// The user's Secret gets the new key
+    /// The new one is used
     Switch,
-    /// The servers stop admitting the old key
+    /// The old one is no longer accepted
     Finish,
 }
 
@@ -132,6 +140,11 @@ impl Verb {
             Self::Rotate { folder, user, step } => {
                 let keyring = Keyring::open(folder.keys)?;
                 keyring.rotate(&user, step)?;
+                Ok(keyring)
+            }
+            Self::Renew { folder, step } => {
+                let keyring = Keyring::open(folder.keys)?;
+                renewal::take(step, &keyring.folder, &keyring.place.nats_namespace)?;
                 Ok(keyring)
             }
             Self::Revoke { folder, user } => {

@@ -1,5 +1,7 @@
 //! `secrets`, and what the charts' pods do with its objects on a real server.
 
+mod certificates;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 

@@ -69,3 +69,28 @@ tests:
             exp_annotations:
               summary: "Events wait in outboxes and no relay is publishing."
               runbook_url: docs/runbooks/MeshPublishesNothing.md
+  # MeshCertificateExpiring. Time begins at 0, and the server's certificate expires after 30 days and 10 minutes.
+  - interval: 1m
+    input_series:
+      - series: 'nats_certificate_expiry_timestamp_seconds{namespace="default",job="orders",certificate="server"}'
+        values: '2592600x30'
+      - series: 'nats_certificate_expiry_timestamp_seconds{namespace="default",job="payments",certificate="server"}'
+        values: '2592600x30'
+      - series: 'nats_certificate_expiry_timestamp_seconds{namespace="default",job="orders",certificate="authority"}'
+        values: '31536000x30'
+      - series: 'nats_certificate_expiry_timestamp_seconds{namespace="other",job="orders",certificate="authority"}'
+        values: '60x30'
+    alert_rule_test:
+      - eval_time: 25m
+        alertname: MeshCertificateExpiring
+        exp_alerts: []
+      - eval_time: 26m
+        alertname: MeshCertificateExpiring
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: default
+              certificate: server
+            exp_annotations:
+              summary: "A certificate of the connection to NATS expires within 30 days."
+              runbook_url: docs/runbooks/MeshCertificateExpiring.md

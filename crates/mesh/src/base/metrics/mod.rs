@@ -233,6 +233,12 @@ pub(crate) fn broker_connected(connected: bool) {
     set(Metric::BrokerConnected, f64::from(u8::from(connected)));
 }
 
+/// Sets when a certificate of the connection to NATS expires.
+pub(crate) fn certificate_expiry(certificate: &'static str, at: time::OffsetDateTime) {
+    let seconds = (at - time::OffsetDateTime::UNIX_EPOCH).as_seconds_f64();
+    gauge!(name::CERTIFICATE_EXPIRY.name, "certificate" => certificate).set(seconds);
+}
+
 /// Counts a connection to the broker that was made again.
 pub(crate) fn broker_reconnected() {
     add(Metric::BrokerReconnects, 1);

@@ -169,6 +169,13 @@ pub(super) const ROLLBACK_HELD: Definition = Definition {
     help: "Dead letters with the reason `diverged`, which a person has to settle",
 };
 
+pub(super) const CERTIFICATE_EXPIRY: Definition = Definition {
+    name: "nats_certificate_expiry_timestamp_seconds",
+    kind: Kind::Gauge,
+    labels: &["certificate"],
+    help: "Unix time at which a certificate of the connection to NATS expires: server, authority or client. Absent without TLS",
+};
+
 /// Every metric of the mesh.
 pub fn definitions() -> impl Iterator<Item = Definition> {
     Metric::ALL.iter().map(|metric| metric.definition()).chain([
@@ -176,5 +183,6 @@ pub fn definitions() -> impl Iterator<Item = Definition> {
         BACKGROUND_FAILING,
         ROLLED_BACK,
         ROLLBACK_HELD,
+        CERTIFICATE_EXPIRY,
     ])
 }

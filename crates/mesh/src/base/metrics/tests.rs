@@ -78,6 +78,7 @@ fn every_metric_is_measured_with_its_labels() {
         janitor_failed("held");
         broker_connected(true);
         broker_reconnected();
+        certificate_expiry("server", time::OffsetDateTime::UNIX_EPOCH);
         http_request("POST /orders", 201, Duration::from_millis(3));
         idempotent_request("place-order", "fresh");
         pool_wait(Duration::from_micros(10));

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::checks::{self, Load, Status};
 use super::expected::{Expected, Local};
-use super::{Check, Finding, State, replies, route};
+use super::{Check, Finding, State, certificates, replies, route};
 use crate::base::outcome::Failure;
 use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
 use crate::client::control;
@@ -48,6 +48,7 @@ pub(super) async fn all(
     let mut found =
         vec![Check::ok("broker", format!("connected to {}", target.nats_url)), checks::version(&server.version)];
     found.push(sync(monitor_url).await);
+    found.extend(certificates::check(target, server.tls_required, async { varz(monitor_url?).await.ok() }).await);
     let expected = local.resolve(&broker).await?;
     found.extend(expected.check.clone());
     let declaration = &expected.submission.declaration;

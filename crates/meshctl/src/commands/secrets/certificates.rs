@@ -1,12 +1,21 @@
 //! The certificates of the NATS servers: one for clients, and one by which the servers admit each other.
 
 use std::path::Path;
+use std::sync::Arc;
 
+use anyhow::Context;
+use async_nats::rustls::RootCertStore;
+use async_nats::rustls::client::WebPkiServerVerifier;
+use async_nats::rustls::client::danger::ServerCertVerifier;
+use async_nats::rustls::crypto::ring;
+use async_nats::rustls::pki_types::pem::PemObject;
+use async_nats::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use async_nats::rustls::sign::CertifiedKey;
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
-use time::Duration;
+use time::{Duration, OffsetDateTime};
 
-use crate::base::clock;
 use crate::base::outcome::Failure;
+use crate::base::{clock, json};
 use crate::client::seeds::write_private;
 
 /// The authority, the servers' certificate and its key.
@@ -18,8 +27,43 @@ const VALID_FOR: Duration = Duration::days(3650);
 
 /// Generates each set of files, unless the folder has it: they may come from another authority.
 pub(super) fn create(folder: &Path, namespace: &str) -> anyhow::Result<()> {
-    write_missing(folder, FOR_CLIENTS, || for_clients(namespace))?;
+    create_for_clients(folder, namespace)?;
+    create_for_routes(folder)
+}
+
+pub(super) fn create_for_clients(folder: &Path, namespace: &str) -> anyhow::Result<()> {
+    write_missing(folder, FOR_CLIENTS, || for_clients(namespace))
+}
+
+pub(super) fn create_for_routes(folder: &Path) -> anyhow::Result<()> {
     write_missing(folder, FOR_ROUTES, for_routes)
+}
+
+/// Verifies the servers' certificate as a client in the cluster will, and that the key belongs to it.
+pub(super) fn verify(folder: &Path, namespace: &str) -> anyhow::Result<()> {
+    let [authority, server, key] = FOR_CLIENTS;
+    let name = format!("nats.{namespace}.svc");
+    let verified = || -> anyhow::Result<()> {
+        let (provider, mut roots) = (Arc::new(ring::default_provider()), RootCertStore::empty());
+        read_pem(folder, authority)?.into_iter().try_for_each(|trusted| roots.add(trusted))?;
+        let chain: Vec<CertificateDer<'_>> = read_pem(folder, server)?;
+        let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider)).build()?;
+        let now = UnixTime::since_unix_epoch((clock::now().as_offset() - OffsetDateTime::UNIX_EPOCH).unsigned_abs());
+        verifier.verify_server_cert(&chain[0], &chain[1..], &ServerName::try_from(name.as_str())?, &[], now)?;
+        CertifiedKey::from_der(chain, read_pem(folder, key)?.remove(0), &provider)?;
+        Ok(())
+    };
+    verified().map_err(|error| {
+        Failure::usage(format!("the certificate in {} would not work for {name}: {error:#}", folder.display()))
+    })
+}
+
+/// The blocks of one kind in a PEM file, of which there is at least one.
+fn read_pem<T: PemObject>(folder: &Path, name: &str) -> anyhow::Result<Vec<T>> {
+    let bytes = json::read_bytes(&folder.join(name))?;
+    let blocks: Vec<T> = T::pem_slice_iter(&json::plain(&bytes)).collect::<Result<_, _>>().context(name.to_owned())?;
+    anyhow::ensure!(!blocks.is_empty(), "{name} has no PEM block of its kind");
+    Ok(blocks)
 }
 
 fn write_missing<const N: usize>(

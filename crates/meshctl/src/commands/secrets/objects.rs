@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::certificates::{FOR_CLIENTS, FOR_ROUTES};
 use super::keyring::{Data, Keyring, Place};
+use super::renewal;
 use crate::base::json::read_bytes;
 use crate::base::outcome::Failure;
 use crate::client::seeds::Key;
@@ -22,7 +23,7 @@ pub(super) fn list(keyring: &Keyring) -> anyhow::Result<Value> {
     let mut items: Vec<Value> = namespaces.into_iter().map(of_namespace).collect();
     items.push(object("ConfigMap", nats_namespace, "mesh-users", &json!({ "users.conf": authorization(keyring)? })));
 
-    let read = |file: &str| read_bytes(&keyring.folder.join(file));
+    let read = |file: &str| renewal::read(&keyring.folder, file);
     let ([authority, server, server_key], [routes, routes_key]) = (FOR_CLIENTS, FOR_ROUTES);
     for (name, certificate, key) in [("nats-tls", server, server_key), ("nats-routes", routes, routes_key)] {
         let data = Data::from([("tls.crt".to_owned(), read(certificate)?), ("tls.key".to_owned(), read(key)?)]);

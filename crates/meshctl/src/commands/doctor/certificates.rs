@@ -1,0 +1,52 @@
+//! Warns before a certificate of NATS expires. Open connections outlive it, so the outage would come with the next restart.
+
+use mesh::config::NatsTls;
+use serde_json::Value;
+use time::format_description::well_known::Rfc3339;
+use time::{Duration, OffsetDateTime};
+
+use super::{Check, State};
+use crate::base::clock;
+use crate::client::broker::ANSWER_WITHIN;
+use crate::client::target::Target;
+
+const NAME: &str = "certificates";
+/// The same as in the alert `MeshCertificateExpiring`.
+const WARN_AHEAD: Duration = Duration::days(30);
+const REMEDY: &str = "renew it; `meshctl secrets renew` replaces those of the servers (docs/install.md)";
+
+/// Nothing without TLS. Only `varz`, the reply of the monitoring endpoint, shows the certificate of the routes between servers.
+pub(super) async fn check(
+    target: &Target,
+    tls_required: bool,
+    varz: impl Future<Output = Option<Value>>,
+) -> Option<Check> {
+    let files = target.tls.clone();
+    let tls = NatsTls { ca: files.nats_ca, client: files.nats_cert.zip(files.nats_key) };
+    let mut expiries = Vec::new();
+    if tls_required || tls.is_wanted() {
+        match tls.expiries(&target.nats_url, ANSWER_WITHIN).await {
+            Ok(found) => expiries.extend(found),
+            Err(error) => {
+                return Some(Check { state: State::Skipped, ..Check::ok(NAME, format!("cannot be read: {error}")) });
+            }
+        }
+    }
+    let of_routes = |varz: Value| OffsetDateTime::parse(varz["cluster"]["tls_cert_not_after"].as_str()?, &Rfc3339).ok();
+    expiries.extend(varz.await.and_then(of_routes).map(|at| ("routes", at)));
+    judge(expiries, clock::now().as_offset())
+}
+
+fn judge(mut expiries: Vec<(&str, OffsetDateTime)>, now: OffsetDateTime) -> Option<Check> {
+    expiries.sort_by_key(|(_, at)| *at);
+    let (_, first) = *expiries.first()?;
+    if first - now >= WARN_AHEAD {
+        let names: Vec<&str> = expiries.iter().map(|(name, _)| *name).collect();
+        return Some(Check::ok(NAME, format!("valid until {} or later: {}", first.date(), names.join(", "))));
+    }
+    let due = expiries.iter().filter(|(_, at)| *at - now < WARN_AHEAD).map(|(name, at)| {
+        format!("the {name} certificate {} on {}", if *at < now { "expired" } else { "expires" }, at.date())
+    });
+    let state = if first < now { State::Failed } else { State::Warning };
+    Some(Check { state, remedy: Some(REMEDY.to_owned()), ..Check::ok(NAME, due.collect::<Vec<_>>().join("; ")) })
+}

@@ -1,0 +1,105 @@
+//! Replaces the certificates of NATS without an outage.
+//!
+//! The new files wait in `next/`, and the replaced authorities in `old/`. Clients and servers trust both generations meanwhile,
+//! so it does not matter which pod sees a step first.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::Context;
+
+use super::Step;
+use super::certificates::{self, FOR_CLIENTS, FOR_ROUTES};
+use crate::base::json;
+use crate::base::outcome::Failure;
+use crate::client::seeds::write_private;
+
+const NEXT: &str = "next";
+const OLD: &str = "old";
+/// The files that others trust. The certificate of the routes is its own authority.
+const AUTHORITIES: [&str; 2] = [FOR_CLIENTS[0], FOR_ROUTES[0]];
+
+/// How far a renewal is, according to the files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// None has begun. `next/` may hold the user's own certificate.
+    Idle,
+    Added,
+    /// `switch` was interrupted while it moved the files.
+    Switching,
+    Switched,
+}
+
+fn files() -> impl Iterator<Item = &'static str> {
+    FOR_CLIENTS.into_iter().chain(FOR_ROUTES)
+}
+
+fn phase(folder: &Path) -> Phase {
+    let is_next = |name: &str| folder.join(NEXT).join(name).exists();
+    match AUTHORITIES.iter().all(|name| folder.join(OLD).join(name).exists()) {
+        // The key of the routes is the last file to be written, and the last to be moved.
+        true if is_next(FOR_ROUTES[1]) => Phase::Switching,
+        true => Phase::Switched,
+        false if files().all(is_next) => Phase::Added,
+        false => Phase::Idle,
+    }
+}
+
+/// A step that has been taken can be repeated, since its output may not have been applied.
+pub(super) fn take(step: Step, folder: &Path, namespace: &str) -> anyhow::Result<()> {
+    let (next, old) = (folder.join(NEXT), folder.join(OLD));
+    match (step, phase(folder)) {
+        (Step::Add, Phase::Idle | Phase::Added) => {
+            certificates::create_for_clients(&next, namespace)?;
+            certificates::verify(&next, namespace)?;
+            certificates::create_for_routes(&next)
+        }
+        (Step::Switch, Phase::Added) => {
+            certificates::verify(&next, namespace)?;
+            for name in AUTHORITIES {
+                write_private(&old.join(name), &json::read_bytes(&folder.join(name))?)?;
+            }
+            promote(&next, folder)
+        }
+        (Step::Switch, Phase::Switching) => promote(&next, folder),
+        (Step::Finish, Phase::Switched) => AUTHORITIES.iter().try_for_each(|name| {
+            let file = old.join(name);
+            fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))
+        }),
+        (Step::Switch, Phase::Switched) | (Step::Finish, Phase::Idle) => Ok(()),
+        (Step::Switch, Phase::Idle) => Err(due("add")),
+        (Step::Add, Phase::Switched) => Err(due("finish")),
+        (Step::Add, Phase::Switching) | (Step::Finish, Phase::Added | Phase::Switching) => Err(due("switch")),
+    }
+}
+
+fn promote(next: &Path, folder: &Path) -> anyhow::Result<()> {
+    for name in files().filter(|name| next.join(name).exists()) {
+        let file = next.join(name);
+        fs::rename(&file, folder.join(name)).with_context(|| format!("cannot rename {}", file.display()))?;
+    }
+    Ok(())
+}
+
+fn due(step: &str) -> anyhow::Error {
+    Failure::usage(format!("the next step of `meshctl secrets renew` is `{step}`"))
+}
+
+/// A PEM file as its Secret holds it. During a renewal an authority is followed by that of the other generation. A server
+/// presents the first certificate of the routes' file and trusts all of them, so that needs no other configuration.
+pub(super) fn read(folder: &Path, name: &str) -> anyhow::Result<Vec<u8>> {
+    let plain = |file: &Path| json::read_bytes(file).map(|bytes| json::plain(&bytes).into_owned());
+    let other = match phase(folder) {
+        Phase::Idle => None,
+        Phase::Added => Some(NEXT),
+        Phase::Switched => Some(OLD),
+        // A certificate and its key may be of different generations.
+        Phase::Switching => return Err(due("switch")),
+    };
+    let mut pem = plain(&folder.join(name))?;
+    if let Some(other) = other.filter(|_| AUTHORITIES.contains(&name)) {
+        pem.push(b'\n');
+        pem.extend(plain(&folder.join(other).join(name))?);
+    }
+    Ok(pem)
+}
