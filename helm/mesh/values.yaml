@@ -1,6 +1,6 @@
 # -- Values shared with a parent chart: `imageRegistry`, `imagePullSecrets`, `nats.url`, `defaultSecrets`, `devStack.enabled`.
 # `defaultSecrets` takes the Secrets that `meshctl secrets` names. `devStack` adds one NATS and one PostgreSQL server for a trial, without
-# authentication or backups.
+# authentication or backups. `allowNatsRemoval` lets an upgrade remove NATS servers that this release has installed.
 global: {}
 # -- Name of the chart in labels and object names.
 nameOverride: ""
@@ -45,7 +45,7 @@ nats:
 server:
   # -- Whether to install it. It needs `global.defaultSecrets`.
   enabled: false
-  # -- Its image, 2.14 or newer.
+  # -- Its image, 2.14 or newer, with `nats-server` on its PATH.
   image: nats:2.15.1
   # -- Servers: 1, 3 or 5. They spread over nodes. The stream and buckets default to as many replicas.
   replicas: 3
@@ -53,7 +53,7 @@ server:
   storage: 20Gi
   # -- Storage class of the volumes. Defaults to the cluster's.
   storageClass: ""
-  # -- Resources of a server.
+  # -- Resources of a server. GOMEMLIMIT is nine tenths of the memory limit.
   resources:
     requests:
       cpu: 200m

@@ -5,6 +5,8 @@ global:
   imagePullSecrets: []
   # -- Whether Secrets default to `<name>-nats`, as `meshctl secrets` names them, and to `<name>-app` for a database.
   defaultSecrets: false
+  # -- Whether an upgrade may remove NATS servers that this release has installed. Their volumes stay.
+  allowNatsRemoval: false
   nats:
     # -- NATS servers of every chart, separated by commas, as nats://host:port.
     url: ""

@@ -28,6 +28,9 @@ server_name: $POD_NAME
 pid_file: /var/run/nats/nats.pid
 port: 4222
 http: 8222
+# A server that is to stop tells its clients, and closes those that stay after 10 s. It must end within the pod's grace period.
+lame_duck_grace_period: 10s
+lame_duck_duration: 30s
 include users.conf
 tls {
   cert_file: /etc/nats/client/tls.crt
@@ -61,5 +64,20 @@ cluster {
 {{- end }}
 {{- with .Values.server.extraConfig }}
 {{ . }}
+{{- end }}
+{{- end }}
+
+{{/*
+The variable GOMEMLIMIT for a container with these resources: nine tenths of its memory limit, and nothing without one. Go does not
+read the limit, and would be killed before it collects its garbage.
+*/}}
+{{- define "mesh.goMemoryLimit" -}}
+{{- with ((. | default dict).limits).memory }}
+{{- $suffix := regexFind "[A-Za-z]*$" (toString .) }}
+{{- $units := dict "" 1 "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- $bytes := mulf (toString . | trimSuffix $suffix) (get $units $suffix) | int64 }}
+{{- if le $bytes 0 }}{{ fail (printf "mesh: the memory limit of NATS is %v: write it like 2Gi" .) }}{{ end -}}
+- name: GOMEMLIMIT
+  value: {{ div (mul $bytes 9) 10 | quote }}
 {{- end }}
 {{- end }}

@@ -73,6 +73,10 @@ spec:
           securityContext:
             {{- toYaml . | nindent 12 }}
           {{- end }}
+          {{- with include "mesh.goMemoryLimit" $server.resources }}
+          env:
+            {{- . | nindent 12 }}
+          {{- end }}
           ports:
             - name: client
               containerPort: 4222

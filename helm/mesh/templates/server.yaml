@@ -116,6 +116,14 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            {{- with include "mesh.goMemoryLimit" $server.resources }}
+            {{- . | nindent 12 }}
+            {{- end }}
+          # In lame duck mode the server hands over its leaderships and lets clients move, and ignores the SIGTERM that follows.
+          lifecycle:
+            preStop:
+              exec:
+                command: [nats-server, --signal, ldm=/var/run/nats/nats.pid]
           ports:
             - name: client
               containerPort: 4222

@@ -18,6 +18,7 @@ mod rendering;
 mod rollout;
 mod rules;
 mod secrets;
+mod server;
 
 use std::sync::{LazyLock, OnceLock};
 
