@@ -17,7 +17,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ("crates/control", &["envelope"]),
     ("crates/terminal", &[]),
     ("crates/flows", &["contracts", "envelope", "terminal"]),
-    ("crates/observer", &["contracts", "control", "envelope", "flows"]),
+    ("crates/observer", &["contracts", "control", "envelope", "flows", "replay"]),
     ("crates/mesh", &["contracts", "control", "envelope", "nats-rules", "replay", "testkit"]),
     ("services/orders", &["envelope", "events", "mesh", "testkit"]),
     ("services/payments", &["envelope", "events", "mesh", "testkit"]),

@@ -1,6 +1,7 @@
 //! `flows`: timelines from the stream alone, and causes from what the services report.
 
 pub mod evidence;
+pub(crate) mod exact;
 pub(crate) mod list;
 mod moved;
 pub mod name;
@@ -29,6 +30,7 @@ use crate::project::Project;
 use crate::project::permissions::OPERATOR;
 pub use terminal::duration;
 
+use exact::{Bodies, ExactTimeline};
 pub use moved::*;
 use name::FlowName;
 
@@ -86,9 +88,10 @@ impl Verb {
 
 impl Show {
     async fn run(self, broker: &Broker, declarations: &Declarations, format: Format) -> anyhow::Result<Outcome> {
-        let found = read::named(broker, &self.key, if self.all { u64::MAX } else { LOOKED_THROUGH }).await?;
+        let (found, bodies) =
+            read::with_bodies(broker, &self.key, if self.all { u64::MAX } else { LOOKED_THROUGH }).await?;
         let hint = if found.unread.is_some() { " under its own key; --all looks at the other keys too" } else { "" };
-        let Some(timeline) = timeline_of(self.key.id(), found, declarations) else {
+        let Some(timeline) = timeline_of(self.key.id(), found, bodies, declarations) else {
             say(format_args!("there is no event of flow {} in the stream{hint}", self.key));
             return Ok(Outcome::No);
         };
@@ -101,7 +104,7 @@ impl Show {
 #[derive(Debug, Serialize)]
 struct Explained {
     #[serde(flatten)]
-    timeline: Timeline,
+    timeline: ExactTimeline,
     /// The key that it started from.
     key: String,
     /// One entry for each step that holds up the others; empty when nothing is owed.
@@ -109,9 +112,13 @@ struct Explained {
 }
 
 /// Asks the services that owe something, or may have scheduled an event.
-async fn explained(broker: &Broker, mut timeline: Timeline, services: &[ServiceEntry]) -> anyhow::Result<Explained> {
+async fn explained(
+    broker: &Broker,
+    mut timeline: ExactTimeline,
+    services: &[ServiceEntry],
+) -> anyhow::Result<Explained> {
     let (sights, scheduled) = tokio::join!(
-        evidence::gather(broker, std::slice::from_ref(&timeline), services),
+        evidence::gather(broker, std::slice::from_ref(&*timeline), services),
         evidence::scheduled(broker, &timeline, services)
     );
     let sights = sights?;
@@ -132,16 +139,28 @@ impl fmt::Display for Explained {
 /// # Errors
 /// When the stream cannot be read.
 pub async fn timeline(broker: &Broker, flow_id: Uuid) -> anyhow::Result<Option<Timeline>> {
-    let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
-    Ok(timeline_of(flow_id, read::flow(broker, flow_id, LOOKED_THROUGH).await?, &declarations))
+    Ok(exact_timeline(broker, flow_id).await?.map(|exact| exact.timeline))
 }
 
-fn timeline_of(flow_id: Uuid, found: read::Found, declarations: &Declarations) -> Option<Timeline> {
+/// Like [`timeline()`], for output.
+pub(crate) async fn exact_timeline(broker: &Broker, flow_id: Uuid) -> anyhow::Result<Option<ExactTimeline>> {
+    let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
+    let (found, bodies) = read::with_bodies(broker, &flow_id.into(), LOOKED_THROUGH).await?;
+    Ok(timeline_of(flow_id, found, bodies, &declarations))
+}
+
+fn timeline_of(
+    flow_id: Uuid,
+    found: read::Found,
+    bodies: Bodies,
+    declarations: &Declarations,
+) -> Option<ExactTimeline> {
     let timeline = Timeline::of(flow_id, found.facts, &declarations.kinds(), clock::now())?;
-    Some(match found.unread {
+    let timeline = match found.unread {
         Some(unread) => timeline.without_other_keys(unread),
         None => timeline,
-    })
+    };
+    Some(ExactTimeline::new(timeline, bodies, &declarations.personal_fields))
 }
 
 #[cfg(test)]

@@ -86,3 +86,18 @@ async fn a_flow_that_no_declaration_covers_is_counted_and_named() {
     );
     assert!(stuck.contains("\n  V-1\n") && !stuck.contains("V-2") && !stuck.contains("is on time"), "{stuck}");
 }
+
+#[tokio::test]
+async fn numbers_are_shown_and_captured_as_they_were_published() {
+    let world = installed().await;
+    let body = r#"{"code":"BK-1","rate":1.123456789012345678,"fee":1.50,"sum":12345678901234567.89,"tiny":1E-7}"#;
+    world.publish_bodies("BK-1", &[REQUESTED], || body.to_owned()).await;
+    for line in ["flows show BK-1 --json", "flows tail --all --count 1 --json", "capture BK-1 -o -"] {
+        let out = world.expect(0, "travel", line).await.out;
+        assert!(out.split_whitespace().collect::<String>().contains(&format!("\"data\":{body}")), "{line}: {out}");
+    }
+    for line in ["flows show BK-1", "flows tail --all --count 1"] {
+        let out = world.expect(0, "travel", line).await.out;
+        assert!(out.contains("fee 1.50, rate 1.123456789012345678, sum 12345678901234567.89, tiny 1E-7"), "{out}");
+    }
+}

@@ -172,6 +172,15 @@ impl World {
 
     /// Stores a flow in which each event causes the next. The first one has these further fields.
     pub(crate) async fn publish(&self, code: &str, events: &[&str], mut fields: Value) {
+        let body = || {
+            fields["code"] = json!(code);
+            fields.take().to_string()
+        };
+        self.publish_bodies(code, events, body).await;
+    }
+
+    /// Like [`World::publish`], with the text of each body.
+    pub(crate) async fn publish_bodies(&self, code: &str, events: &[&str], mut body: impl FnMut() -> String) {
         let stream = jetstream::new(self.nats.admin().await.unwrap());
         let info = stream.request::<_, _, Value>("STREAM.INFO.EVT", &json!({})).await.unwrap();
         let time = Timestamp::from_rfc3339(info["ts"].as_str().unwrap()).unwrap();
@@ -199,9 +208,7 @@ impl World {
             };
             let mut headers = HeaderMap::new();
             metadata.to_headers().unwrap().into_iter().for_each(|(name, value)| headers.insert(name, value));
-            fields["code"] = json!(code);
-            let body = fields.take().to_string();
-            stream.publish_with_headers(subject, headers, body.into()).await.unwrap().await.unwrap();
+            stream.publish_with_headers(subject, headers, body().into()).await.unwrap().await.unwrap();
         }
     }
 }

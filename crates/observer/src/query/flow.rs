@@ -11,7 +11,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::list::row;
-use super::mask::Mask;
+use super::mask::{Mask, without_key};
 use super::paging::Paging;
 use crate::access::Caller;
 use crate::clock;
@@ -112,8 +112,7 @@ impl Observer {
         let _permit = self.captures.acquire().await;
         match self.mesh.capture(&flow.key, &self.model().declarations.personal_fields).await {
             Ok(file) => Ok((flow.flow_id, file)),
-            // The key may be personal.
-            Err(error) => Err(Error::Unavailable(format!("{error:#}").replace(&flow.key, &flow.flow_id.to_string()))),
+            Err(error) => Err(Error::Unavailable(without_key(&format!("{error:#}"), &flow.key, flow.flow_id))),
         }
     }
 
@@ -155,8 +154,7 @@ impl Context<'_> {
         let is_cause = |cause: &&TimelineEvent| {
             event.caused_by.is_some_and(|id| cause.id == id || cause.twins.iter().any(|version| version.id == id))
         };
-        let mut data = event.data.clone();
-        mask.json(&mut data);
+        let body = row.map(|row| row.body.as_slice()).unwrap_or_default();
         let delivery = |(service, delivery): &(String, Delivered)| Delivery {
             service: service.clone(),
             subscriber: delivery.subscriber.clone(),
@@ -180,7 +178,7 @@ impl Context<'_> {
             caused_by: related.iter().find(is_cause).map(|cause| cause.id),
             depth: event.depth,
             setback: timeline.kind.as_ref().is_some_and(|kind| model.kinds.is_setback(kind, event.fact())),
-            summary: flows::summary(&data, &event.key, &model.declarations.personal_fields),
+            summary: mask.summary(body, &event.key, &model.declarations.personal_fields),
             headers: row.into_iter().flat_map(Row::headers).map(|(name, value)| mask.header(name, value)).collect(),
             body: row.map(|row| mask.body(&row.body)).unwrap_or_default(),
             duplicates: event.duplicates.len(),

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use percent_encoding::percent_decode_str;
-use serde_json::Value;
+use envelope::json::Json;
+use replay::personal::{PersonalValues, Scope};
 use uuid::Uuid;
 
 use crate::access::Caller;
@@ -22,7 +22,14 @@ const RECOGNISABLE_BYTES: usize = 4;
 #[derive(Debug, Default)]
 pub(super) struct Mask {
     fields: BTreeSet<String>,
-    values: BTreeSet<String>,
+    values: PersonalValues,
+}
+
+/// An error with the flow's id in place of its key, which may be personal.
+pub(super) fn without_key(error: &str, key: &str, flow_id: Uuid) -> String {
+    let mut values = PersonalValues::new(1);
+    values.insert(key);
+    values.replace(error, Scope::Text, |_| flow_id.to_string())
 }
 
 impl Observer {
@@ -31,7 +38,7 @@ impl Observer {
         if caller.is_operator() {
             return Mask::default();
         }
-        Mask { fields: self.model().declarations.personal_fields.clone(), values: BTreeSet::new() }
+        Mask::new(self.model().declarations.personal_fields.clone())
     }
 
     /// A mask that knows the personal values of these flows.
@@ -46,6 +53,10 @@ impl Observer {
 }
 
 impl Mask {
+    fn new(fields: BTreeSet<String>) -> Self {
+        Self { fields, values: PersonalValues::new(RECOGNISABLE_BYTES) }
+    }
+
     pub(super) fn is_active(&self) -> bool {
         !self.fields.is_empty()
     }
@@ -53,57 +64,52 @@ impl Mask {
     /// Notes the personal values of a body.
     pub(super) fn learn(&mut self, body: &[u8]) {
         if self.is_active() {
-            self.collect(&serde_json::from_slice(body).unwrap_or_default(), false);
-        }
-    }
-
-    fn collect(&mut self, value: &Value, is_personal: bool) {
-        match value {
-            Value::Object(fields) => {
-                for (name, value) in fields {
-                    self.collect(value, is_personal || self.fields.contains(name));
-                }
-            }
-            Value::Array(items) => items.iter().for_each(|item| self.collect(item, is_personal)),
-            Value::String(text) if is_personal && !text.is_empty() => self.values.extend([text.clone()]),
-            Value::Number(number) if is_personal => self.values.extend([number.to_string()]),
-            _ => {}
+            self.values.learn(body, &self.fields);
         }
     }
 
     pub(super) fn text(&self, text: &str) -> String {
-        if self.values.contains(text) {
-            return MASKED.to_owned();
-        }
-        let recognisable = self.values.iter().filter(|value| value.len() >= RECOGNISABLE_BYTES);
-        let mut found: Vec<&String> = recognisable.filter(|value| text.contains(*value)).collect();
-        // A value that is part of a longer one must not break that one up.
-        found.sort_by_key(|value| std::cmp::Reverse(value.len()));
-        found.into_iter().fold(text.to_owned(), |text, value| text.replace(value, MASKED))
+        self.masked(text, Scope::Key)
+    }
+
+    fn masked(&self, text: &str, scope: Scope) -> String {
+        self.values.replace(text, scope, |_| MASKED.to_owned())
     }
 
     pub(super) fn header(&self, name: &str, value: &str) -> Header {
-        let decoded = percent_decode_str(value).decode_utf8_lossy();
-        let masked = self.text(&decoded);
-        Header { name: name.to_owned(), value: if masked == decoded { value.to_owned() } else { masked } }
+        let masked = Scope::of_header(name, value).map(|scope| self.masked(value, scope));
+        Header { name: name.to_owned(), value: masked.unwrap_or_else(|| value.to_owned()) }
     }
 
-    pub(super) fn json(&self, value: &mut Value) {
+    fn json(&self, value: &mut Json) {
         match value {
-            Value::Object(fields) => {
+            Json::Object(fields) => {
                 for (name, value) in fields {
-                    if self.fields.contains(name) { *value = MASKED.into() } else { self.json(value) }
+                    if self.fields.contains(name) {
+                        *value = Json::String(MASKED.to_owned());
+                    } else {
+                        *name = self.masked(name, Scope::Name);
+                        self.json(value);
+                    }
                 }
             }
-            Value::Array(items) => items.iter_mut().for_each(|item| self.json(item)),
-            Value::String(text) => *text = self.text(text),
+            Json::Array(items) => items.iter_mut().for_each(|item| self.json(item)),
+            Json::String(text) => *text = self.text(text),
+            Json::Number(literal) if self.values.recognises(literal) => *value = Json::String(MASKED.to_owned()),
             _ => {}
         }
     }
 
+    /// A body in a few words, without the event's key and without any of these fields.
+    pub(super) fn summary(&self, body: &[u8], key: &str, personal_fields: &BTreeSet<String>) -> String {
+        let mut data = Json::parse(body).unwrap_or_default();
+        self.json(&mut data);
+        flows::summary::of_json(&data, key, personal_fields)
+    }
+
     /// A body for display.
     pub(super) fn body(&self, body: &[u8]) -> String {
-        match serde_json::from_slice(body) {
+        match Json::parse(body) {
             Ok(mut value) => {
                 self.json(&mut value);
                 format!("{value:#}")
@@ -116,7 +122,7 @@ impl Mask {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -125,7 +131,7 @@ mod tests {
         let body =
             json!({ "legs": [{ "traveller": { "name": "Kim Jö", "mail": "kim@example.org" } }], "note": "for Kim Jö" });
         let body = body.to_string().into_bytes();
-        let mut mask = Mask { fields: ["traveller".to_owned()].into(), ..Mask::default() };
+        let mut mask = Mask::new(["traveller".to_owned()].into());
         mask.learn(&body);
         let shown: Value = serde_json::from_str(&mask.body(&body)).unwrap();
         assert_eq!(shown, json!({ "legs": [{ "traveller": "[masked]" }], "note": "for [masked]" }));
@@ -133,5 +139,30 @@ mod tests {
         assert_eq!(mask.header("ce-subject", "Kim%20J%C3%B6").value, "[masked]");
         assert!(!mask.body(&body[..body.len() - 1]).contains("Kim"));
         assert!(Mask::default().body(&body).contains("kim@example.org"));
+    }
+
+    #[test]
+    fn masking_changes_only_personal_values_however_they_are_spelled() {
+        let body = br#"{"who":["Zo\u00eb \"Z\" M\u00fcller","mask","park",2026,"kim@example.org"],"park":"parked at the park",
+            "raw":"{\"to\":\"ZO\\u00cb \\\"Z\\\" M\\u00dcLLER\"}","year":2026,"sum":12026.50,"by":{"kim@example.org":1}}"#;
+        let mut mask = Mask::new(["who".to_owned()].into());
+        mask.learn(body);
+        let expected = concat!(
+            r#"{"who":"[masked]","park":"parked at the [masked]","raw":"{\"to\":\"[masked]\"}","#,
+            r#""year":"[masked]","sum":12026.50,"by":{"[masked]":1}}"#
+        );
+        assert_eq!(Json::parse(mask.body(body).as_bytes()).unwrap().to_string(), expected);
+        assert_eq!(mask.text(r#"no user "Zo\u{eb} \"Z\" M\u{fc}ller""#), r#"no user "[masked]""#);
+        assert_eq!(mask.header("ce-time", "2026-01-31T09:30:00.000Z").value, "2026-01-31T09:30:00.000Z");
+        assert_eq!(without_key("no event of flow e", "e", Uuid::nil()), format!("no event of flow {}", Uuid::nil()));
+    }
+
+    #[test]
+    fn numbers_are_shown_as_they_were_published() {
+        let body = br#"{"rate":1.123456789012345678,"fee":1.50}"#;
+        for mask in [Mask::default(), Mask::new(["who".to_owned()].into())] {
+            assert_eq!(mask.body(body), "{\n  \"rate\": 1.123456789012345678,\n  \"fee\": 1.50\n}");
+            assert_eq!(mask.summary(body, "k", &BTreeSet::new()), "fee 1.50, rate 1.123456789012345678");
+        }
     }
 }

@@ -13,8 +13,8 @@ use crate::client::broker::Broker;
 use crate::client::reader::Following;
 use crate::commands::dev::mesh::DevMesh;
 use crate::commands::flows;
+use crate::commands::flows::exact::ExactTimeline;
 use crate::commands::flows::fact::StoredFact;
-use crate::commands::flows::timeline::Timeline;
 
 use crate::base::outcome::Failure;
 use crate::base::output::say;
@@ -37,7 +37,7 @@ pub(super) struct Report {
 struct Sent {
     title: String,
     /// None for a request that published no event.
-    timeline: Option<Timeline>,
+    timeline: Option<ExactTimeline>,
 }
 
 /// Refuses a project that has nothing to show, before anything is built.
@@ -80,21 +80,21 @@ async fn send(request: &DemoRequest, target: &Target) -> anyhow::Result<()> {
 }
 
 /// The flow once nothing is owed any more, or as far as it has come in time.
-async fn finished(broker: &Broker, flow_id: Uuid) -> anyhow::Result<Option<Timeline>> {
+async fn finished(broker: &Broker, flow_id: Uuid) -> anyhow::Result<Option<ExactTimeline>> {
     let finished = wait::until("the end of the flow", FINISHED_WITHIN, || async {
-        match flows::timeline(broker, flow_id).await {
+        match flows::exact_timeline(broker, flow_id).await {
             Ok(Some(timeline)) if !timeline.state.is_open() => Ok(timeline),
             _ => Err("an open flow"),
         }
     });
     match finished.await {
         Ok(timeline) => Ok(Some(timeline)),
-        Err(_) => flows::timeline(broker, flow_id).await,
+        Err(_) => flows::exact_timeline(broker, flow_id).await,
     }
 }
 
 impl Report {
-    fn timelines(&self) -> impl Iterator<Item = &Timeline> {
+    fn timelines(&self) -> impl Iterator<Item = &ExactTimeline> {
         self.requests.iter().filter_map(|sent| sent.timeline.as_ref())
     }
 }

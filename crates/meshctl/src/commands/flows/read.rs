@@ -8,6 +8,7 @@ use flows::RecordedEvent;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use super::exact::{self, Bodies};
 use super::name::FlowName;
 use crate::base::output::Progress;
 use crate::client::broker::Broker;
@@ -44,8 +45,13 @@ pub async fn flow(broker: &Broker, flow_id: Uuid, most: u64) -> anyhow::Result<F
 /// # Errors
 /// When the stream cannot be read.
 pub async fn named(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Result<Found> {
-    let flow_id = name.id();
-    let mut own = stored(Scan::open(broker, &name.subjects(), since(flow_id)).await?, flow_id).await?;
+    Ok(with_bodies(broker, name, most).await?.0)
+}
+
+/// Like [`named`], with the exact bodies of the events.
+pub(super) async fn with_bodies(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Result<(Found, Bodies)> {
+    let (flow_id, mut bodies) = (name.id(), Bodies::new());
+    let mut own = stored(Scan::open(broker, &name.subjects(), since(flow_id)).await?, flow_id, &mut bodies).await?;
     if name.may_be_derived() && own.iter().all(|fact| ids::flow(&fact.metadata.key) != flow_id) {
         // They are in this bucket by chance, and the flow began in another.
         own.clear();
@@ -56,17 +62,22 @@ pub async fn named(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Resul
     let total = everything.total();
     // The limit is on the messages of other flows, so that a long flow does not use it up.
     if (first.is_some() || name.is_key()) && total.saturating_sub(own.len() as u64) > most {
-        return Ok(Found { facts: own, unread: Some(total) });
+        return Ok((Found { facts: own, unread: Some(total) }, bodies));
     }
-    Ok(Found { facts: stored(everything, flow_id).await?, unread: None })
+    let facts = stored(everything, flow_id, &mut bodies).await?;
+    Ok((Found { facts, unread: None }, bodies))
 }
 
-async fn stored(mut scan: Scan, flow_id: Uuid) -> anyhow::Result<Vec<RecordedEvent>> {
+async fn stored(mut scan: Scan, flow_id: Uuid, bodies: &mut Bodies) -> anyhow::Result<Vec<RecordedEvent>> {
     let (mut events, mut read) = (Vec::new(), 0);
     let mut progress = Progress::new("reading the stream", scan.total());
     while let Some(message) = scan.next().await? {
         // A message without an envelope belongs to no flow.
-        events.extend(RecordedEvent::read(&message).ok().filter(|event| event.metadata.correlation_id == flow_id));
+        if let Some(event) = RecordedEvent::read(&message).ok().filter(|event| event.metadata.correlation_id == flow_id)
+        {
+            bodies.insert(event.stream_sequence, exact::body(&message));
+            events.push(event);
+        }
         read += 1;
         progress.at(read);
     }

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use clap::Args;
+use envelope::json::Json;
 use envelope::{DecodeError, Timestamp, ids};
 use flows::{RecordedEvent, display_name, summary};
 use serde::Serialize;
-use serde_json::Value;
 use uuid::Uuid;
 
+use super::exact;
 use super::name::FlowName;
 use crate::base::outcome::Outcome;
 use crate::base::output::{Escaped, Format, reader_gone, say};
@@ -46,7 +47,7 @@ struct Line {
     event_type: String,
     service: String,
     speaker: String,
-    data: Value,
+    data: Json,
     #[serde(skip)]
     fact: String,
     #[serde(skip)]
@@ -78,7 +79,7 @@ impl Tail {
             };
             match RecordedEvent::read(&message) {
                 Ok(fact) if flow_id.is_none_or(|flow| flow == fact.metadata.correlation_id) => {
-                    format.print_line(&Line::new(fact, personal))?;
+                    format.print_line(&Line::new(fact, exact::body(&message), personal))?;
                     left -= 1;
                 }
                 Ok(_) => {}
@@ -96,7 +97,7 @@ fn told(error: &DecodeError) -> String {
 }
 
 impl Line {
-    fn new(fact: RecordedEvent, personal: &BTreeSet<String>) -> Self {
+    fn new(fact: RecordedEvent, data: Json, personal: &BTreeSet<String>) -> Self {
         Self {
             stream_sequence: fact.stream_sequence,
             stored_at: fact.stored_at,
@@ -109,9 +110,9 @@ impl Line {
             service: fact.service().to_owned(),
             speaker: fact.speaker().to_owned(),
             fact: fact.fact(),
-            summary: summary(&fact.data, &fact.metadata.key, personal),
+            summary: summary::of_json(&data, &fact.metadata.key, personal),
             key: fact.metadata.key,
-            data: fact.data,
+            data,
         }
     }
 }

@@ -1,0 +1,73 @@
+//! A timeline for output, with the numbers of its bodies as they were published.
+//!
+//! The public [`Timeline`] holds each body as a `serde_json::Value`, which rounds long numbers.
+
+use std::collections::{BTreeSet, HashMap};
+use std::fmt;
+use std::ops::{Deref, DerefMut};
+
+use async_nats::jetstream::Message;
+use envelope::json::Json;
+use flows::summary::of_json;
+use flows::{Timeline, raw_message};
+use serde::ser::Error as _;
+use serde::{Serialize, Serializer};
+
+/// The bodies of a flow's events, by stream sequence.
+pub(super) type Bodies = HashMap<u64, Json>;
+
+/// The body of an event; null when it is not JSON.
+pub(super) fn body(message: &Message) -> Json {
+    Json::parse(&raw_message(message).data()).unwrap_or_default()
+}
+
+#[derive(Debug)]
+pub(crate) struct ExactTimeline {
+    pub(super) timeline: Timeline,
+    bodies: Bodies,
+}
+
+impl ExactTimeline {
+    pub(super) fn new(mut timeline: Timeline, bodies: Bodies, personal_fields: &BTreeSet<String>) -> Self {
+        for event in &mut timeline.facts {
+            if let Some(body) = bodies.get(&event.stream_sequence) {
+                event.phrase = of_json(body, &event.key, personal_fields);
+            }
+        }
+        Self { timeline, bodies }
+    }
+}
+
+impl Deref for ExactTimeline {
+    type Target = Timeline;
+
+    fn deref(&self) -> &Timeline {
+        &self.timeline
+    }
+}
+
+impl DerefMut for ExactTimeline {
+    fn deref_mut(&mut self) -> &mut Timeline {
+        &mut self.timeline
+    }
+}
+
+impl fmt::Display for ExactTimeline {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.timeline, f)
+    }
+}
+
+impl Serialize for ExactTimeline {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut json = Json::of(&self.timeline).map_err(S::Error::custom)?;
+        if let Some(Json::Array(entries)) = json.get_mut("facts") {
+            for (entry, event) in entries.iter_mut().zip(&self.timeline.facts) {
+                if let Some((data, body)) = entry.get_mut("data").zip(self.bodies.get(&event.stream_sequence)) {
+                    data.clone_from(body);
+                }
+            }
+        }
+        json.serialize(serializer)
+    }
+}
