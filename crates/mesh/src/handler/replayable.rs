@@ -1,5 +1,6 @@
 //! What a service adds so that its flows replay exactly: the state that its handlers read, and its own events.
 
+use envelope::json::Json;
 use futures_util::future::BoxFuture;
 use replay::StoredEvent;
 use serde::Serialize;
@@ -59,7 +60,8 @@ pub trait Replay: Send + Sync + 'static {
     /// derived through `tx` get their original ids. Call the same code as the request or timer, so that a replay tests it.
     ///
     /// This also runs in production, when the database has gone back in time and lost the transaction. It is then committed only
-    /// if it publishes what the stream holds. Pass a request's reply to [`Reply::restore`](crate::http::Reply::restore).
+    /// if it publishes what the stream holds. Pass a request's reply to [`Reply::restore`](crate::http::Reply::restore), and
+    /// store [`Tx::original_time`] in place of the current time.
     fn redo(&self, _tx: &mut Tx, _event: &StoredEvent) -> impl Future<Output = anyhow::Result<Redo>> + Send {
         std::future::ready(Ok(Redo::Unknown))
     }
@@ -85,11 +87,18 @@ type Erased<'a, T> = BoxFuture<'a, anyhow::Result<T>>;
 
 impl<R: Replay> ErasedReplay for R {
     fn export<'a>(&'a self, db: &'a mut PgConnection, flow: &'a [StoredEvent]) -> Erased<'a, Option<Value>> {
-        Box::pin(async move { Ok(Replay::export(self, db, flow).await?.map(serde_json::to_value).transpose()?) })
+        Box::pin(async move {
+            let exported = Replay::export(self, db, flow).await?.map(|state| Json::of(&state)).transpose()?;
+            Ok(exported.as_ref().map(replay::state::from_json))
+        })
     }
 
     fn import<'a>(&'a self, db: &'a mut PgConnection, state: Value) -> Erased<'a, ()> {
-        Box::pin(async move { Replay::import(self, db, serde_path_to_error::deserialize(state)?).await })
+        Box::pin(async move {
+            let text = replay::state::to_json(&state).to_string();
+            let state = serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_str(&text))?;
+            Replay::import(self, db, state).await
+        })
     }
 
     fn redo<'a>(&'a self, tx: &'a mut Tx, event: &'a StoredEvent) -> Erased<'a, Redo> {

@@ -138,7 +138,8 @@ pub(crate) async fn any_of(connection: &mut PgConnection, keys: &[String]) -> sq
     .await
 }
 
-/// The id of every held event, with its key unless its letter was discarded. Forgets those whose letter has expired.
+/// The id of every held event, once with its key and once with its cause's, unless its dead letter was discarded. Deletes those
+/// whose dead letter has expired.
 pub(crate) async fn all(executor: impl PgExecutor<'_>) -> sqlx::Result<Vec<(Uuid, Option<String>)>> {
     sqlx::query!(
         r#"
@@ -146,9 +147,10 @@ pub(crate) async fn all(executor: impl PgExecutor<'_>) -> sqlx::Result<Vec<(Uuid
             delete from mesh.held_event h
             where not exists (select from mesh.dead_letter where event_id = h.letter_event_id and subscriber = h.subscriber)
         )
-        select h.event_id, case when d.state <> 'discarded' then h.partition_key end as key
+        select h.event_id, case when d.state <> 'discarded' then k.key end as key
         from mesh.held_event h
         join mesh.dead_letter d on d.event_id = h.letter_event_id and d.subscriber = h.subscriber
+        cross join lateral (values (h.partition_key), (d.partition_key)) as k (key)
         "#,
     )
     .map(|row| (row.event_id, row.key))

@@ -201,6 +201,7 @@ async fn redo_in(
         schedule::remove(tx, &root.metadata().key, root.id()).await?;
         return record(tx, fence, events).await;
     }
+    tx.repeat.original_time = Some(root.metadata().time);
     let redone = match replay {
         Some(replay) => replay.redo(tx, root).await?,
         None => Redo::Unknown,
@@ -227,6 +228,7 @@ struct Compared {
 impl Prepared for Compared {
     fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
         Box::pin(async move {
+            tx.repeat.original_time = self.events.first().map(|event| event.metadata().time);
             let handled = self.handler.run(tx).await?;
             if self.events.is_empty() && tx.staged_count() > 0 {
                 return Err(Failure::Reject(anyhow!("it publishes")));

@@ -1,5 +1,6 @@
 //! The database falls silent, turns read-only, or goes back in time.
 
+mod held;
 mod rollback;
 mod silence;
 mod wallet;

@@ -6,6 +6,8 @@ use control::dead::Preview;
 use control::operation::{Action, TOKEN_SECONDS};
 use uuid::Uuid;
 
+use super::DIVERGED;
+
 /// What the plan rests on, per letter.
 #[derive(Debug, Clone)]
 pub(crate) struct Known {
@@ -49,6 +51,11 @@ impl Known {
     fn is_discarded(&self) -> bool {
         self.state == "discarded"
     }
+
+    /// The subscriber and key within which it keeps its order. The deliveries of a held key keep theirs across subscribers.
+    fn queue(&self) -> (&str, &str) {
+        (if self.reason == DIVERGED { "" } else { &self.subscriber }, &self.key)
+    }
 }
 
 impl Plan {
@@ -82,15 +89,16 @@ impl Plan {
     fn redrive(rows: &[Known], subscribers: &HashSet<&str>) -> Self {
         let mut last_picked: HashMap<(&str, &str), usize> = HashMap::new();
         for (index, row) in rows.iter().enumerate().filter(|(_, row)| row.picked) {
-            last_picked.insert((&row.subscriber, &row.key), index);
+            last_picked.insert(row.queue(), index);
         }
         let mut plan = Self::default();
         let mut walks: HashMap<(&str, &str), Walk> = HashMap::new();
         for (index, row) in rows.iter().enumerate() {
-            let key = (row.subscriber.as_str(), row.key.as_str());
+            let key = row.queue();
             let walk = walks.entry(key).or_default();
             let is_before = !row.is_discarded() && last_picked.get(&key).is_some_and(|last| index < *last);
-            let is_behind = !row.is_discarded() && row.reason == "behind" && walk.is_touched;
+            let is_behind =
+                !row.is_discarded() && ["behind", DIVERGED].contains(&row.reason.as_str()) && walk.is_touched;
             walk.is_touched |= row.picked;
             if row.picked || is_before || is_behind {
                 plan.weigh(row, walk, subscribers);

@@ -1,6 +1,7 @@
 //! A transaction that repeats one whose events are in the stream, or that touches the key of such an event.
 
 use bytes::Bytes;
+use envelope::Timestamp;
 use replay::StoredEvent;
 use std::sync::Arc;
 
@@ -29,9 +30,20 @@ pub(crate) struct Repeat {
     pub(crate) reply: Option<StoredReply>,
     /// Its events are compared with the held ones before the commit, so publishing does not refuse them.
     pub(crate) is_compared: bool,
+    /// See [`Tx::original_time`].
+    pub(crate) original_time: Option<Timestamp>,
 }
 
 impl Tx {
+    /// Returns when the original transaction began, if this one redoes a transaction that the database lost in a rollback. That is
+    /// the time of the events that it published. Otherwise returns `None`.
+    ///
+    /// Store it where the first run stores `now()`, as in `coalesce($1, now())`, so that a redo keeps creation times and deadlines.
+    #[must_use]
+    pub fn original_time(&self) -> Option<Timestamp> {
+        self.repeat.original_time
+    }
+
     /// Begins a transaction in which the request or timer tick that published `event` gives out the same ids again.
     pub(crate) async fn begin_redo(
         database: &Database,

@@ -1,6 +1,6 @@
 //! Schedules events for later, and cancels them.
 
-use envelope::{Event, EventType, headers, ids};
+use envelope::{Event, EventType, Timestamp, headers, ids};
 use uuid::Uuid;
 
 use super::Tx;
@@ -25,7 +25,8 @@ impl Tx {
     /// Schedules an event, if the transaction commits. Returns its id.
     ///
     /// `due` is a [`Duration`](std::time::Duration) from now or a point in time, both by the database's clock. One replica
-    /// then publishes the event, as part of this flow. It takes its place in its key's order at that time, not now.
+    /// then publishes the event, as part of this flow. It takes its place in its key's order at that time, not now. When a lost
+    /// transaction is redone, a duration counts from its [original time](Tx::original_time).
     ///
     /// # Examples
     /// ```
@@ -60,8 +61,10 @@ impl Tx {
         };
         let lineage = Lineage { origin: &origin, emitter: &self.emitter, ordinal, trace: self.trace.clone() };
         let (id, waiting) = stage(&self.context, event, &lineage)?;
+        let due = due.into();
+        let due = self.original_time().and_then(|start| counted_from(start, due)).unwrap_or(due);
         // Not staged until the commit, so that a later cancellation in this transaction finds it.
-        schedule::insert(self, &waiting, due.into()).await?;
+        schedule::insert(self, &waiting, due).await?;
         self.keep(Vec::new(), self.origin.seed());
         Ok(id)
     }
@@ -76,6 +79,12 @@ impl Tx {
     pub async fn cancel_scheduled<E: Event>(&mut self, key: &str) -> sqlx::Result<u64> {
         schedule::cancel(self, &EventType::of::<E>().fact(), key).await
     }
+}
+
+/// A delay as a point in time. `None` for a point in time, and for a delay that ends beyond the calendar.
+fn counted_from(start: Timestamp, due: Due) -> Option<Due> {
+    let Due::After(delay) = due else { return None };
+    start.as_offset().checked_add(delay.try_into().ok()?).map(Due::At)
 }
 
 /// Validates and encodes now, so that nothing can refuse the event when it is due.

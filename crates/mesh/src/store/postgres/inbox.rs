@@ -141,6 +141,10 @@ impl Execution<Letter> {
             None => claims::claim(tx, event_id, self.name, self.incoming.key(), self.incoming.content()).await?,
             Some(letter) => letter.claim(tx, self.name, &self.incoming).await?,
         };
+        let is_redrive = self.letter.is_some();
+        if !is_redrive && matches!(claim, Claim::Claimed | Claim::Behind(_)) {
+            held::admit(tx, &inbox.context, self.incoming.key()).await?;
+        }
         match claim {
             Claim::Claimed => {}
             // A redelivery was counted before it was found settled.
@@ -153,9 +157,8 @@ impl Execution<Letter> {
             Claim::Elsewhere => return Ok(Step::Stop(Ended::Elsewhere)),
         }
         failpoints::hit("consume.after_inbox_insert");
-        let is_redrive = self.letter.is_some();
         let handled = if held::concerns(&inbox.context, &self.incoming, is_redrive) {
-            held::run(tx, self.name, &self.incoming, is_redrive, prepared).await?
+            held::run(tx, self.name, &self.incoming, prepared).await?
         } else {
             prepared.run(tx).await?
         };

@@ -6,6 +6,7 @@
 
 pub(crate) mod claim;
 pub(crate) mod counts;
+mod held_order;
 pub(crate) mod operation;
 pub(crate) mod preview;
 pub(crate) mod read;

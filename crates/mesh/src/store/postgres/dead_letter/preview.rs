@@ -41,7 +41,7 @@ async fn known(pool: &PgPool, filter: &Filter) -> sqlx::Result<Vec<Known>> {
         Known,
         r#"
         with picked as (
-            select id, subscriber, partition_key
+            select id, subscriber, partition_key, reason
             from mesh.dead_letter
             where ($1::bigint[] is null or id = any ($1)) and ($2::text is null or subscriber = $2)
               and ($3::text is null or reason = $3) and state = any ($4) and ($5::text is null or event_type = $5)
@@ -50,7 +50,11 @@ async fn known(pool: &PgPool, filter: &Filter) -> sqlx::Result<Vec<Known>> {
             order by stream_sequence, id
             limit $9
         ), keys as (
-            select distinct subscriber, partition_key from picked
+            select subscriber, partition_key from picked
+            union
+            select subscriber, partition_key from mesh.dead_letter
+            where reason = 'diverged' and state = 'dead'
+              and partition_key in (select partition_key from picked where reason = 'diverged')
         )
         select d.id, d.subscriber, d.partition_key as key, d.state, d.reason, d.attempts,
                p.id is not null as "picked!",

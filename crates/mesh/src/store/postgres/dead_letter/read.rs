@@ -5,6 +5,7 @@ use serde_json::Value;
 use sqlx::PgPool;
 use uuid::Uuid;
 
+use super::held_order;
 use crate::store::operation::BEHIND_MAX;
 
 /// Reads a page; `cursor` is the id of the last letter of the page before.
@@ -64,6 +65,7 @@ pub(crate) async fn show(pool: &PgPool, id: i64) -> sqlx::Result<Option<Details>
     .await?;
     let Some(row) = row else { return Ok(None) };
     let behind = behind(pool, id).await?;
+    let waits_for = held_order::waits_for(pool, id).await?.or(row.waits_for);
     Ok(Some(Details {
         summary: Summary {
             id: row.id,
@@ -89,7 +91,7 @@ pub(crate) async fn show(pool: &PgPool, id: i64) -> sqlx::Result<Option<Details>
         headers: serde_json::from_str(&row.headers).unwrap_or(Value::String(row.headers)),
         payload: Payload::of(row.payload),
         build: row.build,
-        waits_for: row.waits_for,
+        waits_for,
         behind_count: behind.first().map_or(0, |first| first.1),
         behind: behind.into_iter().map(|(event, _)| event).collect(),
         can_be_redriven: row.remembered,

@@ -51,6 +51,9 @@ impl Letter {
         counted: bool,
         longest_wait: f64,
     ) -> sqlx::Result<Begun> {
+        if let Some(event) = self.wait_for_held(pool).await? {
+            return Ok(Begun::Waits(event));
+        }
         let kept = sqlx::query_as!(
             Kept,
             r#"

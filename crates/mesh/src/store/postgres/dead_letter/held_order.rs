@@ -1,0 +1,65 @@
+//! The order of a held key's dead letters, which spans subscribers.
+//!
+//! Other dead letters wait only for earlier ones of their own subscriber. After a rollback that is not enough: a cancellation that
+//! ran before the lost charge would record that there was no charge, and the charge could never be repeated.
+
+use sqlx::PgPool;
+use uuid::Uuid;
+
+use super::claim::Letter;
+use crate::delivery::dead_letter::refusal::GOING_ON;
+use crate::store::postgres::held::PUBLISHES_ON_HELD_KEY;
+
+/// A dead letter *holds* when the stream has events of its lost transaction; their keys then count as its own.
+///
+/// An earlier dead letter that publishes on a held key cannot succeed before the holder has. So a holder waits neither for that one
+/// nor for the mere deliveries that may be waiting for it.
+const WAITS_FOR: &str = "
+    with holder as not materialized (
+        select d.id, d.state, d.partition_key as cause_key, h.partition_key as key
+        from mesh.held_event h
+        join mesh.dead_letter d on d.event_id = h.letter_event_id and d.subscriber = h.subscriber
+    ), own as (
+        select d.id, d.stream_sequence, exists (select from holder where id = d.id) as holds,
+               array(select key from holder where id = d.id) || d.partition_key as keys
+        from mesh.dead_letter d where d.id = $1
+    ), related as (
+        select id, bool_or(holds) as holds
+        from (select e.id, false as holds from mesh.dead_letter e, own
+              where e.reason = 'diverged' and e.state = 'dead' and e.partition_key = any (own.keys)
+              union all
+              select h.id, true from holder h, own
+              where h.state <> 'discarded' and (h.key = any (own.keys) or h.cause_key = any (own.keys))) found
+        group by id
+    ), earlier as (
+        select e.id, e.event_id, e.stream_sequence, r.holds, starts_with(e.detail, $2) as needs_holder
+        from related r join mesh.dead_letter e on e.id = r.id, own
+        where (e.stream_sequence, e.id) < (own.stream_sequence, own.id)
+    )
+    select e.event_id from earlier e, own
+    where not (own.holds and (e.needs_holder or not e.holds and exists (select from earlier where needs_holder)))
+    order by e.stream_sequence desc, e.id desc
+    limit 1";
+
+const JOIN_HELD: &str = "
+    update mesh.dead_letter
+    set state = 'dead', reason = 'diverged', retry_at = null, behind_event = $2,
+        detail = 'it waits for event ' || $2 || ' of the same key, which is held after a rollback of the database'
+    where id = $1 and state = 'parked' and reason = any ($3)";
+
+/// The event of the held dead letter, of any subscriber, that has to be redriven or discarded before dead letter `id`.
+pub(super) async fn waits_for(pool: &PgPool, id: i64) -> sqlx::Result<Option<Uuid>> {
+    sqlx::query_scalar(WAITS_FOR).bind(id).bind(PUBLISHES_ON_HELD_KEY).fetch_optional(pool).await
+}
+
+impl Letter {
+    /// As [`waits_for`]. A parked delivery that has to wait joins the held ones: it would otherwise stay due, and crowd out the
+    /// retries of other keys.
+    pub(super) async fn wait_for_held(self, pool: &PgPool) -> sqlx::Result<Option<Uuid>> {
+        let earlier = waits_for(pool, self.id).await?;
+        if let Some(event) = earlier {
+            sqlx::query(JOIN_HELD).bind(self.id).bind(event).bind(&GOING_ON[..]).execute(pool).await?;
+        }
+        Ok(earlier)
+    }
+}
