@@ -133,14 +133,14 @@ pub(super) async fn ask(place: &PgConnectOptions) -> sqlx::Result<()> {
     tokio::time::timeout(ANSWER_WITHIN, asked).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
 }
 
-/// Returns the server's process of a connection that can write. After a failover an address may lead to a standby for a while, and
+/// Fails for a connection that cannot write. After a failover an address may lead to a standby for a while, and
 /// a hosted database with a full disk is made read-only. A session would stay so for as long as it lives.
-pub(super) async fn refuse_read_only(connection: &mut PgConnection) -> sqlx::Result<i32> {
-    let asked = "select pg_is_in_recovery(), current_setting('transaction_read_only')::boolean, pg_backend_pid()";
+pub(super) async fn refuse_read_only(connection: &mut PgConnection) -> sqlx::Result<()> {
+    let asked = "select pg_is_in_recovery(), current_setting('transaction_read_only')::boolean";
     let why = match sqlx::query_as(asked).fetch_one(connection).await? {
-        (true, _, _) => "the server is a standby",
-        (false, true, _) => "the database is read-only",
-        (false, false, backend) => return Ok(backend),
+        (true, _) => "the server is a standby",
+        (false, true) => "the database is read-only",
+        (false, false) => return Ok(()),
     };
     Err(sqlx::Error::Io(std::io::Error::other(why)))
 }

@@ -98,10 +98,14 @@ impl Pools {
 
     /// One for each address.
     pub(crate) fn sentinels(&self, config: &Config) -> Vec<Sentinel> {
-        let of =
-            |pool: &PgPool, is_main| Sentinel { pool: pool.clone(), examiner: Arc::clone(&self.examiner), is_main };
-        let apart = config.relay_database_url.as_ref().map(|_| of(&self.relay, false));
-        [of(&self.work, true)].into_iter().chain(apart).collect()
+        let of = |pool: &PgPool, url: &DatabaseUrl, is_main| Sentinel {
+            pool: pool.clone(),
+            address: (url.clone(), pool.connect_options()),
+            examiner: Arc::clone(&self.examiner),
+            is_main,
+        };
+        let apart = config.relay_database_url.as_ref().map(|url| of(&self.relay, url, false));
+        [of(&self.work, &config.database_url, true)].into_iter().chain(apart).collect()
     }
 
     /// What sits outages out. An address that is the relay's own is left to it: whether somebody answers there says nothing

@@ -27,7 +27,7 @@ const MISSING: &str = "
           and (prosecdef or proname in ('incarnation', 'lineage'))
         union all
         select 'table', name, 'select', has_table_privilege(name, 'select')
-        from unnest(array['pg_locks', 'pg_settings', 'pg_stat_activity']) as name
+        from unnest(array['pg_locks', 'pg_settings', 'pg_stat_activity', 'pg_stat_archiver']) as name
     )
     select format('grant %s on %s %s to %I;', string_agg(privilege, ', ' order by privilege), kind, name, current_user)
     from needed where not is_granted

@@ -3,22 +3,34 @@
 //! After a failover, or behind a firewall that has lost its state, connections may stay open and never answer again. The sentinel
 //! waits for no lock and no disk, so its silence is that of the network or the server. Behind a pooler it is also the only one that
 //! notices another server, since the process keeps its connections.
+//!
+//! A pooler in transaction mode also delays the question while all its server connections are in use. Its queue is served in order,
+//! so a second connection tells the two cases apart: the first is lost if the second cannot log in, or is answered before it.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use sqlx::postgres::PgConnectOptions;
 use sqlx::{ConnectOptions, PgConnection, PgPool};
-use tokio::time::{Instant, sleep, timeout};
+use time::OffsetDateTime;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use super::errors::is_full;
 use super::outage::{ANSWER_WITHIN, ASK, refuse_read_only};
 use crate::base::clock::jittered;
+use crate::base::config::DatabaseUrl;
 use crate::base::context::{GRACE, ServiceContext};
 use crate::base::links::SENTINEL_EVERY;
 
 /// How long an answer may take.
 const SILENCE_MAX: Duration = Duration::from_secs(8);
+
+/// How long an answer may take in a pooler's queue: twice a handler's longest statement. A pooler whose server connections have all
+/// fallen silent looks busy too, and replaces them only when their clients leave.
+const QUEUE_MAX: Duration = Duration::from_secs(120);
 
 /// Backends that are remembered: more than a pool has at a time.
 const BACKENDS_MAX: usize = 1_024;
@@ -28,8 +40,19 @@ const BACKENDS_MAX: usize = 1_024;
 const END_SILENT: &str = "
     select count(*) filter (where pg_terminate_backend(pid))
     from pg_stat_activity
-    where pid = any ($1) and datname = current_database() and application_name = current_setting('application_name')
-      and xact_start < clock_timestamp() - make_interval(secs => $2 / 2)";
+    where (pid, backend_start) in (select * from unnest($1::integer[], $2::timestamptz[]))
+      and application_name = current_setting('application_name')
+      and xact_start < clock_timestamp() - make_interval(secs => $3 / 2)";
+
+/// No row behind a pooler. A setting has the source `client` only in a backend that was started for this very connection; a pooler
+/// drops it, or applies it with `SET`.
+const OWN_BACKEND: &str = "
+    select pid, backend_start from pg_stat_activity
+    where pid = pg_backend_pid()
+      and (select source from pg_settings where name = 'idle_in_transaction_session_timeout') = 'client'";
+
+/// A server process that serves one connection only. Its id alone could be another's by now, or on another server.
+type Backend = (i32, Option<OffsetDateTime>);
 
 /// Examines the connections of one pool.
 #[derive(Debug)]
@@ -37,24 +60,26 @@ pub(super) struct Examiner {
     pub(super) context: Arc<ServiceContext>,
     /// Whether the process compares its database with the stream.
     pub(super) follows_history: bool,
-    /// The server's processes of the latest connections.
-    pub(super) backends: Mutex<VecDeque<i32>>,
+    /// The server's processes of the latest connections. Those of a pooler are left out, because others work on them too.
+    pub(super) backends: Mutex<VecDeque<Backend>>,
 }
 
 impl Examiner {
     /// What is done with a new connection before anybody works on it.
     pub(super) async fn admit(&self, connection: &mut PgConnection) -> sqlx::Result<()> {
-        let backend = self.examine(connection).await?;
-        let mut backends = self.backends();
-        backends.truncate(BACKENDS_MAX - 1);
-        backends.push_front(backend);
+        self.examine(connection).await?;
+        if let Some(backend) = own_backend(connection).await? {
+            let mut backends = self.backends();
+            backends.truncate(BACKENDS_MAX - 1);
+            backends.push_front(backend);
+        }
         Ok(())
     }
 
-    async fn examine(&self, connection: &mut PgConnection) -> sqlx::Result<i32> {
-        let backend = refuse_read_only(connection).await?;
+    async fn examine(&self, connection: &mut PgConnection) -> sqlx::Result<()> {
+        refuse_read_only(connection).await?;
         if !self.follows_history {
-            return Ok(backend);
+            return Ok(());
         }
         match sqlx::query_scalar::<_, String>("select mesh.incarnation()").fetch_one(connection).await {
             Ok(incarnation) => self.context.saw_database(&incarnation),
@@ -62,12 +87,26 @@ impl Examiner {
             Err(sqlx::Error::Database(error)) if error.code().is_some_and(|code| is_about_schema(&code)) => {}
             Err(error) => return Err(error),
         }
-        Ok(backend)
+        Ok(())
     }
 
-    fn backends(&self) -> MutexGuard<'_, VecDeque<i32>> {
+    fn backends(&self) -> MutexGuard<'_, VecDeque<Backend>> {
         self.backends.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// `None` behind a pooler, and where the role may not read the server's views.
+async fn own_backend(connection: &mut PgConnection) -> sqlx::Result<Option<Backend>> {
+    match sqlx::query_as(OWN_BACKEND).fetch_optional(connection).await {
+        Err(sqlx::Error::Database(error)) if error.code().is_some_and(|code| is_about_schema(&code)) => Ok(None),
+        found => found,
+    }
+}
+
+/// Whether a pooler turns a client away for lack of room. PgBouncer gives all its errors one code, so the message decides.
+fn is_busy(error: &sqlx::Error) -> bool {
+    let message = error.as_database_error().map_or("", sqlx::error::DatabaseError::message);
+    is_full(error) || ["query_wait_timeout", "no more connections allowed"].iter().any(|words| message.contains(words))
 }
 
 fn is_about_schema(code: &str) -> bool {
@@ -75,9 +114,10 @@ fn is_about_schema(code: &str) -> bool {
 }
 
 /// Watches the way of one pool to the database.
-#[derive(Debug)]
 pub(crate) struct Sentinel {
     pub(super) pool: PgPool,
+    /// Where the pool leads while there is no outage.
+    pub(super) address: (DatabaseUrl, Arc<PgConnectOptions>),
     pub(super) examiner: Arc<Examiner>,
     /// Whether that is the way of requests and deliveries, and not the relay's own.
     pub(super) is_main: bool,
@@ -87,7 +127,7 @@ pub(crate) struct Sentinel {
 enum Loss {
     Silence,
     Error(sqlx::Error),
-    /// It was given up with the others.
+    /// It was given up with the others, or a busy pooler has closed it.
     Replaced,
 }
 
@@ -101,8 +141,8 @@ impl Sentinel {
         let context = &self.examiner.context;
         let mut was_silent = false;
         loop {
-            let connection = self.connect(was_silent).await;
-            let loss = self.listen(connection).await;
+            let (connection, is_pooled) = self.connect(was_silent).await;
+            let loss = self.listen(connection, is_pooled).await;
             was_silent = matches!(loss, Loss::Silence);
             match loss {
                 Loss::Replaced => continue,
@@ -121,20 +161,22 @@ impl Sentinel {
         }
     }
 
-    /// During an outage the pool's options lead nowhere, so these tries do not reach the server.
-    async fn connect(&self, ends_silent: bool) -> PgConnection {
+    /// During an outage the pool's options lead nowhere, so these tries do not reach the server. Also returns whether the
+    /// connection leads to a pooler.
+    async fn connect(&self, ends_silent: bool) -> (PgConnection, bool) {
         let mut failures = 0;
         loop {
             let connected = async {
                 let mut connection = self.pool.connect_options().connect().await?;
                 self.examiner.examine(&mut connection).await?;
-                if ends_silent {
+                let is_pooled = own_backend(&mut connection).await?.is_none();
+                if ends_silent && !is_pooled {
                     self.end_silent(&mut connection).await;
                 }
-                Ok::<_, sqlx::Error>(connection)
+                Ok::<_, sqlx::Error>((connection, is_pooled))
             };
-            if let Ok(Ok(connection)) = timeout(ANSWER_WITHIN, connected).await {
-                return connection;
+            if let Ok(Ok(connected)) = timeout(ANSWER_WITHIN, connected).await {
+                return connected;
             }
             failures += 1;
             sleep(jittered(ASK.delay(failures), &*self.examiner.context.clock)).await;
@@ -142,15 +184,15 @@ impl Sentinel {
     }
 
     async fn end_silent(&self, connection: &mut PgConnection) {
-        let backends: Vec<i32> = self.examiner.backends().iter().copied().collect();
-        let end = sqlx::query_scalar::<_, i64>(END_SILENT).bind(backends).bind(SILENCE_MAX.as_secs_f64());
+        let (pids, starts): (Vec<_>, Vec<_>) = self.examiner.backends().iter().copied().unzip();
+        let end = sqlx::query_scalar::<_, i64>(END_SILENT).bind(pids).bind(starts).bind(SILENCE_MAX.as_secs_f64());
         match end.fetch_one(connection).await {
             Ok(sessions) => tracing::info!(sessions, "the transactions of silent connections were ended"),
             Err(error) => tracing::warn!(%error, "the transactions of silent connections end by their time-out"),
         }
     }
 
-    async fn listen(&self, mut connection: PgConnection) -> Loss {
+    async fn listen(&self, mut connection: PgConnection, is_pooled: bool) -> Loss {
         let (links, born) = (&self.examiner.context.links, Instant::now());
         loop {
             self.answered(true);
@@ -158,12 +200,49 @@ impl Sentinel {
             if !links.trusts(born.elapsed()) {
                 return Loss::Replaced;
             }
-            match timeout(SILENCE_MAX, self.examiner.examine(&mut connection)).await {
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => return Loss::Error(error),
-                Err(_) => return Loss::Silence,
+            if let Err(loss) = self.ask(&mut connection, is_pooled).await {
+                return loss;
             }
         }
+    }
+
+    async fn ask(&self, connection: &mut PgConnection, is_pooled: bool) -> Result<(), Loss> {
+        let deadline = Instant::now() + QUEUE_MAX;
+        let mut question = pin!(self.examiner.examine(connection));
+        let answer = match timeout(SILENCE_MAX, &mut question).await {
+            Ok(answer) => answer,
+            Err(_) if is_pooled => tokio::select! {
+                answer = &mut question => answer,
+                // A question that was merely queued has its answer by then, though it may not have been read yet.
+                _ = self.outwait_queue(deadline) => timeout(SENTINEL_EVERY, question).await.map_err(|_| Loss::Silence)?,
+            },
+            Err(_) => return Err(Loss::Silence),
+        };
+        match answer {
+            Err(error) if is_pooled && is_busy(&error) => {
+                Err(if self.outwait_queue(deadline).await { Loss::Replaced } else { Loss::Silence })
+            }
+            answer => answer.map_err(Loss::Error),
+        }
+    }
+
+    /// Asks on new connections for as long as the pooler is busy. Returns whether one was answered before `deadline`.
+    async fn outwait_queue(&self, deadline: Instant) -> bool {
+        let (url, options) = &self.address;
+        let asking = async {
+            loop {
+                let options = url.with_current_files(options);
+                let Ok(connected) = timeout(ANSWER_WITHIN, options.connect()).await else { return false };
+                let asked = async { self.examiner.examine(&mut connected?).await };
+                match timeout(SILENCE_MAX, asked).await {
+                    Ok(Ok(())) => return true,
+                    Ok(Err(error)) if !is_busy(&error) => return false,
+                    _ => tracing::warn!("the pooler has no free connection to the database"),
+                }
+                sleep(SENTINEL_EVERY).await;
+            }
+        };
+        timeout_at(deadline, asking).await.unwrap_or(false)
     }
 
     fn answered(&self, was_answered: bool) {

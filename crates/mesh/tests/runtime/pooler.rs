@@ -1,11 +1,15 @@
 //! A service behind PgBouncer, which hands its sessions to many and drops what one of them asks of its own.
 
+use std::time::Duration;
+
 use mesh::testing::Running;
-use testkit::{Pooler, Postgres, PostgresOptions};
+use sqlx::postgres::PgConnectOptions;
+use sqlx::{ConnectOptions, PgConnection};
+use testkit::{Pooler, Postgres, PostgresOptions, Proxy};
 use uuid::Uuid;
 
-use crate::probe::{AnswerOpened, Opened, SERVICE, service};
-use crate::world::World;
+use crate::probe::{Act, AnswerOpened, LOCK, Opened, SERVICE, service};
+use crate::world::{World, config, elapse};
 
 /// Without its settings the relay reads a whole backlog for each row: it would run, and stand still when it matters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -24,4 +28,90 @@ async fn behind_a_pooler_the_relay_asks_for_an_address_of_its_own_and_works_with
     world.until_count("select count(*) from effect", 1).await;
     world.until_count("select count(*) from mesh.outbox_sent", 2).await;
     running.stop().await.unwrap();
+}
+
+/// Longer than a service waits for a silent connection, or for its other connections after it has lost one.
+const BEYOND_SILENCE: Duration = Duration::from_secs(15);
+
+/// A service whose pooler has two connections to the server.
+struct Pooled {
+    world: World,
+    running: Running,
+    pooler: Pooler,
+    /// Between the service and the pooler.
+    proxy: Proxy,
+    _postgres: Postgres,
+}
+
+impl Pooled {
+    async fn start(settings: &str, subscriber: AnswerOpened) -> Self {
+        let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
+        let world = World::on(&postgres).await;
+        let settings = format!("default_pool_size = 2\n{settings}");
+        let pooler = Pooler::in_transaction_mode(&postgres, SERVICE, &settings).await.unwrap();
+        let proxy = Proxy::start(pooler.address()).await.unwrap();
+        let mut config = config(&proxy.through(&pooler.through(&world.database_url)), &world.nats.url());
+        config.relay_database_url = Some(world.database_url.parse().unwrap());
+        let running = Running::start(service().subscribe(subscriber), config).await.unwrap();
+        world.until_count("select count(checkpoint) from mesh.history", 1).await;
+        Self { world, running, pooler, proxy, _postgres: postgres }
+    }
+
+    /// An open transaction of another replica, on a backend that the service has used too.
+    async fn other_replica(&self) -> PgConnection {
+        let options: PgConnectOptions = self.pooler.through(&self.world.database_url).parse().unwrap();
+        let mut connection = options.application_name("probe work").connect().await.unwrap();
+        let write = "begin; insert into effect (event_id, key, n) values (gen_random_uuid(), gen_random_uuid(), 100)";
+        sqlx::raw_sql(write).execute(&mut connection).await.unwrap();
+        connection
+    }
+
+    async fn assert_both_commit(self, mut other: PgConnection) {
+        sqlx::raw_sql("commit").execute(&mut other).await.unwrap();
+        self.world.until_count("select coalesce(sum(n), 0)::bigint from effect", 101).await;
+        self.running.stop().await.unwrap();
+    }
+}
+
+/// A handler and another replica use up the pooler's connections for longer than the service waits for a silent server.
+async fn stays_busy(settings: &str) {
+    let subscriber = AnswerOpened::script(|_| Act::Lock).policy(|policy| policy.timeout = Duration::from_secs(30));
+    let pooled = Pooled::start(settings, subscriber.clone()).await;
+    let mut holder = pooled.world.pool().begin().await.unwrap();
+    sqlx::query(LOCK).execute(&mut *holder).await.unwrap();
+    pooled.running.publish(&[Opened { id: Uuid::from_u128(1), n: 1 }]).await.unwrap();
+    let waiting =
+        "select count(*) from pg_stat_activity where wait_event = 'advisory' and query_start < now() - interval '0.5s'";
+    pooled.world.until_count(waiting, 1).await;
+    let other = pooled.other_replica().await;
+    let entries = subscriber.entries();
+
+    elapse(BEYOND_SILENCE).await;
+
+    holder.commit().await.unwrap();
+    pooled.assert_both_commit(other).await;
+    assert_eq!(subscriber.entries(), entries, "the handler's transaction was ended, and it ran again");
+}
+
+#[tokio::test]
+async fn a_long_queue_in_the_pooler_ends_no_transaction() {
+    stays_busy("").await;
+}
+
+#[tokio::test]
+async fn a_pooler_that_turns_waiting_clients_away_ends_no_transaction() {
+    stays_busy("query_wait_timeout = 2").await;
+}
+
+#[tokio::test]
+async fn silent_connections_to_the_pooler_are_replaced_and_the_transactions_of_others_go_on() {
+    let pooled = Pooled::start("", AnswerOpened::always()).await;
+    let other = pooled.other_replica().await;
+
+    pooled.proxy.forget();
+    elapse(BEYOND_SILENCE).await;
+    pooled.running.publish(&[Opened { id: Uuid::from_u128(1), n: 1 }]).await.unwrap();
+
+    pooled.world.until_count("select count(*) from effect", 1).await;
+    pooled.assert_both_commit(other).await;
 }
