@@ -3,6 +3,7 @@
 mod built_in;
 pub mod catalogue;
 pub(crate) mod contracts;
+mod demo_body;
 mod environment;
 mod file;
 pub mod nats;

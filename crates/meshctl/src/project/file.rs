@@ -5,6 +5,7 @@ use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use envelope::json::Json;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -78,8 +79,11 @@ pub struct DemoRequest {
     pub method: Option<String>,
     /// From the first `/` on.
     pub path: String,
-    /// Sent as JSON.
+    /// Its body as a `Value`, in which long numbers are rounded.
     pub body: Option<serde_json::Value>,
+    /// The body that is sent.
+    #[serde(skip)]
+    pub(crate) exact_body: Option<Json>,
 }
 
 impl Demo {
@@ -117,7 +121,7 @@ pub(super) fn parse(bytes: &[u8], root: &Path) -> Result<Project, Mistake> {
     // TOML does not take a carriage return alone as the end of a line.
     let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
     let file = toml::from_str(&text).map_err(|error| (error.span().unwrap_or_default(), explained(error.message())));
-    file.and_then(|file| project(file, root)).map_err(|(span, problem)| {
+    file.and_then(|file| project(with_exact_bodies(file, &text)?, root)).map_err(|(span, problem)| {
         let line = 1 + text.bytes().take(span.start).filter(|byte| *byte == b'\n').count();
         let lookalike = text::lookalike(&text, line).filter(|_| text.parse::<toml::Table>().is_err());
         Mistake { line, problem: lookalike.unwrap_or(problem) }
@@ -134,6 +138,14 @@ fn explained(message: &str) -> String {
     let nearest = known.iter().min_by_key(|key| strsim::damerau_levenshtein(key, unknown)).unwrap_or(&"");
     let unknown = unknown.escape_debug();
     format!("unknown key `{unknown}`; did you mean `{nearest}`? The keys here are {}", known.join(", "))
+}
+
+fn with_exact_bodies(mut file: File, text: &str) -> Result<File, Located> {
+    for (request, body) in file.demo.requests.iter_mut().zip(super::demo_body::all(text)?) {
+        request.body = body.as_ref().and_then(|body| serde_json::to_value(body).ok());
+        request.exact_body = body;
+    }
+    Ok(file)
 }
 
 fn project(file: File, root: &Path) -> Result<Project, Located> {

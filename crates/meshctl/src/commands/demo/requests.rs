@@ -70,7 +70,7 @@ async fn send(request: &DemoRequest, target: &Target) -> anyhow::Result<()> {
     let url = format!("{}/{}", target.http_url(request.service())?, request.path.trim_start_matches('/'));
     let client = reqwest::Client::builder().no_proxy().timeout(FINISHED_WITHIN).build()?;
     let mut call = client.request(method, url).header("Idempotency-Key", clock::draw_id().to_string());
-    if let Some(body) = &request.body {
+    if let Some(body) = &request.exact_body {
         call = call.json(body);
     }
     let response = call.send().await?;
