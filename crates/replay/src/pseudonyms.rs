@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use crate::personal::tokens::{self, Kind};
 use crate::personal::{DISTINCTIVE_BYTES, PersonalValues, Scope};
-use crate::{Flow, state};
+use crate::{Flow, StoredEvent, state};
 use rewrite::Rewriter;
 
 /// The pseudonyms of one capture: equal values get equal ones. Without the key, which is not stored, nobody can test a
@@ -86,7 +86,9 @@ impl Pseudonyms {
         let values = self.values_in(&documents(flow));
         let pseudonyms: BTreeMap<_, _> = values.iter().map(|value| (value.clone(), self.of(value))).collect();
         let mut rewriter = Rewriter { fields: &self.fields, values, pseudonyms: pseudonyms.clone() };
-        let keys = flow.events.iter().map(|event| &event.metadata().key);
+        // The key of another producer may be in an extension, with a hash of it in its place.
+        let metadata = flow.events.iter().map(StoredEvent::metadata);
+        let keys = metadata.flat_map(|it| it.extensions.iter().map(|(_, value)| value).chain([&it.key]));
         let keys: Vec<_> = keys.map(|key| (key.clone(), rewriter.text(key, Scope::Key))).collect();
         // The id of a flow that starts from a value is a hash of it, which a guess could be tested against.
         for (old, new) in keys.into_iter().chain(pseudonyms).filter(|(old, new)| old != new) {

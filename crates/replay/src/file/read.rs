@@ -61,6 +61,9 @@ pub(super) fn parse<T: DeserializeOwned>(line: &[u8], number: usize) -> Result<T
         // An indented object has several lines.
         let within = number + error.line().saturating_sub(1);
         match error.classify() {
+            _ if line.windows(3).any(|bytes| bytes == b"}\r{") => {
+                at(number, "its lines end with CR alone: save it with LF or CRLF")
+            }
             _ if stops_early(&error) => at(number, "it is cut short in the middle of its JSON"),
             serde_json::error::Category::Data => at(within, without_position(&error)),
             _ => at(within, format!("it is not JSON: {} in column {}", without_position(&error), error.column())),

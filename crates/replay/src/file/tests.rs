@@ -88,6 +88,7 @@ fn each_mistake_is_named_with_its_line() {
         ("\"kind\":\"delivery\"", "\"kind\":\"letter\"", "line 4: unknown variant `letter`"),
         ("\"subscriber\"", "\"subscribr\"", "line 4: unknown field `subscribr`"),
         ("evt.seats.held", "evt.seats.lost", "line 5: subject \"evt.seats.lost"),
+        ("\n", "\r", "line 1: its lines end with CR alone"),
         ("\"events\":2", "\"events\":3", "line 6: `events` is 3, and the file has 2"),
     ];
     for (right, wrong, expected) in cases {

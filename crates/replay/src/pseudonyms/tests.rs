@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::samples::{about, delivery, event};
-use crate::{Delivery, Ending, StoredEvent};
+use crate::{Delivery, Ending};
 
 const GUEST: &str = "11111111-1111-4111-8111-111111111111";
 
