@@ -167,8 +167,11 @@ observer:
       networks: []
       # -- Users who are operators. All others are viewers.
       operators: []
-  # -- Host names under which browsers reach it, such as that of an Ingress. The names of its Service and localhost are always allowed.
+  # -- Host names under which browsers reach it, such as that of an Ingress, with the port if the address has one. The names of its
+  # Service and localhost are always allowed.
   hosts: []
+  # -- Path under which an Ingress publishes it, such as /observer.
+  pathPrefix: ""
   # -- How long a finished flow is kept after its last event.
   retention: 14d
   service:

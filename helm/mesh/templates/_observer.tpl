@@ -40,6 +40,10 @@
   value: 0.0.0.0:8080
 - name: OBSERVER_ALLOWED_HOSTS
   value: {{ concat $observer.hosts $own | join "," | quote }}
+{{- with $observer.pathPrefix }}
+- name: OBSERVER_PATH_PREFIX
+  value: {{ . | quote }}
+{{- end }}
 - name: OBSERVER_RETENTION
   value: {{ $observer.retention | quote }}
 - name: OBSERVER_DATABASE_URL

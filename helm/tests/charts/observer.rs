@@ -8,7 +8,7 @@ use super::{helm, mesh};
 const NAME: &str = "shop-mesh-observer";
 
 /// With these, every object and variable of the observer is rendered.
-pub(super) const EVERYTHING: [&str; 10] = [
+pub(super) const EVERYTHING: [&str; 11] = [
     "nats.existingSecret=operator-nats",
     "nats.tls.caSecret=nats-ca",
     "observer.nats.existingSecret=observer-nats",
@@ -17,6 +17,7 @@ pub(super) const EVERYTHING: [&str; 10] = [
     "observer.auth.proxy.networks={10.0.0.0/8}",
     "observer.auth.proxy.operators={ada,grace}",
     "observer.networkPolicy.from[0].podSelector.matchLabels.app=proxy",
+    "observer.pathPrefix=/observer",
     "networkPolicy.enabled=true",
     "metrics.prometheusRule.enabled=true",
 ];
@@ -97,6 +98,13 @@ fn it_answers_to_its_service_and_the_given_hosts_and_a_policy_admits_nobody_by_d
     let ports: Vec<&Value> =
         policy["egress"].as_array().unwrap().iter().map(|rule| &rule["ports"][0]["port"]).collect();
     assert_eq!(ports, [53, 4222, 5432]);
+}
+
+#[test]
+fn it_gets_the_port_and_the_path_of_its_proxy() {
+    let rendering = render(&["observer.hosts={example.org:8443}", "observer.pathPrefix=/tools/observer"]);
+    assert!(variable(&rendering, "OBSERVER_ALLOWED_HOSTS")["value"].as_str().unwrap().starts_with("example.org:8443,"));
+    assert_eq!(variable(&rendering, "OBSERVER_PATH_PREFIX")["value"], "/tools/observer");
 }
 
 #[test]
