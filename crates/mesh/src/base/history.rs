@@ -1,10 +1,11 @@
 //! What a process knows about whether its database still has all that the stream shows. `recovery` finds that out.
 
 use std::collections::HashSet;
-use std::io;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
+use std::{fmt, io};
 
 use control::status::Rollback;
+use envelope::Timestamp;
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -31,6 +32,21 @@ pub(crate) struct Held {
     pub(crate) ids: HashSet<Uuid>,
     /// The rollback that people should know of.
     pub(crate) rollback: Option<Rollback>,
+    pub(crate) unchecked: Option<Unchecked>,
+}
+
+/// A time span in which the database may have lost changes that the stream could not bring back.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Unchecked {
+    pub(crate) from: Timestamp,
+    pub(crate) until: Timestamp,
+}
+
+impl fmt::Display for Unchecked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { from, until } = self;
+        write!(f, "the recovery is incomplete: changes between {from} and {until} cannot be checked, and may be lost")
+    }
 }
 
 /// The state of one process. A process that never reports an incarnation is always verified.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::serde::rfc3339;
 
-use super::stream::Look;
+use super::stream::{Look, Position};
 use crate::delivery::Registry;
 
 /// Stored as JSON in `mesh.history`, so later builds must be able to read it.
@@ -24,10 +24,17 @@ pub(super) struct Checkpoint {
     pub(super) acknowledged: u64,
     /// A subscriber that came later has missed nothing by lacking an earlier event.
     pub(super) subscribers: Vec<String>,
+    /// Where the consumer's unfinished work begins, if it has any.
+    #[serde(default)]
+    pub(super) backlog_from: Option<u64>,
+    /// Deliveries up to here were left to the consumer after a failover, and may hide one that is acknowledged and lost.
+    #[serde(default)]
+    pub(super) unconfirmed: Option<u64>,
 }
 
 impl Checkpoint {
     pub(super) fn of(look: &Look, registry: &Registry) -> Self {
+        let unfinished = look.consumer.filter(|consumer| consumer.in_flight + consumer.waiting > 0);
         Self {
             stream_created: look.created,
             last_sequence: look.last_sequence,
@@ -35,6 +42,106 @@ impl Checkpoint {
             consumer_created: look.consumer.map(|consumer| consumer.created),
             acknowledged: look.consumer.map_or(look.last_sequence, |consumer| consumer.acknowledged),
             subscribers: registry.iter().map(|subscriber| subscriber.name().to_owned()).collect(),
+            // The floor of a consumer of rare events may be older than the stream, and then tells nothing.
+            backlog_from: unfinished.map(|it| it.acknowledged + 1).filter(|from| *from >= look.first_sequence),
+            unconfirmed: None,
         }
+    }
+
+    /// Whether its sequences are valid in this stream.
+    pub(super) fn is_in(&self, look: &Look) -> bool {
+        look.created == self.stream_created && look.last_sequence >= self.last_sequence
+    }
+
+    /// The position of the consumer, unless that was recreated since.
+    pub(super) fn same_consumer(&self, look: &Look) -> Option<Position> {
+        look.consumer.filter(|consumer| self.consumer_created == Some(consumer.created))
+    }
+
+    /// Takes the consumer's floor from here while the server reports none. It has not moved then.
+    pub(super) fn fill_floor(&self, mut look: Look) -> Look {
+        if let Some(consumer) = self.same_consumer(&look).filter(|consumer| !consumer.is_floor_known) {
+            look.consumer = Some(Position { acknowledged: self.acknowledged.min(consumer.delivered), ..consumer });
+        }
+        look
+    }
+
+    /// The time up to which the stream no longer has the events that followed the checkpoint. None when it has them all.
+    ///
+    /// A stream that was recreated during a plain restart of the database is refilled from that database, and is no gap.
+    pub(super) fn gap_until(&self, look: &Look, is_restart: bool, now: OffsetDateTime) -> Option<OffsetDateTime> {
+        let has_gap = if self.is_in(look) {
+            // A lagging consumer may have handled its expired backlog at any time since.
+            if self.backlog_from.is_some_and(|from| from < look.first_sequence) {
+                return Some(now);
+            }
+            self.last_sequence + 1 < look.first_sequence
+        } else {
+            let reaches_back = look.first_stored_at.is_some_and(|first| first <= self.last_stored_at);
+            !reaches_back && (!is_restart || look.first_sequence > 1)
+        };
+        has_gap.then(|| look.first_stored_at.unwrap_or(now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(second: u64) -> OffsetDateTime {
+        OffsetDateTime::UNIX_EPOCH + std::time::Duration::from_secs(second)
+    }
+
+    /// Message `n` was stored at second `n`.
+    fn look(first: u64, last: u64) -> Look {
+        Look {
+            created: at(0),
+            first_sequence: first,
+            first_stored_at: (first <= last).then(|| at(first)),
+            last_sequence: last,
+            last_stored_at: at(last),
+            consumer: None,
+        }
+    }
+
+    #[test]
+    fn first_deliveries_of_a_consumer_that_began_late_are_not_taken_for_acknowledged() {
+        let idle = Position {
+            created: at(0),
+            acknowledged: 10,
+            is_floor_known: true,
+            delivered: 10,
+            in_flight: 0,
+            waiting: 0,
+        };
+        let checkpoint = Checkpoint::of(&Look { consumer: Some(idle), ..look(1, 10) }, &Registry::default());
+        let busy = Position { acknowledged: 13, is_floor_known: false, delivered: 13, in_flight: 3, ..idle };
+        let floor =
+            |it| checkpoint.fill_floor(Look { consumer: Some(it), ..look(1, 13) }).consumer.unwrap().acknowledged;
+        assert_eq!([busy, Position { created: at(1), ..busy }].map(floor), [10, 13]);
+    }
+
+    #[test]
+    fn a_gap_is_what_followed_the_checkpoint_and_has_left_the_stream() {
+        let (checkpoint, now) = (Checkpoint::of(&look(1, 10), &Registry::default()), at(99));
+        let gap = |look| checkpoint.gap_until(&look, true, now);
+        assert_eq!([look(1, 20), look(11, 20), look(11, 10)].map(gap), [None; 3]);
+        assert_eq!([look(12, 20), look(21, 20)].map(gap), [Some(at(12)), Some(now)]);
+
+        let mirror = |first| Look { created: at(50), ..look(first, 20) };
+        assert_eq!([mirror(10), mirror(15)].map(gap), [None, Some(at(15))]);
+        let recreated = Look { first_stored_at: Some(at(51)), ..mirror(1) };
+        assert_eq!((gap(recreated), checkpoint.gap_until(&recreated, false, now)), (None, Some(at(51))));
+
+        let consumer = Some(Position {
+            created: at(0),
+            acknowledged: 4,
+            is_floor_known: true,
+            delivered: 6,
+            in_flight: 2,
+            waiting: 4,
+        });
+        let lagging = Checkpoint::of(&Look { consumer, ..look(1, 10) }, &Registry::default());
+        assert_eq!([5, 6].map(|first| lagging.gap_until(&look(first, 20), true, now)), [None, Some(now)]);
     }
 }

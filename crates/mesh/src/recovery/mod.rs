@@ -5,10 +5,13 @@
 //! incarnation of the database stops all work, until one replica has compared the stream behind the checkpoint with it.
 
 mod checkpoint;
+mod compare;
 mod hold;
+mod in_flight;
 mod order;
 mod record;
 mod redo;
+mod restore;
 mod sent;
 mod stream;
 mod survey;
@@ -34,11 +37,10 @@ use crate::nats::Broker;
 use crate::outbox::held;
 use crate::postgres::task_lease::{self, Task, TaskLease};
 use crate::store::postgres::SqlInbox;
-use checkpoint::Checkpoint;
 use record::Record;
 use redo::Redoer;
 use sent::Fence;
-use stream::{Stream, StreamError};
+use stream::{Consumption, Stream, StreamError};
 use survey::Surveyor;
 
 /// Between checkpoints. A restart of the database costs a look at each event since the last one.
@@ -64,6 +66,8 @@ enum RecoveryError {
     Outage(String),
     #[error("another replica has taken over, or the database was replaced again")]
     NotOurs,
+    #[error("waiting for a restore of the database to finish: {0}")]
+    Restoring(String),
 }
 
 /// The task of one process.
@@ -77,6 +81,8 @@ pub(crate) struct Recovery {
     newer_version_wait: Duration,
     /// How long the service remembers what it has published.
     sent_kept: Duration,
+    /// How many keys the service handles at a time.
+    concurrency: usize,
 }
 
 impl Recovery {
@@ -88,16 +94,26 @@ impl Recovery {
         replay: Option<Arc<dyn ErasedReplay>>,
     ) -> Self {
         let context = Arc::clone(mesh.context());
+        let consumption = if registry.is_empty() { Consumption::Nobody } else { Consumption::Subscribers };
         Self {
             pool: mesh.pool().clone(),
-            stream: Stream::new(Arc::clone(broker), (!registry.is_empty()).then_some(context.name)),
+            stream: Stream::new(Arc::clone(broker), context.name, consumption),
             context,
             lifecycle: mesh.lifecycle().clone(),
             registry,
             replay,
             newer_version_wait: config.process.newer_version_wait,
             sent_kept: config.retention.outbox_sent,
+            concurrency: config.process.concurrency as usize,
         }
+    }
+
+    /// For `meshctl relay`, whose consumer another program pulls from.
+    pub(crate) fn with_external_consumer(mut self, is_external: bool) -> Self {
+        if is_external {
+            self.stream.consumption = Consumption::External;
+        }
+        self
     }
 
     /// Runs until the process stops. Its transactions have tasks of their own, so it may be ended anywhere.
@@ -119,8 +135,7 @@ impl Recovery {
     }
 
     async fn turn(&self) -> Result<(), RecoveryError> {
-        let record = record::load(&self.pool).await?;
-        self.context.saw_database(&record.incarnation);
+        let record = self.load().await?;
         self.report(&record).await?;
         if record.is_verified {
             self.context.history.set(&record.incarnation, Standing::Verified);
@@ -136,7 +151,7 @@ impl Recovery {
             self.context.history.set(&record.incarnation, Standing::Recovering);
         }
         let looked = self.stream.look().await;
-        if looked.is_err() && record.is_same_lineage && !record.is_recovering() {
+        if looked.is_err() && record.is_restart && !record.is_recovering() {
             self.context.history.set(&record.incarnation, Standing::Presumed);
         }
         looked?;
@@ -152,10 +167,26 @@ impl Recovery {
         compared
     }
 
+    /// Loads the record, unless the database is still being restored.
+    async fn load(&self) -> Result<Record, RecoveryError> {
+        let loaded = record::load(&self.pool).await;
+        if let Ok(record) = &loaded {
+            self.context.saw_database(&record.incarnation);
+        }
+        if matches!(loaded, Ok(Record { is_verified: false, .. }) | Err(sqlx::Error::RowNotFound))
+            && let Some(sign) = restore::in_progress(&self.pool).await?
+        {
+            self.lifecycle.readiness().set_recovering(true);
+            return Err(RecoveryError::Restoring(sign));
+        }
+        Ok(loaded?)
+    }
+
     /// Tells the rest of the process what the database says of its last rollback.
     async fn report(&self, record: &Record) -> sqlx::Result<()> {
         let events = if record.rollback.is_some() { held::all(&self.pool).await? } else { Vec::new() };
-        let rollback = record.rollback.clone().filter(|_| record.is_recent || record.held() > 0);
+        let rollback =
+            record.rollback.clone().filter(|_| record.is_recent || record.held() > 0 || record.unchecked.is_some());
         metrics::rolled_back(rollback.as_ref().map(|rollback| rollback.held));
         self.lifecycle.readiness().set_recovering(record.is_recovering());
         let ids = events.iter().map(|(id, _)| *id).collect();
@@ -163,18 +194,21 @@ impl Recovery {
             keys: events.into_iter().filter_map(|(_, key)| key).collect(),
             ids,
             rollback,
+            unchecked: record.unchecked,
         });
         Ok(())
     }
 
     /// Writes a checkpoint and waits for the time of the next. Without the stream the last one stays true.
     async fn checkpoint(&self, record: &Record) -> Result<(), RecoveryError> {
-        let checkpoint = self.stream.look().await.map(|look| Checkpoint::of(&look, &self.registry));
-        let is_first_missing = checkpoint.is_err() && record.checkpoint.is_none();
-        if let Ok(checkpoint) = checkpoint
+        let look = self.stream.look().await;
+        let look = look.map(|look| record.checkpoint.as_ref().map_or(look, |last| last.fill_floor(look)));
+        let is_first_missing = look.is_err() && record.checkpoint.is_none();
+        if let Ok(look) = look
+            && let Some(checkpoint) = self.confirm(record, &look).await?
             && record.checkpoint.as_ref() != Some(&checkpoint)
         {
-            record::write_checkpoint(&self.pool, &checkpoint).await?;
+            record::write_checkpoint(&self.pool, &record.incarnation, &checkpoint).await?;
         }
         sleep(if is_first_missing { FAILED.longest } else { CHECKPOINT_EVERY }).await;
         Ok(())
@@ -192,83 +226,28 @@ impl Recovery {
         }
     }
 
-    async fn compare(&self, checkpoint: &Checkpoint, incarnation: &str, lease: TaskLease) -> Result<(), RecoveryError> {
-        // The replica that had the lease before may have finished.
-        let record = record::load(&self.pool).await?;
-        if record.is_verified || record.incarnation != incarnation {
-            return Ok(());
-        }
-        let oldest = self
-            .context
-            .clock
-            .now()
-            .as_offset()
-            .saturating_sub(self.sent_kept.try_into().unwrap_or(time::Duration::MAX));
-        let surveyor = Surveyor {
+    fn surveyor(&self) -> Surveyor<'_> {
+        let now = self.context.clock.now().as_offset();
+        Surveyor {
             pool: &self.pool,
             stream: &self.stream,
             registry: &self.registry,
             service: self.context.name,
-            oldest,
-        };
-        let survey = match surveyor.survey(checkpoint).await {
-            // Earlier releases did not give this permission to a service that publishes nothing. It must not stop for good.
-            Err(RecoveryError::Stream(refused @ StreamError::Refused(_))) if !record.is_recovering() => {
-                tracing::error!(%refused, "the database cannot be compared with the stream; a rollback would go unnoticed");
-                return Ok(record::verify(&self.pool, incarnation).await?);
-            }
-            survey => survey?,
-        };
-        if survey.shows_loss && !record.is_recovering() {
-            let (events, deliveries) = (survey.lost.len(), survey.missed.len());
-            self.context.history.set(incarnation, Standing::Recovering);
-            tracing::error!(
-                events,
-                deliveries,
-                "the database has gone back in time; what it lost is redone from the stream"
-            );
-            record::notice(&self.pool, incarnation, events, deliveries).await?;
-            self.report(&record::load(&self.pool).await?).await?;
+            now,
+            oldest: now.saturating_sub(self.sent_kept.try_into().unwrap_or(time::Duration::MAX)),
         }
-        // Some deliveries in flight may have been acknowledged, and nothing tells which. A mere restart has lost none of them.
-        if survey.shows_loss || record.is_recovering() || !record.is_same_lineage {
-            let last = survey.last_sequence;
-            let fence = Fence { lease, incarnation: incarnation.to_owned(), stream_created: survey.stream_created };
-            self.redo(survey, fence).await?;
-            // A replica that had not noticed yet may have published more of what is lost.
-            if !surveyor.lost_from(last + 1, u64::MAX).await?.is_empty() {
-                return Ok(());
-            }
-        }
-        record::verify(&self.pool, incarnation).await?;
-        match record::load(&self.pool)
-            .await?
-            .rollback
-            .filter(|_| self.context.history.standing() == Standing::Recovering)
-        {
-            Some(rollback) => tracing::warn!(%rollback, "the database is recovered"),
-            None => tracing::info!(is_failover = !record.is_same_lineage, "the database has all that the stream shows"),
-        }
-        Ok(())
     }
 
-    async fn redo(&self, survey: survey::Survey, fence: Fence) -> Result<(), RecoveryError> {
-        let database = Database { worker: Worker::Recovery, ..self.pool.clone().into() };
+    fn redoer(&self, worker: Worker, fence: Fence) -> Redoer<'_> {
+        let database = Database { worker, ..self.pool.clone().into() };
         let inbox = SqlInbox::new(database.clone(), Arc::clone(&self.context));
-        let redoer = Redoer {
+        Redoer {
             database,
             delivery: Delivery::new(inbox, Arc::clone(&self.context), self.newer_version_wait),
             stream: &self.stream,
             registry: &self.registry,
             replay: self.replay.clone(),
             fence: Arc::new(fence),
-        };
-        let rest = order::redo(survey.lost, survey.missed, &redoer).await?;
-        // The rest may publish, so it has to know the keys that are held.
-        self.report(&record::load(&self.pool).await?).await?;
-        for missed in rest {
-            redoer.deliver(&missed).await?;
         }
-        Ok(())
     }
 }

@@ -4,6 +4,8 @@
 //! published for is *quiet*: it published nothing, or was never handled. It runs when the steps have passed it, in the order of its
 //! key, and counts only if it publishes nothing. The order of the stream is not exactly that of the commits, so a step that decides
 //! otherwise is tried again after later ones before it is held.
+//!
+//! Outside calls that the consumer may still have in flight are slow, and most were never made. They are set aside as *backlog*.
 
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 
@@ -42,13 +44,44 @@ pub(super) trait Work: Sync {
 }
 
 /// Repeats or holds every step. Returns the deliveries that are left, in order; the stream holds nothing that they published.
-pub(super) async fn redo(lost: Vec<Lost>, missed: Vec<Missed>, work: &impl Work) -> Result<Vec<Missed>, RecoveryError> {
+///
+/// Unless the backlog `is_in_flight` for sure, a step may have depended on it, and so it is run before a step is held.
+pub(super) async fn redo(
+    lost: Vec<Lost>,
+    missed: Vec<Missed>,
+    is_in_flight: bool,
+    work: &impl Work,
+) -> Result<Vec<Missed>, RecoveryError> {
     let (steps, quiet) = steps(lost, missed);
-    let mut order = Order::new(&steps, quiet, work);
+    let (backlog, quiet) = set_aside(&steps, quiet);
+    let (mut rest, backlog) = if is_in_flight { (backlog, Vec::new()) } else { (Vec::new(), backlog) };
+    let mut order = Order::new(&steps, quiet, backlog, work);
     for step in steps {
         order.take(step).await?;
     }
-    order.finish().await
+    rest.extend(order.finish().await?);
+    rest.sort_by_key(place);
+    Ok(rest)
+}
+
+/// Splits off the open calls that no step of their key follows, and the later deliveries of their keys.
+fn set_aside(steps: &[Step], quiet: Vec<Missed>) -> (Vec<Missed>, Vec<Missed>) {
+    let mut last_steps: HashMap<&str, u64> = HashMap::new();
+    for step in steps {
+        for key in &step.keys {
+            let last = last_steps.entry(key).or_default();
+            *last = step.place().0.max(*last);
+        }
+    }
+    let mut first_calls: HashMap<String, u64> = HashMap::new();
+    quiet.into_iter().partition(|missed| {
+        let is_last = last_steps.get(missed.key.as_str()).is_none_or(|last| *last <= missed.sequence);
+        if missed.open_call.is_some() && is_last {
+            first_calls.entry(missed.key.clone()).or_insert(missed.sequence);
+            return true;
+        }
+        first_calls.get(&missed.key).is_some_and(|call| *call < missed.sequence)
+    })
 }
 
 /// Groups events by their transaction, and separates their causes from the quiet deliveries.
@@ -115,6 +148,8 @@ struct Order<'a, W> {
     quiet: HashMap<String, VecDeque<Missed>>,
     /// Those that no step has passed yet.
     ahead: VecDeque<(Place, String)>,
+    /// Deliveries that are run only when a step would be held otherwise.
+    backlog: VecDeque<Missed>,
     reached: Place,
     /// The places of the steps that are not repeated, by key.
     open: HashMap<String, BTreeSet<Place>>,
@@ -124,7 +159,7 @@ struct Order<'a, W> {
 }
 
 impl<'a, W: Work> Order<'a, W> {
-    fn new(steps: &[Step], quiet: Vec<Missed>, work: &'a W) -> Self {
+    fn new(steps: &[Step], quiet: Vec<Missed>, backlog: Vec<Missed>, work: &'a W) -> Self {
         let mut open: HashMap<String, BTreeSet<Place>> = HashMap::new();
         for step in steps {
             step.keys.iter().for_each(|key| _ = open.entry(key.clone()).or_default().insert(step.place()));
@@ -136,6 +171,7 @@ impl<'a, W: Work> Order<'a, W> {
             work,
             quiet: by_key,
             ahead,
+            backlog: backlog.into(),
             reached: (0, 0),
             open,
             chains: VecDeque::new(),
@@ -178,9 +214,7 @@ impl<'a, W: Work> Order<'a, W> {
                 self.retry(|_| true).await?;
             }
         }
-        let mut rest: Vec<Missed> = self.quiet.into_values().flatten().collect();
-        rest.sort_by_key(place);
-        Ok(rest)
+        Ok(self.quiet.into_values().flatten().chain(self.backlog).collect())
     }
 
     async fn retry(&mut self, is_due: impl Fn(&Chain) -> bool + Send) -> Result<(), RecoveryError> {
@@ -222,7 +256,7 @@ impl<'a, W: Work> Order<'a, W> {
         loop {
             self.run(&mut chain).await?;
             let Some(step) = chain.steps.front() else { return Ok(()) };
-            if !self.handle_out_of_turn(step).await? {
+            if !self.handle_out_of_turn(step).await? && !self.handle_backlog(step.published_at()).await? {
                 self.hold(step, &chain.now).await?;
                 chain.steps.pop_front();
             }
@@ -246,6 +280,19 @@ impl<'a, W: Work> Order<'a, W> {
             }
         }
         Ok(false)
+    }
+
+    /// Runs the backlog before `before` as quiet deliveries. True when there was any.
+    async fn handle_backlog(&mut self, before: Place) -> Result<bool, RecoveryError> {
+        let mut is_any = false;
+        while let Some(missed) = self.backlog.pop_front_if(|missed| place(missed) < before) {
+            let (key, at) = (missed.key.clone(), place(&missed));
+            let quiet = self.quiet.entry(key.clone()).or_default();
+            quiet.insert(quiet.partition_point(|other| place(other) < at), missed);
+            self.drain(&key, (at.0, at.1 + 1)).await?;
+            is_any = true;
+        }
+        Ok(is_any)
     }
 
     /// Runs the quiet deliveries before `place`.

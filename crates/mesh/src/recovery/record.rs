@@ -3,8 +3,12 @@
 use control::status::Rollback;
 use envelope::Timestamp;
 use sqlx::PgPool;
+use time::OffsetDateTime;
+use uuid::Uuid;
 
 use super::checkpoint::Checkpoint;
+use super::survey::Missed;
+use crate::base::history::Unchecked;
 
 /// What the database says of itself.
 #[derive(Debug)]
@@ -13,14 +17,16 @@ pub(super) struct Record {
     pub(super) incarnation: String,
     /// Whether that was compared with the stream.
     pub(super) is_verified: bool,
-    /// Whether only a start of the server tells it from the one that was.
-    pub(super) is_same_lineage: bool,
+    /// Whether it looks like a restart of the same server, with commits that survive one.
+    pub(super) is_restart: bool,
     /// None before the service has first seen the stream.
     pub(super) checkpoint: Option<Checkpoint>,
     /// The last one.
     pub(super) rollback: Option<Rollback>,
     /// Whether that was recovered less than an hour ago, or not yet.
     pub(super) is_recent: bool,
+    /// Stays until a person clears it.
+    pub(super) unchecked: Option<Unchecked>,
 }
 
 impl Record {
@@ -38,8 +44,8 @@ pub(super) async fn load(pool: &PgPool) -> sqlx::Result<Record> {
         r#"
         select now.incarnation as "incarnation!", (h.incarnation = now.incarnation) is true as "is_verified!",
                case when h.incarnation = now.incarnation then true else (lineage = mesh.lineage()) is true end
-                   as "is_same_lineage!",
-               checkpoint::text, lost_since, lost_events, lost_deliveries, recovered_at,
+                   and current_setting('synchronous_commit') <> 'off' as "is_restart!",
+               checkpoint::text, lost_since, lost_events, lost_deliveries, recovered_at, unchecked_from, unchecked_until,
                (recovered_at > now() - interval '1 hour') is not false as "is_recent!",
                (select count(*) from mesh.dead_letter
                 where h.lost_since is not null and reason = 'diverged' and state = 'dead') as "held!"
@@ -52,7 +58,7 @@ pub(super) async fn load(pool: &PgPool) -> sqlx::Result<Record> {
     Ok(Record {
         incarnation: row.incarnation,
         is_verified: row.is_verified,
-        is_same_lineage: row.is_same_lineage,
+        is_restart: row.is_restart,
         checkpoint: checkpoint.map_err(|error| sqlx::Error::Decode(error.into()))?,
         rollback: row.lost_since.map(|since| Rollback {
             lost_since: Timestamp::from_offset(since),
@@ -62,14 +68,25 @@ pub(super) async fn load(pool: &PgPool) -> sqlx::Result<Record> {
             held: row.held.unsigned_abs(),
         }),
         is_recent: row.is_recent,
+        unchecked: row.unchecked_from.zip(row.unchecked_until).map(|(from, until)| Unchecked {
+            from: Timestamp::from_offset(from),
+            until: Timestamp::from_offset(until),
+        }),
     })
 }
 
-pub(super) async fn write_checkpoint(pool: &PgPool, checkpoint: &Checkpoint) -> sqlx::Result<()> {
+/// While deliveries are unconfirmed, the time stays: a loss among them dates from before the failover.
+pub(super) async fn write_checkpoint(pool: &PgPool, incarnation: &str, checkpoint: &Checkpoint) -> sqlx::Result<()> {
     let json = serde_json::to_string(checkpoint).map_err(|error| sqlx::Error::Encode(error.into()))?;
     sqlx::query!(
-        "update mesh.history set checkpoint = $1::text::jsonb, checkpoint_at = now() where incarnation = mesh.incarnation()",
+        r#"
+        update mesh.history
+        set checkpoint = $2::text::jsonb, checkpoint_at = case when $3 then checkpoint_at else now() end
+        where mesh.incarnation() = $1
+        "#,
+        incarnation,
         json,
+        checkpoint.unconfirmed.is_some(),
     )
     .execute(pool)
     .await?;
@@ -87,6 +104,41 @@ pub(super) async fn notice(pool: &PgPool, incarnation: &str, events: usize, deli
         incarnation,
         i64::try_from(events).unwrap_or(i64::MAX),
         i64::try_from(deliveries).unwrap_or(i64::MAX),
+    )
+    .execute(pool)
+    .await?;
+    Ok(())
+}
+
+/// Records that changes from the checkpoint up to `until` cannot be recovered. Widens a span that nobody has cleared.
+pub(super) async fn mark_unchecked(pool: &PgPool, incarnation: &str, until: OffsetDateTime) -> sqlx::Result<()> {
+    sqlx::query!(
+        r#"
+        update mesh.history
+        set unchecked_from = least(unchecked_from, checkpoint_at), unchecked_until = greatest(unchecked_until, checkpoint_at, $2)
+        where mesh.incarnation() = $1
+        "#,
+        incarnation,
+        until,
+    )
+    .execute(pool)
+    .await?;
+    Ok(())
+}
+
+/// Counts one attempt for the outside calls among `missed` that have none, since the database may have lost the count of a
+/// call that was made. The consumer's next call then does not take itself for the first.
+pub(super) async fn presume_called(pool: &PgPool, missed: &[Missed]) -> sqlx::Result<()> {
+    let calls = missed.iter().filter_map(|missed| Some((missed.open_call?, missed.subscriber.to_owned())));
+    let (ids, subscribers): (Vec<Uuid>, Vec<String>) = calls.unzip();
+    sqlx::query!(
+        r#"
+        insert into mesh.call (event_id, subscriber, attempts)
+        select event_id, subscriber, 1 from unnest($1::uuid[], $2::text[]) as c (event_id, subscriber)
+        on conflict do nothing
+        "#,
+        &ids,
+        &subscribers,
     )
     .execute(pool)
     .await?;

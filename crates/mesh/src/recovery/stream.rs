@@ -1,6 +1,7 @@
 //! Reads the stream as a service may: its state, its own consumer, and one message at a time from the leader.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -22,6 +23,17 @@ pub(super) enum StreamError {
     Away(String),
     #[error("the service may not read the stream {STREAM} ({0}); give its user what `meshctl nats permissions` lists")]
     Refused(String),
+    #[error("JetStream rejected a request about the stream {STREAM} ({0})")]
+    Invalid(String),
+}
+
+/// Who pulls from the service's durable consumer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Consumption {
+    Nobody,
+    Subscribers,
+    /// The program beside `meshctl relay`, if it consumes at all.
+    External,
 }
 
 /// The stream and the service's consumer at one moment.
@@ -29,6 +41,8 @@ pub(super) enum StreamError {
 pub(super) struct Look {
     pub(super) created: OffsetDateTime,
     pub(super) first_sequence: u64,
+    /// None for an empty stream.
+    pub(super) first_stored_at: Option<OffsetDateTime>,
     pub(super) last_sequence: u64,
     pub(super) last_stored_at: OffsetDateTime,
     pub(super) consumer: Option<Position>,
@@ -40,9 +54,13 @@ pub(super) struct Position {
     pub(super) created: OffsetDateTime,
     /// Everything up to here is acknowledged, or was before its start.
     pub(super) acknowledged: u64,
+    /// False while the server reports no floor. `acknowledged` is then only an upper bound.
+    pub(super) is_floor_known: bool,
     pub(super) delivered: u64,
     /// How many messages between the two are not acknowledged.
     pub(super) in_flight: u64,
+    /// How many messages have not been delivered yet.
+    pub(super) waiting: u64,
 }
 
 #[derive(Debug, Clone)]
@@ -55,33 +73,69 @@ pub(super) struct Message {
 #[derive(Debug)]
 pub(super) struct Stream {
     broker: Arc<Broker>,
-    consumer: Option<&'static str>,
+    service: &'static str,
+    pub(super) consumption: Consumption,
+    /// The user of an external program that only publishes may not ask for a consumer. The server logs each refusal.
+    is_consumer_refused: AtomicBool,
 }
 
 impl Stream {
-    pub(super) fn new(broker: Arc<Broker>, consumer: Option<&'static str>) -> Self {
-        Self { broker, consumer }
+    pub(super) fn new(broker: Arc<Broker>, service: &'static str, consumption: Consumption) -> Self {
+        Self { broker, service, consumption, is_consumer_refused: AtomicBool::new(false) }
+    }
+
+    pub(super) fn is_consumed_externally(&self) -> bool {
+        self.consumption == Consumption::External
     }
 
     pub(super) async fn look(&self) -> Result<Look, StreamError> {
-        let consumer = match self.consumer {
-            Some(name) => self.ask::<ConsumerInfo>(format!("CONSUMER.INFO.{STREAM}.{name}"), json!({})).await?,
-            None => None,
-        };
-        let stream = self.ask::<StreamInfo>(format!("STREAM.INFO.{STREAM}"), json!({})).await?;
-        let StreamInfo { created, state } = stream.ok_or_else(|| StreamError::Away("it does not exist".to_owned()))?;
+        let consumer = self.consumer().await?;
+        let StreamInfo { created, state } = self.info(json!({})).await?;
         Ok(Look {
             created,
             first_sequence: state.first_seq,
+            first_stored_at: (state.messages > 0).then_some(state.first_ts),
             last_sequence: state.last_seq,
             last_stored_at: state.last_ts,
             consumer: consumer.map(|consumer| consumer.position()),
         })
     }
 
+    /// The subject filters of the consumer; none if it does not exist.
+    pub(super) async fn filters(&self) -> Result<Vec<String>, StreamError> {
+        let Some(ConsumerInfo { config, .. }) = self.consumer().await? else { return Ok(Vec::new()) };
+        let filters = config["filter_subjects"].as_array().into_iter().flatten().chain([&config["filter_subject"]]);
+        let filters: Vec<String> = filters.filter_map(Value::as_str).map(str::to_owned).collect();
+        Ok(if filters.is_empty() { vec!["evt.>".to_owned()] } else { filters })
+    }
+
+    /// Makes the consumer deliver again from `sequence` on.
+    pub(super) async fn rewind(&self, sequence: u64) -> Result<(), StreamError> {
+        let reset = format!("CONSUMER.RESET.{STREAM}.{}", self.service);
+        self.ask::<Value>(reset, json!({ "seq": sequence })).await.map(drop)
+    }
+
     /// The first message at or after `from` whose subject matches `filter`.
+    ///
+    /// JetStream answers "no message found" to any failure to load one, so the end has to be confirmed.
     pub(super) async fn next(&self, filter: &str, from: u64) -> Result<Option<Message>, StreamError> {
-        self.message(json!({ "seq": from.max(1), "next_by_subj": filter })).await
+        // The second try finds a message that was stored between the two questions.
+        for _ in 0..2 {
+            let found = self.message(json!({ "seq": from.max(1), "next_by_subj": filter })).await?;
+            if found.is_some() || self.ends_before(filter, from).await? {
+                return Ok(found);
+            }
+        }
+        Err(StreamError::Away(format!("it has a message on {filter} from sequence {from} on, and cannot load it")))
+    }
+
+    /// Whether the stream's state, or its last match, proves that nothing matches `filter` from the sequence `from` on.
+    async fn ends_before(&self, filter: &str, from: u64) -> Result<bool, StreamError> {
+        let StreamInfo { state, .. } = self.info(json!({ "subjects_filter": filter })).await?;
+        if state.last_seq < from || state.subjects.as_object().is_none_or(serde_json::Map::is_empty) {
+            return Ok(true);
+        }
+        Ok(self.message(json!({ "last_by_subj": filter })).await?.is_some_and(|last| last.sequence < from))
     }
 
     /// A message that was seen a moment ago.
@@ -101,6 +155,25 @@ impl Stream {
             }
         }
         Ok(low)
+    }
+
+    async fn info(&self, request: Value) -> Result<StreamInfo, StreamError> {
+        let info = self.ask(format!("STREAM.INFO.{STREAM}"), request).await?;
+        info.ok_or_else(|| StreamError::Away("it does not exist".to_owned()))
+    }
+
+    async fn consumer(&self) -> Result<Option<ConsumerInfo>, StreamError> {
+        if self.consumption == Consumption::Nobody || self.is_consumer_refused.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        match self.ask(format!("CONSUMER.INFO.{STREAM}.{}", self.service), json!({})).await {
+            Err(StreamError::Refused(_)) if self.is_consumed_externally() => {
+                tracing::info!("the service may not have a consumer, so recovery compares only what it publishes");
+                self.is_consumer_refused.store(true, Ordering::Relaxed);
+                Ok(None)
+            }
+            consumer => consumer,
+        }
     }
 
     async fn message(&self, request: Value) -> Result<Option<Message>, StreamError> {
@@ -132,6 +205,7 @@ impl Stream {
         match answer.get_mut("error").map(Value::take) {
             None => serde_json::from_value(answer).map(Some).map_err(|error| away(&error)),
             Some(error) if error["err_code"].as_u64().is_some_and(|code| NOT_FOUND.contains(&code)) => Ok(None),
+            Some(error) if error["code"] == 400 => Err(StreamError::Invalid(error["description"].to_string())),
             Some(error) => Err(away(&error["description"])),
         }
     }
@@ -153,7 +227,13 @@ struct StreamInfo {
 
 #[derive(Deserialize)]
 struct StreamState {
+    messages: u64,
+    /// Only in the answer to a request with `subjects_filter`.
+    #[serde(default)]
+    subjects: Value,
     first_seq: u64,
+    #[serde(with = "rfc3339")]
+    first_ts: OffsetDateTime,
     last_seq: u64,
     #[serde(with = "rfc3339")]
     last_ts: OffsetDateTime,
@@ -167,6 +247,7 @@ struct ConsumerInfo {
     ack_floor: Sequences,
     delivered: Sequences,
     num_ack_pending: u64,
+    num_pending: u64,
 }
 
 #[derive(Deserialize)]
@@ -178,9 +259,16 @@ impl ConsumerInfo {
     /// The server's floor is 0 until the first acknowledgement, also for a consumer that began in the middle of the stream.
     fn position(&self) -> Position {
         let (floor, delivered) = (self.ack_floor.stream_seq, self.delivered.stream_seq);
-        let is_floor_unknown = floor == 0 && self.config["deliver_policy"] != "all";
-        let acknowledged = if self.num_ack_pending == 0 || is_floor_unknown { delivered } else { floor };
-        Position { created: self.created, acknowledged, delivered, in_flight: self.num_ack_pending }
+        let is_floor_known = floor > 0 || self.num_ack_pending == 0 || self.config["deliver_policy"] == "all";
+        let acknowledged = if self.num_ack_pending > 0 && is_floor_known { floor } else { delivered };
+        Position {
+            created: self.created,
+            acknowledged,
+            is_floor_known,
+            delivered,
+            in_flight: self.num_ack_pending,
+            waiting: self.num_pending,
+        }
     }
 }
 

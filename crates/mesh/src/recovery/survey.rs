@@ -16,6 +16,12 @@ use crate::delivery::{Incoming, Registry};
 /// Messages that one statement looks up.
 const PAGE: usize = 512;
 
+/// Parts of a long range that are read at the same time. Requests wait for the survey, and each message is a round trip.
+const PARTS: u64 = 8;
+
+/// Stands for the subscribers of an external program, whose names are unknown.
+const EXTERNAL: &str = "";
+
 /// An event of the service that the stream holds and the database does not know. Bodies are read again when they are needed.
 #[derive(Debug, Clone)]
 pub(super) struct Lost {
@@ -37,6 +43,8 @@ pub(super) struct Missed {
     /// None for a message that cannot be decoded.
     pub(super) id: Option<Uuid>,
     pub(super) key: String,
+    /// The event's id in `mesh.call`, if this is an outside call that the consumer may still have before it.
+    pub(super) open_call: Option<Uuid>,
 }
 
 /// What a database lacks, in the order of the stream.
@@ -46,8 +54,11 @@ pub(super) struct Survey {
     pub(super) missed: Vec<Missed>,
     /// Whether something of it had been committed. Deliveries in flight are missed by any database.
     pub(super) shows_loss: bool,
-    pub(super) stream_created: OffsetDateTime,
-    pub(super) last_sequence: u64,
+    /// Whether the consumer's count accounts for all missed deliveries above its floor, other than the causes of lost events.
+    pub(super) is_rest_in_flight: bool,
+    /// Up to when the stream cannot tell what the database has lost.
+    pub(super) unchecked_until: Option<OffsetDateTime>,
+    pub(super) look: Look,
 }
 
 pub(super) struct Surveyor<'a> {
@@ -55,31 +66,86 @@ pub(super) struct Surveyor<'a> {
     pub(super) stream: &'a Stream,
     pub(super) registry: &'a Registry,
     pub(super) service: &'static str,
-    /// What was published before this may have been forgotten on purpose.
+    pub(super) now: OffsetDateTime,
+    /// Events that were published before this may have been removed from `outbox_sent` on purpose.
     pub(super) oldest: OffsetDateTime,
 }
 
+/// The service's own events that the database does not know.
+#[derive(Default)]
+struct Unknown {
+    lost: Vec<Lost>,
+    /// When the last one was stored that may as well have been removed for its age.
+    unchecked_until: Option<OffsetDateTime>,
+}
+
 impl Surveyor<'_> {
-    pub(super) async fn survey(&self, checkpoint: &Checkpoint) -> Result<Survey, RecoveryError> {
-        let look = self.stream.look().await?;
+    /// `is_restart` is for a database that looks as if it had only been restarted.
+    pub(super) async fn survey(&self, checkpoint: &Checkpoint, is_restart: bool) -> Result<Survey, RecoveryError> {
+        let look = checkpoint.fill_floor(self.stream.look().await?);
         let from = self.start(checkpoint, &look).await?;
-        let lost = self.lost_from(from, look.last_sequence).await?;
-        // A consumer that was made anew has not come to the causes of the lost events yet.
-        let delivered = look.consumer.map_or(0, |consumer| consumer.delivered);
-        let until = lost.last().map_or(delivered, |last| last.sequence.max(delivered));
+        let Unknown { lost, unchecked_until } = self.unknown(from, look.last_sequence).await?;
         let from = from.min(checkpoint.acknowledged + 1);
-        let filters: BTreeSet<String> =
-            self.registry.iter().flat_map(|it| it.reads()).map(|read| format!("evt.{read}.*")).collect();
-        let mut missed = try_join_all(filters.iter().map(|filter| self.missed(filter, from, until))).await?.concat();
-        missed.sort_by_key(|missed| (missed.sequence, missed.turn));
+        let delivered = look.consumer.map_or(0, |consumer| consumer.delivered);
+        let mut missed = self.missed(&look, from, delivered).await?;
+        if self.stream.is_consumed_externally() && is_restart && lost.is_empty() && !is_inbox_used(self.pool).await? {
+            missed.clear();
+        }
+        let same_consumer = checkpoint.same_consumer(&look);
+        let causes: HashSet<(Uuid, &str)> =
+            lost.iter().filter_map(|event| Some((event.causation_id?, event.emitter.as_str()))).collect();
+        let is_cause = |missed: &Missed| missed.id.is_some_and(|id| causes.contains(&(id, missed.subscriber)));
+        let is_subscriber = |name: &str| self.registry.iter().any(|subscriber| subscriber.name() == name);
+        let found: HashSet<(Uuid, &str)> = missed.iter().filter_map(|it| Some((it.id?, it.subscriber))).collect();
+        let lacks_causes = causes.iter().any(|cause| is_subscriber(cause.1) && !found.contains(cause));
+        // A consumer that was recreated or rewound has not come to the causes of the lost events yet. Any other has only its
+        // backlog there.
+        if let Some(last) = lost.last().filter(|_| same_consumer.is_none() || lacks_causes) {
+            let mut ahead = self.missed(&look, from.max(delivered + 1), last.sequence).await?;
+            if same_consumer.is_some() {
+                ahead.truncate(ahead.iter().rposition(is_cause).map_or(0, |last| last + 1));
+            }
+            missed.extend(ahead);
+        }
         let shows_loss =
             !lost.is_empty() || look.consumer.is_some_and(|now| were_acknowledged(&missed, checkpoint, now));
-        Ok(Survey { lost, missed, shows_loss, stream_created: look.created, last_sequence: look.last_sequence })
+        let is_rest_in_flight =
+            look.consumer.filter(|_| same_consumer.is_some() || lost.is_empty()).is_some_and(|now| {
+                let rest = missed.iter().filter(|it| !is_cause(it)).map(|missed| missed.sequence);
+                let rest: HashSet<u64> =
+                    rest.filter(|at| (now.acknowledged + 1..=now.delivered).contains(at)).collect();
+                rest.len() as u64 <= now.in_flight
+            });
+        let unchecked_until = unchecked_until.max(checkpoint.gap_until(&look, is_restart, self.now));
+        Ok(Survey { lost, missed, shows_loss, is_rest_in_flight, unchecked_until, look })
+    }
+
+    /// Whether the stream has an event of the service after `sequence` that the database does not know.
+    pub(super) async fn has_lost_after(&self, sequence: u64) -> Result<bool, RecoveryError> {
+        let last = self.stream.look().await?.last_sequence;
+        Ok(!self.unknown(sequence + 1, last).await?.lost.is_empty())
+    }
+
+    /// The deliveries of the sequences `from..=until` that the inbox has no record of, in order.
+    pub(super) async fn missed(&self, look: &Look, from: u64, until: u64) -> Result<Vec<Missed>, RecoveryError> {
+        let filters: BTreeSet<String> = if self.stream.is_consumed_externally() {
+            self.stream.filters().await?.into_iter().collect()
+        } else {
+            self.registry.iter().flat_map(|it| it.reads()).map(|read| format!("evt.{read}.*")).collect()
+        };
+        let floor = look.consumer.map_or(0, |consumer| consumer.acknowledged);
+        let mut scans = Vec::new();
+        for filter in &filters {
+            scans.extend(parts(from, until).map(|(from, until)| self.missed_on(filter, from, until, floor)));
+        }
+        let mut missed = try_join_all(scans).await?.concat();
+        missed.sort_by_key(|missed| (missed.sequence, missed.turn));
+        Ok(missed)
     }
 
     /// The first sequence behind the checkpoint. Another stream, such as a mirror that has taken over, is searched by time.
     async fn start(&self, checkpoint: &Checkpoint, look: &Look) -> Result<u64, RecoveryError> {
-        if look.created == checkpoint.stream_created && look.last_sequence >= checkpoint.last_sequence {
+        if checkpoint.is_in(look) {
             return Ok(checkpoint.last_sequence + 1);
         }
         Ok(self.stream.find(look, checkpoint.last_stored_at).await?)
@@ -89,34 +155,55 @@ impl Surveyor<'_> {
     async fn page(&self, filter: &str, from: &mut u64, until: u64) -> Result<Vec<Message>, RecoveryError> {
         let mut page = Vec::new();
         while *from <= until && page.len() < PAGE {
-            let Some(message) = self.stream.next(filter, *from).await?.filter(|next| next.sequence <= until) else {
-                break;
-            };
-            *from = message.sequence + 1;
-            page.push(message);
+            let message = self.stream.next(filter, *from).await?.filter(|next| next.sequence <= until);
+            *from = message.as_ref().map_or(until, |message| message.sequence) + 1;
+            page.extend(message);
         }
         Ok(page)
     }
 
-    pub(super) async fn lost_from(&self, mut from: u64, until: u64) -> Result<Vec<Lost>, RecoveryError> {
-        let (filter, mut lost, mut seen) = (format!("evt.{}.>", self.service), Vec::new(), HashSet::new());
+    async fn unknown(&self, from: u64, until: u64) -> Result<Unknown, RecoveryError> {
+        let scans: Vec<_> = parts(from, until).map(|(from, until)| self.unknown_in_part(from, until)).collect();
+        let (mut all, mut seen) = (Unknown::default(), HashSet::new());
+        for part in try_join_all(scans).await? {
+            all.lost.extend(part.lost.into_iter().filter(|event| seen.insert(event.id)));
+            all.unchecked_until = all.unchecked_until.max(part.unchecked_until);
+        }
+        Ok(all)
+    }
+
+    async fn unknown_in_part(&self, mut from: u64, until: u64) -> Result<Unknown, RecoveryError> {
+        let (filter, mut unknown) = (format!("evt.{}.>", self.service), Unknown::default());
         loop {
             let page = self.page(&filter, &mut from, until).await?;
             if page.is_empty() {
-                return Ok(lost);
+                return Ok(unknown);
             }
-            let decoded = page.into_iter().filter_map(|it| StoredEvent::new(it.raw, it.sequence, it.stored_at).ok());
             let events: Vec<StoredEvent> =
-                decoded.filter(|event| event.stored_at().as_offset() >= self.oldest).collect();
+                page.into_iter().filter_map(|it| StoredEvent::new(it.raw, it.sequence, it.stored_at).ok()).collect();
             let known = known(self.pool, &events).await?;
-            let is_known = |event: &StoredEvent| {
-                known.get(&event.id()).is_some_and(|body| body.as_ref().is_none_or(|body| *body == event.raw().body))
-            };
-            lost.extend(events.iter().filter(|event| !is_known(event) && seen.insert(event.id())).map(Lost::of));
+            for event in &events {
+                if known.get(&event.id()).is_some_and(|body| body.as_ref().is_none_or(|body| *body == event.raw().body))
+                {
+                    continue;
+                }
+                let stored_at = event.stored_at().as_offset();
+                if stored_at < self.oldest && !is_ahead_of_its_key(self.pool, event).await? {
+                    unknown.unchecked_until = Some(stored_at);
+                } else {
+                    unknown.lost.push(Lost::of(event));
+                }
+            }
         }
     }
 
-    async fn missed(&self, filter: &str, mut from: u64, until: u64) -> Result<Vec<Missed>, RecoveryError> {
+    async fn missed_on(
+        &self,
+        filter: &str,
+        mut from: u64,
+        until: u64,
+        floor: u64,
+    ) -> Result<Vec<Missed>, RecoveryError> {
         let mut missed = Vec::new();
         loop {
             let page = self.page(filter, &mut from, until).await?;
@@ -125,20 +212,49 @@ impl Surveyor<'_> {
             }
             let messages: Vec<Incoming> =
                 page.into_iter().map(|it| Incoming::new(it.raw, it.sequence, it.stored_at, true)).collect();
-            let concluded = concluded(self.pool, &messages).await?;
+            let mut concluded = concluded(self.pool, &messages).await?;
+            if self.stream.is_consumed_externally() {
+                concluded = concluded.into_iter().map(|(id, _)| (id, EXTERNAL.to_owned())).collect();
+            }
             for message in &messages {
-                let hearing = message.subject_type().map(|read| self.registry.hearing(&read)).unwrap_or_default();
-                let open = hearing.iter().map(|subscriber| subscriber.name()).enumerate();
-                let open = open.filter(|(_, name)| !concluded.contains(&(message.id(), (*name).to_owned())));
-                missed.extend(open.map(|(turn, subscriber)| Missed {
+                let open = self.subscribers(message).into_iter().enumerate();
+                let open =
+                    open.filter(|(_, (name, _))| !ids(message).any(|id| concluded.contains(&(id, (*name).to_owned()))));
+                missed.extend(open.map(|(turn, (subscriber, is_call))| Missed {
                     sequence: message.stream_sequence(),
                     subscriber,
                     turn,
                     id: message.metadata().ok().map(|metadata| metadata.id),
                     key: message.key().to_owned(),
+                    open_call: (is_call && message.stream_sequence() > floor).then(|| message.id()),
                 }));
             }
         }
+    }
+
+    /// The subscribers of a message, and whether each makes an outside call.
+    fn subscribers(&self, message: &Incoming) -> Vec<(&'static str, bool)> {
+        if self.stream.is_consumed_externally() {
+            // There is no telling under which id the program records a message that is no valid event.
+            return message.metadata().ok().map(|_| (EXTERNAL, false)).into_iter().collect();
+        }
+        let subscribers = message.subject_type().map(|read| self.registry.hearing(&read)).unwrap_or_default();
+        subscribers.iter().map(|subscriber| (subscriber.name(), subscriber.call_permits().is_some())).collect()
+    }
+}
+
+/// Splits `from..=until` into at most [`PARTS`] ranges, none shorter than a page but the last.
+fn parts(from: u64, until: u64) -> impl Iterator<Item = (u64, u64)> {
+    let length = (until + 1).saturating_sub(from).div_ceil(PARTS).max(PAGE as u64);
+    let starts = (0..PARTS).map(move |part| from + part * length).filter(move |start| *start <= until);
+    starts.map(move |start| (start, until.min(start + length - 1)))
+}
+
+impl Missed {
+    /// Whether the inbox would have it once it is acknowledged.
+    pub(super) fn shows_loss(&self, checkpoint: &Checkpoint) -> bool {
+        let was_subscribed = checkpoint.subscribers.iter().any(|name| name == self.subscriber);
+        self.id.is_some() && (was_subscribed || self.subscriber == EXTERNAL)
     }
 }
 
@@ -161,9 +277,7 @@ fn were_acknowledged(missed: &[Missed], checkpoint: &Checkpoint, now: Position) 
     if checkpoint.consumer_created != Some(now.created) {
         return false;
     }
-    let counts =
-        |missed: &&Missed| missed.id.is_some() && checkpoint.subscribers.iter().any(|name| name == missed.subscriber);
-    let sequences = missed.iter().filter(counts).map(|missed| missed.sequence);
+    let sequences = missed.iter().filter(|missed| missed.shows_loss(checkpoint)).map(|missed| missed.sequence);
     let sequences: BTreeSet<u64> =
         sequences.filter(|at| (checkpoint.acknowledged + 1..=now.delivered).contains(at)).collect();
     sequences.first().is_some_and(|first| *first <= now.acknowledged) || sequences.len() as u64 > now.in_flight
@@ -183,8 +297,25 @@ async fn known(pool: &PgPool, events: &[StoredEvent]) -> sqlx::Result<HashMap<Uu
     Ok(rows.fetch_all(pool).await?.into_iter().map(|row| (row.event_id, row.payload)).collect())
 }
 
+/// Whether the database never gave out the event's sequence number. That outlives the event's row in `outbox_sent`.
+async fn is_ahead_of_its_key(pool: &PgPool, event: &StoredEvent) -> sqlx::Result<bool> {
+    let version =
+        sqlx::query_scalar!("select version from mesh.key_version where partition_key = $1", event.metadata().key);
+    Ok(version.fetch_optional(pool).await?.map_or(0, i64::unsigned_abs) < event.metadata().sequence)
+}
+
+/// An external program need not use the inbox, and then every delivery would look lost.
+async fn is_inbox_used(pool: &PgPool) -> sqlx::Result<bool> {
+    sqlx::query_scalar!(r#"select exists (select from mesh.inbox) as "is_used!""#).fetch_one(pool).await
+}
+
+/// The ids under which the inbox may have a message.
+fn ids(message: &Incoming) -> impl Iterator<Item = Uuid> {
+    [message.id()].into_iter().chain(message.unscoped_id())
+}
+
 async fn concluded(pool: &PgPool, messages: &[Incoming]) -> sqlx::Result<HashSet<(Uuid, String)>> {
-    let ids: Vec<Uuid> = messages.iter().map(Incoming::id).collect();
+    let ids: Vec<Uuid> = messages.iter().flat_map(ids).collect();
     let rows = sqlx::query!("select event_id, subscriber from mesh.inbox where event_id = any ($1)", &ids);
     Ok(rows.fetch_all(pool).await?.into_iter().map(|row| (row.event_id, row.subscriber)).collect())
 }
@@ -192,6 +323,15 @@ async fn concluded(pool: &PgPool, messages: &[Incoming]) -> sqlx::Result<HashSet
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_parts_of_a_range_cover_each_sequence_once() {
+        for length in [0, 1, 511, 512, 513, 4_096, 4_097, 10_001] {
+            let covered = parts(7, 6 + length).flat_map(|(from, until)| from..=until);
+            assert!(covered.eq(7..7 + length), "{length}");
+        }
+        assert_eq!(parts(7, 0).count(), 0);
+    }
 
     #[test]
     fn only_what_cannot_be_in_flight_shows_a_loss() {
@@ -203,11 +343,19 @@ mod tests {
             consumer_created: Some(created),
             acknowledged: 10,
             subscribers: vec!["old".to_owned()],
+            backlog_from: None,
+            unconfirmed: None,
         };
-        let now = Position { created, acknowledged: 20, delivered: 30, in_flight: 2 };
+        let now = Position { created, acknowledged: 20, is_floor_known: true, delivered: 30, in_flight: 2, waiting: 0 };
         let shows = |subscriber, sequences: &[u64], now| {
-            let missed =
-                |&sequence| Missed { sequence, subscriber, turn: 0, id: Some(Uuid::nil()), key: String::new() };
+            let missed = |&sequence| Missed {
+                sequence,
+                subscriber,
+                turn: 0,
+                id: Some(Uuid::nil()),
+                key: String::new(),
+                open_call: None,
+            };
             were_acknowledged(&sequences.iter().map(missed).collect::<Vec<_>>(), &checkpoint, now)
         };
         assert!(shows("old", &[20], now));

@@ -134,7 +134,9 @@ impl Service {
             // The program's own history, if it has one under the default name, is none of the relay's business.
             migrations.dangerous_set_table_name("mesh.no_migrations");
             match cli::parse_arguments(name, build, [name.into()].into_iter().chain(arguments)) {
-                Ok(invocation) => startup::invoke(Self::new(name, build, migrations), invocation).await,
+                Ok(invocation) => {
+                    startup::invoke(Self::new(name, build, migrations).with_external_consumer(), invocation).await
+                }
                 Err(code) => code,
             }
         })

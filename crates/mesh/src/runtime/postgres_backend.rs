@@ -122,7 +122,8 @@ impl Backend for Service {
             spawn_maintenance(config, &mesh, broker);
             lifecycle
                 .spawn_essential("schedule", scheduler::run(pools.work.clone(), Arc::clone(context), soft.clone()));
-            let recovery = Recovery::new(&mesh, broker, config, self.registry.clone(), self.replay.clone());
+            let recovery = Recovery::new(&mesh, broker, config, self.registry.clone(), self.replay.clone())
+                .with_external_consumer(self.has_external_consumer);
             lifecycle.spawn_essential("recovery", recovery.run());
         }
         for sentinel in pools.sentinels(config) {

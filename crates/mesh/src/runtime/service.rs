@@ -58,6 +58,7 @@ pub struct Service {
     declared: Declarations,
     pub(super) replay: Option<Arc<dyn ErasedReplay>>,
     timer_names: Vec<&'static str>,
+    pub(super) has_external_consumer: bool,
 }
 
 impl Service {
@@ -79,7 +80,15 @@ impl Service {
             declared: Declarations::default(),
             replay: None,
             timer_names: Vec::new(),
+            has_external_consumer: false,
         }
+    }
+
+    /// For `meshctl relay`: another program pulls from the service's durable consumer, and claims its deliveries in the inbox.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_external_consumer(self) -> Self {
+        Self { has_external_consumer: true, ..self }
     }
 
     /// Adds a subscriber. Start-up fails if two subscribers have the same name.

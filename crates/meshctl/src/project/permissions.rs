@@ -116,6 +116,10 @@ fn service<'a>(entry: &ServiceEntry, stream: &str, buckets: impl Iterator<Item =
         publish.push(format!("$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}"));
         // For a replica that stops, so that the next one does not wait where the durable gives its messages to one at a time.
         publish.push(format!("$JS.API.CONSUMER.UNPIN.{stream}.{name}"));
+        if has_outbox {
+            // For `meshctl relay`, to have deliveries that a database lost delivered again. The catalogue does not tell who uses it.
+            publish.push(format!("$JS.API.CONSUMER.RESET.{stream}.{name}"));
+        }
         publish.push(format!("$JS.ACK.{stream}.{name}.>"));
         // The longer form of the same, which a server may be told to use (`js_ack_fc_v2`).
         publish.push(format!("$JS.ACK.*.*.{stream}.{name}.>"));

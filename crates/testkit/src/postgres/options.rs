@@ -48,6 +48,11 @@ impl PostgresOptions {
         self
     }
 
+    /// Turns `synchronous_commit` off, so that a crash loses the latest commits.
+    pub fn asynchronous_commit(self) -> PostgresOptions {
+        self.setting("synchronous_commit", "off")
+    }
+
     /// Admits roles only over TLS and with a certificate beside their password; see
     /// [`Postgres::tls_files`](super::Postgres::tls_files). The superuser needs neither.
     pub fn mutual_tls(mut self) -> PostgresOptions {

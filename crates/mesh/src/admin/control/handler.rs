@@ -83,11 +83,13 @@ impl<S: DeadLetterStore> Control<S> {
             counts.map(|(name, count)| (name.to_owned(), count)).into()
         });
         let mut readiness = self.context.background.add_to(self.lifecycle.readiness().report());
-        if let Some(rollback) = &self.context.history.held().rollback {
+        let held = self.context.history.held();
+        if let Some(rollback) = &held.rollback {
+            let unchecked = held.unchecked.map(|unchecked| format!("{unchecked}. Otherwise, ")).unwrap_or_default();
             readiness.checks.push(CheckReport {
                 name: "rollback".to_owned(),
                 ok: false,
-                detail: Some(rollback.to_string()),
+                detail: Some(format!("{unchecked}{rollback}")),
             });
         }
         Status { readiness, database_connections }

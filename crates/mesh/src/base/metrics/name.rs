@@ -159,7 +159,7 @@ pub(super) const ROLLED_BACK: Definition = Definition {
     name: "database_rolled_back",
     kind: Kind::Gauge,
     labels: &[],
-    help: "1 from when the database is found to have gone back in time until an hour after its recovery, and while deliveries are held",
+    help: "1 from when the database is found to have gone back in time until an hour after its recovery, and while deliveries are held or it is incomplete",
 };
 
 pub(super) const ROLLBACK_HELD: Definition = Definition {

@@ -74,7 +74,10 @@ impl Janitor {
     /// Works in rounds until the soft token.
     pub(crate) async fn run(self) {
         let (mut is_reachable, mut failures) = (true, 0);
-        while !self.soft.is_cancelled() {
+        // Recovery needs the old rows of a restored database, and a dump that is still loading needs its partitions.
+        while !self.soft.is_cancelled()
+            && self.soft.run_until_cancelled(self.context.history.verified()).await.is_some()
+        {
             let round = match self.context.links.bound(self.round()).await {
                 Err(RoundError::NotOurs) => Ok(Removed::All),
                 round => round,

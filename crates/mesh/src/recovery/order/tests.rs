@@ -49,16 +49,27 @@ async fn outcome(
     deliveries: &[(u64, &str)],
     succeeds: fn(u64, &[u64]) -> bool,
 ) -> (Vec<u64>, Vec<(u64, String)>, Vec<u64>) {
+    with_calls(events, deliveries, (&[], true), succeeds).await
+}
+
+/// The same, where some deliveries are open calls, which may be known to be in flight.
+async fn with_calls(
+    events: &[(u64, Option<u64>, &str)],
+    deliveries: &[(u64, &str)],
+    (calls, is_in_flight): (&[u64], bool),
+    succeeds: fn(u64, &[u64]) -> bool,
+) -> (Vec<u64>, Vec<(u64, String)>, Vec<u64>) {
     let missed = |&(sequence, key): &(u64, &str)| Missed {
         sequence,
         subscriber: "s",
         turn: 0,
         id: Some(id(sequence)),
         key: key.to_owned(),
+        open_call: calls.contains(&sequence).then(|| id(sequence)),
     };
     let work = Scripted { succeeds, done: Mutex::default(), held: Mutex::default() };
-    let rest =
-        redo(events.iter().copied().map(lost).collect(), deliveries.iter().map(missed).collect(), &work).await.unwrap();
+    let (lost, missed) = (events.iter().copied().map(lost).collect(), deliveries.iter().map(missed).collect());
+    let rest = redo(lost, missed, is_in_flight, &work).await.unwrap();
     (work.done.into_inner().unwrap(), work.held.into_inner().unwrap(), rest.iter().map(|it| it.sequence).collect())
 }
 
@@ -97,4 +108,16 @@ async fn a_step_that_decides_otherwise_holds_its_own_key_only() {
 fn the_events_of_one_request_are_one_step() {
     let (steps, _) = steps([(1, None, "a"), (2, None, "b"), (3, Some(1), "c")].map(lost).into(), Vec::new());
     assert_eq!(steps.iter().map(|step| step.sequences.clone()).collect::<Vec<_>>(), [vec![1, 3], vec![2]]);
+}
+
+#[tokio::test]
+async fn an_open_call_is_made_only_for_a_later_step_of_its_key_or_one_that_would_be_held() {
+    let (events, deliveries) = ([(10, Some(5), "b")], [(1, "a"), (2, "b"), (3, "a"), (4, "c"), (5, "b")]);
+    let free = with_calls(&events, &deliveries, (&[1, 2], false), |_, _| true).await;
+    assert_eq!(free, (vec![2, 4, 10], vec![], vec![1, 3]));
+    let needs_it = |it, done: &[u64]| it != 10 || done.contains(&1);
+    let needed = with_calls(&events, &deliveries, (&[1, 2], false), needs_it).await;
+    assert_eq!(needed, (vec![2, 4, 1, 3, 10], vec![], vec![]));
+    let never_made = with_calls(&events, &deliveries, (&[1, 2], true), needs_it).await;
+    assert_eq!(never_made, (vec![2, 4], vec![(10, "declines".to_owned())], vec![1, 3]));
 }

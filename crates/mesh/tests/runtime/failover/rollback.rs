@@ -1,13 +1,22 @@
 //! A real replica that lags behind is promoted.
 
+mod external;
+mod in_flight;
+mod restore;
+
 use std::process::Command;
 
+use async_nats::jetstream::Message;
+use async_nats::jetstream::consumer::PullConsumer;
+use futures_util::TryStreamExt;
+use mesh::Service;
+use mesh::config::Config;
 use mesh::testing::Running;
 use testkit::{Postgres, PostgresOptions, PostgresReplica, wait};
 use uuid::Uuid;
 
 use super::until_status;
-use super::wallet::{BALANCE, bill, deposit, open, start, wallet};
+use super::wallet::{BALANCE, bill, deposit, open, start, start_with, wallet};
 use crate::calls::Ask;
 use crate::probe::{Opened, SERVICE, service};
 use crate::scheduled::AnswerLater;
@@ -24,9 +33,15 @@ struct Bed {
 
 impl Bed {
     async fn start() -> (Self, Running) {
+        Self::with(wallet(), |_| {}).await
+    }
+
+    async fn with(service: Service, configure: impl FnOnce(&mut Config)) -> (Self, Running) {
         let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
         let world = World::on(&postgres).await;
-        let running = start(&world).await;
+        let mut config = world.config();
+        configure(&mut config);
+        let running = start_with(&world, service, config).await;
         (Self { world, postgres }, running)
     }
 
@@ -55,6 +70,16 @@ impl Bed {
         let own = own.filter(|it| it.header("ce-partitionkey") == Uuid::from_u128(key).to_string());
         own.map(|it| (it.header("ce-type").to_owned(), it.header("ce-sequence").parse().unwrap())).collect()
     }
+}
+
+async fn consumer(world: &World) -> PullConsumer {
+    world.jetstream().await.get_consumer_from_stream(SERVICE, mesh::STREAM).await.unwrap()
+}
+
+/// Takes the next messages from the service's consumer, and leaves them unacknowledged.
+async fn pull(world: &World, count: usize) -> Vec<Message> {
+    let batch = consumer(world).await.batch().max_messages(count).expires(PATIENCE).messages().await.unwrap();
+    batch.try_collect().await.unwrap()
 }
 
 fn paid(version: u64) -> (String, u64) {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use envelope::Event;
 use mesh::clock::{Clock, System};
+use mesh::config::Config;
 use mesh::http::{NoBody, Operation, Problem, Reply};
 use mesh::testing::{Running, message};
 use mesh::{Failure, Handled, Progress, Received, Redo, Replay, Service, StoredEvent, Subscriber, Timer, Tx};
@@ -126,8 +127,12 @@ pub(super) fn wallet() -> Service {
 
 /// Starts the service, and waits for its first checkpoint.
 pub(super) async fn start(world: &World) -> Running {
+    start_with(world, wallet(), world.config()).await
+}
+
+pub(super) async fn start_with(world: &World, service: Service, config: Config) -> Running {
     execute(world.pool(), "create table if not exists due (id uuid, outcome text)").await;
-    let running = world.run(wallet()).await;
+    let running = Running::start(service, config).await.unwrap();
     world.until_count("select count(checkpoint) from mesh.history", 1).await;
     running
 }

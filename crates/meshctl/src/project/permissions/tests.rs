@@ -56,6 +56,17 @@ fn only_a_service_with_a_database_may_read_events_by_their_sequence() {
 }
 
 #[test]
+fn only_a_service_with_a_database_may_rewind_a_consumer_and_only_its_own() {
+    let allowed = derived().into_iter().flat_map(|user| {
+        let resets = user.permissions.publish.allow.into_iter().filter(|subject| subject.contains("CONSUMER.RESET"));
+        resets.map(move |subject| (user.name.clone(), subject))
+    });
+    let expected =
+        ["inventory", "orders", "payments"].map(|name| (name.to_owned(), format!("$JS.API.CONSUMER.RESET.EVT.{name}")));
+    assert_eq!(allowed.collect::<Vec<_>>(), expected);
+}
+
+#[test]
 fn a_service_that_hears_nothing_gets_no_consumer() {
     let entry = json!({ "service": "clock", "facts": [], "reactions": [] });
     let entry: ServiceEntry = serde_json::from_value(entry).unwrap();

@@ -1,0 +1,156 @@
+//! One comparison of a new incarnation of the database with the stream, from the survey to the verdict.
+
+use std::collections::HashMap;
+
+use futures_util::future::try_join_all;
+use time::OffsetDateTime;
+
+use super::checkpoint::Checkpoint;
+use super::redo::Redoer;
+use super::sent::Fence;
+use super::stream::{Look, StreamError};
+use super::survey::{Missed, Survey};
+use super::{Recovery, RecoveryError, order, record};
+use crate::base::history::Standing;
+use crate::handler::tx::Worker;
+use crate::postgres::task_lease::TaskLease;
+
+impl Recovery {
+    pub(super) async fn compare(
+        &self,
+        checkpoint: &Checkpoint,
+        incarnation: &str,
+        lease: TaskLease,
+    ) -> Result<(), RecoveryError> {
+        // The replica that had the lease before may have finished.
+        let record = record::load(&self.pool).await?;
+        if record.is_verified || record.incarnation != incarnation {
+            return Ok(());
+        }
+        let surveyor = self.surveyor();
+        let survey = match surveyor.survey(checkpoint, record.is_restart).await {
+            // Earlier releases did not give this permission to a service that publishes nothing. It must not stop for good.
+            Err(RecoveryError::Stream(refused @ StreamError::Refused(_))) if !record.is_recovering() => {
+                tracing::error!(%refused, "the database cannot be compared with the stream; a rollback would go unnoticed");
+                return Ok(record::verify(&self.pool, incarnation).await?);
+            }
+            survey => survey?,
+        };
+        if let Some(until) = survey.unchecked_until {
+            self.mark_unchecked(incarnation, until).await?;
+        }
+        let is_rollback = survey.shows_loss || survey.unchecked_until.is_some() || record.is_recovering();
+        if is_rollback && !record.is_recovering() {
+            self.context.history.set(incarnation, Standing::Recovering);
+            self.notice(incarnation, survey.lost.len(), survey.missed.len()).await?;
+            self.report(&record::load(&self.pool).await?).await?;
+        }
+        // A failover may have lost deliveries that nothing tells from those in flight. A mere restart has lost none.
+        if is_rollback || !record.is_restart {
+            let fence = Fence { lease, incarnation: incarnation.to_owned(), stream_created: survey.look.created };
+            let next = self.redo(survey, is_rollback, fence).await?;
+            // A replica that had not noticed yet may have published more of what is lost.
+            if surveyor.has_lost_after(next.last_sequence).await? {
+                return Ok(());
+            }
+            record::write_checkpoint(&self.pool, incarnation, &next).await?;
+        }
+        record::verify(&self.pool, incarnation).await?;
+        let verified = record::load(&self.pool).await?;
+        match (verified.rollback.filter(|_| is_rollback), verified.unchecked) {
+            (Some(rollback), Some(unchecked)) => {
+                tracing::error!(%rollback, %unchecked, "the database is recovered in part")
+            }
+            (Some(rollback), None) => tracing::warn!(%rollback, "the database is recovered"),
+            (None, _) => tracing::info!(is_failover = !record.is_restart, "the database has all that the stream shows"),
+        }
+        Ok(())
+    }
+
+    pub(super) async fn notice(&self, incarnation: &str, events: usize, deliveries: usize) -> sqlx::Result<()> {
+        tracing::error!(
+            events,
+            deliveries,
+            "the database has gone back in time; what it lost is redone from the stream"
+        );
+        record::notice(&self.pool, incarnation, events, deliveries).await
+    }
+
+    async fn mark_unchecked(&self, incarnation: &str, until: OffsetDateTime) -> sqlx::Result<()> {
+        tracing::error!(%until, "changes from the database's checkpoint up to this time cannot be recovered from the stream");
+        record::mark_unchecked(&self.pool, incarnation, until).await
+    }
+
+    /// Redoes what is lost, and returns the checkpoint that then holds.
+    async fn redo(&self, survey: Survey, is_rollback: bool, fence: Fence) -> Result<Checkpoint, RecoveryError> {
+        let Survey { lost, missed, is_rest_in_flight, look, .. } = survey;
+        let redoer = self.redoer(Worker::Recovery, fence);
+        let floor = look.consumer.map_or(0, |consumer| consumer.acknowledged);
+        let mut next = Checkpoint::of(&look, &self.registry);
+        let unconfirmed = look.consumer.map(|consumer| consumer.delivered).filter(|_| !missed.is_empty());
+        if self.stream.is_consumed_externally() {
+            // Only the program can repeat its transactions, so their events are held until it does.
+            order::redo(lost, Vec::new(), true, &redoer).await?;
+            return match missed.first().filter(|_| is_rollback) {
+                Some(first) => self.rewind(&redoer.fence.incarnation, &look, first).await,
+                None => Ok(Checkpoint { unconfirmed, ..next }),
+            };
+        }
+        let mut acknowledged = order::redo(lost, missed, is_rest_in_flight, &redoer).await?;
+        let open = acknowledged.split_off(acknowledged.partition_point(|missed| missed.sequence <= floor));
+        // The rest may publish, so it has to know the keys that are held.
+        self.report(&record::load(&self.pool).await?).await?;
+        deliver_in_order(&redoer, acknowledged).await?;
+        if is_rest_in_flight {
+            record::presume_called(&self.pool, &open).await?;
+            next.unconfirmed = unconfirmed;
+        } else {
+            // Some were acknowledged, and nothing tells which. They must come before later events of their keys.
+            let lanes: Vec<_> =
+                lanes(open, self.concurrency).into_iter().map(|lane| deliver_in_order(&redoer, lane)).collect();
+            try_join_all(lanes).await?;
+        }
+        Ok(next)
+    }
+
+    /// Has an external program consume again from its first lost delivery on. Returns the checkpoint that then holds.
+    pub(super) async fn rewind(
+        &self,
+        incarnation: &str,
+        look: &Look,
+        first: &Missed,
+    ) -> Result<Checkpoint, RecoveryError> {
+        let next = Checkpoint::of(look, &self.registry);
+        // A rewind forgets what is in flight, so it must not go past the floor.
+        let sequence = first.sequence.min(next.acknowledged + 1);
+        match self.stream.rewind(sequence).await {
+            Ok(()) => {
+                tracing::warn!(sequence, "the consumer was rewound, to deliver again what the database lost");
+                Ok(Checkpoint { acknowledged: sequence - 1, ..next })
+            }
+            Err(error @ StreamError::Away(_)) => Err(error.into()),
+            Err(error) => {
+                tracing::error!(%error, sequence, "lost deliveries are not delivered again; run `meshctl streams rewind`");
+                self.mark_unchecked(incarnation, self.context.clock.now().as_offset()).await?;
+                Ok(next)
+            }
+        }
+    }
+}
+
+pub(super) async fn deliver_in_order(redoer: &Redoer<'_>, deliveries: Vec<Missed>) -> Result<(), RecoveryError> {
+    for missed in deliveries {
+        redoer.deliver(&missed).await?;
+    }
+    Ok(())
+}
+
+/// Spreads deliveries over `count` lanes. Those of one key stay in one lane, in their order.
+fn lanes(deliveries: Vec<Missed>, count: usize) -> Vec<Vec<Missed>> {
+    let (mut lanes, mut lane_of) = (vec![Vec::new(); count.max(1)], HashMap::new());
+    for missed in deliveries {
+        let unused = lane_of.len() % lanes.len();
+        lanes[*lane_of.entry(missed.key.clone()).or_insert(unused)].push(missed);
+    }
+    lanes
+}

@@ -1,0 +1,48 @@
+//! Follows up on the deliveries that a comparison left to the consumer.
+//!
+//! JetStream tells how many messages above a consumer's floor are in flight, but not which. One that is committed and not yet
+//! acknowledged can therefore hide, in that count, one that was acknowledged and then lost. The floor settles it: whatever is
+//! below it and not in the inbox is lost. Until then the checkpoint names the range, so a crash does not forget it.
+
+use super::checkpoint::Checkpoint;
+use super::compare::deliver_in_order;
+use super::record::{self, Record};
+use super::sent::Fence;
+use super::stream::Look;
+use super::{Recovery, RecoveryError};
+use crate::handler::tx::Worker;
+use crate::postgres::task_lease::{self, Task};
+
+impl Recovery {
+    /// Delivers what the floor has shown to be lost, and returns the next checkpoint. None while another replica is at it.
+    pub(super) async fn confirm(&self, record: &Record, look: &Look) -> Result<Option<Checkpoint>, RecoveryError> {
+        let mut next = Checkpoint::of(look, &self.registry);
+        let last = record.checkpoint.as_ref().filter(|last| last.same_consumer(look).is_some());
+        let Some((confirmed, until)) = last.and_then(|last| Some((last.acknowledged, last.unconfirmed?))) else {
+            return Ok(Some(next));
+        };
+        next.unconfirmed = (next.acknowledged < until).then_some(until);
+        let missed = self.surveyor().missed(look, confirmed + 1, until.min(next.acknowledged)).await?;
+        let Some(first) = missed.first() else { return Ok(Some(next)) };
+        let Some(lease) = task_lease::hold(&self.pool, Task::Recovery, self.context.instance).await? else {
+            return Ok(None);
+        };
+        let incarnation = &record.incarnation;
+        if record.checkpoint.as_ref().is_some_and(|last| missed.iter().any(|missed| missed.shows_loss(last))) {
+            tracing::warn!(deliveries = missed.len(), "deliveries that seemed in flight were lost; they are made now");
+            // The service goes on meanwhile, so the rollback is recorded as recovered. One that is known keeps its numbers.
+            if record.rollback.is_none() || !record.is_recent {
+                self.notice(incarnation, 0, missed.len()).await?;
+            }
+            record::verify(&self.pool, incarnation).await?;
+        }
+        if self.stream.is_consumed_externally() {
+            next = self.rewind(incarnation, look, first).await?;
+        } else {
+            let fence = Fence { lease, incarnation: incarnation.clone(), stream_created: look.created };
+            deliver_in_order(&self.redoer(Worker::Runtime, fence), missed).await?;
+        }
+        task_lease::resign(&self.pool, Task::Recovery, self.context.instance).await?;
+        Ok(Some(next))
+    }
+}

@@ -1,0 +1,187 @@
+//! Rollbacks that are easy to misjudge: older than the stream, half loaded, after a crash, or behind an unreadable message.
+
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use envelope::Timestamp;
+use futures_util::StreamExt;
+use mesh::testing::Running;
+use sqlx::PgPool;
+use sqlx::postgres::PgPoolCopyExt;
+use testkit::{Postgres, PostgresOptions, wait};
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use super::{Bed, LETTERS, NOTICED, VERIFIED};
+use crate::failover::until_status;
+use crate::failover::wallet::{BALANCE, bill, deposit, open, start, wallet};
+use crate::probe::SERVICE;
+use crate::world::{PATIENCE, World, config, count, execute};
+
+const UNCHECKED: &str = "select count(unchecked_until) from mesh.history";
+
+/// Waits until the status that `doctor` shows has this text, or no longer has it.
+async fn until_reported(world: &World, text: &str, is_reported: bool) {
+    let client = world.nats.admin().await.unwrap();
+    wait::until(text, PATIENCE, || async {
+        let status = client.request("mesh.ctl.probe.status", "".into()).await.map_err(|error| error.to_string())?;
+        let status = String::from_utf8_lossy(&status.payload).into_owned();
+        if status.contains(text) == is_reported { Ok(()) } else { Err(status) }
+    })
+    .await
+    .unwrap();
+}
+
+/// Waits until the service has created its partitions, and returns the name of the inbox's last.
+async fn last_partition(world: &World) -> String {
+    let name = "select to_regclass('mesh.inbox_' || to_char((now() at time zone 'UTC')::date + 7, 'YYYYMMDD'))::text";
+    wait::until("the partitions", PATIENCE, || async {
+        sqlx::query_scalar::<_, Option<String>>(name).fetch_one(world.pool()).await.unwrap().ok_or("none")
+    })
+    .await
+    .unwrap()
+}
+
+fn shell(script: &str, arguments: &[&str]) {
+    let output = Command::new("bash").args(["-c", script]).args(arguments).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[tokio::test]
+async fn a_restore_older_than_the_stream_is_reported_with_its_span_until_a_person_clears_it() {
+    let (bed, running) = Bed::start().await;
+    let (world, replica) = (&bed.world, bed.lagging().await);
+    let backed_up = sqlx::query_scalar("select checkpoint_at from mesh.history").fetch_one(world.pool()).await;
+    let backed_up: OffsetDateTime = backed_up.unwrap();
+    open(&running, "expires").await;
+    bed.until_settled(1).await;
+    bill(world, 1, 0).await;
+    bed.until_settled(2).await;
+    let stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+    stream.purge().sequence(2).await.unwrap();
+    let first = stream.get_raw_message(2).await.unwrap().time;
+
+    bed.fail_over(replica).await;
+
+    let span = format!("between {} and {}", Timestamp::from_offset(backed_up), Timestamp::from_offset(first));
+    assert_eq!((world.count(BALANCE).await, world.count("select count(*) from effect").await), (0, 1));
+    execute(world.pool(), "update mesh.history set recovered_at = now() - interval '1 day'").await;
+    running.stop().await.unwrap();
+    let running = start(world).await;
+    until_reported(world, &span, true).await;
+    execute(world.pool(), "update mesh.history set unchecked_from = null, unchecked_until = null").await;
+    until_reported(world, "went back in time", false).await;
+    running.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_lost_event_is_redone_also_when_it_is_older_than_the_retention_of_sent_events() {
+    let (bed, running) = Bed::with(wallet(), |config| config.retention.outbox_sent = Duration::from_millis(1)).await;
+    let replica = bed.lagging().await;
+    open(&running, "old").await;
+    bed.until_settled(1).await;
+
+    bed.fail_over(replica).await;
+
+    assert_eq!((bed.world.count(BALANCE).await, bed.world.count(NOTICED).await), (100, 1));
+    assert_eq!(bed.world.count(UNCHECKED).await, 0);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn recovery_waits_until_a_dump_is_loaded_and_has_its_keys() {
+    let (bed, running) = Bed::start().await;
+    let (world, folder) = (&bed.world, testkit::scratch::dir("dump").unwrap());
+    let (programs, dump) = (bed.postgres.programs().to_str().unwrap(), folder.path().join("dump"));
+    let dump = dump.to_str().unwrap();
+    deposit(world, 100).await;
+    // As in a dump of yesterday.
+    execute(world.pool(), format!("drop table {}", last_partition(world).await)).await;
+    shell(r#""$0/pg_dump" -Fc --exclude-table-data=effect -f "$1" "$2""#, &[programs, dump, &world.database_url]);
+    bill(world, 1, 60).await;
+    bed.until_settled(2).await;
+    running.stop().await.unwrap();
+    bed.postgres.execute(&format!("create database copy owner {SERVICE}")).await.unwrap();
+    let url = bed.postgres.url_for(SERVICE, "copy");
+    let restore =
+        |section| shell(r#""$0/pg_restore" -e --section="$3" -d "$2" "$1""#, &[programs, dump, &url, section]);
+    restore("pre-data");
+    restore("data");
+    let pool = PgPool::connect(&url).await.unwrap();
+    let mut last_table = pool.copy_in_raw("copy effect (event_id, key, n) from stdin").await.unwrap();
+
+    let running = Running::start(wallet(), config(&url, &world.nats.url())).await.unwrap();
+
+    until_reported(world, "a table is being loaded", true).await;
+    until_status(running.address(), "/readyz", 503).await;
+    last_table.send(format!("{0}\t{0}\t100\n", Uuid::nil()).into_bytes()).await.unwrap();
+    last_table.finish().await.unwrap();
+    execute(&pool, "select setval(pg_get_serial_sequence('effect', 'position'), 9)").await;
+    until_reported(world, "no primary keys yet", true).await;
+    restore("post-data");
+    until_reported(world, "they were redone", true).await;
+    assert_eq!((count(&pool, BALANCE).await, count(&pool, LETTERS).await), (40, 0));
+    assert_eq!(count(&pool, "select count(*) from pg_index where not indisvalid").await, 0);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn commits_that_a_crash_loses_under_a_living_postmaster_are_redone() {
+    let postgres = Postgres::start(PostgresOptions::new().without_fsync().asynchronous_commit()).await.unwrap();
+    let world = World::on(&postgres).await;
+    let running = start(&world).await;
+    last_partition(&world).await;
+    postgres.execute("checkpoint").await.unwrap();
+    let superuser = PgPool::connect(&postgres.url("postgres")).await.unwrap();
+    let writer = count(&superuser, "select pid::bigint from pg_stat_activity where backend_type = 'walwriter'").await;
+    // Commits stay in memory from here on.
+    shell("kill -STOP $0", &[&writer.to_string()]);
+    assert_eq!(open(&running, "lost").await.0, 200);
+    world.until_acknowledged(1).await;
+
+    shell("kill -KILL $0", &[&writer.to_string()]);
+
+    until_reported(&world, "they were redone", true).await;
+    assert_eq!((world.count(BALANCE).await, world.count("select lost_events from mesh.history").await), (100, 1));
+    running.stop().await.unwrap();
+}
+
+/// Passes the requests of the JetStream domain `faulty` on to the server. While `fails`, it answers each read of a message as
+/// JetStream answers a failure to load one.
+async fn forward(client: async_nats::Client, mut requests: async_nats::Subscriber, fails: Arc<AtomicBool>) {
+    const NOT_FOUND: &str = r#"{"error":{"code":404,"err_code":10037,"description":"no message found"}}"#;
+    while let Some(request) = requests.next().await {
+        let (subject, Some(reply)) = (request.subject.replace("$JS.faulty.", "$JS."), request.reply) else { continue };
+        if subject.contains("STREAM.MSG.GET") && fails.load(Ordering::SeqCst) {
+            client.publish(reply, NOT_FOUND.into()).await.unwrap();
+        } else {
+            client.publish_with_reply(subject, reply, request.payload).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_message_that_the_server_fails_to_load_is_not_taken_for_the_end_of_the_stream() {
+    let (bed, running) = Bed::start().await;
+    let (world, replica) = (&bed.world, bed.lagging().await);
+    open(&running, "lost").await;
+    bed.until_settled(1).await;
+    running.stop().await.unwrap();
+    bed.postgres.fail_over(replica).await.unwrap();
+    let (client, fails) = (world.nats.admin().await.unwrap(), Arc::new(AtomicBool::new(true)));
+    let requests = client.subscribe("$JS.faulty.API.>").await.unwrap();
+    client.flush().await.unwrap();
+    tokio::spawn(forward(client, requests, Arc::clone(&fails)));
+
+    let faulty = config(&world.database_url, &format!("{}?domain=faulty", world.nats.url()));
+    let running = Running::start(wallet(), faulty).await.unwrap();
+
+    until_reported(world, "and cannot load it", true).await;
+    assert_eq!(world.count(VERIFIED).await, 0);
+    fails.store(false, Ordering::SeqCst);
+    world.until_count(VERIFIED, 1).await;
+    assert_eq!(world.count(BALANCE).await, 100);
+    running.stop().await.unwrap();
+}
