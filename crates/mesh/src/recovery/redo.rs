@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use envelope::{RawMessage, Timestamp, peek};
+use envelope::{RawMessage, Timestamp, ids, peek};
 use futures_util::future::BoxFuture;
 use replay::StoredEvent;
 use uuid::Uuid;
@@ -147,6 +147,11 @@ impl Redoer<'_> {
     async fn handle(&self, Cause { subscriber, incoming, letter }: Cause, events: Vec<StoredEvent>) -> Ended {
         let (inbox, fence, timeout) =
             (self.delivery.inbox.clone(), Arc::clone(&self.fence), subscriber.policy().timeout);
+        // An earlier release may have handled it first, and derived the events from the unscoped id.
+        let emitter = format!("{}/{}", self.context().name, subscriber.name());
+        let is_seed = |id: &Uuid| events.first().is_some_and(|it| it.occurrence() == ids::derive(*id, &emitter, 0));
+        let recorded = incoming.unscoped_id().filter(is_seed).and_then(|id| incoming.recorded_as(id));
+        let incoming = recorded.map_or(incoming, Arc::new);
         let execution = Execution { name: subscriber.name(), incoming, attempt: 2, letter: letter.map(Letter::alone) };
         isolated("it", timeout, async move {
             match subscriber.prepare(&execution.incoming, execution.attempt) {

@@ -151,7 +151,8 @@ impl TryFrom<EventLine> for StoredEvent {
         if let Some((name, _)) = headers.iter().find(|(name, value)| !is_name(name) || value.contains(['\r', '\n'])) {
             return Err(format!("{name:?} with this value cannot be a header of a message"));
         }
-        let raw = RawMessage { subject: line.subject, headers, body };
+        // The capture's deliveries name the event by the id that it had then.
+        let raw = RawMessage { subject: line.subject, headers, body }.unscoped();
         Self::new(raw, line.sequence, line.stored_at).map_err(|error| super::in_full(&error))
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use envelope::json::Json;
-use envelope::{Metadata, RawMessage, Subject, headers};
+use envelope::{Metadata, RawMessage, Subject, Timestamp, headers, ids};
 use uuid::Uuid;
 
 use super::read::{Flows, parse};
@@ -25,6 +25,8 @@ const TAIL_FIELDS: [(&str, &str); 7] = [
 ];
 /// What `meshctl doctor` has each service publish. It belongs to no flow.
 const ROUTE_PROBE: &str = "route_probed";
+/// The time of an event that has none.
+const DEFAULT_TIME: &str = "1970-01-01T00:00:00Z";
 
 pub(super) fn read(first: Vec<u8>, mut lines: Records<'_>) -> Result<Capture, FileError> {
     let (mut log, mut next) = (Log::default(), Some(first));
@@ -59,18 +61,20 @@ impl Log {
     }
 
     fn event(&self, fields: &Fields) -> Result<StoredEvent, String> {
-        let mut attributes = match (fields.contains_key("specversion"), fields.contains_key("flow_id")) {
+        let mut attributes: Attributes = match (fields.contains_key("specversion"), fields.contains_key("flow_id")) {
             (true, _) => fields.iter().filter_map(|(name, value)| attribute(name, value)).collect(),
             (false, true) => of_tail(fields),
             (false, false) => {
                 Err("it is no CloudEvent (`specversion`) and no line of `flows tail --json` (`flow_id`)")?
             }
         };
-        let cause = attributes.get("causationid").and_then(|id| self.earlier.get(&id.parse().ok()?)).copied();
+        attributes.retain(|_, value| !value.is_empty());
+        let source = attributes.get("source").cloned().unwrap_or_default();
+        let cause = attributes.get("causationid").and_then(|id| self.earlier.get(&ids::foreign(&source, id))).copied();
         fill_in(&mut attributes, cause.map(|(flow, _)| flow));
         // A header is percent-decoded when it is read.
-        let lines: Vec<_> =
-            attributes.iter().map(|(name, value)| (format!("ce-{name}"), value.replace('%', "%25"))).collect();
+        let lines = attributes.iter().map(|(name, value)| (format!("ce-{name}"), value.replace('%', "%25"))).collect();
+        let lines = normalized(lines, &source);
         let read = Metadata::from_headers(lines.iter().map(|(name, value)| (name.as_str(), value.as_str())));
         let mut metadata = read.map_err(|error| in_full(&error).replace("header ce-", "attribute "))?;
         metadata.hops = cause.map_or(u16::from(metadata.causation_id.is_some()), |(_, hops)| hops.saturating_add(1));
@@ -78,7 +82,19 @@ impl Log {
         let mut headers = metadata.to_headers().map_err(|error| in_full(&error))?;
         headers.retain(|(name, _)| name != headers::CE_DATASCHEMA || metadata.revision > 0);
         let raw = RawMessage { subject: subject.as_str().to_owned(), headers, body: body(fields)? };
+        // Its occurrence id is scoped already.
+        let raw = raw.unscoped();
         StoredEvent::new(raw, self.earlier.len() as u64 + 1, metadata.time).map_err(|error| in_full(&error))
+    }
+}
+
+/// The headers as the runtime reads those of an external producer. The mesh's own have to be in its format already.
+fn normalized(headers: Vec<(String, String)>, source: &str) -> Vec<(String, String)> {
+    match Timestamp::from_rfc3339(DEFAULT_TIME) {
+        Ok(time) if !source.starts_with("urn:mesh:") => {
+            RawMessage { headers, ..Default::default() }.normalized(time).headers
+        }
+        _ => headers,
     }
 }
 
@@ -117,7 +133,7 @@ fn fill_in(attributes: &mut Attributes, flow_of_cause: Option<Uuid>) {
     let defaults = [
         ("partitionkey", key.unwrap_or_else(|| flow.clone())),
         ("correlationid", flow),
-        ("time", "1970-01-01T00:00:00Z".to_owned()),
+        ("time", DEFAULT_TIME.to_owned()),
         ("emitter", "unknown/".to_owned()),
     ];
     for (name, value) in defaults {
@@ -130,5 +146,47 @@ fn body(fields: &Fields) -> Result<Vec<u8>, String> {
         (_, Some(bytes)) => STANDARD.decode(bytes).map_err(|error| format!("`data_base64`: {error}")),
         (Some(data), None) => Ok(data.to_string().into_bytes()),
         (None, None) => Err("the event has no `data`".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::file::read_from;
+    use crate::samples::id;
+
+    fn read(lines: &[Value]) -> Vec<StoredEvent> {
+        let line = |more: &Value| {
+            let mut event = json!({ "specversion": "1.0", "source": "/shop", "type": "trips.moved.v1", "data": {} });
+            event.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            format!("{event}\n")
+        };
+        let mut flows = read_from(lines.iter().map(line).collect::<String>().as_bytes()).unwrap().flows;
+        assert_eq!(flows.len(), 1);
+        flows.remove(0).events
+    }
+
+    #[test]
+    fn external_events_get_the_ids_and_keys_that_the_runtime_gives_them() {
+        let events = read(&[
+            json!({ "id": "A 17", "partitionkey": "T-1", "subject": "trips/1", "sequence": "0/16B", "note": "" }),
+            json!({ "id": id(2), "causationid": "A 17", "subject": "T-1", "campaign": "20% off" }),
+        ]);
+        let read: Vec<_> = events.iter().map(|event| (event.occurrence(), event.metadata().key.as_str())).collect();
+        assert_eq!(read, [(ids::foreign("/shop", "A 17"), "T-1"), (ids::of_source(id(2), "/shop"), "T-1")]);
+    }
+
+    #[test]
+    fn an_external_event_of_a_capture_keeps_the_occurrence_id_that_it_was_captured_with() {
+        let event = read(&[json!({ "id": id(2) })]).remove(0);
+        let mut line = serde_json::to_value(&event).unwrap();
+        assert_eq!(serde_json::from_str::<StoredEvent>(&line.to_string()).unwrap(), event);
+        // Earlier releases wrote neither.
+        for name in [headers::MESH_ID_FINAL, headers::CE_OCCURRENCEID] {
+            line["headers"].as_object_mut().unwrap().remove(name).unwrap();
+        }
+        assert_eq!(serde_json::from_str::<StoredEvent>(&line.to_string()).unwrap().occurrence(), id(2));
     }
 }

@@ -85,6 +85,12 @@ pub(crate) async fn is_concluded(pool: &PgPool, event_id: Uuid, subscriber: &str
     .await
 }
 
+/// The deliveries of these events that were settled or dead-lettered, each as the event's id and the subscriber.
+pub(crate) async fn concluded(pool: &PgPool, ids: &[Uuid]) -> sqlx::Result<HashSet<(Uuid, String)>> {
+    let rows = sqlx::query!("select event_id, subscriber from mesh.inbox where event_id = any ($1)", ids);
+    Ok(rows.fetch_all(pool).await?.into_iter().map(|row| (row.event_id, row.subscriber)).collect())
+}
+
 /// What was delivered under an id, if that is known.
 pub(crate) async fn content(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<Option<Content>> {
     let found = sqlx::query_scalar!(

@@ -85,6 +85,14 @@ impl Inbox for SqlInbox {
     const SHARES: bool = true;
 
     async fn run_together(self, units: Vec<Unit>) -> Result<Vec<Option<Verdict>>, BatchError> {
+        // A delivery on its own finds out whether such a record is of the same event.
+        let unscoped: Vec<Uuid> = units.iter().filter_map(|unit| unit.incoming.unscoped_id()).collect();
+        if !unscoped.is_empty() {
+            let recorded = self.ask(claims::concluded(&self.pool, &unscoped)).await;
+            if !recorded.is_ok_and(|recorded| recorded.is_empty()) {
+                return Ok(vec![None; units.len()]);
+            }
+        }
         Ok(self.context.links.bound(batch::transaction(&self, &units)).await?)
     }
 
