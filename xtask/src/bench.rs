@@ -22,8 +22,8 @@ impl Bench {
                 cargo
             }
             _ => {
-                let mut cargo = tree::cargo(&["run", "--quiet", "--release", "--package", "bench", "--"]);
-                cargo.args(&self.arguments);
+                let mut cargo = tree::cargo(&["run", "--quiet", "--package", "bench"]);
+                cargo.args(tree::RELEASE).arg("--").args(&self.arguments);
                 cargo
             }
         };

@@ -10,6 +10,7 @@ mod images;
 mod node;
 mod page;
 mod production;
+mod runbooks;
 mod shell;
 mod stages;
 

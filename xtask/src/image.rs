@@ -101,7 +101,7 @@ pub(crate) fn program(name: &str) -> anyhow::Result<PathBuf> {
 /// are those of any other build. What it prints of a panic names functions and not lines, which are five times the program.
 fn link(program: &str, platform: Platform, purpose: Build) -> anyhow::Result<PathBuf> {
     let (flags, profile): (&[&str], _) = match purpose {
-        Build::Release => (&["--release"], "release"),
+        Build::Release => (&tree::RELEASE, "release"),
         Build::Trial => (&["--features", "workspace"], "debug"),
     };
     let library = tree::output(Command::new("getconf").arg("GNU_LIBC_VERSION"))?;

@@ -38,15 +38,16 @@ fn no_pod_gets_the_variables_of_services_or_a_token() {
     }
 }
 
-/// The image has no shell and nothing but the program, so whatever is executed cannot be.
+/// The image has no shell and nothing but the program, so whatever is executed cannot be. The hook of NATS runs that program.
 #[test]
 fn nothing_is_executed_in_a_container_and_no_command_replaces_the_program() {
     for (title, rendering) in rendered() {
         for workload in rendering.manifest.workloads() {
             for container in workload.containers() {
                 assert!(container["command"].is_null(), "{title}: {workload:?}");
-                let text = container.to_string();
-                assert!(!text.contains("\"exec\""), "{title}: {workload:?} executes something");
+                let is_nats = container["lifecycle"]["preStop"]["exec"]["command"][0] == "nats-server";
+                let executed = container.to_string().matches("\"exec\"").count();
+                assert_eq!(executed, usize::from(is_nats && container["name"] == "nats"), "{title}: {workload:?}");
             }
         }
     }

@@ -74,6 +74,8 @@ async fn start_postgres(shell: &Shell) -> anyhow::Result<()> {
     let container = json!({
         "name": "postgres", "image": images::POSTGRES, "args": Vec::from_iter(settings.split(' ')),
         "env": [{ "name": "PGDATA", "value": "/data/pgdata" }],
+        // Without a request it gets almost no processor time on a busy node, and logins time out.
+        "resources": { "requests": { "cpu": "150m" } },
         "readinessProbe": { "tcpSocket": { "port": 5432 }, "periodSeconds": 2 },
         "volumeMounts": [
             { "name": "files", "mountPath": folder }, { "name": "data", "mountPath": "/data" },
@@ -101,7 +103,8 @@ async fn start_postgres(shell: &Shell) -> anyhow::Result<()> {
 fn roles() -> anyhow::Result<String> {
     let grants =
         page::blocks("docs/security.md", "sql")?.remove("Databases").context("docs/security.md has no grants")?;
-    let role = |name: &str| format!("create role {name} login password '{name}';\n");
+    // A debug build needs so long for the default 4096 rounds that the logins of all pods together time out.
+    let role = |name: &str| format!("set scram_iterations = 64;\ncreate role {name} login password '{name}';\n");
     let owned = |name: &str| format!("{}create database {name} owner {name};\n", role(name));
     let mut sql = WITH_ONE_ROLE.map(|(name, _)| owned(name)).concat();
     for name in WITH_TWO_ROLES {

@@ -16,7 +16,7 @@ pub(super) const SERVICES: &str = "10.96.0.0/16";
 pub(super) const SYSTEM_PATH: [&str; 4] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 
 /// Programs, each with the package of Debian that has it.
-const PROGRAMS: [(&str, &str); 9] = [
+const PROGRAMS: [(&str, &str); 10] = [
     ("unshare", "util-linux"),
     ("setpriv", "util-linux"),
     ("mount", "mount"),
@@ -24,6 +24,7 @@ const PROGRAMS: [(&str, &str); 9] = [
     ("ip", "iproute2"),
     ("openssl", "openssl"),
     ("curl", "curl"),
+    ("jq", "jq"),
     ("tar", "tar"),
     ("ldd", "libc-bin"),
 ];

@@ -54,13 +54,15 @@ pub(super) fn build(tools: &Tools, built: Option<&Path>, state: &Path) -> anyhow
     image.pack(&[PAUSE.to_owned()], &json!({ "Entrypoint": ["/pause", "-P"], "User": "65535" }))?;
     let image = Image::new(state, "nats")?;
     image.add_program(&tools.nats_server, "nats-server")?;
-    image.pack(&[NATS.to_owned()], &json!({ "Entrypoint": ["/nats-server"] }))?;
+    image.pack(&[NATS.to_owned()], &json!({ "Entrypoint": ["/nats-server"], "Env": ["PATH=/"] }))?;
     postgres(tools, state)
 }
 
 fn of_project(state: &Path, name: &str) -> anyhow::Result<PathBuf> {
     let target = state.with_file_name("travel");
     let mut build = tree::cargo(&["build", "--quiet", "--bin", name]);
+    // It reuses the dependencies that the checkout has compiled with the same features.
+    build.env("CARGO_BUILD_BUILD_DIR", tree::target());
     tree::run(build.env("CARGO_TARGET_DIR", &target).current_dir(state.join("travel")))?;
     Ok(target.join("debug").join(name))
 }

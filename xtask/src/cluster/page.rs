@@ -8,7 +8,7 @@ use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag};
 
 use crate::tree;
 
-const PAGE: &str = "docs/install.md";
+pub(super) const PAGE: &str = "docs/install.md";
 /// The sections whose commands need a registry or an operator.
 const NOT_RUN: [&str; 3] = ["Images", "Databases", "Other setups"];
 
@@ -20,8 +20,9 @@ pub(super) struct Page {
     pub(super) team: [String; 2],
     pub(super) upgrade: [String; 2],
     pub(super) rotation: [String; 3],
+    pub(super) renewal: [String; 3],
     pub(super) uninstall: [String; 1],
-    pub(super) project: [String; 1],
+    pub(super) project: [String; 3],
 }
 
 type Sections = BTreeMap<String, Vec<String>>;
@@ -36,6 +37,7 @@ impl Page {
             team: take(&mut sections, "A team's service")?,
             upgrade: take(&mut sections, "Upgrade and roll back")?,
             rotation: take(&mut sections, "Replace a key")?,
+            renewal: take(&mut sections, "Renew the certificates")?,
             uninstall: take(&mut sections, "Uninstall")?,
             project: take(&mut sections, "Your own project")?,
         };

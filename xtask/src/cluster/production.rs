@@ -12,6 +12,7 @@ use super::evidence::{has_captured, is_green};
 use super::given::{self, query};
 use super::images::NEXT;
 use super::page::Page;
+use super::runbooks;
 use super::shell::{Running, Shell};
 
 /// `meshctl` on the node, which reaches the cluster's Services.
@@ -40,8 +41,10 @@ pub(super) async fn run(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     run_meshctl(shell, page).await?;
     upgrade_and_roll_back(shell, page).await?;
     rotate(shell, page).await?;
+    renew(shell, page).await?;
     every_order_ends_once(shell, load, &smtp).await?;
     shell.until(DOCTOR, |findings| is_green(findings).is_ok() && findings.contains("service loyalty")).await?;
+    nats_is_not_removed(shell).await?;
     a_refusal_fails_the_upgrade(shell, page).await?;
     uninstall(shell, page).await
 }
@@ -73,11 +76,11 @@ async fn run_meshctl(shell: &Shell, page: &Page) -> anyhow::Result<()> {
         is_green(&shell.run(&format!("{export}\ncd {folder}\nmeshctl doctor")).await?)?;
     }
     shell.passed("production: doctor is green and capture works, in the pod and outside, from any folder");
-    Ok(())
+    runbooks::run(shell, export).await
 }
 
 /// Stands for checking out another version.
-async fn set_version(shell: &Shell, version: &str) -> anyhow::Result<()> {
+pub(super) async fn set_version(shell: &Shell, version: &str) -> anyhow::Result<()> {
     shell.run(&format!("sed -i 's/^appVersion: .*/appVersion: {version}/' helm/*/Chart.yaml")).await.map(drop)
 }
 
@@ -85,12 +88,15 @@ async fn upgrade_and_roll_back(shell: &Shell, page: &Page) -> anyhow::Result<()>
     set_version(shell, NEXT).await?;
     let versions = r#"kubectl --namespace shop get pods --selector 'app.kubernetes.io/component in (serve,nats)' \
         --output 'jsonpath={.items[*].metadata.labels.app\.kubernetes\.io/version}'"#;
+    let log = shell.start("kubectl --namespace shop logs nats-0 --container nats --follow")?;
     for (block, version) in page.upgrade.iter().zip([NEXT, env!("CARGO_PKG_VERSION")]) {
         shell.run(block).await?;
         // Two pods of each of four services, and three servers.
         shell.until(versions, |found| found.split(' ').eq([version; 11])).await?;
         shell.passed(&format!("production: every service and NATS server runs {version}"));
     }
+    let log = log.end().await?.out;
+    ensure!(log.contains("Entering lame duck mode"), "a server was stopped without lame duck mode:\n{log}");
     Ok(())
 }
 
@@ -113,7 +119,36 @@ async fn rotate(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs a script that changes the users, and waits until every server has read them.
+/// Replaces one server after each step: its routes and its clients then connect with the files of that step.
+async fn renew(shell: &Shell, page: &Page) -> anyhow::Result<()> {
+    let pods = "kubectl --namespace shop get pods --selector app.kubernetes.io/component=serve --no-headers \
+        --output 'custom-columns=:metadata.uid,:status.containerStatuses[0].restartCount'";
+    let before = shell.run(&format!("cp keys/ca.crt first.crt; {pods}")).await?;
+    // The number of certificates in each pod's copy of the CA file.
+    let mounted = r#"for file in "$STATE"/kubelet/pods/*/volumes/kubernetes.io~secret/nats-credentials/ca.crt; do
+        grep -c BEGIN "$file"; done | sort -u"#;
+    for (server, (step, trusted)) in page.renewal.iter().zip(["2", "2", "1"]).enumerate() {
+        reloading(shell, step).await?;
+        shell.until(mounted, |counts| counts.trim() == trusted).await?;
+        shell.run(&format!("kubectl --namespace shop delete pod nats-{server}")).await?;
+        let healthy = format!("curl -sS --fail-with-body http://nats-{server}.nats-headless.shop.svc:8222/healthz");
+        shell.until(&healthy, |_| true).await?;
+    }
+    let refused = shell
+        .attempt(&format!("{} --nats-creds keys/operator.nk streams diff", MESHCTL.replace("keys/ca.crt", "first.crt")))
+        .await?;
+    ensure!(refused.err.contains("certificate"), "the servers still present the old certificate: {}", refused.err);
+    ensure!(shell.run(pods).await? == before, "a pod of a service was restarted");
+    shell
+        .until(DOCTOR, |findings| findings.lines().any(|line| line.starts_with("ok") && line.contains("routes")))
+        .await?;
+    let expiry = r#"nats_certificate_expiry_timestamp_seconds{certificate="server"}"#;
+    shell.until("curl -sS http://shop-orders.shop.svc/metrics", |metrics| metrics.contains(expiry)).await?;
+    shell.passed("production: NATS has new certificates, and no service was restarted");
+    Ok(())
+}
+
+/// Runs a script that changes the users or the certificates, and waits until every server has read them.
 async fn reloading(shell: &Shell, script: &str) -> anyhow::Result<()> {
     let before = shell.run(LOADED).await?;
     shell.run(script).await?;
@@ -150,6 +185,20 @@ async fn every_order_ends_once(shell: &Shell, load: Running, smtp: &Smtp) -> any
     };
     wait::until("a mail for each end and each refund", Duration::from_secs(60), mailed).await?;
     shell.passed(&format!("production: each of {accepted} orders ended once, and no request was refused"));
+    Ok(())
+}
+
+async fn nats_is_not_removed(shell: &Shell) -> anyhow::Result<()> {
+    let upgrade = "helm upgrade shop helm/shop --namespace shop";
+    for values in
+        ["--values helm/examples/values-shop-production.yaml", "--reset-then-reuse-values --set mesh.enabled=false"]
+    {
+        let ended = shell.attempt(&format!("{upgrade} {values}")).await?;
+        ensure!(!ended.succeeded && ended.err.contains("would remove NATS"), "{values} was not refused: {}", ended.err);
+    }
+    let allowed = "--reset-then-reuse-values --set mesh.enabled=false,global.allowNatsRemoval=true --dry-run=server";
+    shell.run(&format!("{upgrade} {allowed} > /dev/null")).await?;
+    shell.passed("production: an upgrade that would remove NATS is refused, unless it is allowed");
     Ok(())
 }
 

@@ -6,6 +6,7 @@ use std::os::unix::fs::symlink;
 use anyhow::ensure;
 
 use super::evidence::{has_captured, is_green, nothing_has_failed};
+use super::images::NEXT;
 use super::page::Page;
 use super::shell::Shell;
 use super::{given, production};
@@ -18,9 +19,9 @@ const OF_THE_SHOP: [&str; 5] = ["shop", "orders", "payments", "inventory", "noti
 pub(super) enum Stage {
     /// The shop with servers of its own, and a first order
     Trial,
-    /// The shop in production, a team's subscriber, upgrade, rollback and a new key under load, uninstall
+    /// The shop in production, a team's subscriber, upgrade, rollback, a new key and new certificates under load, uninstall
     Production,
-    /// The project of `meshctl init`, with the observer
+    /// The project of `meshctl init`, with the observer, upgrade and rollback
     Project,
 }
 
@@ -122,5 +123,24 @@ async fn project(shell: &Shell, page: &Page) -> anyhow::Result<()> {
         ensure!(!OF_THE_SHOP.iter().any(|word| line.contains(word)), "a trace of the shop: {line}");
     }
     shell.passed("project: the observer shows the trip; doctor is green; there is no trace of the shop");
+    upgrade_project(shell, page).await
+}
+
+async fn upgrade_project(shell: &Shell, page: &Page) -> anyhow::Result<()> {
+    let [_, upgrade, rollback] = &page.project;
+    let versions = r#"kubectl --namespace travel get statefulset/nats deployment/flights deployment/trips \
+        --output 'jsonpath={.items[*].metadata.labels.app\.kubernetes\.io/version}'"#;
+    production::set_version(shell, NEXT).await?;
+    for (block, of_trips) in [(upgrade, NEXT), (rollback, env!("CARGO_PKG_VERSION"))] {
+        shell.run(block).await?;
+        let found = shell.run(versions).await?;
+        ensure!(found.split(' ').eq([NEXT, NEXT, of_trips]), "NATS, flights and trips have the versions {found}");
+    }
+    shell
+        .until("kubectl --namespace travel exec deployment/mesh-toolbox -- /app doctor --probe", |found| {
+            is_green(found).is_ok()
+        })
+        .await?;
+    shell.passed("project: upgraded, and one service is rolled back");
     Ok(())
 }
