@@ -258,7 +258,7 @@ fn a_folder_that_only_hears_is_checked_together_with_the_one_it_hears() {
     .unwrap();
     let labels = ContractFolder::read(hearer.path()).unwrap();
     let alone: Vec<_> = check::all(std::slice::from_ref(&labels)).into_iter().map(|finding| finding.rule).collect();
-    assert_eq!(alone, ["need", "unknown-fact", "no-entry"]);
+    assert_eq!(alone, ["need", "unknown-fact"]);
     assert_eq!(check::all(&[publisher.read(), labels]), []);
 }
 
