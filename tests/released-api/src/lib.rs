@@ -1,35 +1,12 @@
-//! The public API of the last release, as code that has to compile.
+//! The public API of each release, as code that has to compile.
 //!
-//! Each module is generated from the rustdoc JSON of one crate of that release. It names every public path, holds every
-//! function to its signature, matches every struct and enum, implements every trait, and requires every trait
-//! implementation. An error here means that a change breaks programs written against the release: restore the item or
-//! re-export it at its old path. After a release, `cargo xtask released api COMMIT` writes the modules anew.
+//! Each folder is generated from the rustdoc JSON of one release, with a module for each crate. It names every public path,
+//! holds every function to its signature, matches every struct and enum, implements every trait, and requires every trait
+//! implementation. An error here means that a change breaks programs written against that release: restore the item or
+//! re-export it at its old path. After a release, `cargo xtask released api COMMIT` adds a folder. The older ones stay,
+//! because rustdoc leaves out what a later release hides from the documentation.
 
 #[rustfmt::skip]
-mod envelope;
-#[cfg(feature = "all")]
+mod release_251450b;
 #[rustfmt::skip]
-mod events;
-#[cfg(feature = "all")]
-#[rustfmt::skip]
-mod inventory;
-#[cfg(feature = "all")]
-#[rustfmt::skip]
-mod loyalty;
-#[rustfmt::skip]
-mod mesh;
-#[cfg(feature = "all")]
-#[rustfmt::skip]
-mod meshctl;
-#[cfg(feature = "all")]
-#[rustfmt::skip]
-mod notifications;
-#[cfg(feature = "all")]
-#[rustfmt::skip]
-mod orders;
-#[cfg(feature = "all")]
-#[rustfmt::skip]
-mod payments;
-#[cfg(feature = "all")]
-#[rustfmt::skip]
-mod testkit;
+mod release_b4f7d95;

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 /// Rustdoc knows a foreign item by the place of its definition. Most are exported from their crate's root, or from the first
 /// module in the case of `std`; these are the others.
-const FOREIGN: [(&str, &str); 13] = [
+const FOREIGN: [(&str, &str); 14] = [
     ("async_nats::jetstream", "async_nats::jetstream"),
     ("axum::routing", "axum::routing"),
     ("axum_core::extract", "axum::extract"),
@@ -20,6 +20,7 @@ const FOREIGN: [(&str, &str); 13] = [
     ("tokio_util::task", "tokio_util::task"),
     ("tracing_subscriber::filter", "tracing_subscriber::filter"),
     ("tracing_subscriber::util", "tracing_subscriber::util"),
+    ("utoipa::openapi", "utoipa::openapi"),
 ];
 
 /// Names that need no path.

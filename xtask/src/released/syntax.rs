@@ -169,9 +169,12 @@ impl Syntax<'_> {
             written.declared.push(declared);
             written.used.push(name);
         }
-        for predicate in
-            list(&generics["where_predicates"]).iter().filter_map(|predicate| predicate.get("bound_predicate"))
-        {
+        let predicates = list(&generics["where_predicates"]);
+        for predicate in predicates.iter().filter_map(|predicate| predicate.get("lifetime_predicate")) {
+            let outlived: Vec<_> = list(&predicate["outlives"]).iter().map(text).collect();
+            written.predicates.push(format!("{}: {}", text(&predicate["lifetime"]), outlived.join(" + ")));
+        }
+        for predicate in predicates.iter().filter_map(|predicate| predicate.get("bound_predicate")) {
             let (ty, bounds) = (self.ty(&predicate["type"])?, self.bounds(&predicate["bounds"])?);
             written.predicates.push(format!("{}{ty}: {bounds}", binder(&predicate["generic_params"])));
         }

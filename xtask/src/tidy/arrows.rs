@@ -67,10 +67,17 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ),
     // The names in the charts are compared with the documents, which are compared with the code elsewhere.
     ("helm/tests", &["testkit"]),
-    // Every library of the last release.
+    // Every library of a release.
     (
         "tests/released-api",
         &[
+            "contracts",
+            "control",
+            "flows",
+            "nats-rules",
+            "observer",
+            "replay",
+            "terminal",
             "envelope",
             "events",
             "mesh",
