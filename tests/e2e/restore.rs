@@ -4,6 +4,7 @@ use acceptance::shop::{End, Flow, Service, Shop, Workload};
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
+use crate::kills::HIT_LIMIT;
 use crate::mail_letters::meshctl;
 use crate::{run, shop};
 
@@ -51,6 +52,38 @@ fn a_database_from_a_backup_catches_up_with_the_stream_and_charges_nobody_twice(
         let status = shop.nats().admin().await?.request("mesh.ctl.payments.status", "".into()).await?;
         let status = String::from_utf8_lossy(&status.payload);
         ensure!(status.contains("the database went back in time"), "{status}");
+        shop.finish().await
+    })
+}
+
+#[test]
+fn redone_orders_keep_their_times_and_their_deadlines() -> Result<()> {
+    const DEADLINES: &str = "select sum(floor(extract(epoch from deadline_at) * 1000))::bigint from flow_state";
+    run(async {
+        let shop = shop("restore-times").start().await?;
+        let workload = Workload::prepare(&shop).await?;
+        let no_checkpoint = "select count(*) from mesh.history where checkpoint is null";
+        shop.servers().until_none(Service::Orders, "a checkpoint", no_checkpoint, HIT_LIMIT).await?;
+        back_up(&shop, Service::Orders).await?;
+        let placed = workload.place_each(&shop).await?;
+        shop.end(&placed).await?;
+        shop.quiet().await?;
+        let read = async || -> Result<(Vec<Value>, i64)> {
+            let mut orders = Vec::new();
+            for order in &placed {
+                orders.push(shop.order(order.order_id).await?);
+            }
+            Ok((orders, shop.servers().count(Service::Orders, DEADLINES).await?))
+        };
+        let before = read().await?;
+
+        go_back(&shop, Service::Orders).await?;
+        shop.replica(Service::Orders).up();
+        let recovering = "select count(*) from mesh.history where recovered_at is null";
+        shop.servers().until_none(Service::Orders, "the recovery", recovering, HIT_LIMIT).await?;
+
+        let after = read().await?;
+        ensure!(after == before, "the orders were {before:?}, and are {after:?}");
         shop.finish().await
     })
 }

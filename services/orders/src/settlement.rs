@@ -28,14 +28,15 @@ pub(crate) enum Settlement {
 pub(crate) async fn settle(tx: &mut Tx, order_id: Uuid, input: Input) -> anyhow::Result<Settlement> {
     let order = store::lock(tx, order_id).await?;
     let decision = on(order.as_ref().map(|order| &order.status), input);
+    let time = tx.original_time();
     match (order, decision) {
         (Some(order), Decision::Confirm) => {
-            store::settle(tx, order, Status::Confirmed).await?;
+            store::settle_at(tx, order, Status::Confirmed, time).await?;
             tx.publish(&OrderConfirmed { order_id })?;
             Ok(Settlement::Confirmed)
         }
         (Some(order), Decision::Cancel(reason)) => {
-            let order = store::settle(tx, order, Status::Cancelled(reason.clone())).await?;
+            let order = store::settle_at(tx, order, Status::Cancelled(reason.clone()), time).await?;
             tx.publish(&OrderCancelled { order_id, reason })?;
             Ok(Settlement::Cancelled(order))
         }

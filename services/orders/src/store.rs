@@ -6,6 +6,7 @@ mod row;
 
 use std::time::Duration;
 
+use envelope::Timestamp;
 use sqlx::PgConnection;
 use sqlx::types::Json;
 use uuid::Uuid;
@@ -29,12 +30,24 @@ pub async fn insert(
     created_event_id: Uuid,
     within: Duration,
 ) -> sqlx::Result<Order> {
+    insert_at(connection, order_id, placement, created_event_id, within, None).await
+}
+
+/// As [`insert`]. With a time, the order was created then, and its deadline counts from then.
+pub(crate) async fn insert_at(
+    connection: &mut PgConnection,
+    order_id: Uuid,
+    placement: Placement,
+    created_event_id: Uuid,
+    within: Duration,
+    time: Option<Timestamp>,
+) -> sqlx::Result<Order> {
     let Placement { customer_id, total, lines } = placement;
     let placed = sqlx::query!(
         r#"
         with placed as (
-            insert into orders (order_id, customer_id, currency, total, lines)
-            values ($1, $2, $3, $4, $5)
+            insert into orders (order_id, customer_id, currency, total, lines, created_at, updated_at)
+            values ($1, $2, $3, $4, $5, coalesce($8, now()), coalesce($8, now()))
             returning order_id, version, created_at, updated_at
         ), opened as (
             insert into flow_state (order_id, created_event_id, deadline_at)
@@ -49,6 +62,7 @@ pub async fn insert(
         Json(&lines) as _,
         created_event_id,
         within.as_secs_f64(),
+        time.map(|time| time.as_offset()),
     )
     .fetch_one(connection)
     .await?;
@@ -87,11 +101,21 @@ pub async fn lock(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result
 /// # Errors
 /// When the statement fails; [`sqlx::Error::RowNotFound`] when the order is not pending any more.
 pub async fn settle(connection: &mut PgConnection, order: Order, status: Status) -> sqlx::Result<Order> {
+    settle_at(connection, order, status, None).await
+}
+
+/// As [`settle`]. With a time, the order ended then.
+pub(crate) async fn settle_at(
+    connection: &mut PgConnection,
+    order: Order,
+    status: Status,
+    time: Option<Timestamp>,
+) -> sqlx::Result<Order> {
     let settled = sqlx::query!(
         r#"
         with settled as (
             update orders
-            set status = $3, cancel_reason = $4, version = version + 1, updated_at = now()
+            set status = $3, cancel_reason = $4, version = version + 1, updated_at = coalesce($5, now())
             where order_id = $1 and version = $2 and status = 'pending'
             returning order_id, version, updated_at
         )
@@ -105,6 +129,7 @@ pub async fn settle(connection: &mut PgConnection, order: Order, status: Status)
         order.version,
         status.as_str(),
         status.cancel_reason().map(events::CancelReason::as_str),
+        time.map(|time| time.as_offset()),
     )
     .fetch_one(connection)
     .await?;

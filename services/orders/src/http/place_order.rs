@@ -47,7 +47,8 @@ impl Operation for PlaceOrder {
         let Placement { customer_id, total, ref lines } = placement;
         let created = OrderCreated { order_id, customer_id, total, lines: lines.clone() };
         let created_event_id = tx.publish(&created)?;
-        let order = store::insert(tx, order_id, placement, created_event_id, self.flow_deadline).await?;
+        let time = tx.original_time();
+        let order = store::insert_at(tx, order_id, placement, created_event_id, self.flow_deadline, time).await?;
         Ok(Reply::created(format!("/orders/{order_id}"), &OrderView::from(&order)))
     }
 
