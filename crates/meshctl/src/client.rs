@@ -4,6 +4,7 @@ pub mod broker;
 pub(crate) mod consumers;
 pub mod control;
 pub(crate) mod credentials;
+pub(crate) mod dead_letters;
 pub mod heartbeat;
 pub mod operation;
 pub(crate) mod reader;

@@ -1,6 +1,9 @@
 //! Verbs against a server that nobody serves from: exit codes and findings.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
+#[path = "verbs/dead_letters.rs"]
+mod dead_letters;
+
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;

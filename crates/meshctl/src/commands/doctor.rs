@@ -2,6 +2,7 @@
 
 mod certificates;
 mod checks;
+mod dead_letters;
 mod examine;
 mod expected;
 mod finding;

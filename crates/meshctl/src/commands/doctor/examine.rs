@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::checks::{self, Load, Status};
 use super::expected::{Expected, Local};
-use super::{Check, Finding, State, certificates, replies, route};
+use super::{Check, Finding, State, certificates, dead_letters, replies, route};
 use crate::base::outcome::Failure;
 use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
 use crate::client::control;
@@ -189,8 +189,13 @@ async fn examine_service(broker: &Broker, service: &str, verbs: &Verbs, probe: b
             Check::failed(Finding::ServiceUnreadable, format!("service {service}"), error.to_string(), remedy)
         }
     };
-    if replicas.state == State::Failed || !verbs.contains(Endpoint::Outbox.name()) {
-        return vec![replicas];
+    let has_failed = replicas.state == State::Failed;
+    let mut found = vec![replicas];
+    if verbs.contains(Endpoint::DeadList.name()) {
+        found.push(dead_letters::check(broker, service).await);
+    }
+    if has_failed || !verbs.contains(Endpoint::Outbox.name()) {
+        return found;
     }
     let outbox = match control::ask::<outbox::Outbox>(broker, service, Endpoint::Outbox.name()).await {
         Ok(outbox) => checks::outbox(&outbox),
@@ -199,7 +204,7 @@ async fn examine_service(broker: &Broker, service: &str, verbs: &Verbs, probe: b
             Check::failed(Finding::OutboxUnknown, format!("outbox of {service}"), error.to_string(), remedy)
         }
     };
-    let mut found = vec![replicas, outbox];
+    found.push(outbox);
     if probe {
         found.push(route::probe(broker, service).await);
     }

@@ -1,19 +1,22 @@
 //! `flows list`: recent flows and their states.
 
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
 use clap::Args;
+use control::Endpoint;
 use envelope::Timestamp;
 use flows::{Expected, FlowState, Kinds, Timeline, display_name};
+use futures_util::future::join_all;
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::scan::{self, Scanned, Since};
 use crate::base::clock;
 use crate::base::outcome::Outcome;
-use crate::base::output::Format;
-use crate::base::output::duration;
+use crate::base::output::{Format, duration, say};
 use crate::client::broker::Broker;
+use crate::client::{dead_letters, services};
 
 /// Flows on one page unless it is said otherwise.
 const PAGE: usize = 50;
@@ -61,6 +64,8 @@ struct Page {
     next: Option<u64>,
     /// Flows that have events here and began before.
     begun_earlier: usize,
+    /// Services whose dead letters are not counted, or only the newest of them.
+    uncounted: BTreeSet<String>,
 }
 
 /// One flow.
@@ -82,13 +87,19 @@ pub(super) struct Summary {
     last_fact: Option<String>,
     expected: Vec<Expected>,
     anomalies: Vec<String>,
+    /// Its deliveries that are parked or dead. The state comes from the stream alone, which does not show them.
+    dead_letters: usize,
 }
 
 impl List {
     pub(super) async fn run(self, broker: &Broker, kinds: &Kinds, format: Format) -> anyhow::Result<Outcome> {
         let now = clock::now();
         let scanned = scan::of_kinds(broker, kinds, self.selector.since.before(now), now).await?;
-        format.print(&self.page(scanned, now))?;
+        let mut page = self.page(scanned, now);
+        if !page.flows.is_empty() {
+            page.count_dead_letters(broker).await;
+        }
+        format.print(&page)?;
         Ok(Outcome::Yes)
     }
 
@@ -100,7 +111,39 @@ impl List {
         flows.retain(|flow| self.before.is_none_or(|before| place(flow) < before));
         let next = (flows.len() > self.limit).then(|| flows.get(self.limit.saturating_sub(1)).map(place)).flatten();
         flows.truncate(self.limit);
-        Page { as_of, flows: flows.iter().map(|flow| Summary::new(flow, now)).collect(), next, begun_earlier }
+        Page {
+            as_of,
+            flows: flows.iter().map(|flow| Summary::new(flow, now)).collect(),
+            next,
+            begun_earlier,
+            uncounted: BTreeSet::new(),
+        }
+    }
+}
+
+impl Page {
+    /// The flows are listed even when no service can be asked.
+    async fn count_dead_letters(&mut self, broker: &Broker) {
+        let found = match services::discover(broker, BTreeSet::new()).await {
+            Ok(found) => found,
+            Err(error) => return say(format_args!("dead letters are not counted: {error:#}")),
+        };
+        self.uncounted = found.missing.silent;
+        let listing = found.answered.into_iter().filter(|(_, endpoints)| endpoints.contains(Endpoint::DeadList.name()));
+        let asked =
+            listing.map(|(service, _)| async move { (dead_letters::waiting(broker, &service, None).await, service) });
+        let mut counts: HashMap<Uuid, usize> = HashMap::new();
+        for (answer, service) in join_all(asked).await {
+            if !answer.as_ref().is_ok_and(|waiting| !waiting.is_cut) {
+                self.uncounted.insert(service);
+            }
+            for flow_id in answer.unwrap_or_default().letters.into_iter().filter_map(|letter| letter.flow_id) {
+                *counts.entry(flow_id).or_default() += 1;
+            }
+        }
+        for flow in &mut self.flows {
+            flow.dead_letters = counts.get(&flow.flow_id).copied().unwrap_or_default();
+        }
     }
 }
 
@@ -156,6 +199,7 @@ impl Summary {
             last_fact: flow.facts.last().map(|fact| fact.fact().to_owned()),
             expected: flow.expected.clone(),
             anomalies: flow.anomalies.clone(),
+            dead_letters: 0,
         }
     }
 
@@ -172,6 +216,13 @@ impl fmt::Display for Page {
         if self.flows.is_empty() {
             writeln!(f, "no such flow")?;
         }
+        if self.flows.iter().any(|flow| flow.dead_letters > 0) {
+            writeln!(f, "`meshctl dead list` shows the dead letters")?;
+        }
+        if !self.uncounted.is_empty() {
+            let services: Vec<&str> = self.uncounted.iter().map(String::as_str).collect();
+            writeln!(f, "dead letters of {} could not be counted", services.join(", "))?;
+        }
         if self.begun_earlier > 0 {
             writeln!(f, "{} flows have events here and began before; --since shows them", self.begun_earlier)?;
         }
@@ -184,8 +235,13 @@ impl fmt::Display for Summary {
         let time = if self.state.is_open() { self.age_ms } else { self.duration_ms };
         let last = self.last_fact.as_deref().map(display_name).unwrap_or_default();
         let odd = if self.anomalous { ", anomalous" } else { "" };
+        let dead = match self.dead_letters {
+            0 => String::new(),
+            1 => ", 1 dead letter".to_owned(),
+            more => format!(", {more} dead letters"),
+        };
         let line = format!(
-            "{:<12}  {:>10}  {} events, last {last}{odd}  {}",
+            "{:<12}  {:>10}  {} events, last {last}{odd}{dead}  {}",
             self.state,
             duration(time),
             self.facts,

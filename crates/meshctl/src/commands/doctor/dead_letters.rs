@@ -1,0 +1,53 @@
+//! Whether a service has dead letters. Those of a rollback fail the check: their keys accept no request until a person acts.
+
+use std::collections::BTreeMap;
+
+use super::{Check, State};
+use crate::client::broker::{Broker, RequestError};
+use crate::client::dead_letters::{Waiting, waiting};
+
+const DIVERGED: &str = "diverged";
+
+pub(super) async fn check(broker: &Broker, service: &str) -> Check {
+    let list = format!("`meshctl dead list --service {service}");
+    let (state, detail, remedy) = match read(broker, service).await {
+        Ok((all, _)) if all.letters.is_empty() => (State::Ok, "none".to_owned(), None),
+        Ok((all, 0)) => {
+            let remedy = format!("look with {list}`, then redrive or discard those that are not retried automatically");
+            (State::Warning, by_reason(&all), Some(remedy))
+        }
+        Ok((_, diverged)) => {
+            let detail = format!("{diverged} diverged after a rollback of the database, and wait for a person");
+            let remedy = format!(
+                "look with {list} --reason diverged`; restore what is missing and redrive them, or repair the rows and discard \
+                 them (docs/failover.md)"
+            );
+            (State::Failed, detail, Some(remedy))
+        }
+        Err(error) => {
+            (State::Warning, format!("cannot be listed: {error}"), Some("look in its log, and at its store".to_owned()))
+        }
+    };
+    Check { state, remedy, ..Check::ok(format!("dead letters of {service}"), detail) }
+}
+
+/// The dead letters, and how many of them diverged.
+async fn read(broker: &Broker, service: &str) -> Result<(Waiting, usize), RequestError> {
+    let all = waiting(broker, service, None).await?;
+    let diverged = if all.is_cut {
+        waiting(broker, service, Some(DIVERGED)).await?.letters.len()
+    } else {
+        all.letters.iter().filter(|letter| letter.reason == DIVERGED).count()
+    };
+    Ok((all, diverged))
+}
+
+fn by_reason(all: &Waiting) -> String {
+    let mut counts: BTreeMap<(&str, &str), usize> = BTreeMap::new();
+    for letter in &all.letters {
+        *counts.entry((&letter.state, &letter.reason)).or_default() += 1;
+    }
+    let counts: Vec<String> =
+        counts.iter().map(|((state, reason), count)| format!("{count} {state} ({reason})")).collect();
+    format!("{}{}", counts.join(", "), if all.is_cut { ", and more" } else { "" })
+}

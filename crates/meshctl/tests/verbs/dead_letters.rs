@@ -1,0 +1,90 @@
+//! `doctor` and `flows list` beside a running service that has dead letters.
+
+use events::PaymentDeclined;
+use mesh::clock::{Clock, System};
+use mesh::config::Config;
+use mesh::testing::{Running, message, migrate};
+use mesh::{Failure, Handled, PublishError, Received, Subscriber, Tx};
+
+use super::*;
+
+/// Fails as a delivery of a held key does.
+struct MeetHeldKey;
+
+impl Subscriber for MeetHeldKey {
+    type Event = PaymentDeclined;
+    const NAME: &'static str = "meet-held-key";
+
+    async fn handle(&self, _: &mut Tx, received: Received<PaymentDeclined>) -> Result<Handled, Failure> {
+        Err(PublishError::Held { key: received.metadata.key }.into())
+    }
+}
+
+async fn place(running: &Running) -> Uuid {
+    let lines = json!([{ "sku": "pot", "quantity": 1, "unit_price": 1999 }]);
+    let draft = json!({ "customer_id": Uuid::from_u128(1), "currency": "EUR", "lines": lines });
+    let reply = reqwest::Client::new().post(format!("http://{}/orders", running.address())).json(&draft).send().await;
+    let order: Value = reply.unwrap().json().await.unwrap();
+    order["order_id"].as_str().unwrap().parse().unwrap()
+}
+
+/// Publishes that the order's payment was declined, with another body if one is given.
+async fn decline(nats: &Nats, order_id: Uuid, body: Option<&str>) {
+    let declined = json!({
+        "order_id": order_id, "customer_id": Uuid::from_u128(1), "amount": { "minor": 1999, "scale": 2, "currency": "EUR" },
+        "reason": "insufficient_funds",
+    });
+    let declined: PaymentDeclined = serde_json::from_value(declined).unwrap();
+    let raw = message(&declined, System.draw_id()).unwrap();
+    let mut headers = HeaderMap::new();
+    raw.headers.into_iter().for_each(|(name, value)| headers.insert(name, value));
+    let (stream, body) = (jetstream::new(nats.admin().await.unwrap()), body.map_or(raw.body, Vec::from));
+    stream.publish_with_headers(raw.subject, headers, body.into()).await.unwrap().await.unwrap();
+}
+
+/// Waits until `doctor` reports this of the dead letters, and returns the state and the remedy.
+async fn until_reported(caller: &Caller, detail: &str) -> (String, String) {
+    let reported = wait::until(detail, Duration::from_secs(90), || async {
+        let (_, findings) = caller.run(&["doctor"]).await;
+        let checks = findings["checks"].as_array().cloned().unwrap_or_default();
+        let check = checks.into_iter().find(|check| check["name"] == "dead letters of orders").unwrap_or_default();
+        let text = |field: &str| check[field].as_str().unwrap_or_default().to_owned();
+        if text("detail").starts_with(detail) { Ok((text("state"), text("remedy"))) } else { Err(findings.to_string()) }
+    });
+    reported.await.unwrap()
+}
+
+#[tokio::test]
+async fn doctor_and_flows_list_show_dead_letters_and_diverged_ones_fail_doctor() {
+    let nats = Nats::start(NatsOptions::new()).await.unwrap();
+    let caller = Caller { url: nats.url(), creds: None };
+    assert_eq!(caller.code(&["streams", "apply"]).await, 0);
+    let service = || orders::service(orders::Settings::default()).subscribe(MeetHeldKey);
+    let database =
+        testkit::database("orders", |url: String| async move { migrate(&service(), &url).await }).await.unwrap();
+    let mut config = Config::new(database.url().parse().unwrap(), nats.url());
+    config.process.listen = ([127, 0, 0, 1], 0).into();
+    let running = Running::start(service(), config).await.unwrap();
+    let (unreadable, healthy) = (place(&running).await, place(&running).await);
+    assert_eq!(until_reported(&caller, "none").await.0, "ok");
+
+    // Both subscribers park it.
+    decline(&nats, unreadable, Some("{}")).await;
+    let (state, remedy) = until_reported(&caller, "2 parked (bad_body)").await;
+    assert!(state == "warning" && remedy.contains("`meshctl dead list --service orders`"), "{state}: {remedy}");
+    let (_, listed) = caller.run(&["flows", "list"]).await;
+    let counted = |id: Uuid| {
+        let flow = listed["flows"].as_array().unwrap().iter().find(|flow| flow["flow_id"] == json!(id));
+        flow.unwrap()["dead_letters"].clone()
+    };
+    assert_eq!((counted(unreadable), counted(healthy)), (json!(2), json!(0)), "{listed}");
+    let text = String::from_utf8(caller.command(&["flows", "list"]).output().await.unwrap().stdout).unwrap();
+    let line = text.lines().find(|line| line.contains(&unreadable.to_string())).unwrap();
+    assert!(line.contains(", 2 dead letters"), "{text}");
+    assert!(text.contains("payments could not be counted"), "{text}");
+
+    decline(&nats, healthy, None).await;
+    let (state, remedy) = until_reported(&caller, "1 diverged").await;
+    assert!(state == "failed" && remedy.contains("--service orders --reason diverged"), "{state}: {remedy}");
+    running.stop().await.unwrap();
+}
