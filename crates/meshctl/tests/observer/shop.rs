@@ -135,8 +135,12 @@ async fn it_tells_the_truth_through_a_kill_a_broker_restart_and_a_recreated_stre
     let (process, api) = shop.observe(&database, &[]).await;
     shop.agrees_with(&[&api, &of_dev], 36).await;
 
-    shop.restart_broker().await;
-    shop.load("12").await;
+    let restart_in_the_middle = async {
+        api.until("summary", |summary| summary["total"].as_u64() > Some(36)).await;
+        shop.restart_broker().await;
+    };
+    // The load also fails unless it resumes its own watch of the stream.
+    tokio::join!(shop.load("12"), restart_in_the_middle);
     shop.agrees_with(&[&api, &of_dev], 48).await;
     assert_eq!(api.get("status").await["reset"], json!(null), "a restart is no reason to rebuild");
 
