@@ -12,6 +12,7 @@ use super::RecoveryError;
 use super::checkpoint::Checkpoint;
 use super::stream::{Look, Message, Position, Stream};
 use crate::delivery::{Incoming, Registry};
+use crate::store::postgres::claims;
 
 /// Messages that one statement looks up.
 const PAGE: usize = 512;
@@ -179,8 +180,9 @@ impl Surveyor<'_> {
             if page.is_empty() {
                 return Ok(unknown);
             }
-            let events: Vec<StoredEvent> =
-                page.into_iter().filter_map(|it| StoredEvent::new(it.raw, it.sequence, it.stored_at).ok()).collect();
+            let events = page.into_iter().filter_map(|it| StoredEvent::new(it.raw, it.sequence, it.stored_at).ok());
+            // An external producer's event was never in this database, even if its type is of the service's domain.
+            let events: Vec<StoredEvent> = events.filter(|event| !event.metadata().is_external()).collect();
             let known = known(self.pool, &events).await?;
             for event in &events {
                 if known.get(&event.id()).is_some_and(|body| body.as_ref().is_none_or(|body| *body == event.raw().body))
@@ -316,8 +318,7 @@ fn ids(message: &Incoming) -> impl Iterator<Item = Uuid> {
 
 async fn concluded(pool: &PgPool, messages: &[Incoming]) -> sqlx::Result<HashSet<(Uuid, String)>> {
     let ids: Vec<Uuid> = messages.iter().flat_map(ids).collect();
-    let rows = sqlx::query!("select event_id, subscriber from mesh.inbox where event_id = any ($1)", &ids);
-    Ok(rows.fetch_all(pool).await?.into_iter().map(|row| (row.event_id, row.subscriber)).collect())
+    claims::concluded(pool, &ids).await
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ async fn an_event_of_the_sdk_has_one_effect_in_whichever_modes_it_comes() {
 }
 
 /// An event whose id and key are the UUID `id`.
-fn from_source(source: &str, id: u128, n: u32) -> RawMessage {
+pub(crate) fn from_source(source: &str, id: u128, n: u32) -> RawMessage {
     let id = Uuid::from_u128(id).to_string();
     let attributes = [("specversion", "1.0"), ("type", "probe.opened.v1"), ("source", source)];
     let attributes = attributes.into_iter().chain([("id", id.as_str()), ("subject", id.as_str())]);

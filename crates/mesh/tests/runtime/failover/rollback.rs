@@ -11,14 +11,15 @@ use async_nats::jetstream::consumer::PullConsumer;
 use futures_util::TryStreamExt;
 use mesh::Service;
 use mesh::config::Config;
-use mesh::testing::Running;
+use mesh::testing::{Running, TestBed};
 use testkit::{Postgres, PostgresOptions, PostgresReplica, wait};
 use uuid::Uuid;
 
 use super::until_status;
 use super::wallet::{BALANCE, bill, deposit, open, start, start_with, wallet};
 use crate::calls::Ask;
-use crate::probe::{Opened, SERVICE, service};
+use crate::foreign::from_source;
+use crate::probe::{AnswerOpened, Opened, SERVICE, service};
 use crate::scheduled::AnswerLater;
 use crate::world::{PATIENCE, World, config, execute};
 
@@ -264,5 +265,21 @@ async fn without_the_stream_requests_go_on_after_a_restart_and_not_after_a_failo
     bed.world.nats.restart().await.unwrap();
     until_done("too-early").await;
     assert_eq!(bed.world.count(BALANCE).await, 200);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_lost_delivery_that_an_earlier_release_handled_under_an_unscoped_id_is_redone_under_it() {
+    let answering = || service().subscribe(AnswerOpened::always());
+    let (bed, running) = Bed::with(answering(), |_| {}).await;
+    let replica = bed.lagging().await;
+    let event = from_source("/eu", 1, 1);
+    TestBed::new(answering(), bed.world.pool().clone()).deliver_message(event.clone().unscoped(), false).await;
+    bed.world.publish(&event, "1").await;
+    bed.until_settled(2).await;
+
+    bed.fail_over(replica).await;
+    assert_eq!((bed.world.count(NOTICED).await, bed.world.count(LETTERS).await), (1, 0));
+    assert_eq!((bed.world.count("select count(*) from effect").await, bed.story(1).await), (1, vec![paid(1)]));
     running.stop().await.unwrap();
 }
