@@ -21,7 +21,7 @@ const PROGRAM: &str = "notifications";
 /// The user of the charts.
 const USER: &str = "65532:65532";
 /// All that is in an image, with what may be done with it.
-const FILES: [&str; 2] = ["555 ./etc/ssl/certs/ca-certificates.crt", "555 ./app"];
+const FILES: [&str; 2] = ["555 ./app", "555 ./etc/ssl/certs/ca-certificates.crt"];
 /// Of the image on this machine.
 const NAME: &str = "localhost/event-mesh/trial:trial";
 
