@@ -31,6 +31,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// throughout a catch-up, which fills them faster than autovacuum analyses them.
 const SESSION: &str = "set enable_seqscan = off; set enable_bitmapscan = off; set jit = off";
 
+/// Takes the schema `observer` off the `search_path`. A role of that name has it first once it exists, so the migrator would
+/// miss its table of applied migrations at the second start, and run them all again.
+const SEARCH_PATH: &str =
+    "select set_config('search_path', coalesce(string_agg(quote_ident(name), ', ' order by n), ''), false)
+    from unnest(current_schemas(false)) with ordinality as schemas (name, n) where name <> 'observer'";
+
 #[derive(Debug, Clone)]
 pub(crate) struct Store {
     pool: PgPool,
@@ -56,7 +62,10 @@ impl Store {
             .max_connections(CONNECTIONS_MAX)
             .acquire_timeout(CONNECT_TIMEOUT)
             .after_connect(|connection, _| {
-                Box::pin(async move { sqlx::Executor::execute(connection, SESSION).await.map(drop) })
+                Box::pin(async move {
+                    sqlx::Executor::execute(&mut *connection, SESSION).await?;
+                    sqlx::Executor::execute(connection, SEARCH_PATH).await.map(drop)
+                })
             })
             .connect(url)
             .await
