@@ -3,6 +3,8 @@
 //! Each folder of `tests/released-data` was written by the programs of one release, through [`record`]:
 //! `cargo xtask released data COMMIT`.
 
+mod tools;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,6 +14,7 @@ use acceptance::checker::{self, Expected, Mail, Record};
 use acceptance::shop::{Bed, End, Flow, Forged, Request, Service, Shop, ShopBuilder, Workload, order_request};
 use anyhow::{Context, Result, ensure};
 use async_nats::jetstream;
+use futures_util::future::try_join_all;
 use meshctl::outcome::Outcome;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -25,6 +28,8 @@ use crate::{run, shop};
 const RECORD: &str = "RECORD_RELEASE";
 const STORES: &str = "stores.tar.gz";
 const CLIENTS: &str = "clients.json";
+/// The first release, from before installed declarations, the observer, captures and `mesh.toml`.
+const WITHOUT_TOOLS: &str = "b4f7d95";
 
 /// What the clients and the mail server knew when the release stopped.
 #[derive(Serialize, Deserialize)]
@@ -54,10 +59,11 @@ fn what_a_release_stored_opens_whole_and_its_unfinished_work_is_done_once() -> R
         }
         let releases = fs::read_dir(releases)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
         ensure!(!releases.is_empty(), "no release is recorded");
-        for release in releases {
-            upgrade(&release).await.with_context(|| format!("the upgrade from {}", release.display()))?;
-        }
-        Ok(())
+        let checks = releases.iter().map(|release| async move {
+            let tools = async { if release.ends_with(WITHOUT_TOOLS) { Ok(()) } else { tools::check(release).await } };
+            tokio::try_join!(upgrade(release), tools).with_context(|| format!("the upgrade from {}", release.display()))
+        });
+        try_join_all(checks).await.map(drop)
     })
 }
 
@@ -72,7 +78,8 @@ fn keyed_order(customer: Uuid, sku: &str) -> Request {
 
 async fn upgrade(release: &Path) -> Result<()> {
     let before: Clients = serde_json::from_slice(&fs::read(release.join(CLIENTS))?)?;
-    let shop = configured(shop("upgrade")).restored_from(release.join(STORES)).start().await?;
+    let name = format!("upgrade-{}", release.file_name().context("a release")?.display());
+    let shop = configured(shop(&name)).restored_from(release.join(STORES)).start().await?;
     *shop.record() = before.record;
     while shop.next_number() < before.last_number {}
     let stored = shop.stream().await?;
@@ -126,7 +133,13 @@ async fn record(checkout: &Path, folder: &Path) -> Result<()> {
 
     let (customer, sku) = (shop.customer("EUR", 10_000).await?, shop.stocked(10).await?);
     let reply = shop.settle(&keyed_order(customer, &sku)).await?;
-    shop.ends(shop.accepted(&reply)?, End::Confirmed).await?;
+    let confirmed = shop.accepted(&reply)?;
+    shop.ends(confirmed, End::Confirmed).await?;
+    let refunded = workload.place(&shop, Flow::OutOfStock).await?;
+    shop.ends(refunded.order_id, refunded.end).await?;
+    shop.quiet().await?;
+    let recorder = tools::Recorder::new(checkout)?;
+    recorder.install_and_capture(&shop, &[confirmed, refunded.order_id]).await?;
     shop.end(&workload.place_each(&shop).await?).await?;
     shop.quiet().await?;
 
@@ -187,5 +200,6 @@ async fn record(checkout: &Path, folder: &Path) -> Result<()> {
         last_number: shop.next_number(),
     };
     shop.forget_logs();
-    Ok(fs::write(folder.join(CLIENTS), serde_json::to_string_pretty(&clients)? + "\n")?)
+    fs::write(folder.join(CLIENTS), serde_json::to_string_pretty(&clients)? + "\n")?;
+    recorder.save(folder).await
 }

@@ -23,7 +23,7 @@ pub(crate) struct Released {
 enum Record {
     /// Its public API, as the code of tests/released-api
     Api,
-    /// Databases and a NATS store that its programs write, as a folder of tests/released-data
+    /// Databases, a NATS store, a capture and project files that its programs write, as a folder of tests/released-data
     Data,
 }
 
@@ -33,7 +33,14 @@ impl Released {
         match self.what {
             Record::Api => api::record(&release),
             Record::Data => {
-                tree::run(&mut release.cargo(&["build", "--workspace", "--bin", "shop-under-test"]))?;
+                tree::run(&mut release.cargo(&[
+                    "build",
+                    "--workspace",
+                    "--bin",
+                    "shop-under-test",
+                    "--bin",
+                    "meshctl",
+                ]))?;
                 // The upgrade test has the load and the servers, and tries the new folder at once.
                 let mut test = tree::cargo(&["test", "--workspace", "--test", "e2e", "upgrade::"]);
                 tree::run(test.env("RECORD_RELEASE", &release.folder))

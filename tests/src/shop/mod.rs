@@ -29,7 +29,7 @@ mod replica;
 mod secrets;
 mod servers;
 mod sessions;
-mod snapshot;
+pub mod snapshot;
 mod trade;
 
 use std::collections::BTreeMap;

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, anyhow};
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
+use tempfile::TempDir;
 use testkit::{NatsOptions, NatsUser, Postgres, PostgresOptions, Proxy, wait};
 use uuid::Uuid;
 
@@ -62,6 +63,7 @@ pub struct Servers {
     postgres: BTreeMap<Service, Arc<Postgres>>,
     links: BTreeMap<Service, Links>,
     secrets: BTreeMap<Service, Secrets>,
+    declared: TempDir,
 }
 
 /// Proxies between one service and its servers.
@@ -93,9 +95,9 @@ impl Servers {
             let of_database = postgres.get(&service).and_then(|postgres| postgres.tls_files());
             secrets.insert(service, Secrets::of(service.name(), seed, nats.tls_files(), of_database)?);
         }
-        let servers = Servers { broker, postgres, links, secrets };
+        let servers = Servers { broker, postgres, links, secrets, declared };
         if let Some(archive) = &layout.archive {
-            servers.restore(archive, declared.path()).await?;
+            servers.restore(archive).await?;
         }
         Ok(servers)
     }
@@ -104,6 +106,12 @@ impl Servers {
     #[must_use]
     pub fn broker(&self) -> &Broker {
         &self.broker
+    }
+
+    /// The folder with the NATS declarations that were applied.
+    #[must_use]
+    pub fn declarations(&self) -> &Path {
+        self.declared.path()
     }
 
     /// What a service is mounted, when the shop was built with TLS.

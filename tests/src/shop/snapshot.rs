@@ -10,10 +10,12 @@ use meshctl::cli::Cli;
 use meshctl::outcome::Outcome;
 use meshctl::permissions::OPERATOR;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
-use testkit::Nats;
+use testkit::{Nats, Postgres};
 
-use super::{Servers, Service, Shop};
+use super::{Servers, Service, Shop, repository};
 
+/// The owner of the installed declarations, before and after an upgrade.
+pub const OWNER: &str = "shop";
 /// The folder that nats-server makes in its store directory.
 const JETSTREAM: &str = "jetstream";
 /// An order's deadline is an hour after it was placed, which was long ago.
@@ -32,15 +34,10 @@ impl Shop {
             self.nats().term().await?;
         }
         let dumps = testkit::scratch::dir("dumps")?;
-        let mut tar = Command::new("tar");
-        tar.args(["--owner=0", "--group=0", "--numeric-owner", "-czf"]).arg(archive).arg("-C").arg(dumps.path());
+        let mut tar = pack(archive, dumps.path());
         for service in Service::ALL {
-            let mut pg_dump = Command::new(self.servers.postgres(service)?.programs().join("pg_dump"));
-            let dump = output(pg_dump.args(["--no-owner", "--inserts", &self.servers.superuser_url(service)]))?;
-            // Without psql's own commands, and without a setting that older servers do not have.
-            let omitted = ["\\restrict ", "\\unrestrict ", "SET transaction_timeout"];
-            let sql = dump.split_inclusive('\n').filter(|line| !omitted.iter().any(|start| line.starts_with(start)));
-            fs::write(dumps.path().join(format!("{service}.sql")), sql.collect::<String>())?;
+            let sql = dump(self.servers.postgres(service)?, service.name())?;
+            fs::write(dumps.path().join(format!("{service}.sql")), sql)?;
             tar.arg(format!("{service}.sql"));
         }
         output(tar.arg("-C").arg(self.nats().store_dir()).arg(JETSTREAM)).map(drop)
@@ -48,26 +45,66 @@ impl Shop {
 }
 
 impl Servers {
-    /// Fills the empty databases and replaces the JetStream store, then applies `declarations` as an upgrade does.
-    pub(super) async fn restore(&self, archive: &Path, declarations: &Path) -> Result<()> {
+    /// Fills the empty databases and replaces the JetStream store, then applies today's declarations as an upgrade does.
+    pub(super) async fn restore(&self, archive: &Path) -> Result<()> {
         for service in Service::ALL {
-            let dump = output(Command::new("tar").arg("-xzOf").arg(archive).arg(format!("{service}.sql")))?;
-            let mut owner =
-                PgConnection::connect(&self.postgres(service)?.url_for(service.name(), service.name())).await?;
-            let restored = sqlx::raw_sql(AssertSqlSafe(dump)).execute(&mut owner).await;
-            restored.with_context(|| format!("restore the database of {service}"))?;
-            owner.close().await?;
+            let sql = output(Command::new("tar").arg("-xzOf").arg(archive).arg(format!("{service}.sql")))?;
+            load(self.postgres(service)?, service.name(), sql).await?;
         }
         self.execute(Service::Orders, PUT_OFF_DEADLINES.to_owned()).await?;
         let nats = self.broker().entry();
-        nats.term().await?;
-        fs::remove_dir_all(nats.store_dir().join(JETSTREAM))?;
-        output(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(nats.store_dir()).arg(JETSTREAM))?;
-        nats.restart().await?;
-        let applied = meshctl(nats, &["streams", "apply", "--dir", &declarations.to_string_lossy()]).await?;
+        restore_store(nats, archive).await?;
+        let (folder, contracts) = (self.declarations().to_string_lossy(), repository("events").display().to_string());
+        let apply = ["streams", "apply", "--owner", OWNER, "--dir", &folder, "--contracts", &contracts];
+        let applied = meshctl(nats, &apply).await?;
         ensure!(applied == Outcome::Yes, "the declarations cannot be applied to the restored store");
         Ok(())
     }
+}
+
+/// A `tar` command that writes a `.tar.gz` without user names. Its further arguments name files in `folder`.
+#[must_use]
+pub fn pack(archive: &Path, folder: &Path) -> Command {
+    let mut tar = Command::new("tar");
+    tar.args(["--owner=0", "--group=0", "--numeric-owner", "-czf"]).arg(archive).arg("-C").arg(folder);
+    tar
+}
+
+/// A database as SQL for [`load`].
+///
+/// # Errors
+/// When `pg_dump` fails.
+pub fn dump(postgres: &Postgres, database: &str) -> Result<String> {
+    let mut pg_dump = Command::new(postgres.programs().join("pg_dump"));
+    let sql = output(pg_dump.args(["--no-owner", "--inserts", &postgres.url(database)]))?;
+    // Without psql's own commands, and without a setting that older servers do not have.
+    let omitted = ["\\restrict ", "\\unrestrict ", "SET transaction_timeout"];
+    Ok(sql.split_inclusive('\n').filter(|line| !omitted.iter().any(|start| line.starts_with(start))).collect())
+}
+
+/// Fills an empty database from a [`dump`], as the role of the same name.
+///
+/// # Errors
+/// When a statement fails.
+pub async fn load(postgres: &Postgres, database: &str, sql: String) -> Result<()> {
+    let mut owner = PgConnection::connect(&postgres.url_for(database, database)).await?;
+    let restored = sqlx::raw_sql(AssertSqlSafe(sql)).execute(&mut owner).await;
+    restored.with_context(|| format!("restore the database of {database}"))?;
+    Ok(owner.close().await?)
+}
+
+/// Restarts a server with the JetStream store that [`Shop::save`] wrote.
+///
+/// # Errors
+/// When the server or `tar` fails.
+pub async fn restore_store(nats: &Nats, archive: &Path) -> Result<()> {
+    nats.term().await?;
+    let store = nats.store_dir().join(JETSTREAM);
+    if store.exists() {
+        fs::remove_dir_all(store)?;
+    }
+    output(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(nats.store_dir()).arg(JETSTREAM))?;
+    Ok(nats.restart().await?)
 }
 
 /// Runs `meshctl` in this process, as the operator of a server.
