@@ -39,7 +39,7 @@ pub(crate) enum Role {
     Effect(Path),
 }
 
-/// What the attributes declare, with the defaults filled in.
+/// The parsed attributes, with the defaults filled in.
 pub(crate) struct Attributes {
     pub(crate) domain: String,
     pub(crate) name: String,
@@ -47,7 +47,7 @@ pub(crate) struct Attributes {
     pub(crate) major: u16,
     pub(crate) revision: u16,
     pub(crate) roles: Vec<Role>,
-    /// The older major and its function, the oldest first.
+    /// Each older major version with its upcast function, the oldest first.
     pub(crate) upcasts: Vec<(u16, Path)>,
     pub(crate) also_published: Vec<Path>,
 }
@@ -76,7 +76,7 @@ impl Attributes {
             Error::new(input.ident.span(), message)
         };
         let domain = given.domain.ok_or_else(|| missing("domain", "the service that publishes it"))?;
-        let key = given.key.ok_or_else(|| missing("key", "the field by which its order is kept"))?;
+        let key = given.key.ok_or_else(|| missing("key", "the field by which events are ordered"))?;
         let name = given.name.map_or_else(|| default_name(&input.ident), Ok)?;
         let major = given.major.unwrap_or(1);
         if given.roles.is_empty() {
@@ -143,20 +143,20 @@ fn unknown(name: &str) -> String {
     }
 }
 
-/// The candidate that `written` is most likely a slip of.
+/// The candidate that `written` is most likely a typo of.
 pub(crate) fn nearest<'a>(written: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let distances = candidates.into_iter().map(|name| (strsim::damerau_levenshtein(written, name), name));
     distances.min().filter(|(distance, _)| *distance <= 2).map(|(_, name)| name)
 }
 
-/// What follows `=`. The parser's own message says what it expected, not what to write.
+/// Parses the value after `=`. On failure it shows the correct form, which `syn`'s own error does not.
 fn value<T: Parse>(meta: &ParseNestedMeta<'_>, form: &str) -> Result<T> {
     let message = format!("write it as `{form}`");
     let input = meta.value().map_err(|_| meta.error(&message))?;
     input.parse().map_err(|error| Error::new(error.span(), message))
 }
 
-/// The rule of `envelope::is_token`, which would refuse the name much later and without a place.
+/// Duplicates `envelope::is_token`, which would refuse the name much later and without a span.
 fn is_token(text: &str) -> bool {
     let allowed = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '_';
     text.len() <= 32 && text.starts_with(|first: char| first.is_ascii_lowercase()) && text.chars().all(allowed)
@@ -203,7 +203,7 @@ fn effect(meta: &ParseNestedMeta<'_>) -> Result<Role> {
 
 fn upcast(meta: &ParseNestedMeta<'_>) -> Result<(u16, Path, Span)> {
     let form = form("upcast");
-    let message = format!("an upcast names the older major and a function: write `{form}`");
+    let message = format!("an upcast names the older major version and a function: write `{form}`");
     let (mut from, mut with) = (None::<LitInt>, None);
     if meta.input.peek(token::Paren) {
         meta.parse_nested_meta(|inner| {
@@ -221,17 +221,17 @@ fn upcast(meta: &ParseNestedMeta<'_>) -> Result<(u16, Path, Span)> {
     Ok((number(&from, MAJOR_MAX)?, with, from.span()))
 }
 
-/// Each upcast leads to the next major, so they have to reach the current one without a gap.
+/// Checks that the upcasts reach the current major version without a gap, since each advances by one version.
 fn chain(mut upcasts: Vec<(u16, Path, Span)>, major: u16) -> Result<Vec<(u16, Path)>> {
     upcasts.sort_by_key(|(from, ..)| *from);
     let mut reached = major;
     for (from, _, span) in upcasts.iter().rev() {
         let message = if *from >= major {
-            format!("major {from} is not older than this event's: add `major = {}`", from + 1)
+            format!("major version {from} is not older than this event's: add `major = {}`", from + 1)
         } else if *from == reached {
-            format!("there are two upcasts from major {from}: remove one")
+            format!("there are two upcasts from major version {from}: remove one")
         } else if from + 1 < reached {
-            format!("an upcast leads to the next major only: add `upcast(from = {}, with = ...)`", reached - 1)
+            format!("an upcast leads to the next major version only: add `upcast(from = {}, with = ...)`", reached - 1)
         } else {
             reached = *from;
             continue;

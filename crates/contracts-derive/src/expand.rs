@@ -1,4 +1,4 @@
-//! The two implementations that the derive writes.
+//! Generates the implementations of `Event` and `Contract`.
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote, quote_spanned};

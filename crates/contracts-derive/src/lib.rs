@@ -1,8 +1,9 @@
-//! `#[derive(Event)]`. The crate `contracts` re-exports and documents it.
+//! The macros `#[derive(Event)]` and `#[subscriber]`. The crates `contracts` and `mesh` re-export and document them.
 
 mod attributes;
 mod expand;
 mod fields;
+mod subscriber;
 
 use proc_macro::TokenStream;
 use syn::{DeriveInput, parse_macro_input};
@@ -11,6 +12,12 @@ use syn::{DeriveInput, parse_macro_input};
 #[proc_macro_derive(Event, attributes(event))]
 pub fn derive_event(input: TokenStream) -> TokenStream {
     expand::event(&parse_macro_input!(input as DeriveInput)).unwrap_or_else(syn::Error::into_compile_error).into()
+}
+
+/// Implements `Subscriber` for a new unit struct that is named after the function.
+#[proc_macro_attribute]
+pub fn subscriber(arguments: TokenStream, function: TokenStream) -> TokenStream {
+    subscriber::expand(arguments.into(), function.into()).unwrap_or_else(syn::Error::into_compile_error).into()
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Every mistake is answered with its remedy. What a correct declaration expands to is tested in the crate `contracts`.
+//! Tests that every error of the derive names its remedy. The crate `contracts` tests what a correct declaration expands to.
 
 use crate::expand;
 

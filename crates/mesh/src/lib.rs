@@ -1,56 +1,98 @@
 //! A runtime for event-driven services on PostgreSQL and NATS JetStream.
 //!
-//! A [`Service`] consists of [`Subscriber`]s, HTTP [`Operation`](http::Operation)s and [`Timer`]s. This crate provides a
-//! transaction that can publish events ([`Tx`]), the relay that moves committed events from the outbox to the stream, the
-//! consumer that delivers events to subscribers and deduplicates them, and the process that runs all of these. Data flows one
-//! way: request, transaction, outbox, relay, stream, consumer, inbox and handler in one transaction, acknowledgement.
+//! A service commits its changes together with the events that describe them. A relay publishes those events, and other services
+//! consume them in their own transactions. This page is a tour; `meshctl init` creates a project that its examples paste into.
 //!
-//! # Examples
-//! A service that books a flight for every requested trip:
+//! # Define events
+//! An event is a struct in the project's crate `events`. Events with the same key are delivered in order.
+//!
+//! ```
+//! use contracts::Event;
+//!
+//! #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, Event)]
+//! #[event(domain = "hotels", key = trip_id)]
+//! pub struct RoomBooked {
+//!     pub trip_id: uuid::Uuid,
+//! }
+//! ```
+//!
+//! # Consume and publish
+//! A [subscriber](macro@subscriber) is a function. Its writes and the events that it publishes are one commit, which happens once
+//! however often the event is delivered. An error rolls everything back, and the delivery is retried.
 //!
 //! ```no_run
-//! use envelope::Event;
-//! use mesh::{Failure, Handled, Received, Service, Subscriber, Tx};
-//! use serde::{Deserialize, Serialize};
+//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+//! # #[event(domain = "trips", key = trip_id)]
+//! # pub struct TripRequested { trip_id: uuid::Uuid }
+//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+//! # #[event(domain = "flights", key = trip_id)]
+//! # pub struct FlightBooked { trip_id: uuid::Uuid }
+//! use mesh::prelude::*;
 //!
-//! #[derive(Serialize, Deserialize)]
-//! struct TripRequested {
-//!     trip: String,
+//! #[subscriber("book-flight", publishes![FlightBooked])]
+//! async fn book_flight(tx: &mut Tx, event: TripRequested) -> Result<Handled, Failure> {
+//!     sqlx::query("insert into booking (trip_id) values ($1)").bind(event.trip_id).execute(&mut **tx).await?;
+//!     tx.publish(&FlightBooked { trip_id: event.trip_id })?;
+//!     Ok(Handled::Effect)
 //! }
+//! ```
 //!
-//! impl Event for TripRequested {
-//!     const DOMAIN: &'static str = "trips";
-//!     const NAME: &'static str = "trip_requested";
-//!     const MAJOR: u16 = 1;
-//!     const REVISION: u16 = 1;
+//! # Run the service
+//! A [`Service`] lists its handlers. The runtime adds the relay, the consumer, HTTP, configuration, metrics and graceful shutdown.
 //!
-//!     fn key(&self) -> String {
-//!         self.trip.clone()
-//!     }
-//! }
+//! ```no_run
+//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+//! # #[event(domain = "trips", key = trip_id)]
+//! # pub struct TripRequested { trip_id: uuid::Uuid }
+//! # mod sqlx {
+//! #     macro_rules! migrate { () => { ::sqlx::migrate::Migrator::DEFAULT } }
+//! #     pub(crate) use migrate;
+//! # }
+//! # #[subscriber("book-flight")]
+//! # async fn book_flight(_: &mut Tx, _: TripRequested) -> Result<Handled, Failure> { Ok(Handled::Effect) }
+//! use mesh::prelude::*;
 //!
-//! struct BookFlight;
-//!
-//! impl Subscriber for BookFlight {
-//!     type Event = TripRequested;
-//!     const NAME: &'static str = "book-flight";
-//!
-//!     async fn handle(&self, tx: &mut Tx, received: Received<TripRequested>) -> Result<Handled, Failure> {
-//!         sqlx::query("insert into booking (trip) values ($1)").bind(&received.event.trip).execute(&mut **tx).await?;
-//!         Ok(Handled::Effect)
-//!     }
+//! fn service() -> Service {
+//!     Service::new("flights", env!("CARGO_PKG_VERSION"), sqlx::migrate!()).subscribe(BookFlight)
 //! }
 //!
 //! #[tokio::main]
 //! async fn main() -> std::process::ExitCode {
-//! #   let migrations = sqlx::migrate::Migrator::DEFAULT;
-//!     // `migrations` is usually `sqlx::migrate!()`.
-//!     Service::new("flights", "1.0.0", migrations).subscribe(BookFlight).main().await
+//!     service().main().await
 //! }
 //! ```
 //!
-//! Most projects use `#[derive(Event)]` from the crate `contracts` instead of implementing `Event` by hand. A handler then
-//! lists the events that it publishes in [`Subscriber::PUBLISHES`].
+//! # Test it
+//! With the feature `testing`, a `TestBed` runs the real delivery path on a throwaway PostgreSQL database, without a broker.
+//!
+//! ```no_run
+//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+//! # #[event(domain = "trips", key = trip_id)]
+//! # pub struct TripRequested { trip_id: uuid::Uuid }
+//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+//! # #[event(domain = "flights", key = trip_id)]
+//! # pub struct FlightBooked { trip_id: uuid::Uuid }
+//! use mesh::testing::TestBed;
+//!
+//! async fn a_trip_gets_one_flight(service: mesh::Service, request: TripRequested) -> anyhow::Result<()> {
+//!     let (_database, bed) = TestBed::start(service).await?;
+//!     bed.deliver(&request).await?;
+//!     assert_eq!(bed.published::<FlightBooked>().await?.len(), 1);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! # Choose a handler
+//! | to | write | register with |
+//! |---|---|---|
+//! | react to an event in the database | a [`#[subscriber]`](macro@subscriber) function | [`Service::subscribe`] |
+//! | do so with fields or a retry policy of its own | a [`Subscriber`] | [`Service::subscribe`] |
+//! | handle many events with one statement | a [`BatchSubscriber`] | [`Service::subscribe_batch`] |
+//! | call another system, and record its answer | a [`CallSubscriber`] | [`Service::subscribe_call`] |
+//! | react without a database | a subscriber that takes [`Kv`] | [`KvService::subscribe`] |
+//! | start a flow over HTTP | an [`Operation`](http::Operation) | [`Service::post`] |
+//! | publish later, unless it is cancelled | [`Tx::schedule`] in any handler | |
+//! | look for work periodically | a [`Timer`] | [`Service::every`] |
 
 mod admin;
 mod base;
@@ -96,3 +138,52 @@ pub use replay::StoredEvent;
 pub use runtime::embedded::Embedded;
 pub use runtime::kv_service::KvService;
 pub use runtime::service::Service;
+
+/// The crates whose types occur in this API and that a new service does not depend on itself.
+pub mod dependencies {
+    #[doc(no_inline)]
+    pub use {clap, contracts, envelope, time, tokio_util, tracing_subscriber};
+}
+
+/// Turns an `async fn` into a [`Subscriber`].
+///
+/// The attribute defines a unit struct with the function's name in camel case, and with its visibility and documentation. Pass that
+/// struct to [`Service::subscribe`]. The function takes `&mut Tx`, or `&mut Kv` in a service without a database, and then the event.
+/// To get the envelope and the attempt number too, take a [`Received`] instead.
+///
+/// | argument | sets |
+/// |---|---|
+/// | `"book-flight"` | [`Subscriber::NAME`]. It is stored, so it is spelled out and survives a rename of the function |
+/// | `publishes![A, B]` | [`Subscriber::PUBLISHES`]; optional |
+/// | `shares_transactions = false` | [`Subscriber::SHARES_TRANSACTIONS`]; optional |
+///
+/// A subscriber that needs fields, a [`Policy`] or a probe implements the trait.
+///
+/// # Examples
+/// ```
+/// # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+/// # #[event(domain = "trips", key = trip_id)]
+/// # pub struct TripRequested { trip_id: uuid::Uuid }
+/// use mesh::prelude::*;
+///
+/// #[subscriber("note-trip", publishes![], shares_transactions = false)]
+/// async fn note_trip(tx: &mut Tx, received: Received<TripRequested>) -> Result<Handled, Failure> {
+///     sqlx::query("insert into note (event_id) values ($1)").bind(received.metadata.id).execute(&mut **tx).await?;
+///     Ok(Handled::Effect)
+/// }
+///
+/// assert_eq!((NoteTrip::NAME, NoteTrip::SHARES_TRANSACTIONS), ("note-trip", false));
+/// ```
+pub use contracts_derive::subscriber;
+/// The envelope of an event, as [`Received`] holds it.
+#[doc(inline)]
+pub use envelope::Metadata;
+
+/// Everything that a handler imports: `use mesh::prelude::*;`.
+pub mod prelude {
+    pub use crate::http::{NoBody, Operation, Problem, Reply};
+    pub use crate::{
+        Backoff, BatchSubscriber, Call, CallSubscriber, Due, Failure, Handled, Kv, KvService, OrReject, Policy,
+        Progress, Publishes, Received, Service, Subscriber, Timer, Tx, publishes, subscriber,
+    };
+}

@@ -1,10 +1,10 @@
-//! Who may depend on whom, tests included.
+//! Checks which packages may depend on which, dev-dependencies included.
 
 use super::metadata::Graph;
 use super::{Finding, metadata::Package};
 
-/// Which packages of ours a package may use, by its folder. What is not listed here is a finding, so that a new package
-/// gets its line.
+/// The workspace packages that each package may use, by its folder. An unlisted package is a finding, so every new package must
+/// be added.
 pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ("crates/envelope", &[]),
     ("crates/nats-rules", &[]),
@@ -18,15 +18,15 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ("crates/terminal", &[]),
     ("crates/flows", &["contracts", "envelope", "terminal"]),
     ("crates/observer", &["contracts", "control", "envelope", "flows", "replay"]),
-    ("crates/mesh", &["contracts", "control", "envelope", "nats-rules", "replay", "testkit"]),
+    ("crates/mesh", &["contracts", "contracts-derive", "control", "envelope", "nats-rules", "replay", "testkit"]),
     ("services/orders", &["envelope", "events", "mesh", "testkit"]),
     ("services/payments", &["envelope", "events", "mesh", "testkit"]),
     ("services/inventory", &["envelope", "events", "mesh", "testkit"]),
     ("services/notifications", &["envelope", "events", "mesh", "testkit"]),
-    // What a team in another repository would have.
+    // The dependencies that a team in another repository would have.
     ("examples/loyalty", &["envelope", "events", "mesh", "testkit"]),
     ("examples/rentals", &["contracts", "mesh", "testkit"]),
-    // The charts only to run its tests against the server that they configure; the shop only with its feature.
+    // `charts` only to test against the server that the charts configure; the shop only with the feature `shop`.
     (
         "crates/meshctl",
         &[
@@ -48,8 +48,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
             "notifications",
         ],
     ),
-    // The services, and what they are made of, only to build the programs under test; `meshctl` only to do in a test what an
-    // operator does.
+    // The services and their libraries only to build the programs under test; `meshctl` only to act as an operator in tests.
     (
         "tests",
         &[
@@ -91,21 +90,21 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("tests/chaos", &["acceptance", "testkit"]),
-    // `meshctl` starts the whole shop for the flows that are sent through it.
+    // `meshctl` starts the whole shop for the end-to-end benchmarks.
     ("bench", &["envelope", "mesh", "meshctl", "testkit"]),
     // `mesh` and `meshctl` only in its tests, which compare their definitions with the documents.
     ("xtask", &["mesh", "meshctl", "testkit"]),
 ];
 
-/// It has no code, so that it joins nothing to anything.
+/// Any package may depend on this one: it has no code, so it couples nothing.
 const NO_ARROW: &str = "shared-features";
 
-/// Packages that anybody may use, so that they must not bring a runtime, a database or a broker along.
+/// Packages meant for any user, which must not pull in an async runtime, a database driver or a broker client.
 pub(super) const LIGHT: [&str; 5] =
     ["crates/contracts", "crates/control", "crates/envelope", "crates/replay", "events"];
 const HEAVY: [&str; 4] = ["tokio", "sqlx", "sqlx-core", "async-nats"];
 
-/// Features of serde_json that change what every reader and writer of the workspace does.
+/// Features of serde_json that would change JSON parsing and output in the whole workspace.
 const JSON_FEATURES: [&str; 2] = ["arbitrary_precision", "preserve_order"];
 
 pub(super) fn check(graph: &Graph) -> Vec<Finding> {
@@ -125,9 +124,13 @@ fn check_member(graph: &Graph, package: &Package) -> Vec<Finding> {
     let folder = package.folder.as_deref().unwrap_or_default();
     let manifest = format!("{folder}/Cargo.toml");
     let Some((_, allowed)) = MAY_USE.iter().find(|(known, _)| *known == folder) else {
-        return vec![Finding::new(&manifest, 0, "say in xtask/src/tidy/arrows.rs which packages it may use")];
+        return vec![Finding::new(
+            &manifest,
+            0,
+            "list this package's allowed dependencies in xtask/src/tidy/arrows.rs",
+        )];
     };
-    // A package may name itself, to have a feature in its tests.
+    // A package may depend on itself, to enable a feature in its tests.
     let ours = graph.direct(package).filter(|used| used.folder.is_some() && used.name != package.name);
     let mut findings: Vec<Finding> = ours
         .filter(|used| !allowed.contains(&used.name.as_str()) && used.name != NO_ARROW)
@@ -148,7 +151,7 @@ mod tests {
     use super::super::metadata::Kind;
     use super::*;
 
-    /// Name, folder (none for a package of others) and dependencies.
+    /// Name, folder (`None` for a third-party package) and dependencies.
     type Sketch<'a> = (&'a str, Option<&'a str>, &'a [(Kind, &'a str)]);
 
     fn graph(packages: &[Sketch<'_>]) -> Graph {
@@ -165,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn an_arrow_that_is_not_allowed_is_found_even_in_tests() {
+    fn a_forbidden_dependency_is_found_even_in_tests() {
         let events = ("events", Some("events"), &[] as &[_]);
         let allowed = ("orders", Some("services/orders"), &[(Kind::Normal, "events")] as &[_]);
         assert!(problems(&graph(&[events, allowed])).is_empty());
@@ -176,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_runtime_that_comes_along_further_down_is_found() {
+    fn a_transitive_dependency_on_a_runtime_is_found() {
         let packages = |kind| {
             graph(&[
                 ("envelope", Some("crates/envelope"), &[(kind, "middle")]),
@@ -196,12 +199,12 @@ mod tests {
     }
 
     #[test]
-    fn a_package_without_a_line_of_its_own_is_found() {
+    fn an_unlisted_package_is_found() {
         assert_eq!(problems(&graph(&[("new", Some("crates/new"), &[])])).len(), 1);
     }
 
     #[test]
-    fn a_feature_that_changes_every_reader_is_found() {
+    fn a_forbidden_serde_json_feature_is_found() {
         let mut packages = graph(&[("serde_json", None, &[])]);
         assert!(problems(&packages).is_empty());
         let package = packages.0.get_mut("serde_json").unwrap();

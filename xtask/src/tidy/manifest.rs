@@ -1,4 +1,4 @@
-//! Dependencies: each has a reason, each is used, and its features are fixed in one place.
+//! Checks that each dependency has a stated reason, is used, and has its features set only in the root manifest.
 
 use super::Finding;
 use super::metadata::{Graph, Package};
@@ -11,7 +11,11 @@ pub(super) fn check(tree: &Tree, graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
     for entry in &shared {
         if !entry.is_ours && !entry.has_reason {
-            findings.push(Finding::new(ROOT, entry.line, format!("say behind `{}` why it is here", entry.name)));
+            findings.push(Finding::new(
+                ROOT,
+                entry.line,
+                format!("add a comment after `{}` that says why it is needed", entry.name),
+            ));
         }
         let used =
             tree.ending("/Cargo.toml").any(|(_, text)| dependencies(text).any(|(_, name, _)| name == entry.name));
@@ -38,8 +42,10 @@ fn check_member(tree: &Tree, member: &Package, shared: &[Shared]) -> Vec<Finding
             findings.push(Finding::new(&path, line, format!("no source here uses `{name}`")));
         }
         let is_ours = shared.iter().any(|entry| entry.is_ours && entry.name == name);
-        if value.contains("features") && !is_ours {
-            let problem = format!("the features of `{name}` belong into the root, so that every build is the same");
+        // The macros use another major version of `syn` than the root manifest names.
+        if value.contains("features") && !is_ours && (folder, name) != ("crates/contracts-derive", "syn") {
+            let problem =
+                format!("the features of `{name}` belong in the root manifest, so that every build is the same");
             findings.push(Finding::new(&path, line, problem));
         }
     }
@@ -71,7 +77,7 @@ fn dependencies(manifest: &str) -> impl Iterator<Item = (usize, &str, &str)> {
     entries(manifest).filter(move |(table, _)| tables.contains(table)).map(|(_, entry)| entry)
 }
 
-/// Every `name = value` with its table, as this repository writes them: one on a line.
+/// Every `name = value` with its table. Assumes one entry per line, as this repository writes them.
 fn entries(manifest: &str) -> impl Iterator<Item = (&str, (usize, &str, &str))> {
     let mut table = "";
     manifest.lines().enumerate().filter_map(move |(index, line)| {
@@ -120,14 +126,17 @@ unused = \"1\" # nobody knows
         let source = "use mine::Mine;\n#[derive(serde::Serialize)]\nstruct A;\n#[tokio::test]\nasync fn a() {}";
         assert_eq!(
             problems(member, source),
-            ["Cargo.toml:4: say behind `tokio` why it is here", "Cargo.toml:5: nothing depends on `unused`"]
+            [
+                "Cargo.toml:4: add a comment after `tokio` that says why it is needed",
+                "Cargo.toml:5: nothing depends on `unused`"
+            ]
         );
         let without = "use mine::Mine;\n// serde is not used\n#[tokio::test]\nasync fn a() {}";
         assert!(problems(member, without).contains(&"a/Cargo.toml:2: no source here uses `serde`".to_owned()));
     }
 
     #[test]
-    fn members_add_features_to_ours_only() {
+    fn members_may_add_features_only_to_workspace_crates() {
         let source = "use mine::Mine; use serde::Serialize; use tokio::main;";
         let member = |line: &str| format!("[dependencies]\nserde.workspace = true\ntokio.workspace = true\n{line}\n");
         let ours = member("mine = { workspace = true, features = [\"testing\"] }");

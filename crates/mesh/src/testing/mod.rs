@@ -104,10 +104,10 @@ impl Running {
     ///
     /// # Errors
     /// When an event is refused or the database fails.
-    pub async fn publish<E: Event>(&self, facts: &[E]) -> anyhow::Result<()> {
+    pub async fn publish<E: Event>(&self, events: &[E]) -> anyhow::Result<()> {
         let mut tx = self.mesh.begin("test", self.mesh.context().clock.draw_id()).await?;
-        for fact in facts {
-            tx.publish(fact)?;
+        for event in events {
+            tx.publish(event)?;
         }
         tx.commit().await?;
         Ok(())
@@ -167,11 +167,24 @@ pub struct TestBed {
     delivery: Delivery<SqlInbox>,
     replayer: Replayer<SqlInbox>,
     routes: Option<Router<Mesh>>,
-    /// When the stream is taken to have stored what is delivered: a message that comes again was stored once.
+    /// The simulated storage time of all messages. It is fixed, because a redelivered message was stored only once.
     stored_at: Timestamp,
 }
 
 impl TestBed {
+    /// Creates a test bed for `service` on a throwaway database, which lasts as long as the first value.
+    ///
+    /// The tests of one program share a PostgreSQL server, and each service name is migrated once.
+    ///
+    /// # Errors
+    /// When PostgreSQL cannot be installed or started, or a migration fails.
+    pub async fn start(service: Service) -> anyhow::Result<(testkit::TestDatabase, Self)> {
+        let migrated = &service;
+        let database = testkit::database(service.name, |url| async move { migrate(migrated, &url).await }).await?;
+        let bed = Self::new(service, database.pool().clone());
+        Ok((database, bed))
+    }
+
     /// Creates a test bed for `service` on a migrated database.
     #[must_use]
     pub fn new(service: Service, pool: PgPool) -> Self {
@@ -212,9 +225,10 @@ impl TestBed {
     /// Delivers a message as it would come from the stream. `redelivered` is whether the server marks it as a redelivery.
     pub async fn deliver_message(&self, raw: RawMessage, redelivered: bool) -> Vec<(&'static str, Verdict)> {
         let incoming = Arc::new(Incoming::new(raw, 1, self.stored_at, redelivered));
-        let hearing = incoming.subject_type().map(|event_type| self.registry.hearing(&event_type)).unwrap_or_default();
+        let subscribed =
+            incoming.subject_type().map(|event_type| self.registry.subscribed(&event_type)).unwrap_or_default();
         let mut verdicts = Vec::new();
-        for subscriber in hearing {
+        for subscriber in subscribed {
             let mut next = Next::on_arrival(&incoming);
             let delivered = self.delivery.deliver(&subscriber, &incoming, &mut next).await;
             verdicts.push((subscriber.name(), delivered.verdict));
@@ -269,8 +283,9 @@ impl TestBed {
 #[must_use]
 pub fn prepare(service: &Service, raw: RawMessage) -> usize {
     let incoming = Incoming::new(raw, 1, Timestamp::from_offset(time::OffsetDateTime::UNIX_EPOCH), false);
-    let hearing = incoming.subject_type().map(|event_type| service.registry.hearing(&event_type)).unwrap_or_default();
-    hearing.into_iter().filter(|subscriber| Arc::clone(subscriber).prepare(&incoming, 1).is_ok()).count()
+    let subscribed =
+        incoming.subject_type().map(|event_type| service.registry.subscribed(&event_type)).unwrap_or_default();
+    subscribed.into_iter().filter(|subscriber| Arc::clone(subscriber).prepare(&incoming, 1).is_ok()).count()
 }
 
 /// Builds the message that an event's own service would publish, as the first event of its key and the root of its flow.
