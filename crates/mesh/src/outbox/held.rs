@@ -1,13 +1,13 @@
-//! What was published stands. After a database has gone back in time, a transaction that is repeated must publish what the stream
-//! already holds. Where it does not, its events are held: their keys publish nothing until a person has settled that.
+//! Protects published events after a database rollback. A redone transaction must publish what the stream already holds. If it
+//! does not, its events are *held*: their keys publish nothing until an operator has resolved the divergence.
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use envelope::json::{Json, same_number};
 use sqlx::{PgConnection, PgExecutor};
 use uuid::Uuid;
 
-use super::StagedFact;
+use super::StagedEvent;
 
 /// An event of this service that the stream holds.
 #[derive(Debug, Clone)]
@@ -19,7 +19,7 @@ pub(crate) struct Published {
     pub(crate) stream_sequence: i64,
 }
 
-/// A transaction that was repeated has come to another outcome. It names fields and not their values, which may be personal.
+/// A redone transaction had a different outcome. The error names fields but not their values, which may be personal.
 #[derive(Debug, thiserror::Error)]
 #[error("the stream holds {published}; now it {now}")]
 pub(crate) struct Diverged {
@@ -28,7 +28,7 @@ pub(crate) struct Diverged {
 }
 
 impl Diverged {
-    /// `now` continues the words "now it".
+    /// `now` completes the phrase "now it" in the message.
     pub(crate) fn new(published: &[Published], now: impl Into<String>) -> Self {
         let named = |event: &Published| {
             format!("{} {} at sequence {}", event.event_type, event.event_id, event.stream_sequence)
@@ -38,10 +38,11 @@ impl Diverged {
     }
 }
 
-/// Takes the published events out of the staged ones. Others stay: the stream may have got only the first events of a transaction.
-pub(crate) fn take(staged: &mut Vec<StagedFact>, published: &[Published]) -> Result<(), Diverged> {
+/// Checks that the published events are staged, and removes them. Others stay: the stream may hold only a transaction's first
+/// events.
+pub(crate) fn take(staged: &mut Vec<StagedEvent>, published: &[Published]) -> Result<(), Diverged> {
     for event in published {
-        let same = |staged: &&StagedFact| {
+        let same = |staged: &&StagedEvent| {
             (staged.event_id, &staged.event_type, &staged.key) == (event.event_id, &event.event_type, &event.key)
         };
         let Some(again) = staged.iter().find(same) else {
@@ -61,18 +62,32 @@ pub(crate) fn take(staged: &mut Vec<StagedFact>, published: &[Published]) -> Res
 
 /// The fields in which two bodies differ. Another build may write them in another order.
 fn differences(before: &[u8], now: &[u8]) -> Vec<String> {
-    let read = |body| serde_json::from_slice::<Value>(body).unwrap_or_default();
+    let read = |body| Json::parse(body).unwrap_or_default();
     match (read(before), read(now)) {
-        (Value::Object(before), Value::Object(now)) => {
-            let names: BTreeSet<&String> = before.keys().chain(now.keys()).collect();
-            names
-                .into_iter()
-                .filter(|name| before.get(*name) != now.get(*name))
-                .map(|name| format!("`{name}`"))
-                .collect()
+        (before @ Json::Object(_), now @ Json::Object(_)) => {
+            let names: BTreeSet<&String> = before.fields().iter().chain(now.fields()).map(|(name, _)| name).collect();
+            let differs =
+                |name: &&String| !before.get(name).zip(now.get(name)).is_some_and(|(one, other)| is_same(one, other));
+            names.into_iter().filter(differs).map(|name| format!("`{name}`")).collect()
         }
         _ if before == now => Vec::new(),
         _ => vec!["its body".to_owned()],
+    }
+}
+
+/// Compares numbers by all their digits, and objects whatever the order of their fields.
+fn is_same(one: &Json, other: &Json) -> bool {
+    match (one, other) {
+        (Json::Number(one), Json::Number(other)) => same_number(one, other),
+        (Json::Array(one), Json::Array(other)) => {
+            one.len() == other.len() && one.iter().zip(other).all(|(one, other)| is_same(one, other))
+        }
+        (Json::Object(fields), Json::Object(others)) => {
+            let is_in_other =
+                |(name, value): &(String, Json)| other.get(name).is_some_and(|found| is_same(value, found));
+            fields.len() == others.len() && fields.iter().all(is_in_other)
+        }
+        _ => one == other,
     }
 }
 
@@ -104,7 +119,7 @@ pub(crate) async fn insert(
     Ok(())
 }
 
-/// Removes and returns what a delivery has to publish again.
+/// Removes and returns the held events that a delivery must reproduce.
 pub(crate) async fn remove(
     connection: &mut PgConnection,
     event_id: Uuid,
@@ -123,7 +138,7 @@ pub(crate) async fn remove(
     .await
 }
 
-/// One of these keys that is held, if any is.
+/// Returns one of these keys that is held, if any.
 pub(crate) async fn any_of(connection: &mut PgConnection, keys: &[String]) -> sqlx::Result<Option<String>> {
     sqlx::query_scalar!(
         r#"
@@ -138,8 +153,8 @@ pub(crate) async fn any_of(connection: &mut PgConnection, keys: &[String]) -> sq
     .await
 }
 
-/// The id of every held event, once with its key and once with its cause's, unless its dead letter was discarded. Deletes those
-/// whose dead letter has expired.
+/// Lists the id of every held event twice: with its own key and with its cause's key. The keys are `None` if its dead letter
+/// was discarded. Also deletes held events whose dead letter has expired.
 pub(crate) async fn all(executor: impl PgExecutor<'_>) -> sqlx::Result<Vec<(Uuid, Option<String>)>> {
     sqlx::query!(
         r#"
@@ -162,8 +177,8 @@ pub(crate) async fn all(executor: impl PgExecutor<'_>) -> sqlx::Result<Vec<(Uuid
 mod tests {
     use super::*;
 
-    fn staged(id: u128, event_type: &str, body: &str) -> StagedFact {
-        StagedFact {
+    fn staged(id: u128, event_type: &str, body: &str) -> StagedEvent {
+        StagedEvent {
             bucket_group: 0,
             event_id: Uuid::from_u128(id),
             subject: String::new(),
@@ -174,8 +189,8 @@ mod tests {
         }
     }
 
-    fn left(mut now: Vec<StagedFact>) -> Result<usize, String> {
-        let StagedFact { event_id, event_type, key, payload, .. } = staged(1, "a.paid.v1", r#"{"n":1,"who":"Ada"}"#);
+    fn left(mut now: Vec<StagedEvent>) -> Result<usize, String> {
+        let StagedEvent { event_id, event_type, key, payload, .. } = staged(1, "a.paid.v1", r#"{"n":1,"who":"Ada"}"#);
         let published = [Published { event_id, event_type, key, payload, stream_sequence: 7 }];
         take(&mut now, &published).map(|()| now.len()).map_err(|diverged| diverged.now)
     }
@@ -189,5 +204,8 @@ mod tests {
         assert_eq!(left(vec![staged(1, "a.declined.v1", "{}")]).unwrap_err(), "publishes a.declined.v1");
         let other = left(vec![staged(1, "a.paid.v1", r#"{"n":1,"who":"Eve"}"#)]);
         assert_eq!(other.unwrap_err(), "publishes a.paid.v1 with another value of `who`");
+        let rounded = left(vec![staged(1, "a.paid.v1", r#"{"n":1.00000000000000000001,"who":"Ada"}"#)]);
+        assert_eq!(rounded.unwrap_err(), "publishes a.paid.v1 with another value of `n`");
+        assert_eq!(differences(b"[1.00000000000000000001]", b"[1.00000000000000000002]"), ["its body"]);
     }
 }
