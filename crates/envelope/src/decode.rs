@@ -7,7 +7,7 @@ use time::OffsetDateTime;
 
 use crate::{
     Event, EventType, HeaderError, Metadata, Subject, Timestamp, bucket,
-    fingerprint::drop_null_members,
+    fingerprint::drop_null_fields,
     foreign::{self, Unreadable},
     number,
     profile::{self, ProfileError},
@@ -39,7 +39,7 @@ impl RawMessage {
     /// if it has none. A message that needs no change, or cannot be read, stays as it is.
     #[must_use]
     pub fn normalized(mut self, stored_at: Timestamp) -> Self {
-        // The reason why it cannot be read is for `peek` to report.
+        // The error is ignored here, because `peek` reports it.
         let _ = self.normalize(stored_at);
         self
     }
@@ -97,7 +97,7 @@ pub enum DecodeError {
         expected: EventType,
     },
     /// The major version is newer than this build knows.
-    #[error("major {got} is newer than {known}")]
+    #[error("major version {got} is newer than {known}, the newest that this build reads")]
     NewerMajor {
         /// The message's major version.
         got: u16,
@@ -105,13 +105,13 @@ pub enum DecodeError {
         known: u16,
     },
     /// There is no upcast from this major version.
-    #[error("no lift from major {from}")]
+    #[error("no upcast from major version {from}")]
     NoLift {
         /// The older major version.
         from: u16,
     },
     /// An upcast rejected the body.
-    #[error("lift from major {from} failed: {why}")]
+    #[error("the upcast from major version {from} failed: {why}")]
     LiftFailed {
         /// The older major version.
         from: u16,
@@ -161,7 +161,7 @@ pub fn peek_stored(raw: &RawMessage, stored_at: Timestamp) -> Result<Metadata, D
     let read = |lines: &[(String, String)]| {
         Metadata::from_headers(lines.iter().map(|(name, value)| (name.as_str(), value.as_str())))
     };
-    // The mesh's own events pay nothing for the forms of others.
+    // Fast path: the mesh's own events need no normalization.
     let metadata = match read(&raw.headers) {
         Ok(metadata) if !metadata.is_external() => metadata,
         _ => {
@@ -213,7 +213,7 @@ pub fn decode_peeked<E: Event>(metadata: &Metadata, raw: &RawMessage) -> Result<
 }
 
 fn decode_body<E: Event>(body: &[u8], major: u16) -> Result<E, DecodeError> {
-    // Nearly every message is current and plainly spelled: no tree is built for it.
+    // Fast path: nearly every message has the current major version and deserialises directly, without a `Value` tree.
     if major == E::MAJOR
         && let Ok(event) = serde_json::from_slice(body)
     {
@@ -221,10 +221,10 @@ fn decode_body<E: Event>(body: &[u8], major: u16) -> Result<E, DecodeError> {
     }
     let text = std::str::from_utf8(body).map_err(bad_body)?;
     let mut value: Value = serde_json::from_str(&number::plain_integers(text)).map_err(bad_body)?;
-    drop_null_members(&mut value);
+    drop_null_fields(&mut value);
     for from in major..E::MAJOR {
-        let (_, lift) = E::LIFTS.iter().find(|(step, _)| *step == from).ok_or(DecodeError::NoLift { from })?;
-        value = lift(value).map_err(|why| DecodeError::LiftFailed { from, why })?;
+        let (_, upcast) = E::LIFTS.iter().find(|(step, _)| *step == from).ok_or(DecodeError::NoLift { from })?;
+        value = upcast(value).map_err(|why| DecodeError::LiftFailed { from, why })?;
     }
     serde_json::from_value(value).map_err(bad_body)
 }

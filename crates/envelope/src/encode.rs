@@ -11,13 +11,13 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
     /// The type cannot be written as JSON.
-    #[error("the fact cannot be written as JSON: {0}")]
+    #[error("the event cannot be written as JSON: {0}")]
     Serialize(String),
     /// The JSON is outside the profile, or too large.
     #[error(transparent)]
     Profile(#[from] ProfileError),
     /// The body contains a null. Publishers omit unknown values instead.
-    #[error("null at byte {0}: leave the member out instead")]
+    #[error("null at byte {0}: omit the field instead")]
     Null(usize),
 }
 
@@ -30,7 +30,7 @@ pub fn encode<E: Event>(event: &E) -> Result<Vec<u8>, EncodeError> {
     encode_body(event)
 }
 
-/// [`encode`] of any body.
+/// Like [`encode`], for a body that need not be an [`Event`].
 pub(crate) fn encode_body(body: &impl Serialize) -> Result<Vec<u8>, EncodeError> {
     let body = serde_json::to_vec(body).map_err(|error| EncodeError::Serialize(error.to_string()))?;
     match profile::scan(&body, crate::BODY_BYTES_MAX)?.first_null {

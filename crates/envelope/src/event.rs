@@ -47,7 +47,7 @@ pub type Lift = fn(Value) -> Result<Value, String>;
 pub trait Event: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The owning service, e.g. `orders`. A [token](is_token).
     const DOMAIN: &'static str;
-    /// What happened, past tense, e.g. `order_created`. A [token](is_token).
+    /// The event's name, in the past tense, e.g. `order_created`. A [token](is_token).
     const NAME: &'static str;
     /// The major version, 1 to 999. A breaking change needs a new one, which gets its own subject.
     const MAJOR: u16;
@@ -62,13 +62,14 @@ pub trait Event: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The ordering key: the entity that the event is about. Order is guaranteed between events of one key.
     fn key(&self) -> String;
 
-    /// The JSON Schema of this type, from which `meshctl sync` tells what a subscriber relies on. `#[derive(Event)]` provides it.
+    /// The JSON Schema of this type, from which `meshctl sync` learns which fields a subscriber reads. `#[derive(Event)]`
+    /// provides it.
     fn body_schema() -> Option<Value> {
         None
     }
 }
 
-/// Largest major: the subject token is `v` and at most three digits.
+/// The largest major version: its subject token is `v` and at most three digits.
 const MAJOR_MAX: u16 = 999;
 
 /// Whether `text` is a valid domain or event name: `^[a-z][a-z0-9_]{0,31}$`.
@@ -98,7 +99,7 @@ pub const fn is_token(text: &str) -> bool {
 pub struct EventType {
     /// The owning service.
     pub domain: String,
-    /// What happened.
+    /// The event's name, such as `order_created`.
     pub name: String,
     /// The major version.
     pub major: u16,
@@ -108,7 +109,7 @@ pub struct EventType {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EventTypeError {
     /// Not three parts divided by dots.
-    #[error("{0:?} is not of the form <domain>.<fact>.v<major>")]
+    #[error("{0:?} is not of the form <domain>.<event>.v<major>")]
     Shape(String),
     /// Domain or event name outside `^[a-z][a-z0-9_]{{0,31}}$`.
     #[error("{0:?} is not a name: it must match ^[a-z][a-z0-9_]{{0,31}}$")]

@@ -27,20 +27,20 @@ pub fn fingerprint(event_type: &EventType, subject: &str, body: &[u8]) -> [u8; 3
 fn canonical(body: &[u8]) -> Option<String> {
     profile::check(body).ok()?;
     let text = number::plain_integers(std::str::from_utf8(body).ok()?);
-    // A map of serde_json is sorted by key as long as nobody turns on `preserve_order`, which the build checks.
+    // `serde_json` sorts maps by key unless its feature `preserve_order` is on, which the build checks.
     let mut value: Value = serde_json::from_str(&text).ok()?;
-    drop_null_members(&mut value);
+    drop_null_fields(&mut value);
     Some(value.to_string())
 }
 
-/// Removes members whose value is null: readers treat null and absent alike.
-pub(crate) fn drop_null_members(value: &mut Value) {
+/// Removes fields whose value is null: readers treat null and absent alike.
+pub(crate) fn drop_null_fields(value: &mut Value) {
     match value {
-        Value::Object(members) => {
-            members.retain(|_, member| !member.is_null());
-            members.values_mut().for_each(drop_null_members);
+        Value::Object(fields) => {
+            fields.retain(|_, field| !field.is_null());
+            fields.values_mut().for_each(drop_null_fields);
         }
-        Value::Array(items) => items.iter_mut().for_each(drop_null_members),
+        Value::Array(items) => items.iter_mut().for_each(drop_null_fields),
         _ => {}
     }
 }

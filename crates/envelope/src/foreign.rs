@@ -1,7 +1,8 @@
-//! Rewrites what CloudEvents allows other producers to send into the one form that the strict decoder reads.
+//! Normalizes CloudEvents from other producers into the one form that the strict decoder reads.
 //!
-//! Any source may use structured mode and ids that are no UUIDs, and leave out the time and the flow. All else applies to
-//! *external* sources only: a source `urn:mesh:<service>` is held to the mesh's own format. Rewriting twice changes nothing.
+//! Any source may use structured mode and ids that are not UUIDs, and may omit the time and the flow id. The other rewrites
+//! apply to *external* sources only: a source `urn:mesh:<service>` must follow the mesh's own format. Normalization is
+//! idempotent.
 //!
 //! The SQL function `mesh.read_cause` derives the same ids and flow; change the two together.
 
@@ -28,11 +29,11 @@ fn has_external_source(lines: &Headers) -> bool {
     raw_value(lines, headers::CE_SOURCE).is_some_and(|raw| is_external(percent::decode(raw).as_deref().unwrap_or(raw)))
 }
 
-/// The headers and the data of the event in binary mode. None if they are those of the message.
+/// The event's headers and data in binary mode. `None` if the message needs no conversion.
 pub(crate) fn to_binary(lines: &Headers, body: &[u8]) -> Result<Option<(Headers, Vec<u8>)>, Unreadable> {
     let unwrapped = structured::unwrapped(lines, body)?;
     let (lines, data) = unwrapped.as_ref().map_or((lines, body), |(lines, data)| (lines, data));
-    // Data is optional, and an event without any has no fields. With `dataref` it has some, which are elsewhere.
+    // Data is optional, and an event without data has no fields. An event with `dataref` does have fields, stored elsewhere.
     if data.is_empty() && has_external_source(lines) && raw_value(lines, "ce-dataref").is_none() {
         return Ok(Some((lines.clone(), b"{}".into())));
     }
@@ -46,7 +47,7 @@ pub(crate) fn finalize_id(lines: &mut Headers) {
     }
 }
 
-/// Rewrites the headers of a message in binary mode on the NATS `subject`. Whatever else is wrong stays, for the decoder to name.
+/// Normalizes the headers of a binary-mode message received on `subject`. Other defects are left for the decoder to report.
 pub(crate) fn complete(lines: &mut Headers, subject: &str, stored_at: Timestamp) {
     let is_external = has_external_source(lines);
     if is_external {
@@ -74,14 +75,14 @@ pub(crate) fn complete(lines: &mut Headers, subject: &str, stored_at: Timestamp)
     }
 }
 
-/// Not every SDK percent-encodes header values, so one that cannot be decoded stands for itself.
+/// Not every SDK percent-encodes header values, so a value that cannot be decoded is taken literally.
 fn escape_literals(lines: &mut Headers) {
     for (name, raw) in lines {
         let name = name.to_ascii_lowercase();
         if !name.starts_with("ce-") && name != headers::CONTENT_TYPE {
             continue;
         }
-        // A control character takes two rounds and stays escaped. In an id, that would be the text of another id.
+        // A control character takes two rounds and stays escaped. In an id, the escaped text could collide with another id.
         while let Err(why) = percent::decode(raw) {
             if why == percent::DecodeValueError::Control && name == headers::CE_ID {
                 break;
@@ -91,7 +92,7 @@ fn escape_literals(lines: &mut Headers) {
     }
 }
 
-/// SDKs write an attribute that is not set as an empty text, or as the nil UUID.
+/// Removes unset attributes, which SDKs write as an empty string or as the nil UUID.
 fn drop_unset(lines: &mut Headers) {
     let is_known = |name: &str| headers::ENVELOPE.iter().any(|known| known.eq_ignore_ascii_case(name));
     lines.retain(|(name, raw)| !(is_known(name) && percent::decode(raw).is_ok_and(|value| value.is_empty())));
@@ -108,8 +109,8 @@ fn occurrence(lines: &Headers) -> Option<Uuid> {
     Uuid::try_parse(&id).ok().filter(|id| !id.is_nil())
 }
 
-/// Even a UUID is unique within its source only. The id stays, since events of other sources name it as their cause. The
-/// occurrence id, by which inboxes deduplicate and from which reactions derive their ids, takes in the source.
+/// Scopes the occurrence id by the source, because even a UUID is unique only within its source. Inboxes deduplicate by the
+/// occurrence id, and reactions derive their ids from it. `ce-id` stays, since events of other sources name it as their cause.
 fn scope_occurrence(lines: &mut Headers, source: &str) {
     if let Some(id) = occurrence(lines) {
         remove(lines, headers::CE_OCCURRENCEID);
@@ -117,7 +118,7 @@ fn scope_occurrence(lines: &mut Headers, source: &str) {
     }
 }
 
-/// Turns ids that are no UUIDs into UUIDs.
+/// Converts ids that are not UUIDs into UUIDs.
 fn convert_ids(lines: &mut Headers, source: &str) {
     let is_text =
         |id: &str| !id.is_empty() && Uuid::try_parse(id).map_or(true, |id| id.is_nil() && is_external(source));
@@ -133,8 +134,8 @@ fn convert_ids(lines: &mut Headers, source: &str) {
     }
 }
 
-/// Leaves one valid ordering key. An event whose key is outside the grammar gets a substitute that depends on that key alone,
-/// which preserves its order. An event without a key is in no order, and gets a key of its own.
+/// Ensures that the event has one valid ordering key. A key outside the grammar gets a substitute derived from that key alone,
+/// which preserves its order. An event without a key is unordered, and gets a unique key.
 fn choose_key(lines: &mut Headers, sent: Option<String>, subject: &str) {
     let key = match sent {
         Some(key) if is_key(&key) => Some(key),
@@ -156,7 +157,8 @@ fn choose_key(lines: &mut Headers, sent: Option<String>, subject: &str) {
     }
 }
 
-/// `id` and one more character. FNV-1a maps 64 consecutive last bytes to 64 different buckets, so one of them fits.
+/// A key in the bucket `wanted`: `id` plus one character. FNV-1a maps 64 consecutive last bytes to 64 different buckets, so one
+/// of them fits.
 fn key_in_bucket(id: Uuid, wanted: u32) -> Option<String> {
     ('?'..='~').map(|last| format!("{id}{last}")).find(|key| bucket(key) == wanted)
 }

@@ -39,13 +39,13 @@ pub const CE_TRACESTATE: &str = "ce-tracestate";
 pub const CE_OCCURRENCEID: &str = "ce-occurrenceid";
 /// `true` on an event that was scheduled. Readers see it as an extension.
 pub const CE_SCHEDULED: &str = "ce-scheduled";
-/// The id that another producer gave to an event, when that is no UUID. Readers add it, as an extension.
+/// The id that another producer gave to an event, when that is not a UUID. Readers add it, as an extension.
 pub const CE_ORIGINALID: &str = "ce-originalid";
 /// The `subject` of an external event, when that is not its ordering key. Readers add it, as an extension.
 pub const CE_ORIGINALSUBJECT: &str = "ce-originalsubject";
-/// The `partitionkey` of an external event, when that is no valid key. Readers add it, as an extension.
+/// The `partitionkey` of an external event, when that is not a valid key. Readers add it, as an extension.
 pub const CE_ORIGINALPARTITIONKEY: &str = "ce-originalpartitionkey";
-/// The `sequence` of an external event, when that is no unsigned decimal. Readers add it, as an extension.
+/// The `sequence` of an external event, when that is not an unsigned decimal. Readers add it, as an extension.
 pub const CE_ORIGINALSEQUENCE: &str = "ce-originalsequence";
 /// `true` on an external event that was normalized, so that the next reader does not scope its occurrence id again.
 pub const MESH_ID_FINAL: &str = "mesh-id-final";

@@ -9,7 +9,7 @@ use sha1_smol::Sha1;
 use sha2::{Digest, Sha256};
 use uuid::{Builder, Uuid};
 
-/// Separate the families, so that no label can produce the id of an event.
+/// Domain separators for the hash, so that no label can produce the id of an event.
 const EVENT_FAMILY: &[u8] = b"mesh.event.1";
 const NAMED_FAMILY: &[u8] = b"mesh.named.1";
 const MAJOR_FAMILY: &[u8] = b"mesh.major.1";
@@ -92,7 +92,7 @@ pub fn millis(id: Uuid) -> u64 {
 fn assemble(cause: Uuid, family: &[u8], emitter: &str, discriminator: &[u8]) -> Uuid {
     let name = emitter.split_once('@').map_or(emitter, |(name, _build)| name);
     let mut hash = Sha256::new();
-    // Each part behind its length: no two different triples give the same bytes.
+    // Each part is prefixed with its length, so that different inputs never give the same bytes.
     for part in [family, cause.as_bytes().as_slice(), name.as_bytes(), discriminator] {
         hash.update(u64::try_from(part.len()).unwrap_or(u64::MAX).to_be_bytes());
         hash.update(part);

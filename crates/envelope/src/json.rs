@@ -81,7 +81,7 @@ impl Json {
         self.fields().iter().rev().find(|(known, _)| known == name).map(|(_, value)| value)
     }
 
-    /// Like [`Json::get`], for a change.
+    /// Like [`Json::get`], but returns a mutable reference.
     pub fn get_mut(&mut self, name: &str) -> Option<&mut Self> {
         let Self::Object(fields) = self else { return None };
         fields.iter_mut().rev().find(|(known, _)| known == name).map(|(_, value)| value)

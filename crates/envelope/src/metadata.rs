@@ -13,7 +13,7 @@ use crate::{
 const SPEC_VERSION: &str = "1.0";
 const JSON: &str = "application/json";
 const SCHEMA_ROOT: &str = "urn:mesh:schema:";
-/// What W3C Trace Context asks everyone to carry; more may be dropped.
+/// The length that W3C Trace Context asks every system to propagate; a longer `tracestate` may be dropped.
 const TRACESTATE_BYTES_MAX: usize = 512;
 
 /// The CloudEvents attributes of one event, as its headers carry them.
@@ -76,7 +76,7 @@ pub struct Metadata {
 pub struct TraceContext {
     /// `<version>-<trace id>-<parent id>-<flags>`.
     pub traceparent: String,
-    /// What tracing vendors added.
+    /// Vendor-specific trace data.
     pub tracestate: Option<String>,
 }
 
@@ -120,7 +120,7 @@ pub enum HeaderError {
     Encoding {
         /// The header's name, in lower case.
         name: String,
-        /// What is wrong with the value.
+        /// Why the value cannot be decoded.
         why: percent::DecodeValueError,
     },
     /// The decoded value is not valid for this header.
@@ -134,7 +134,7 @@ pub enum HeaderError {
         expected: &'static str,
     },
     /// `ce-type` is outside the grammar.
-    #[error("header ce-type is no event type")]
+    #[error("header ce-type is not a valid event type")]
     Type(#[from] EventTypeError),
     /// The whole event is in the body (CloudEvents structured mode) according to this media type, and cannot be read there.
     #[error(
@@ -211,7 +211,7 @@ impl Metadata {
         .into()
     }
 
-    /// The headers whose text others made.
+    /// Adds the headers whose values the mesh did not generate: the trace context and the extensions.
     fn add_foreign_lines(&self, lines: &mut Vec<(String, String)>) -> Result<(), HeaderError> {
         if let Some(trace) = self.trace.as_ref().filter(|trace| trace.is_valid()) {
             lines.push((headers::CE_TRACEPARENT.to_owned(), trace.traceparent.clone()));
@@ -241,7 +241,7 @@ fn is_extension(name: &str) -> bool {
     !attribute.is_empty() && attribute.bytes().all(legal) && !headers::ENVELOPE.contains(&name)
 }
 
-/// Whether foreign text survives being encoded by us and decoded by a reader.
+/// Whether a received value survives percent-encoding here and decoding by a reader.
 fn is_readable(value: &str) -> bool {
     !value.is_empty() && !value.chars().any(char::is_control)
 }

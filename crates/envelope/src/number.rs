@@ -1,4 +1,4 @@
-//! Number literals that are integers though they are not written as such.
+//! Rewrites number literals such as `1.0` and `1e3` as plain integers.
 //!
 //! JSON Schema counts `1.0` and `1e3` among the integers, `serde` does not. A body from another language may use either, so
 //! they are rewritten before the typed parse. The arithmetic is on the digits: no detour through doubles, no rounding.

@@ -1,15 +1,15 @@
 //! Header values: the percent-encoding of the CloudEvents protocol bindings.
 //!
-//! Everything that the mesh mints is its own encoding ([`is_identity`]), because some CloudEvents libraries encode and
-//! some do not, and only values that need no encoding read the same in both.
+//! The values that the mesh generates need no encoding ([`is_identity`]). Some CloudEvents libraries encode and some do not,
+//! and only such values read the same in both.
 
 use std::borrow::Cow;
 
 /// Why a header value cannot be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeValueError {
-    /// A `%` without two hexadecimal digits behind it.
-    #[error("a % that no two hexadecimal digits follow")]
+    /// A `%` that is not followed by two hexadecimal digits.
+    #[error("a % that is not followed by two hexadecimal digits")]
     Escape,
     /// The decoded bytes are not UTF-8.
     #[error("percent-encoded bytes that are not UTF-8")]
@@ -19,7 +19,7 @@ pub enum DecodeValueError {
     Control,
 }
 
-/// Whether a byte stands for itself: U+0021 to U+007E without `%` and `"`.
+/// Whether a byte needs no encoding: U+0021 to U+007E without `%` and `"`.
 fn is_plain(byte: u8) -> bool {
     byte.is_ascii_graphic() && byte != b'%' && byte != b'"'
 }
@@ -29,7 +29,7 @@ pub(crate) fn is_identity(value: &str) -> bool {
     value.bytes().all(is_plain)
 }
 
-/// Encodes what is not plain, as UTF-8 bytes with upper-case digits.
+/// Percent-encodes the UTF-8 bytes that need it, with upper-case digits.
 pub(crate) fn encode(value: &str) -> String {
     let mut encoded = String::with_capacity(value.len());
     for byte in value.bytes() {
@@ -45,8 +45,8 @@ pub(crate) fn encode(value: &str) -> String {
     encoded
 }
 
-/// Undoes double-quoting, then percent-encoding, exactly once each. Nothing is copied of a value that stands for itself, as
-/// nearly all do.
+/// Undoes double-quoting, then percent-encoding, exactly once each. A value that needs no decoding, as nearly all do, is
+/// borrowed.
 pub(crate) fn decode(raw: &str) -> Result<Cow<'_, str>, DecodeValueError> {
     let text = unquote(raw.trim_matches([' ', '\t']));
     if text.bytes().all(|byte| is_plain(byte) || byte == b' ' || byte == b'"') {
@@ -76,7 +76,7 @@ fn escape(digits: Option<&[u8]>) -> Option<u8> {
     }
 }
 
-/// The content of an RFC 7230 quoted string, or the text itself when it is none.
+/// The content of an RFC 7230 quoted string, or the text itself when it is not quoted.
 fn unquote(text: &str) -> Cow<'_, str> {
     let Some(inner) = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) else {
         return text.into();

@@ -35,7 +35,7 @@ pub enum Violation {
     NumberRange,
 }
 
-/// A broken rule and where.
+/// A violation of the profile, and its position in the body.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{violation} at byte {offset}")]
 pub struct ProfileError {
@@ -72,7 +72,7 @@ impl fmt::Display for Violation {
             Self::MalformedJson(expected) => write!(f, "malformed JSON, expected {expected},"),
             Self::NotAnObject => f.write_str("the body is not one JSON object"),
             Self::TooDeep => write!(f, "nesting deeper than {DEPTH_MAX}"),
-            Self::DuplicateKey(name) => write!(f, "second member named {name:?}"),
+            Self::DuplicateKey(name) => write!(f, "duplicate field {name:?}"),
             Self::Nul => f.write_str("NUL character in a string"),
             Self::LoneSurrogate => f.write_str("lone surrogate in a string"),
             Self::NumberRange => f.write_str("number out of range"),
@@ -80,7 +80,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// What a scan saw besides a valid body.
+/// The result of scanning a valid body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Scanned {
     /// Offset of the first null, in bytes.

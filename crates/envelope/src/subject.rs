@@ -24,7 +24,7 @@ pub fn bucket(key: &str) -> u32 {
     fnv1a(key.as_bytes()) % BUCKETS
 }
 
-/// Whether facts can be about `key`: 1 to [`KEY_BYTES_MAX`] bytes that read the same in a header, encoded or not.
+/// Whether `key` is a valid ordering key: 1 to [`KEY_BYTES_MAX`] bytes that need no percent-encoding in a header.
 pub(crate) fn is_key(key: &str) -> bool {
     (1..=KEY_BYTES_MAX).contains(&key.len()) && percent::is_identity(key)
 }
@@ -56,7 +56,7 @@ pub enum SubjectError {
     #[error("bad key {0:?}: it must be 1 to {KEY_BYTES_MAX} visible ASCII characters without % and \"")]
     Key(String),
     /// Not five tokens that begin with `evt`.
-    #[error("{0:?} is not of the form evt.<domain>.<fact>.v<major>.<bucket>")]
+    #[error("{0:?} is not of the form evt.<domain>.<event>.v<major>.<bucket>")]
     Shape(String),
     /// The last token is not a bucket.
     #[error("{0:?} is not a bucket: it must be 0 to 63 without leading zeros")]

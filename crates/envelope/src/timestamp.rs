@@ -5,7 +5,7 @@ use std::{fmt, str::FromStr};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use time::{OffsetDateTime, UtcOffset, format_description::well_known::Rfc3339};
 
-/// 0000-01-01T00:00:00.000Z and 9999-12-31T23:59:59.999Z, in milliseconds since 1970: what four digits of a year can say.
+/// 0000-01-01T00:00:00.000Z and 9999-12-31T23:59:59.999Z, in milliseconds since 1970: the range of a four-digit year.
 const MILLIS_MIN: i128 = -62_167_219_200_000;
 const MILLIS_MAX: i128 = 253_402_300_799_999;
 const NANOS_PER_MILLI: i128 = 1_000_000;
@@ -49,7 +49,7 @@ impl Timestamp {
     /// Reads any RFC 3339 instant: other offsets and other precisions, as foreign publishers write them.
     ///
     /// # Errors
-    /// When the text is no RFC 3339 date and time with an offset.
+    /// When the text is not an RFC 3339 date and time with an offset.
     pub fn from_rfc3339(text: &str) -> Result<Self, TimestampError> {
         OffsetDateTime::parse(text, &Rfc3339).map(Self::from_offset).map_err(|_| TimestampError(text.to_owned()))
     }
@@ -87,7 +87,7 @@ impl Serialize for Timestamp {
 }
 
 impl<'de> Deserialize<'de> for Timestamp {
-    /// Lenient, as a reader is: any RFC 3339 instant.
+    /// Lenient: accepts any RFC 3339 instant.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         Self::from_rfc3339(&text).map_err(serde::de::Error::custom)

@@ -77,7 +77,7 @@ pub struct Twin<E> {
 impl<E: Event> Twin<E> {
     /// The dual-published version whose body is an `O`.
     pub const fn of<O: Older<Newer = E>>() -> Self {
-        const { assert!(O::MAJOR >= 1 && O::MAJOR < E::MAJOR, "a twin is of an older major") }
+        const { assert!(O::MAJOR >= 1 && O::MAJOR < E::MAJOR, "a dual-published version must have an older major version") }
         Self { major: O::MAJOR, revision: O::REVISION, lower: lower::<O> }
     }
 
@@ -104,11 +104,11 @@ fn lower<O: Older>(event: &O::Newer) -> Result<Vec<u8>, EncodeError> {
     encode_body(&O::from(event))
 }
 
-/// Whether each twin is listed once, the oldest first. Checked when the type of the fact is first asked for, at compile time.
-pub(crate) const fn are_in_order<E: Event>(twins: &[Twin<E>]) -> bool {
+/// Whether each dual-published version is listed once, the oldest first. `EventType::of` checks this at compile time.
+pub(crate) const fn are_in_order<E: Event>(versions: &[Twin<E>]) -> bool {
     let mut at = 1;
-    while at < twins.len() {
-        if twins[at - 1].major >= twins[at].major {
+    while at < versions.len() {
+        if versions[at - 1].major >= versions[at].major {
             return false;
         }
         at += 1;

@@ -1,7 +1,7 @@
-//! Messages as anybody may send them: none is fatal, and what is accepted can be stored and reacted to.
+//! Tests that no message causes a panic, and that every accepted one can be stored and reacted to.
 //!
-//! `corpus/` holds what generators and fuzzers have come to, one message in each file, in the form in which it is written on
-//! the wire: the subject, the headers, an empty line, the body. Add what fails; every run reads all of it. So does
+//! `corpus/` holds cases that generators and fuzzers have found, one message per file, in wire format: the subject, the
+//! headers, an empty line, the body. Add any failing case; every run reads all of them. So does
 //! `crates/mesh/tests/runtime/delivery/corpus.rs`, against a database.
 #![expect(clippy::expect_used, reason = "a step of a test that fails is a failed test")]
 
@@ -14,7 +14,7 @@ use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// What all messages of the corpus are about, if they are about anything.
+/// The event that the valid messages of the corpus carry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Opened {
     id: Uuid,
@@ -34,15 +34,15 @@ impl Event for Opened {
     }
 }
 
-/// Reads a message, and does with what was accepted what services do: find its key, store its texts, say something because
-/// of it.
+/// Decodes a message and, if it is accepted, uses it as a service would: finds its key, checks that its text can be stored, and
+/// builds a reaction.
 fn take(raw: &RawMessage) {
     let decoded = decode::<Opened>(raw);
     let Ok(metadata) = peek(raw) else {
-        assert!(decoded.is_err(), "no fact without an envelope");
+        assert!(decoded.is_err(), "an event needs a valid envelope");
         return;
     };
-    let subject = Subject::new(&metadata.event_type, &metadata.key).expect("the key can be published about");
+    let subject = Subject::new(&metadata.event_type, &metadata.key).expect("the key is valid for publishing");
     assert_eq!(subject.as_str(), raw.subject);
     let extensions = metadata.extensions.iter().flat_map(|(name, value)| [name, value]);
     for text in [&metadata.source, &metadata.emitter].into_iter().chain(extensions) {
@@ -65,13 +65,13 @@ fn take(raw: &RawMessage) {
     // A trace that is too long is left out.
     assert_eq!(Metadata { trace: None, ..read }, Metadata { trace: None, ..answer });
     if let Ok((_, event)) = decoded {
-        let body = encode(&event).expect("what was read can be said again");
+        let body = encode(&event).expect("a decoded event can be encoded again");
         assert_eq!(serde_json::from_slice::<Opened>(&body).expect("a body of ours"), event);
     }
 }
 
 #[test]
-fn the_corpus_is_taken() {
+fn every_corpus_message_is_accepted_or_refused_cleanly() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
     let mut accepted = 0;
     let mut files = 0;
@@ -89,7 +89,7 @@ fn the_corpus_is_taken() {
 proptest! {
     /// `PROPTEST_CASES=1000000 cargo test -p envelope --test corpus` looks for longer.
     #[test]
-    fn whatever_is_done_to_a_message_it_is_taken(raw in messages::generated()) {
+    fn any_mutated_message_is_accepted_or_refused_cleanly(raw in messages::generated()) {
         take(&raw);
     }
 }

@@ -1,4 +1,4 @@
-//! One message to one verdict.
+//! Tests decoding: upcasts, lenient reading, and the error for each kind of bad message.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::*;
 use crate::{Lift, Subject, Violation, headers};
 
-/// Major 3 of a fact that began with a float of euros and then learned cents.
+/// Major version 3 of an event whose price changed from a float of euros to cents.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct PriceSet {
     sku: String,
@@ -19,7 +19,7 @@ struct PriceSet {
 }
 
 fn name_the_sku(mut body: Value) -> Result<Value, String> {
-    let article = body.as_object_mut().and_then(|members| members.remove("article")).ok_or("no article")?;
+    let article = body.as_object_mut().and_then(|fields| fields.remove("article")).ok_or("no article")?;
     body["sku"] = article;
     Ok(body)
 }
@@ -76,9 +76,9 @@ fn price(minor: i64) -> PriceSet {
 }
 
 #[test]
-fn a_current_fact_is_read_with_its_metadata() {
+fn a_current_event_is_read_with_its_metadata() {
     let raw = message("catalog.price_set.v3", r#"{"sku":"A-1","minor":1999}"#);
-    let (metadata, event) = decode::<PriceSet>(&raw).expect("a fact");
+    let (metadata, event) = decode::<PriceSet>(&raw).expect("a valid event");
     assert_eq!(event, price(1999));
     assert_eq!((metadata.id, metadata.sequence), (Uuid::from_u128(7), 1));
     assert_eq!(peek(&raw), Ok(metadata));
@@ -118,11 +118,11 @@ fn a_body_of_another_shape_is_bad() {
 }
 
 #[test]
-fn older_majors_are_lifted_step_by_step() {
+fn older_major_versions_are_upcast_step_by_step() {
     let future = r#"{"sku":"A-1","euros":20,"later":true}"#;
     assert_eq!(body_of("catalog.price_set.v2", future), Ok(price(2_000)));
     assert_eq!(body_of("catalog.price_set.v1", r#"{"article":"A-1","euros":20}"#), Ok(price(2_000)));
-    // Spelling and nulls are settled before a lift sees the body.
+    // Numbers are normalized and nulls removed before an upcast sees the body.
     assert_eq!(body_of("catalog.price_set.v1", r#"{"article":"A-1","euros":2e1,"note":null}"#), Ok(price(2_000)));
     let failed = |from, why: &str| Err(DecodeError::LiftFailed { from, why: why.into() });
     assert_eq!(body_of("catalog.price_set.v1", r#"{"euros":20}"#), failed(1, "no article"));
@@ -130,11 +130,11 @@ fn older_majors_are_lifted_step_by_step() {
         body_of("catalog.price_set.v2", r#"{"sku":"A-1","euros":19.99}"#),
         failed(2, "euros is no whole number")
     );
-    // Before the lifts of a later build, this one had an end.
+    // The upcast succeeds, but its result lacks a required field.
     assert_eq!(body_of("catalog.price_set.v2", r#"{"euros":20}"#).map_err(|e| e.reason()), Err("bad_body"));
 }
 
-/// The same fact with a gap in its lifts.
+/// The same event, with a gap in its upcasts.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Gapped {}
 
@@ -151,13 +151,13 @@ impl Event for Gapped {
 }
 
 #[test]
-fn a_gap_in_the_lifts_is_a_reason_to_park() {
+fn a_missing_upcast_is_an_error() {
     let raw = message("catalog.price_set.v1", r#"{"article":"A-1"}"#);
     assert_eq!(decode::<Gapped>(&raw).map(|(_, event)| event), Err(DecodeError::NoLift { from: 2 }));
 }
 
 #[test]
-fn a_newer_major_waits_whatever_its_body_is() {
+fn a_newer_major_version_is_reported_before_the_body_is_read() {
     let error = body_of("catalog.price_set.v4", "not even JSON").expect_err("newer");
     assert_eq!(error, DecodeError::NewerMajor { got: 4, known: 3 });
     assert!(error.is_newer());
@@ -165,8 +165,8 @@ fn a_newer_major_waits_whatever_its_body_is() {
 }
 
 #[test]
-fn another_fact_is_not_decoded_as_this_one() {
-    let error = body_of("catalog.price_cut.v3", r#"{"sku":"A-1","minor":1999}"#).expect_err("another fact");
+fn another_event_type_is_refused() {
+    let error = body_of("catalog.price_cut.v3", r#"{"sku":"A-1","minor":1999}"#).expect_err("another event type");
     assert_eq!(error.reason(), "unexpected_type");
     assert_eq!(body_of("orders.price_set.v3", "{}").map_err(|e| e.reason()), Err("unexpected_type"));
 }
@@ -190,7 +190,7 @@ fn the_subject_must_agree_with_the_headers() {
     }
 }
 
-/// A key that foreign publishers encode is hashed as it reads, not as it is spelled.
+/// The bucket is computed from the decoded key, also when another publisher percent-encodes it.
 #[test]
 fn the_bucket_is_that_of_the_decoded_key() {
     let mut raw = message("catalog.price_set.v3", "{}");
@@ -206,7 +206,7 @@ fn the_bucket_is_that_of_the_decoded_key() {
 fn headers_are_checked_before_the_body_and_the_profile_before_the_shape() {
     let headless = RawMessage { headers: Vec::new(), ..message("catalog.price_set.v3", "{") };
     assert_eq!(decode::<PriceSet>(&headless).map(|_| ()).map_err(|e| e.reason()), Err("malformed_headers"));
-    // Each of these reads well into the struct, because the bad part is in a member that it does not know.
+    // Each of these would deserialise into the struct, because the bad part is in an unknown field.
     for (ignored, reason) in [
         (&b"\"\xff\""[..], "invalid_utf8"),
         (br#""\ud800""#, "lone_surrogate"),

@@ -1,4 +1,4 @@
-//! What may not leave a publisher.
+//! Tests which bodies a publisher refuses to encode.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -34,7 +34,7 @@ fn violation(value: serde_json::Value) -> Violation {
 }
 
 #[test]
-fn the_body_is_the_bare_fact() {
+fn the_body_is_the_event_without_a_wrapper() {
     assert_eq!(encoded(json!({"b": 1, "a": ["x"]})), Ok(br#"{"value":{"a":["x"],"b":1}}"#.to_vec()));
 }
 

@@ -62,7 +62,7 @@ fn types_outside_the_grammar_are_refused() {
     assert!(EventType::new(&long[..32], "x", 999).is_ok());
 }
 
-/// The public fields can be filled in by hand; `check` is what stands between them and a subject.
+/// The public fields can be filled in by hand, so `check` validates them before they become a subject.
 #[test]
 fn hand_made_types_are_checked_again() {
     let made = |domain: &str, name: &str, major| EventType { domain: domain.into(), name: name.into(), major }.check();
@@ -74,7 +74,7 @@ fn hand_made_types_are_checked_again() {
 }
 
 #[test]
-fn majors_of_one_fact_are_the_same_fact() {
+fn all_major_versions_name_the_same_event() {
     let v1 = EventType::new("shipping", "parcel_sent", 1).expect("in the grammar");
     assert!(v1.same_fact(&EventType::of::<ParcelSent>()));
     assert!(!v1.same_fact(&EventType::new("shipping", "parcel_lost", 1).expect("in the grammar")));

@@ -1,4 +1,4 @@
-//! Same content, same fingerprint; other content, another one.
+//! Tests that a fingerprint depends on an event's content and not on its formatting.
 
 use proptest::prelude::*;
 use serde_json::json;
@@ -11,7 +11,7 @@ fn print(body: &str) -> [u8; 32] {
 }
 
 #[test]
-fn spelling_does_not_count() {
+fn formatting_does_not_change_the_fingerprint() {
     let plain = print(r#"{"a":1,"b":{"c":"é","d":[1,2]}}"#);
     for same in [
         r#"{"b":{"d":[1,2],"c":"é"},"a":1}"#,
@@ -24,7 +24,7 @@ fn spelling_does_not_count() {
 }
 
 #[test]
-fn content_counts() {
+fn different_bodies_have_different_fingerprints() {
     let bodies = [
         r#"{"a":1}"#,
         r#"{"a":2}"#,
@@ -50,7 +50,7 @@ fn content_counts() {
 }
 
 #[test]
-fn type_and_subject_count() {
+fn type_and_subject_change_the_fingerprint() {
     let of = |event_type: &str, subject| fingerprint(&event_type.parse().expect("a type"), subject, b"{}");
     let base = of("orders.order_created.v1", "key-1");
     assert_ne!(of("orders.order_created.v2", "key-1"), base);
@@ -73,7 +73,7 @@ fn the_fingerprint_is_frozen() {
 proptest! {
     /// Any bytes have a fingerprint, and those without a canonical form are told apart by their bytes.
     #[test]
-    fn any_bytes_have_one(body in proptest::collection::vec(any::<u8>(), 0..40)) {
+    fn any_bytes_have_a_fingerprint(body in proptest::collection::vec(any::<u8>(), 0..40)) {
         let event_type = EventType { domain: "a".into(), name: "b".into(), major: 1 };
         let print = fingerprint(&event_type, "k", &body);
         let mut other = body;

@@ -33,7 +33,7 @@ pub(super) fn unwrapped(lines: &Headers, body: &[u8]) -> Result<Option<(Headers,
         (Some(fields), Some(media)) if media == STRUCTURED => fields,
         (_, Some(media)) => return Err(Unreadable::Headers(HeaderError::StructuredMode(media))),
     };
-    // A map takes the last of two ids without a word.
+    // Parsing into a map silently takes the last of two duplicate fields, such as two ids. The profile refuses them.
     profile::check_within(body, MESSAGE_BYTES_MAX).map_err(Unreadable::Profile)?;
     let is_envelope = |name: &str| name.starts_with("ce-") || name == headers::CONTENT_TYPE;
     let others = lines.iter().filter(|(name, _)| !is_envelope(&name.to_ascii_lowercase())).cloned();
@@ -47,7 +47,7 @@ fn structured_media(lines: &Headers) -> Option<String> {
     is_structured.then(|| media.to_ascii_lowercase())
 }
 
-/// The header of one attribute. None for the data, and for what can be no attribute.
+/// The header for one attribute. `None` for the data, and for a field that cannot be an attribute.
 fn attribute(name: &str, value: &RawValue) -> Option<(String, String)> {
     if name == "data" || !name.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return None;

@@ -19,7 +19,7 @@ fn message(headers: &[(&str, &str)], body: &str) -> RawMessage {
     RawMessage { subject: format!("evt.trips.trip_requested.v1.{}", bucket("T-1")), headers, body: body.into() }
 }
 
-/// The least that CloudEvents asks for, and the key.
+/// An event with the required CloudEvents attributes, a key, and the attributes in `more`.
 fn event(more: &Value) -> String {
     let mut event = json!({
         "specversion": "1.0", "id": "A-17", "source": "/shop/eu", "type": "trips.trip_requested.v1", "subject": "T-1",
@@ -246,13 +246,13 @@ proptest! {
 }
 
 #[test]
-fn what_cannot_be_read_is_named() {
+fn errors_name_the_unreadable_attribute() {
     let batch = [("content-type", "application/cloudevents-batch+json")];
     let of_the_mesh = |name: &str, value: Value| event(&json!({ "source": "urn:mesh:trips", name: value }));
     for (raw, expected) in [
         (message(&batch, &format!("[{}]", event(&json!({})))), "no batch"),
         (message(&STRUCTURED, r#"{"trip":"T-1"}"#), "with `specversion`"),
-        (message(&STRUCTURED, &event(&json!({})).replacen('{', r#"{"id":"other","#, 1)), "second member named \"id\""),
+        (message(&STRUCTURED, &event(&json!({})).replacen('{', r#"{"id":"other","#, 1)), "duplicate field \"id\""),
         (message(&STRUCTURED, &event(&json!({ "id": "" }))), "ce-id is missing"),
         (message(&STRUCTURED, &event(&json!({ "id": "a\nb" }))), "ce-id has a value with a control character"),
         (message(&STRUCTURED, &of_the_mesh("subject", Value::Null)), "ce-partitionkey is missing"),

@@ -1,4 +1,4 @@
-//! Derived ids: stable for ever, distinct, in the time order of their root.
+//! Tests that derived ids are stable, distinct, and ordered by the time of their root.
 
 use proptest::prelude::*;
 
@@ -28,9 +28,9 @@ fn the_derivation_is_frozen() {
     assert_eq!(of_major(CAUSE, 1), CAUSE, "the id that it had before there were two");
 }
 
-/// A redelivery that a newer build handles says the same facts under the same ids.
+/// A newer build that handles a redelivery publishes the same events under the same ids.
 #[test]
-fn the_build_does_not_count() {
+fn the_build_does_not_change_the_id() {
     let plain = derive(CAUSE, "payments/charge-customer", 3);
     assert_eq!(derive(CAUSE, "payments/charge-customer@1.4.0", 3), plain);
     assert_eq!(derive(CAUSE, "payments/charge-customer@1.5.0", 3), plain);
@@ -60,7 +60,7 @@ proptest! {
     }
 
     #[test]
-    fn different_words_give_different_ids(
+    fn different_inputs_give_different_ids(
         a in ("[a-c/]{0,4}", 0_u32..4),
         b in ("[a-c/]{0,4}", 0_u32..4),
     ) {

@@ -42,7 +42,7 @@ impl Metadata {
     }
 }
 
-/// The envelope's headers by folded name, values decoded. Both are the headers' own text wherever that is the same.
+/// The envelope's headers by lower-case name, with decoded values. Both are borrowed when they need no change.
 struct Fields<'a>(BTreeMap<Cow<'a, str>, Cow<'a, str>>);
 
 impl<'a> Fields<'a> {
@@ -66,7 +66,7 @@ impl<'a> Fields<'a> {
         Ok(Self(fields))
     }
 
-    /// Binary mode, version 1.0, JSON.
+    /// Checks that the message is CloudEvents 1.0 in binary mode, with a JSON body.
     fn check_mode(&self) -> Result<(), HeaderError> {
         let essence =
             |name| self.get(name).map(|value| value.split(';').next().unwrap_or_default().trim().to_ascii_lowercase());
@@ -112,8 +112,8 @@ impl<'a> Fields<'a> {
         Timestamp::from_rfc3339(value).map_err(|_| invalid(headers::CE_TIME, value, "an RFC 3339 instant"))
     }
 
-    /// The key, which has to be one that a publisher may use: a reaction is about the same key as a rule, and could not be
-    /// published; and what is kept is found again by it.
+    /// The ordering key, which must be valid for publishing. A reaction usually has the same key and could not be published
+    /// otherwise, and dead letters are looked up by it.
     fn key(&self) -> Result<String, HeaderError> {
         let (name, key) = match (self.get(headers::CE_PARTITIONKEY), self.get(headers::CE_SUBJECT)) {
             (Some(key), Some(subject)) if key != subject => {
@@ -127,8 +127,8 @@ impl<'a> Fields<'a> {
         is_key(key).then(|| key.to_owned()).ok_or_else(refused)
     }
 
-    /// The revision out of `ce-dataschema`. A schema that is not named in the mesh's form says nothing; one that names
-    /// another fact or major is a contradiction.
+    /// The revision from `ce-dataschema`. A schema name that is not in the mesh's form is ignored; one that names another event
+    /// or major version is a contradiction.
     fn revision(&self, event_type: &EventType) -> Result<u16, HeaderError> {
         let Some(name) = self.get(headers::CE_DATASCHEMA).and_then(|uri| uri.strip_prefix(SCHEMA_ROOT)) else {
             return Ok(0);
@@ -148,7 +148,7 @@ impl<'a> Fields<'a> {
         number.ok_or_else(|| invalid(name, value, "an unsigned decimal number in range"))
     }
 
-    /// A trace context that is not well-formed is none: tracing never parks a fact.
+    /// A malformed trace context is ignored, so that tracing never parks an event.
     fn trace(&self) -> Option<TraceContext> {
         let traceparent = self.get(headers::CE_TRACEPARENT)?.to_owned();
         let tracestate = self.get(headers::CE_TRACESTATE).map(str::to_owned);

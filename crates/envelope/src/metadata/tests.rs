@@ -1,4 +1,4 @@
-//! Headers out and in: golden dump, round trip, and everything that foreign publishers can do wrong.
+//! Tests writing and reading headers: the golden output, round trips, and the mistakes of other publishers.
 
 mod hostile;
 
@@ -6,7 +6,7 @@ use proptest::{collection, option, prelude::*};
 
 use super::*;
 
-/// A fact with every header, as `orders` would say it.
+/// The metadata of an event with every header, as `orders` would publish it.
 pub(super) fn sample() -> Metadata {
     Metadata {
         id: Uuid::from_u128(0x0198d2f0_1c2b_8a4e_9f10_2233445566aa),
@@ -33,7 +33,7 @@ fn read(lines: &[(String, String)]) -> Result<Metadata, HeaderError> {
     Metadata::from_headers(lines.iter().map(|(name, value)| (name.as_str(), value.as_str())))
 }
 
-/// The wire, to the letter. A change here is a change for every reader in every language.
+/// The exact wire format. A change here affects every reader in every language.
 const GOLDEN: &str = "\
 ce-specversion: 1.0
 ce-id: 0198d2f0-1c2b-8a4e-9f10-2233445566aa
@@ -57,7 +57,7 @@ ce-tenant: acme
 ";
 
 #[test]
-fn the_headers_are_these() {
+fn headers_match_the_golden_output() {
     let dump: String =
         sample().to_headers().expect("headers").iter().map(|(name, value)| format!("{name}: {value}\n")).collect();
     assert_eq!(dump, GOLDEN);
@@ -73,7 +73,7 @@ fn the_size_is_what_goes_over_the_wire() {
 }
 
 #[test]
-fn what_is_not_there_has_no_header() {
+fn absent_values_have_no_header() {
     let bare = Metadata {
         causation_id: None,
         sequence: 0,
@@ -131,9 +131,9 @@ fn headers_leave_room_for_the_relay() {
     assert_eq!(filled(room + 1).to_headers(), Err(HeaderError::TooLarge(3_073)));
 }
 
-/// A broken or bloated trace context costs the trace, never the fact.
+/// A malformed or oversized trace context is dropped, and the event is still published.
 #[test]
-fn tracing_never_stops_a_fact() {
+fn a_bad_trace_context_never_blocks_an_event() {
     let traced = |traceparent: &str, tracestate: &str| {
         let trace = TraceContext { traceparent: traceparent.into(), tracestate: Some(tracestate.into()) };
         let lines = Metadata { trace: Some(trace), ..sample() }.to_headers().expect("headers");
@@ -164,7 +164,7 @@ fn uuid() -> impl Strategy<Value = Uuid> {
     (1..u128::MAX).prop_map(Uuid::from_u128)
 }
 
-/// Any envelope that the mesh can mint; `foreign` is text that others made.
+/// Any envelope that the mesh can generate; `foreign` is the pattern for values that come from outside.
 fn metadata(foreign: &'static str) -> impl Strategy<Value = Metadata> {
     let plain = "[!#$&-~]{1,40}";
     let event_type = ("[a-z][a-z0-9_]{0,31}", "[a-z][a-z0-9_]{0,31}", 1_u16..1000)
@@ -204,10 +204,10 @@ fn metadata(foreign: &'static str) -> impl Strategy<Value = Metadata> {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read(written in metadata("[^\\p{C}]{1,20}"), seed: u64) {
+    fn metadata_round_trips_through_headers(written in metadata("[^\\p{C}]{1,20}"), seed: u64) {
         let mut lines = written.to_headers().expect("headers");
         prop_assert_eq!(read(&lines), Ok(written.clone()));
-        // Order and case are the transport's business.
+        // The transport may change the order and the case of headers.
         let turn = usize::try_from(seed % 13).expect("small");
         lines.rotate_left(turn);
         for (at, (name, _)) in lines.iter_mut().enumerate() {
@@ -218,7 +218,7 @@ proptest! {
         prop_assert_eq!(read(&lines), Ok(written));
     }
 
-    /// The reason why readers that decode and readers that do not see the same: encoding is the identity on every value.
+    /// Encoding changes no generated value, so readers see the same whether they decode or not.
     #[test]
     fn every_emitted_value_is_its_own_encoding(minted in metadata("[!#$&-~]{1,20}")) {
         for (name, value) in minted.to_headers().expect("headers") {
@@ -228,7 +228,7 @@ proptest! {
     }
 
     #[test]
-    fn no_headers_are_fatal(lines in collection::vec(("(ce-[a-z]{2,13}|content-type|\\PC{0,8})", "\\PC{0,20}"), 0..20)) {
+    fn arbitrary_headers_never_panic(lines in collection::vec(("(ce-[a-z]{2,13}|content-type|\\PC{0,8})", "\\PC{0,20}"), 0..20)) {
         let _ = read(&lines);
     }
 }

@@ -1,4 +1,4 @@
-//! Integers by value, whatever their spelling.
+//! Tests that integers are recognised by their value, in any notation.
 
 use proptest::prelude::*;
 

@@ -31,7 +31,7 @@ fn readers_accept_what_the_specification_lets_others_write() {
 }
 
 #[test]
-fn readers_refuse_what_cannot_be_meant() {
+fn readers_refuse_bad_escapes_and_control_characters() {
     for (raw, why) in [
         ("%C0%A0", DecodeValueError::Utf8), // overlong, the example of the specification
         ("%ff", DecodeValueError::Utf8),
@@ -52,7 +52,7 @@ fn readers_refuse_what_cannot_be_meant() {
     }
 }
 
-/// The rule that our values follow is exactly the set on which both directions change nothing.
+/// `is_identity` accepts exactly the values that neither encoding nor decoding changes.
 #[test]
 fn plain_is_exactly_what_encoding_leaves_alone() {
     for code in 0..=0x2ff_u32 {
@@ -73,7 +73,7 @@ proptest! {
     }
 
     #[test]
-    fn no_input_is_fatal(raw in "[%0-9a-fA-F\"\\\\é\\x00 ]{0,20}") {
+    fn arbitrary_input_never_panics(raw in "[%0-9a-fA-F\"\\\\é\\x00 ]{0,20}") {
         let _ = decode(&raw);
     }
 }

@@ -1,4 +1,4 @@
-//! A JSON scanner with its own stack: as deep as the profile allows, never as deep as the input likes.
+//! A non-recursive JSON scanner. Its stack is bounded by the profile's depth limit, whatever the input.
 
 use std::collections::HashSet;
 
@@ -7,12 +7,12 @@ use crate::limits::{DEPTH_MAX, INTEGER_MAX};
 
 /// An object or array whose end is still to come.
 enum Open {
-    /// The member names so far, unescaped.
+    /// The field names so far, unescaped.
     Object(HashSet<String>),
     Array,
 }
 
-/// What may stand at the current position.
+/// The token that is allowed at the current position.
 enum Expect {
     Value,
     ValueOrEnd,
@@ -98,7 +98,7 @@ impl<'a> Scanner<'a> {
     fn name(&mut self) -> Result<Expect, ProfileError> {
         let start = self.at;
         if self.peek() != Some(b'"') {
-            return Err(self.malformed("a member name"));
+            return Err(self.malformed("a field name"));
         }
         self.string()?;
         if let Some(Open::Object(names)) = self.open.last_mut()

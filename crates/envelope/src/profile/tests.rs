@@ -1,4 +1,4 @@
-//! The profile against hostile bodies, and against `serde_json` as the second opinion on what JSON is.
+//! Tests the profile with hostile bodies, and compares its grammar with that of `serde_json`.
 
 use proptest::prelude::*;
 use serde_json::Value;
@@ -78,7 +78,7 @@ fn half_a_surrogate_pair_is_refused() {
 }
 
 #[test]
-fn a_member_is_named_once() {
+fn duplicate_fields_are_refused() {
     let twice = |name: &str| Violation::DuplicateKey(name.to_owned());
     assert_eq!(broken(r#"{"a":1,"a":1}"#), (twice("a"), 7));
     assert_eq!(broken(r#"{"x":[{"b":1, "b":2}]}"#), (twice("b"), 14));
@@ -104,15 +104,15 @@ fn nesting_is_bounded() {
     assert_eq!(check(format!("{{\"a\":[{}[]]}}", "[],".repeat(10_000)).as_bytes()), Ok(()));
 }
 
-/// Deep nesting in a member that no type knows: the process is alive afterwards, whichever rule catches it. The thread's
-/// stack is far too small for one frame a level.
+/// Deep nesting in an unknown field must not crash the process, whichever rule catches it. The thread's stack is far too small
+/// for one frame per level.
 #[test]
 fn no_nesting_overflows_the_stack() {
     let scanned = std::thread::Builder::new().stack_size(64 * 1024).spawn(|| {
         let deep = nested(100_000);
         assert!(matches!(broken(&deep).0, Violation::TooLarge(_)));
         assert_eq!(broken(nested(30_000)).0, Violation::TooDeep);
-        // And the scanner by itself, without the bound on the size.
+        // The scanner alone, without the size limit.
         scan::Scanner::new(&deep).run().map_err(|error| error.violation)
     });
     let result = scanned.expect("a thread").join().expect("it did not overflow");
@@ -146,7 +146,7 @@ fn one_object_at_the_top() {
 }
 
 #[test]
-fn what_is_not_json_is_malformed() {
+fn invalid_json_is_reported_as_malformed() {
     for body in [
         "{",
         "{]",
@@ -192,19 +192,19 @@ fn what_is_not_json_is_malformed() {
 }
 
 #[test]
-fn size_comes_first() {
+fn the_size_is_checked_first() {
     let body = |len: usize| format!("{{\"a\":\"{}\"}}", "x".repeat(len - 8));
     assert_eq!(check(body(BODY_BYTES_MAX).as_bytes()), Ok(()));
     assert_eq!(broken(body(BODY_BYTES_MAX + 1)), (Violation::TooLarge(BODY_BYTES_MAX + 1), BODY_BYTES_MAX));
     assert_eq!(broken(vec![0xff; BODY_BYTES_MAX + 1]).0, Violation::TooLarge(BODY_BYTES_MAX + 1));
 }
 
-/// Reasons are in tables and dashboards: each is its own word, and says what was wrong and where.
+/// Reasons appear in tables and dashboards, so each violation has its own. The message says what is wrong and where.
 #[test]
 fn errors_explain_themselves() {
     let error = |body: &[u8]| check(body).expect_err("broken");
     assert_eq!(error(b"\xef\xbb\xbf{}").to_string(), "byte order mark at byte 0");
-    assert_eq!(error(br#"{"a":1,"a":2}"#).to_string(), "second member named \"a\" at byte 7");
+    assert_eq!(error(br#"{"a":1,"a":2}"#).to_string(), "duplicate field \"a\" at byte 7");
     assert_eq!(error(br#"{"a":1e400}"#).to_string(), "number out of range at byte 5");
     let reasons: std::collections::BTreeSet<_> = [
         &b"\xef\xbb\xbf{}"[..],
@@ -238,7 +238,7 @@ fn value() -> impl Strategy<Value = Value> {
         prop_oneof![
             proptest::collection::vec(inner.clone(), 0..6).prop_map(Value::from),
             proptest::collection::btree_map(text, inner, 0..6)
-                .prop_map(|members| Value::Object(members.into_iter().collect())),
+                .prop_map(|fields| Value::Object(fields.into_iter().collect())),
         ]
     })
 }
@@ -251,7 +251,8 @@ proptest! {
         prop_assert_eq!(check(serde_json::to_string_pretty(&body).expect("JSON").as_bytes()), Ok(()));
     }
 
-    /// One byte changed: what still passes is JSON for `serde_json` too, and what is malformed is none for it either.
+    /// After one byte is changed, `serde_json` accepts every body that still passes, and rejects every body reported as
+    /// malformed.
     #[test]
     fn the_grammar_is_that_of_json(value in value(), at: prop::sample::Index, byte in "[ -~]") {
         let mut body = serde_json::json!({ "value": value }).to_string().into_bytes();
@@ -266,7 +267,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_are_fatal(body in proptest::collection::vec(any::<u8>(), 0..64), text in "[{}\\[\\]\",:0-9eE.+\\\\ud-]{0,40}") {
+    fn arbitrary_bytes_never_panic(body in proptest::collection::vec(any::<u8>(), 0..64), text in "[{}\\[\\]\",:0-9eE.+\\\\ud-]{0,40}") {
         let _ = check(&body);
         if check(text.as_bytes()).is_ok() {
             prop_assert!(serde_json::from_str::<Value>(&text).is_ok());

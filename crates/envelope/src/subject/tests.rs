@@ -71,15 +71,15 @@ fn subjects_outside_the_grammar_do_not_parse() {
     }
 }
 
-/// Text made of what subjects are broken with, as often as of harmless letters.
+/// Text in which characters that break subjects are as frequent as harmless ones.
 fn hostile_text() -> impl Strategy<Value = String> {
     proptest::string::string_regex("([a-z0-9_.*> \\t\\r\\n%\"ß\u{0}🙂-]|[a-z]){0,40}").expect("a valid pattern")
 }
 
 proptest! {
-    /// Whatever is put in: either refused, or five plain tokens that parse back to the same subject.
+    /// Any input is either refused, or gives five plain tokens that parse back to the same subject.
     #[test]
-    fn whatever_is_built_is_in_the_grammar(domain in hostile_text(), name in hostile_text(), major: u16, key in hostile_text()) {
+    fn every_built_subject_is_in_the_grammar(domain in hostile_text(), name in hostile_text(), major: u16, key in hostile_text()) {
         let event_type = EventType { domain, name, major };
         if let Ok(subject) = Subject::new(&event_type, &key) {
             let tokens: Vec<&str> = subject.as_str().split('.').collect();
@@ -92,7 +92,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_parses_is_written_the_same(text in "evt\\.[a-z_]{1,8}\\.[a-z_]{1,8}\\.v[0-9]{1,4}\\.[0-9]{1,3}") {
+    fn a_parsed_subject_round_trips(text in "evt\\.[a-z_]{1,8}\\.[a-z_]{1,8}\\.v[0-9]{1,4}\\.[0-9]{1,3}") {
         if let Ok(subject) = Subject::parse(&text) {
             prop_assert_eq!(subject.as_str(), text);
         }

@@ -1,4 +1,4 @@
-//! One spelling out, many in, one instant.
+//! Tests that timestamps are written in one format and read in many.
 
 use proptest::prelude::*;
 use time::macros::datetime;
@@ -21,7 +21,7 @@ fn the_spelling_is_fixed() {
 }
 
 #[test]
-fn instants_that_four_digits_of_a_year_cannot_say_become_the_bound() {
+fn years_beyond_four_digits_are_clamped() {
     let far = OffsetDateTime::from_unix_timestamp(-300_000_000_000).expect("in the range of the type");
     assert_eq!(Timestamp::from_offset(far).to_string(), "0000-01-01T00:00:00.000Z");
     let edge = datetime!(9999-12-31 23:59:59.999_999_999 -12:00);
@@ -29,7 +29,7 @@ fn instants_that_four_digits_of_a_year_cannot_say_become_the_bound() {
 }
 
 #[test]
-fn publishers_are_held_to_the_one_spelling() {
+fn strict_parsing_accepts_only_one_format() {
     for text in [
         "2026-01-31T09:30:00Z",
         "2026-01-31T09:30:00.12Z",
@@ -62,7 +62,7 @@ fn readers_take_any_offset_and_precision_but_no_missing_zone() {
 proptest! {
     /// Through text, through JSON, and through a database that keeps microseconds.
     #[test]
-    fn an_instant_stays_equal_to_itself(seconds in -60_000_000_000_i64..250_000_000_000, nanos in 0_i128..1_000_000_000) {
+    fn an_instant_survives_every_round_trip(seconds in -60_000_000_000_i64..250_000_000_000, nanos in 0_i128..1_000_000_000) {
         let drawn = OffsetDateTime::from_unix_timestamp_nanos(i128::from(seconds) * 1_000_000_000 + nanos)
             .expect("within the years 0 to 9999");
         let instant = Timestamp::from_offset(drawn);

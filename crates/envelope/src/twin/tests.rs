@@ -3,7 +3,7 @@ use serde::{Deserialize, Serialize};
 use super::*;
 use crate::{EventType, encode, event_type};
 
-/// Weighed in grams; before in kilograms, and at first in stones.
+/// Version 3 has grams, version 2 kilograms, and version 1 stones.
 #[derive(Debug, Serialize, Deserialize)]
 struct Weighed {
     grams: Option<u64>,
@@ -56,25 +56,27 @@ impl Older for InStones {
 }
 
 #[test]
-fn a_twin_says_it_in_the_words_of_its_major() {
+fn a_dual_published_version_is_encoded_in_its_own_schema() {
     let weighed = Weighed { grams: Some(12_700) };
-    let said: Vec<_> = Weighed::TWINS
+    let encoded: Vec<_> = Weighed::TWINS
         .iter()
-        .map(|twin| (twin.major(), twin.revision(), String::from_utf8(twin.encode(&weighed).unwrap()).unwrap()))
+        .map(|version| {
+            (version.major(), version.revision(), String::from_utf8(version.encode(&weighed).unwrap()).unwrap())
+        })
         .collect();
-    assert_eq!(said, [(1, 0, r#"{"stones":2}"#.to_owned()), (2, 4, r#"{"kilograms":12}"#.to_owned())]);
+    assert_eq!(encoded, [(1, 0, r#"{"stones":2}"#.to_owned()), (2, 4, r#"{"kilograms":12}"#.to_owned())]);
     assert_eq!(event_type::<Weighed>(), "scales.weighed.v3");
 }
 
 #[test]
-fn a_twin_is_held_to_the_profile_of_bodies() {
+fn a_dual_published_version_must_follow_the_json_profile() {
     let weighed = Weighed { grams: None };
     assert!(matches!(Weighed::TWINS[1].encode(&weighed), Err(EncodeError::Null(_))));
     assert!(matches!(encode(&weighed), Err(EncodeError::Null(_))));
 }
 
 #[test]
-fn twins_are_listed_once_and_the_oldest_first() {
+fn dual_published_versions_are_listed_once_oldest_first() {
     let of = |major| Twin::<Weighed> { major, revision: 0, lower: lower::<InStones> };
     assert!(are_in_order::<Weighed>(&[]) && are_in_order(&[of(1)]) && are_in_order(&[of(1), of(2), of(7)]));
     assert!(!are_in_order(&[of(2), of(1)]) && !are_in_order(&[of(1), of(1)]));

@@ -1,4 +1,4 @@
-//! Messages as anybody may send them: saved ones and generated ones. The tests of `crates/mesh` bring the same to a database.
+//! Arbitrary messages for tests, loaded from files or generated. The tests of `crates/mesh` run them against a database.
 
 use envelope::RawMessage;
 use proptest::{collection::vec, option, prelude::*, sample::select};
@@ -19,12 +19,12 @@ pub(crate) fn of_file(file: &[u8]) -> RawMessage {
     RawMessage { subject, headers: lines.map(header).collect(), body: body.to_vec() }
 }
 
-/// A good message to which a few things were done.
+/// A valid message with a few random mutations.
 pub(crate) fn generated() -> impl Strategy<Value = RawMessage> {
     (vec(change(), 0..5), option::of(text())).prop_map(|(changes, key)| {
         let mut raw = good();
         if let Some(key) = key {
-            // A publisher that agrees with itself.
+            // The subject and the headers use the same key.
             raw.subject = format!("evt.probe.opened.v1.{}", envelope::bucket(&key));
             raw.headers.iter_mut().filter(|(_, value)| value == KEY).for_each(|(_, value)| value.clone_from(&key));
         }
@@ -57,7 +57,7 @@ fn good() -> RawMessage {
     }
 }
 
-/// What a value of a header is replaced with, and a piece of a body.
+/// Text that replaces a header value or a part of the body.
 fn text() -> impl Strategy<Value = String> {
     prop_oneof![
         select(vec![
@@ -104,7 +104,7 @@ fn text() -> impl Strategy<Value = String> {
     ]
 }
 
-/// One thing that is done to a message.
+/// One mutation of a message.
 #[derive(Debug, Clone)]
 enum Change {
     Value(usize, String),

@@ -1,4 +1,4 @@
-//! Headers as others may send them.
+//! Tests reading unusual and malformed headers, as other publishers may send them.
 
 use super::{super::*, read, sample};
 
@@ -21,9 +21,9 @@ fn and(name: &str, value: &str) -> Vec<(String, String)> {
     lines
 }
 
-/// Removes each header in turn: it is missed, or its absence has the documented meaning.
+/// Removes each header in turn: either it is reported as missing, or its documented default applies.
 #[test]
-fn every_header_is_missed_or_has_a_default() {
+fn every_header_is_required_or_has_a_default() {
     for name in headers::ENVELOPE {
         let mut rest = lines();
         rest.retain(|(known, _)| known != name);
@@ -58,7 +58,7 @@ fn an_empty_required_value_is_missing() {
 }
 
 #[test]
-fn neither_subject_nor_partition_key_is_missing_the_key() {
+fn a_subject_or_a_partition_key_is_required() {
     let mut rest = lines();
     rest.retain(|(name, _)| name != headers::CE_SUBJECT && name != headers::CE_PARTITIONKEY);
     assert_eq!(read(&rest), Err(HeaderError::Missing(headers::CE_PARTITIONKEY)));
@@ -84,7 +84,7 @@ fn names_are_folded_and_contradictions_refused() {
     );
 }
 
-/// Everything outside the envelope is the transport's: not looked at, not even when it could not be decoded.
+/// Headers outside the envelope belong to the transport. They are ignored, even when they cannot be decoded.
 #[test]
 fn other_headers_are_not_looked_at() {
     for (name, value) in
@@ -95,7 +95,7 @@ fn other_headers_are_not_looked_at() {
 }
 
 #[test]
-fn a_schema_of_another_fact_is_a_contradiction_but_a_foreign_one_says_nothing() {
+fn another_events_schema_is_refused_and_a_foreign_one_ignored() {
     let read_schema = |uri: &str| read(&with(headers::CE_DATASCHEMA, uri)).map(|metadata| metadata.revision);
     assert_eq!(read_schema("urn:mesh:schema:orders.order_cancelled:1:7"), Ok(7));
     assert_eq!(read_schema("https://schemas.example/order.json"), Ok(0));
@@ -128,7 +128,7 @@ fn ids_are_normalised_and_nil_is_refused() {
 }
 
 #[test]
-fn only_binary_mode_json_of_version_1_is_spoken() {
+fn only_binary_mode_json_of_version_1_is_accepted() {
     for media in ["application/json; charset=utf-8", "Application/JSON"] {
         assert_eq!(read(&with(headers::CONTENT_TYPE, media)), Ok(sample()), "{media}");
     }
