@@ -9,34 +9,34 @@ use serde_json::{Map, Value, json};
 
 use crate::catalogue::{Reaction, ServiceEntry};
 
-/// Everything that a program in another language must know to take part, beyond the shapes below it.
+/// The document's description: the rules that a service in another language must follow, beyond the schemas.
 const ABOUT: &str = "\
-Services publish facts and react to facts of others; nobody coordinates them. Every fact is one NATS JetStream message in \
+Services publish events and consume those of others; there is no coordinator. Every event is one NATS JetStream message in \
 the stream `EVT`: CloudEvents 1.0 attributes in headers (binary mode), a bare JSON object as body.
 
-**Subject.** `evt.<domain>.<fact>.v<major>.<bucket>`. The bucket is FNV-1a (32 bits, offset basis 2166136261, prime \
+**Subject.** `evt.<domain>.<event>.v<major>.<bucket>`. The bucket is FNV-1a (32 bits, offset basis 2166136261, prime \
 16777619) of the UTF-8 bytes of the key, modulo 64, in decimal without padding. Events with the same \
 key share a bucket. A message whose subject and headers disagree is not handled.
 
-**Reading.** Pull from the durable consumer that carries your service's name; it exists already and is not yours to create. \
+**Reading.** Pull from the durable consumer that is named after your service; it already exists, so do not create it. \
 Acknowledge after your own transaction is committed. Messages arrive more than once and, between keys and services, in any \
-order: remember `ce-id` in the same transaction as the effect, and let both orders of any two facts end in the same state. \
-Fold header names to lower case; two different values under one name are an error; undo percent-encoding once. Ignore members \
-that you do not know, treat null as absent, take `1.0` and `1e3` as integers. Keep codes that you do not know; never guess. \
-What you cannot read is kept aside with its bytes and reported, never dropped and never retried for ever. A newer major is \
-delayed first: your next version may read it.
+order: record `ce-id` in the same transaction as the effect, and make any two events reach the same state in either order. \
+Fold header names to lower case; two different values under one name are an error; undo percent-encoding once. Ignore fields \
+that you do not know, treat null as absent, take `1.0` and `1e3` as integers. Preserve unknown enum values; never guess. \
+Dead-letter an unreadable message with its bytes, and report it; never drop it or retry it for ever. A newer major version is \
+delayed first, since your next release may read it.
 
-**Writing.** Store the message in the transaction of its effect and publish it afterwards, until the stream acknowledges it with \
-a sequence above 0. Publish again under the same `ce-id`. Body: UTF-8 without byte order mark, no member twice, no null, at \
+**Writing.** Store the message in the transaction of its effect (an outbox) and publish it afterwards, until the stream acknowledges it with \
+a sequence above 0. Retry with the same `ce-id`. Body: UTF-8 without byte order mark, no duplicate field, no null, at \
 most 32 levels, no U+0000, no lone surrogate, integers within ±(2^53 - 1), at most 61440 bytes; headers at most 4096 bytes. \
-Header values are visible ASCII without `%` and `\"`. Only members that the schema declares.
+Header values are visible ASCII without `%` and `\"`. Write only fields that the schema declares.
 
-**Ids.** The id of a fact is derived, so that handling a message again says the same again: a UUIDv8 whose first 48 bits are those \
-of the causing event's id and whose rest is SHA-256 over four parts, each behind its length as 8 bytes big-endian: the text \
-`mesh.event.1`, the 16 bytes of the causing id, `<service>/<subscriber>`, and the number of the fact within this handling (from \
-0) as 4 bytes big-endian. An entry fact's id is a fresh UUIDv7.
+**Ids.** An event's id is derived, so that handling a message again publishes the same ids: a UUIDv8 whose first 48 bits are those \
+of the causing event's id and whose rest is SHA-256 over four parts, each prefixed with its length as 8 bytes big-endian: the text \
+`mesh.event.1`, the 16 bytes of the causing id, `<service>/<subscriber>`, and the event's position in the handler's output (from \
+0) as 4 bytes big-endian. An entry event's id is a fresh UUIDv7.
 
-**Versions.** A fact that is published in several majors comes once in each, under ids of their own and one `ce-occurrenceid`, the oldest first. The occurrence is what happened; its id is that of the first major, and a message without `ce-occurrenceid` is an occurrence by itself. Read one major. If more than one may reach you, for instance while your filter moves from one to the next, remember the occurrence instead of `ce-id`, and derive ids from it. The id of major n, from 2 on, is derived from four parts again: `mesh.major.1`, the 16 bytes of the occurrence, nothing, and n as 2 bytes big-endian.";
+**Versions.** A dual-published event arrives once in each major version, the oldest first. Each message has its own `ce-id`, and all share one `ce-occurrenceid`, which is the id of major version 1. Without that header, the occurrence id is `ce-id`. Consume one major version. If more than one may reach you, for instance while your filter moves from one to the next, deduplicate by the occurrence id instead of `ce-id`, and derive ids from it. The id of major version n, from 2 on, is also derived from four parts: `mesh.major.1`, the 16 bytes of the occurrence id, an empty part, and n as 2 bytes big-endian.";
 
 /// The AsyncAPI document of these services.
 ///
@@ -95,16 +95,16 @@ fn message(name: &str) -> Value {
 
 fn message_with(name: &str, schema: &Value) -> Value {
     let mut message = message(name);
-    for (member, keyword) in [("title", "title"), ("summary", "description"), ("x-dataschema", "$id")] {
+    for (field, keyword) in [("title", "title"), ("summary", "description"), ("x-dataschema", "$id")] {
         if let Some(value) = schema.get(keyword) {
-            message[member] = value.clone();
+            message[field] = value.clone();
         }
     }
     let mut schema = schema.clone();
-    if let Value::Object(members) = &mut schema {
-        // The document says the dialect, and an id of its own would change what references resolve against.
-        members.remove("$schema");
-        members.remove("$id");
+    if let Value::Object(keywords) = &mut schema {
+        // `schemaFormat` names the dialect, and an `$id` would change the base that references resolve against.
+        keywords.remove("$schema");
+        keywords.remove("$id");
     }
     message["payload"] = json!({ "schemaFormat": "application/schema+json;version=draft-07", "schema": schema });
     message
@@ -125,7 +125,7 @@ fn receive(service: &str, reaction: &Reaction, major: u16) -> (String, Value) {
     let operation = json!({
         "action": "receive",
         "channel": reference("channels", &name),
-        "summary": format!("Subscriber {} of {service}. May say: {emits}.", reaction.subscriber),
+        "summary": format!("Subscriber {} of {service}. May publish: {emits}.", reaction.subscriber),
         "x-jetstream": { "stream": "EVT", "durable": service, "filter": format!("evt.{name}.*") },
     });
     (format!("{service}.{}.v{major}", reaction.subscriber), operation)

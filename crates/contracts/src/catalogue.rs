@@ -1,5 +1,5 @@
-//! What each service publishes and consumes: the format of `catalogue/<service>.json`, which services in other
-//! languages use too.
+//! The catalogue of the events that each service publishes and consumes: the format of `catalogue/<service>.json`, which
+//! services in other languages use too.
 
 use std::collections::BTreeMap;
 

@@ -143,16 +143,16 @@ fn schema<C: Contract, Body: JsonSchema>(major: u16, revision: u16) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
     let mut schema = settings.into_generator().into_root_schema_for::<Body>().to_value();
     let id = format!("urn:mesh:schema:{}:{}:{}", fact::<C>(), major, revision);
-    if let Value::Object(members) = &mut schema {
-        members.insert("$id".to_owned(), json!(id));
-        members.insert("x-event".to_owned(), about::<C>(major));
+    if let Value::Object(keywords) = &mut schema {
+        keywords.insert("$id".to_owned(), json!(id));
+        keywords.insert("x-event".to_owned(), about::<C>(major));
     }
     never_null(&mut schema);
     sort_required(&mut schema);
     schema
 }
 
-/// What a reader without the Rust type wants to know beside the shape.
+/// The schema's `x-event` keyword: the type, publisher, key and flow roles, for readers without the Rust type.
 fn about<C: Contract>(major: u16) -> Value {
     let outcome: Vec<OutcomeKind> = C::OUTCOMES.iter().map(|outcome| outcome.kind()).collect();
     let mut about = json!({
@@ -167,14 +167,14 @@ fn about<C: Contract>(major: u16) -> Value {
     about
 }
 
-/// `required` follows the order of declaration, which is no part of the contract.
+/// Sorts every `required` list, because the order in which fields are declared is not part of the contract.
 fn sort_required(schema: &mut Value) {
     match schema {
-        Value::Object(members) => {
-            if let Some(Value::Array(required)) = members.get_mut("required") {
+        Value::Object(keywords) => {
+            if let Some(Value::Array(required)) = keywords.get_mut("required") {
                 required.sort_by(|a, b| a.as_str().cmp(&b.as_str()));
             }
-            members.values_mut().for_each(sort_required);
+            keywords.values_mut().for_each(sort_required);
         }
         Value::Array(items) => items.iter_mut().for_each(sort_required),
         _ => {}

@@ -1,4 +1,4 @@
-//! What a service's code declares, as `<service> describe` prints it and `meshctl sync` reads it.
+//! The description of a service's code, which `<service> describe` prints and `meshctl sync` reads.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -78,7 +78,7 @@ impl EventDescription {
     }
 }
 
-/// Describes the majors of one event.
+/// Describes every major version of one event.
 type Describe = fn() -> Vec<EventDescription>;
 
 /// The events that a subscriber, an operation or a timer may publish. Made by [`publishes!`](crate::publishes).
@@ -117,7 +117,7 @@ impl Publishes {
         Self { at_most_per_key: Some(times), ..self }
     }
 
-    /// What [`Publishes::at_most_per_key`] declared.
+    /// The limit that [`Publishes::at_most_per_key`] declared.
     pub fn limit_per_key(&self) -> Option<u32> {
         self.at_most_per_key
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::fact;
 
-/// How long a service may take for one step, from the time of the fact that it reacts to.
+/// How long a service may take for one step by default, from the time of the event that it reacts to.
 const STEP_WITHIN: Duration = Duration::from_secs(30);
 
 /// A kind of flow. Events are named `<domain>.<event>`, whatever their major version.
@@ -106,7 +106,7 @@ impl Flow {
         let whole = |step: &&Step| {
             step.after == self.entry
                 && step.given.is_none()
-                && step.expect.iter().all(|fact| self.terminal.contains(fact))
+                && step.expect.iter().all(|event| self.terminal.contains(event))
         };
         self.steps.iter().filter(whole).map(|step| step.within).max()
     }

@@ -25,7 +25,7 @@ pub struct Money {
     pub scale: u8,
 }
 
-/// Largest scale that is read: what ISO 4217 uses, and room.
+/// The largest scale that is accepted: above any that ISO 4217 uses.
 const SCALE_MAX: u8 = 9;
 
 /// Why an amount is invalid.
@@ -104,8 +104,7 @@ impl Money {
     }
 }
 
-/// The wire form before its ranges are checked. The currency may be one that the table does not know: a reader takes what
-/// was true for the publisher.
+/// The wire form before its ranges are checked. The currency need not be in this build's table: it was valid for the publisher.
 #[derive(Deserialize)]
 struct Unchecked {
     minor: i64,

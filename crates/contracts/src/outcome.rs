@@ -44,7 +44,7 @@ pub enum OutcomeKind {
 }
 
 impl Outcome {
-    /// The outcome without what it refers to.
+    /// The variant without its fields.
     pub fn kind(self) -> OutcomeKind {
         match self {
             Self::Entry => OutcomeKind::Entry,

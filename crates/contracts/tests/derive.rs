@@ -1,4 +1,4 @@
-//! What `#[derive(Event)]` declares.
+//! Tests the declarations that `#[derive(Event)]` generates.
 
 use contracts::{Contract, Event, Outcome, Publishes, declare, publishes};
 use schemars::JsonSchema;
@@ -47,7 +47,7 @@ fn the_key_and_personal_fields_are_named_as_in_the_body() {
 }
 
 #[test]
-fn publishing_nothing_differs_from_not_saying() {
+fn an_empty_publishes_list_differs_from_an_undeclared_one() {
     const BOTH: Publishes = publishes![FlightBooked, Withdrawn].at_most_per_key(1);
     assert_eq!(BOTH.names().unwrap(), ["flights.flight_booked", "airline.flight_cancelled"]);
     assert_eq!(BOTH.limit_per_key(), Some(1));

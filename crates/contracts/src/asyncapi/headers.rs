@@ -25,27 +25,27 @@ use Need::{Always, Sometimes};
 /// Name, need, pattern, meaning.
 const ROWS: [(&str, Need, &str, &str); 21] = [
     (headers::CE_SPECVERSION, Always, "^1\\.0$", "Version of CloudEvents."),
-    (headers::CE_ID, Always, UUID, "Identity of the fact, the same however often it is published. Never nil."),
-    (headers::CE_SOURCE, Always, SOURCE, "The service that says it."),
-    (headers::CE_TYPE, Always, TYPE, "The fact and the major of its meaning; agrees with the subject."),
+    (headers::CE_ID, Always, UUID, "The event's id, which stays the same when it is republished. Never nil."),
+    (headers::CE_SOURCE, Always, SOURCE, "The service that published the event."),
+    (headers::CE_TYPE, Always, TYPE, "The event's name and major version; matches the subject."),
     (headers::CE_TIME, Always, TIME, "When it happened, by the transaction that stored it. Never order by it."),
-    (headers::CE_SUBJECT, Always, KEY, "What the fact is about: the key."),
+    (headers::CE_SUBJECT, Always, KEY, "The ordering key: the entity that the event is about."),
     (headers::CE_DATACONTENTTYPE, Always, "^application/json$", "Media type of the body."),
     (headers::CONTENT_TYPE, Always, "^application/json$", "The same, for CloudEvents libraries that look here."),
     (
         headers::CE_DATASCHEMA,
         Always,
         DATASCHEMA,
-        "The schema, major and revision that the publisher knew; informational.",
+        "The schema, major version and revision that the publisher knew; informational.",
     ),
     (headers::CE_CORRELATIONID, Always, UUID, "The flow: the same on all of its events."),
-    (headers::CE_CAUSATIONID, Sometimes, UUID, "ce-id of the fact that was reacted to; absent on entry facts."),
+    (headers::CE_CAUSATIONID, Sometimes, UUID, "ce-id of the event that caused this one; absent on entry events."),
     (headers::CE_PARTITIONKEY, Always, KEY, "The key whose bucket is in the subject; equal to ce-subject."),
     (
         headers::CE_SEQUENCE,
         Always,
         SEQUENCE,
-        "Version of the key in its source: 1, 2, 3 without a hole, padded with zeros. It counts per key, where the CloudEvents \
+        "Version of the key in its source: 1, 2, 3 without gaps, padded with zeros. It counts per key, where the CloudEvents \
          extension `sequence` counts per source: compare it only between events with the same `ce-source` and `ce-partitionkey`.",
     ),
     (headers::CE_EMITTER, Always, EMITTER, "<service>/<subscriber or endpoint>@<build>."),
@@ -53,18 +53,18 @@ const ROWS: [(&str, Need, &str, &str); 21] = [
         headers::MESH_HOPS,
         Always,
         "^[0-9]{1,5}$",
-        "Facts between the root of the flow and this one, 0 on entry facts; at most 32.",
+        "Length of the causation chain from the flow's root, 0 on entry events; at most 32.",
     ),
-    (headers::CE_TRACEPARENT, Sometimes, TRACEPARENT, "W3C trace context of the transaction that stored the fact."),
+    (headers::CE_TRACEPARENT, Sometimes, TRACEPARENT, "W3C trace context of the transaction that stored the event."),
     (headers::CE_TRACESTATE, Sometimes, ".", "Vendor part of ce-traceparent."),
     (
         headers::CE_OCCURRENCEID,
         Sometimes,
         UUID,
-        "What happened, in whatever major it is told: the id of the first major. Absent on a fact that has no other.",
+        "Shared by all major versions of one event: the id of version 1. Absent when only version 1 is published.",
     ),
-    (headers::NATS_MSG_ID, Always, UUID, "Equal to ce-id. This spelling exactly: the server does not see another."),
-    (headers::NATS_EXPECTED_STREAM, Always, "^EVT$", "The stream that must store it. This spelling exactly."),
+    (headers::NATS_MSG_ID, Always, UUID, "Equal to ce-id. The name is case-sensitive for the server."),
+    (headers::NATS_EXPECTED_STREAM, Always, "^EVT$", "The stream that must store it. The name is case-sensitive."),
     (
         headers::MESH_REPLAY,
         Sometimes,
@@ -73,7 +73,7 @@ const ROWS: [(&str, Need, &str, &str); 21] = [
     ),
 ];
 
-/// The schema of a fact's headers. Other headers may be there and are left alone.
+/// The schema of an event's headers. Other headers are allowed and ignored.
 pub(super) fn schema() -> Value {
     let properties: Map<String, Value> = ROWS
         .iter()

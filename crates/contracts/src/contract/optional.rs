@@ -10,19 +10,19 @@ use serde_json::Value;
 pub fn never_null(schema: &mut Value) {
     let Some(keywords) = schema.as_object_mut() else { return };
     let required = keywords.get("required").and_then(Value::as_array).cloned().unwrap_or_default();
-    for (name, member) in keywords.get_mut("properties").and_then(Value::as_object_mut).into_iter().flatten() {
+    for (name, field) in keywords.get_mut("properties").and_then(Value::as_object_mut).into_iter().flatten() {
         if !required.iter().any(|one| one == name) {
-            drop_null(member);
+            drop_null(field);
         }
-        never_null(member);
+        never_null(field);
     }
     if let Some(items) = keywords.get_mut("items") {
         never_null(items);
     }
 }
 
-fn drop_null(member: &mut Value) {
-    let Some(keywords) = member.as_object_mut() else { return };
+fn drop_null(field: &mut Value) {
+    let Some(keywords) = field.as_object_mut() else { return };
     if keywords.get("default").is_some_and(Value::is_null) {
         keywords.remove("default");
     }
@@ -32,7 +32,7 @@ fn drop_null(member: &mut Value) {
     if let Some(branches) = keywords.get_mut("anyOf") {
         drop_alternative(branches, |branch| branch["type"] == "null");
     }
-    // The branch that is left is the member itself. What was said of the member counts more than what is said of its type.
+    // Merge the one remaining branch into the field's schema. The field's own keywords take precedence over those of its type.
     if keywords.get("anyOf").is_some_and(Value::is_object)
         && let Some(Value::Object(only)) = keywords.remove("anyOf")
     {
@@ -42,7 +42,7 @@ fn drop_null(member: &mut Value) {
     }
 }
 
-/// Takes null out of a list of alternatives. A list of one is that one.
+/// Removes null from a list of alternatives. If one alternative remains, it replaces the list.
 fn drop_alternative(alternatives: &mut Value, is_null: fn(&Value) -> bool) {
     let Some(list) = alternatives.as_array_mut() else { return };
     let before = list.len();

@@ -7,7 +7,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::MoneyError;
 
-/// Active codes of ISO 4217 by the digits of their minor unit. Funds, metals and test codes are left out: nobody pays in them.
+/// Active ISO 4217 codes by the digits of their minor unit. Funds, metals and test codes are omitted, as they are not used for
+/// payments.
 const EXPONENT_0: &str = "BIF CLP DJF GNF ISK JPY KMF KRW PYG RWF UGX VND VUV XAF XOF XPF";
 const EXPONENT_2: &str = "\
     AED AFN ALL AMD AOA ARS AUD AWG AZN BAM BBD BDT BMD BND BOB BRL BSD BTN BWP BYN BZD CAD CDF CHF CNY COP CRC CUP CVE \
@@ -62,7 +63,7 @@ impl Currency {
 
     /// The code.
     pub fn as_str(&self) -> &str {
-        // Only capital letters get in.
+        // The constructors accept only ASCII capitals, so this cannot fail.
         std::str::from_utf8(&self.0).unwrap_or_default()
     }
 }

@@ -1,4 +1,4 @@
-//! Integers in, integers out, nothing silently wrong in between.
+//! Tests that amounts stay exact integers, and that invalid ones are refused.
 
 use serde_json::json;
 
@@ -37,12 +37,12 @@ fn the_scale_is_that_of_the_currency() {
 }
 
 #[test]
-fn makers_are_held_to_the_table_and_readers_are_not() {
+fn unknown_currencies_can_be_read_but_not_created() {
     for code in ["ANG", "XTS", "ZZZ"] {
         let currency = Currency::well_formed(code).expect("three capital letters");
         assert_eq!(Currency::parse(code), Err(MoneyError::UnknownCurrency(currency)));
         assert_eq!(Money::new(1, currency), Err(MoneyError::UnknownCurrency(currency)));
-        // A log of the time when the code was in use, or of a publisher with a newer table.
+        // Such an amount comes from an old event, or from a publisher with a newer table.
         let wire = json!({"minor": 1999, "currency": code, "scale": 2});
         let read: Money = serde_json::from_value(wire.clone()).expect("readable");
         assert_eq!((read.minor, read.currency, read.scale), (1999, currency, 2));
@@ -68,7 +68,7 @@ fn arithmetic_is_exact_or_refused() {
 }
 
 #[test]
-fn only_like_amounts_are_added() {
+fn addition_needs_the_same_currency_and_scale() {
     let yen = Money::new(5, Currency::parse("JPY").expect("a known code")).expect("in range");
     assert!(matches!(euros(5).checked_add(yen), Err(MoneyError::Mismatch { .. })));
     let tenths: Money = serde_json::from_value(json!({"minor": 5, "currency": "EUR", "scale": 3})).expect("readable");
