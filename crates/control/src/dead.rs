@@ -56,9 +56,9 @@ pub struct Summary {
     pub flow_id: Option<Uuid>,
     /// `parked`, `dead` or `discarded`.
     pub state: String,
-    /// Why, as a code.
+    /// The reason, as a code.
     pub reason: String,
-    /// Why, in words.
+    /// The reason, as text.
     pub detail: String,
     /// How often the handler ran.
     pub attempts: i32,
@@ -76,9 +76,9 @@ pub struct Summary {
     /// When it was discarded.
     #[serde(default, with = "rfc3339::option")]
     pub discarded_at: Option<OffsetDateTime>,
-    /// Who discarded it.
+    /// The operator who discarded it.
     pub discarded_by: Option<String>,
-    /// Why they did.
+    /// The operator's reason for discarding it.
     pub discard_reason: Option<String>,
 }
 
@@ -93,7 +93,7 @@ pub struct ShowRequest {
 /// A dead letter with its message and its history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Details {
-    /// What a list shows.
+    /// The fields that `dead.list` returns too.
     #[serde(flatten)]
     pub summary: Summary,
     /// Each attempt with its time, error and build.
@@ -113,10 +113,10 @@ pub struct Details {
     pub waits_for: Option<Uuid>,
     /// How many dead letters wait behind this one.
     pub behind_count: i64,
-    /// The events of the first of them.
+    /// The event ids of the first dead letters that wait behind it.
     #[serde(default)]
     pub behind: Vec<Uuid>,
-    /// False once the inbox has forgotten the delivery, since a duplicate could not be recognised then.
+    /// False once the delivery has expired from the inbox, since a duplicate could not be recognised then.
     pub can_be_redriven: bool,
 }
 
@@ -149,7 +149,7 @@ pub struct Preview {
     pub discarded: usize,
     /// Selected and already settled.
     pub already_settled: usize,
-    /// Selected and refused, because the inbox has forgotten them.
+    /// Selected and refused, because they have expired from the inbox.
     pub too_old: usize,
     /// Selected and refused, because this build lacks their subscriber.
     pub unknown_subscribers: BTreeMap<String, usize>,

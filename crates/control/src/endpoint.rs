@@ -2,18 +2,18 @@
 
 use uuid::Uuid;
 
-/// What a service answers at `mesh.ctl.<service>.<name>`.
+/// A control endpoint, which a service serves at `mesh.ctl.<service>.<name>`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Endpoint {
     /// The state of each process. Every replica replies; at the other endpoints any one does.
     Status,
     /// The state of the outbox.
     Outbox,
-    /// What became of some events.
+    /// The delivery state of some events.
     Explain,
     /// Compares the sent events with the stream.
     Reconcile,
-    /// Commits an event that nobody subscribes to, to test the way to the stream.
+    /// Commits an event that has no subscribers, to test the route to the stream.
     RouteProbe,
     /// Why an event is not published yet.
     OutboxWhy,
@@ -117,7 +117,7 @@ impl Endpoint {
         self.name().replace('.', "-")
     }
 
-    /// One member of each queue group receives a request.
+    /// The queue group to subscribe in. One subscriber of each group receives a request, so `status` has a group per instance.
     #[must_use]
     pub fn queue_group(self, instance: Uuid) -> String {
         match self {

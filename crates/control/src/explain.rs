@@ -7,7 +7,7 @@ use uuid::Uuid;
 /// The most events and keys in one request.
 pub const ASKED_MAX: usize = 500;
 
-/// Asks what became of some events, and what is unpublished for some keys.
+/// Asks for the delivery state of some events, and for the unpublished events of some keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ExplainRequest {
@@ -29,7 +29,7 @@ pub struct Explained {
     pub scheduled: Vec<Scheduled>,
 }
 
-/// An event that waits for its time.
+/// An event that is scheduled and not yet published.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scheduled {
     /// Its flow.

@@ -1,4 +1,4 @@
-//! What each process publishes every second on `mesh.ops.<service>`.
+//! The heartbeat that each process publishes every second on `mesh.ops.<service>`.
 
 use envelope::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,7 @@ pub struct Heartbeat {
     pub outbox: Option<Outbox>,
     /// Null without a database.
     pub database: Option<Reach>,
-    /// Left out unless the database has lately gone back in time.
+    /// Absent unless the database has recently lost committed transactions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback: Option<Rollback>,
     /// Whether NATS answers.
@@ -51,9 +51,9 @@ pub struct Heartbeat {
 /// Whether a server answers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reach {
-    /// Whether it does.
+    /// Whether the server answers.
     pub ok: bool,
-    /// Why not.
+    /// The error, if it does not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
 }
@@ -78,7 +78,7 @@ pub struct Outbox {
 pub struct LastError {
     /// When it happened.
     pub at: Timestamp,
-    /// What went wrong.
+    /// The error's text.
     pub error: String,
 }
 
@@ -91,7 +91,7 @@ pub struct Handler {
     pub watermark: Option<u64>,
     /// The first twenty deliveries that wait for a retry in this process, by stream sequence.
     pub retrying: Vec<Retrying>,
-    /// How many wait in all.
+    /// The total number of deliveries that wait for a retry.
     pub retrying_count: u64,
     /// Parked deliveries.
     pub parked: u64,

@@ -1,4 +1,4 @@
-//! The control protocol: what tools ask a running service over NATS, and what it replies and reports.
+//! The control protocol: the requests, replies and reports between tools and running services, over NATS.
 //!
 //! Tools never read a service's database. They send JSON to an [`Endpoint`], and get one [`Reply`]. Work that takes long is an
 //! [`operation`]: the service records it, any replica runs it, and the tool polls its progress.

@@ -11,15 +11,15 @@ use uuid::Uuid;
 /// How long the token of a preview is valid.
 pub const TOKEN_SECONDS: u32 = 300;
 
-/// What an operation does to its members.
+/// The action that an operation applies to its members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
     /// Runs the handlers of dead letters again.
     Redrive,
-    /// Gives dead letters up, which releases their keys.
+    /// Discards dead letters, which unblocks their keys.
     Discard,
-    /// Puts events whose publishing failed for good back into the outbox.
+    /// Returns events whose publish retries are exhausted to the outbox.
     Retry,
 }
 
@@ -43,9 +43,9 @@ pub struct StartRequest {
     pub token: Uuid,
     /// Chosen by the caller, so that a repeated request starts nothing new.
     pub operation_id: Uuid,
-    /// Why, for the record.
+    /// The reason, which is recorded with the operation.
     pub reason: String,
-    /// Who asks, for the record.
+    /// The requester, who is recorded with the operation.
     pub who: String,
     /// See [`StartRequest::rate`].
     pub rate_per_second: Option<u16>,
@@ -73,7 +73,7 @@ pub struct ShowRequest {
 pub struct StopRequest {
     /// The operation.
     pub operation_id: Uuid,
-    /// Who asks, for the record.
+    /// The requester, who is recorded with the operation.
     pub who: String,
 }
 
@@ -97,9 +97,9 @@ pub struct Overview {
     pub stop_reason: Option<String>,
     /// Why it was requested.
     pub reason: String,
-    /// Who requested it.
+    /// The requester.
     pub requested_by: String,
-    /// When they did.
+    /// When it was requested.
     #[serde(with = "rfc3339")]
     pub requested_at: OffsetDateTime,
     /// When it finished or stopped.
@@ -110,7 +110,7 @@ pub struct Overview {
 /// An operation with the outcomes of its members.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// What a list shows.
+    /// The fields that `operation.list` returns too.
     #[serde(flatten)]
     pub overview: Overview,
     /// Members per second.
@@ -138,6 +138,6 @@ pub struct Trouble {
     pub subscriber: Option<String>,
     /// `failed`, `waits` or `refused`.
     pub outcome: String,
-    /// Why.
+    /// The reason for the outcome.
     pub detail: Option<String>,
 }

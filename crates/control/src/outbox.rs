@@ -39,7 +39,7 @@ pub struct Group {
     pub owner: Option<Uuid>,
     /// That instance's name.
     pub label: Option<String>,
-    /// Grows whenever the lease changes hands.
+    /// Increases whenever the lease changes its owner.
     pub epoch: i64,
     /// By the database's clock; negative when the lease has expired.
     pub expires_in_seconds: Option<f64>,
@@ -75,7 +75,7 @@ pub struct Dead {
     pub attempts: i32,
     /// The last failure.
     pub error: String,
-    /// The time since the relay gave up.
+    /// The time since its retries were exhausted.
     pub dead_for_seconds: f64,
 }
 
@@ -109,7 +109,7 @@ pub struct Lease {
     pub owner: Option<Uuid>,
     /// That instance's name.
     pub label: Option<String>,
-    /// Negative when it has expired; null when nobody holds it.
+    /// Negative when the lease has expired; null when it has no owner.
     pub expires_in_seconds: Option<f64>,
 }
 
@@ -122,7 +122,7 @@ pub struct Event {
     pub event_type: String,
     /// Which table holds it.
     pub place: Place,
-    /// What it waits for.
+    /// The reason why it is not published yet.
     pub cause: Cause,
     /// The event that has to be published first.
     pub held_by: Option<Uuid>,
@@ -140,22 +140,22 @@ pub struct Event {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Place {
-    /// It waits.
+    /// The event waits to be published.
     Outbox,
     /// Its retries are exhausted.
     Dead,
     /// The stream has acknowledged it.
     Sent,
-    /// A place that a newer service knows.
+    /// A table that only a newer service knows.
     #[serde(other)]
     Unknown,
 }
 
-/// What an event waits for.
+/// The reason why an event is not published yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
-    /// Nothing: the stream has it.
+    /// It is published: the stream has it.
     Sent,
     /// Its retries are exhausted; `outbox.retry` puts it back.
     GivenUp,
@@ -167,7 +167,7 @@ pub enum Cause {
     NobodyPublishes,
     /// Its last publish was refused, and it is being retried.
     BackingOff,
-    /// Nothing: it is the next of its key.
+    /// Nothing blocks it: it is the next event of its key.
     Next,
     /// A cause that a newer service knows.
     #[serde(other)]
@@ -235,7 +235,7 @@ pub struct Reconciliation {
     pub stream_created: Option<OffsetDateTime>,
     /// That stream's last sequence.
     pub last_sequence: Option<i64>,
-    /// What triggered the last comparison.
+    /// The trigger of the last comparison.
     pub cause: Option<String>,
     /// When it started.
     #[serde(default, serialize_with = "timestamp", deserialize_with = "rfc3339::option::deserialize")]
@@ -263,12 +263,12 @@ const fn epoch() -> OffsetDateTime {
     OffsetDateTime::UNIX_EPOCH
 }
 
-/// In the form that event headers have.
+/// Serialises an instant in the format of event headers.
 fn timestamp<S: Serializer>(instant: &Option<OffsetDateTime>, serializer: S) -> Result<S::Ok, S::Error> {
     instant.map(Timestamp::from_offset).serialize(serializer)
 }
 
-/// The reply of `route.probe`, which commits an event that nobody subscribes to.
+/// The reply of `route.probe`, which commits an event that has no subscribers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probed {
     /// The event to look for in the stream.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The state of one process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
-    /// What `/readyz` reports, and background tasks that are failing.
+    /// The report of `/readyz`, and background tasks that are failing.
     #[serde(flatten)]
     pub readiness: Report,
     /// The `open`, `idle` and `most` connections of the pool, if the service has a database.
@@ -20,7 +20,7 @@ pub struct Status {
 /// Whether a process may receive traffic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// Whether it may.
+    /// Whether the process is ready.
     pub ready: bool,
     /// Every check.
     #[serde(default)]
@@ -30,7 +30,7 @@ pub struct Report {
 /// One readiness check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckReport {
-    /// What was checked.
+    /// The name of the check.
     pub name: String,
     /// Whether it passes. A failing check does not always make the process unready.
     pub ok: bool,
@@ -39,7 +39,7 @@ pub struct CheckReport {
     pub detail: Option<String>,
 }
 
-/// A database that has gone back in time. It is reported until an hour after its recovery, and while anything is held.
+/// A database that has lost committed transactions. It is reported until an hour after its recovery, and while any key is held.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollback {
     /// The database has all that was committed before this.

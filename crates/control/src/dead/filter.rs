@@ -29,11 +29,11 @@ pub struct Filter {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StateFilter {
-    /// Waiting for something to change.
+    /// Parked until an operator acts, a new build is deployed, or an earlier event is handled.
     Parked,
     /// Rejected, or out of retries.
     Dead,
-    /// Given up by an operator.
+    /// Discarded by an operator.
     Discarded,
     /// Any of these.
     All,
@@ -69,16 +69,16 @@ impl Filter {
 
     /// Whether a dead letter matches. The PostgreSQL store has the same conditions in its queries.
     #[must_use]
-    pub fn takes(&self, letter: &Candidate<'_>) -> bool {
+    pub fn takes(&self, dead_letter: &Candidate<'_>) -> bool {
         let agrees = |wanted: &Option<String>, is: &str| wanted.as_deref().is_none_or(|wanted| wanted == is);
-        self.ids.as_ref().is_none_or(|ids| ids.contains(&letter.id))
-            && agrees(&self.subscriber, letter.subscriber)
-            && agrees(&self.reason, letter.reason)
-            && self.states().iter().any(|state| state == letter.state)
-            && agrees(&self.event_type, letter.event_type)
-            && agrees(&self.key, letter.key)
-            && self.flow.is_none_or(|flow| letter.flow == Some(flow))
-            && self.event_id.is_none_or(|event| letter.event_id == event)
+        self.ids.as_ref().is_none_or(|ids| ids.contains(&dead_letter.id))
+            && agrees(&self.subscriber, dead_letter.subscriber)
+            && agrees(&self.reason, dead_letter.reason)
+            && self.states().iter().any(|state| state == dead_letter.state)
+            && agrees(&self.event_type, dead_letter.event_type)
+            && agrees(&self.key, dead_letter.key)
+            && self.flow.is_none_or(|flow| dead_letter.flow == Some(flow))
+            && self.event_id.is_none_or(|event| dead_letter.event_id == event)
     }
 }
 
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_discarded_is_meant_only_when_it_is_named() {
+    fn discarded_dead_letters_match_only_by_id_or_state() {
         assert_eq!(Filter::default().states(), ["parked", "dead"]);
         let named = Filter { ids: Some(vec![1]), ..Filter::default() };
         assert_eq!(named.states(), ["parked", "dead", "discarded"]);
@@ -96,9 +96,9 @@ mod tests {
     }
 
     #[test]
-    fn a_letter_is_taken_when_it_agrees_with_everything_that_is_given() {
+    fn a_dead_letter_must_match_every_given_field() {
         let (flow, event_id) = (Some(Uuid::from_u128(1)), Uuid::from_u128(2));
-        let letter = Candidate {
+        let dead_letter = Candidate {
             id: 17,
             subscriber: "charge",
             reason: "rejected",
@@ -126,10 +126,10 @@ mod tests {
             (Filter { flow, ..none.clone() }, Filter { flow: Some(event_id), ..none.clone() }),
             (Filter { event_id: Some(event_id), ..none.clone() }, Filter { event_id: flow, ..none.clone() }),
         ] {
-            assert!(agreeing.takes(&letter), "{agreeing:?}");
-            assert!(!other.takes(&letter), "{other:?}");
+            assert!(agreeing.takes(&dead_letter), "{agreeing:?}");
+            assert!(!other.takes(&dead_letter), "{other:?}");
         }
-        assert!(none.takes(&letter));
-        assert!(!none.takes(&Candidate { state: "discarded", ..letter }), "only when it is named");
+        assert!(none.takes(&dead_letter));
+        assert!(!none.takes(&Candidate { state: "discarded", ..dead_letter }), "only when it is named");
     }
 }

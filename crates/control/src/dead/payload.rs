@@ -1,4 +1,4 @@
-//! The body of a dead letter, cut to fit a reply.
+//! The body of a dead letter, truncated to fit a reply.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -20,7 +20,7 @@ pub struct Payload {
 }
 
 impl Payload {
-    /// Cuts `payload` to size.
+    /// Truncates `payload` to fit a reply.
     #[must_use]
     pub fn of(payload: Vec<u8>) -> Self {
         let payload_bytes = payload.len();
@@ -51,9 +51,9 @@ mod tests {
         assert_eq!((bytes.payload_bytes, &bytes.payload_base64[..], bytes.payload_text), (3, "////", None));
     }
 
-    /// The largest that a server takes, in the forms that grow most.
+    /// Uses the largest message that a server accepts, filled with the bytes that grow most when escaped.
     #[test]
-    fn an_answer_has_room_for_every_payload() {
+    fn every_payload_fits_into_a_reply() {
         const MESSAGE_MAX: usize = 1024 * 1024;
         for byte in [0x01, b'"', b'x', 0xff] {
             let payload = Payload::of(vec![byte; MESSAGE_MAX]);
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_cut_between_two_letters() {
+    fn text_is_truncated_at_a_character_boundary() {
         let text = format!("x{}", "é".repeat(SHOWN_BYTES_MAX));
         let payload = Payload::of(text.into_bytes());
         let shown = payload.payload_text.unwrap();
