@@ -1,4 +1,4 @@
-//! Why a step of a flow is open.
+//! Diagnoses why a step of a flow is still open.
 
 mod text;
 
@@ -78,9 +78,9 @@ pub enum Cause {
         event_id: Uuid,
         /// `parked`, `dead` or `discarded`.
         state: String,
-        /// Why, as a code.
+        /// The reason, as a code.
         reason: String,
-        /// Why, in words.
+        /// The last error.
         error: String,
     },
     /// The subscriber handled it and published nothing: by a rule that names a reason, or by mistake.
@@ -97,7 +97,7 @@ pub enum Cause {
     },
     /// The evidence does not decide it.
     Unknown {
-        /// What is missing.
+        /// The evidence that is missing.
         missing: String,
     },
 }
@@ -123,9 +123,9 @@ pub fn explain<E: Borrow<Evidence>>(
             found.push((!candidates.is_empty(), why));
         }
     }
-    // The step of the whole flow is open as long as any other is.
-    let told = found.iter().any(|(has_candidates, _)| *has_candidates);
-    found.into_iter().filter(|(has_candidates, _)| *has_candidates || !told).map(|(_, why)| why).collect()
+    // The step that spans the whole flow is open as long as any other is, so report it only when no other step has a candidate.
+    let any_has_candidates = found.iter().any(|(has_candidates, _)| *has_candidates);
+    found.into_iter().filter(|(has_candidates, _)| *has_candidates || !any_has_candidates).map(|(_, why)| why).collect()
 }
 
 /// The subscribers that may take the step, each with an event of the flow that it consumes.
@@ -135,14 +135,14 @@ pub(crate) fn candidates<'a>(
     entry: Option<&'a ServiceEntry>,
 ) -> Vec<(&'a str, &'a TimelineEvent)> {
     let reactions = || entry.into_iter().flat_map(|entry| &entry.reactions);
-    let settles = |reaction: &Reaction| reaction.emits.iter().any(|said| step.expect.contains(said));
-    // A subscriber need not declare what it publishes. Then it is known by the event that opens the step.
+    let settles = |reaction: &Reaction| reaction.emits.iter().any(|published| step.expect.contains(published));
+    // A subscriber need not declare what it publishes. In that case it is matched by the event that opens the step.
     let is_declared = reactions().any(settles);
     let is_likely = |reaction: &Reaction| reaction.emits.is_empty() && step.because_of.contains(&reaction.on);
     let able = reactions().filter(|reaction| if is_declared { settles(reaction) } else { is_likely(reaction) });
     able.flat_map(|reaction| {
-        let heard = timeline.facts.iter().filter(|event| event.fact() == reaction.on);
-        heard.map(|event| (reaction.subscriber.as_str(), event))
+        let consumed = timeline.facts.iter().filter(|event| event.fact() == reaction.on);
+        consumed.map(|event| (reaction.subscriber.as_str(), event))
     })
     .collect()
 }
@@ -159,7 +159,7 @@ fn decide(
     }
     if candidates.is_empty() {
         let actions = entry.into_iter().flat_map(|entry| &entry.actions);
-        let able = actions.filter(|action| action.emits.iter().any(|said| step.expect.contains(said)));
+        let able = actions.filter(|action| action.emits.iter().any(|published| step.expect.contains(published)));
         return Cause::NoSubscriber { actions: able.map(|action| action.name.clone()).collect() };
     }
     if let Some(cause) = unpublished(step, timeline, evidence) {
@@ -170,12 +170,12 @@ fn decide(
     causes.sort_by_key(Cause::rank);
     match causes.into_iter().next() {
         Some(cause) if evidence.explained || cause.is_certain() => cause,
-        _ => Cause::Unknown { missing: silence(evidence) },
+        _ => Cause::Unknown { missing: why_no_evidence(evidence) },
     }
 }
 
 /// Why there is no evidence.
-fn silence(evidence: &Evidence) -> String {
+fn why_no_evidence(evidence: &Evidence) -> String {
     match &evidence.unasked {
         Some(why) => format!("the service could not be asked about its deliveries: {why}"),
         None => "the service does not report on its deliveries".to_owned(),
@@ -202,8 +202,7 @@ fn unpublished(step: &Expected, timeline: &Timeline, evidence: &Evidence) -> Opt
 fn delivery(subscriber: &str, event: &TimelineEvent, evidence: &Evidence) -> Cause {
     let subscriber_name = || subscriber.to_owned();
     let handler = evidence.handlers.iter().find(|handler| handler.subscriber == subscriber);
-    let waits =
-        handler.and_then(|handler| handler.retrying.iter().find(|trouble| trouble.event_id == event.occurrence_id));
+    let waits = handler.and_then(|handler| handler.retrying.iter().find(|retry| retry.event_id == event.occurrence_id));
     let known = evidence
         .deliveries
         .iter()
@@ -211,20 +210,20 @@ fn delivery(subscriber: &str, event: &TimelineEvent, evidence: &Evidence) -> Cau
     if let Some(known) = known {
         return from_service(known, waits);
     }
-    if let Some(trouble) = waits {
+    if let Some(retry) = waits {
         return Cause::Retrying {
             subscriber: subscriber_name(),
-            attempt: trouble.attempt,
-            attempts_max: Some(trouble.attempts_max),
-            next_at: Some(trouble.next_at),
-            error: trouble.error.clone(),
+            attempt: retry.attempt,
+            attempts_max: Some(retry.attempts_max),
+            next_at: Some(retry.next_at),
+            error: retry.error.clone(),
         };
     }
     match handler.and_then(|handler| handler.watermark) {
         Some(watermark) if watermark >= event.last_place() => {
-            Cause::Unknown { missing: format!("{subscriber} has settled it, and does not remember how") }
+            Cause::Unknown { missing: format!("{subscriber} has settled it, but the outcome is not on record") }
         }
-        // Exact, too, of a service that was asked: a delivery that nothing is known about was not begun.
+        // This is exact if the service was asked: a delivery that it has no record of has not begun.
         _ => Cause::NotReached { subscriber: subscriber_name(), pending: evidence.pending },
     }
 }
@@ -244,10 +243,10 @@ fn from_service(known: &Delivered, waits: Option<&Retry>) -> Cause {
         },
         ("retrying", _) => Cause::Retrying {
             subscriber,
-            attempt: waits.map_or(attempt, |trouble| trouble.attempt.max(attempt)),
-            attempts_max: waits.map(|trouble| trouble.attempts_max),
-            next_at: waits.map(|trouble| trouble.next_at),
-            error: if error.is_empty() { "the execution was cut off".to_owned() } else { error },
+            attempt: waits.map_or(attempt, |retry| retry.attempt.max(attempt)),
+            attempts_max: waits.map(|retry| retry.attempts_max),
+            next_at: waits.map(|retry| retry.next_at),
+            error: if error.is_empty() { "the attempt was interrupted".to_owned() } else { error },
         },
         ("handled" | "no_effect", _) => Cause::NothingEmitted { subscriber, reason: known.reason.clone() },
         (other, _) => Cause::Unknown { missing: format!("the state {other} is not known here") },
@@ -313,7 +312,7 @@ impl Cause {
             Self::NotPublished { .. } => 3,
             Self::SubscriberDown => 4,
             Self::NotReached { .. } => 5,
-            // A handler that was meant to be silent explains less than one that was not.
+            // A handler that published nothing on purpose explains less than one that gave no reason.
             Self::NothingEmitted { reason: None, .. } => 6,
             Self::NothingEmitted { reason: Some(_), .. } => 7,
             Self::NoSubscriber { .. } => 8,
@@ -326,7 +325,7 @@ impl Cause {
         matches!(self, Self::DeadLetter { .. } | Self::ParkedBehind { .. } | Self::Retrying { .. })
     }
 
-    /// Whether nothing moves without a person.
+    /// Whether the flow stays blocked until an operator acts.
     pub fn needs_a_person(&self) -> bool {
         matches!(self, Self::DeadLetter { .. } | Self::ParkedBehind { .. } | Self::NotPublished { given_up: true, .. })
     }

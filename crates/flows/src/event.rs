@@ -26,7 +26,7 @@ impl RecordedEvent {
     /// Reads a message of the stream.
     ///
     /// # Errors
-    /// When its headers are no envelope, or its subject contradicts them.
+    /// When its headers are not a valid envelope, or its subject contradicts them.
     pub fn read(message: &Message) -> Result<Self, DecodeError> {
         let (stream_sequence, stored_at) = match message.info() {
             Ok(info) => (info.stream_sequence, Timestamp::from_offset(info.published)),
@@ -51,7 +51,8 @@ impl RecordedEvent {
         Self { stream_sequence, stored_at, metadata, data, fingerprint }
     }
 
-    /// Drops what only a displayed timeline needs. Bodies take most of the memory of a scan.
+    /// Drops the body, the trace context and the extensions, which only a displayed timeline needs. Bodies take most of the
+    /// memory of a scan.
     pub fn without_body(mut self) -> Self {
         self.data = Value::Null;
         self.metadata.trace = None;
@@ -64,7 +65,7 @@ impl RecordedEvent {
         self.metadata.event_type.name == ROUTE_PROBED
     }
 
-    /// The name of the event without its major, `<domain>.<event>`.
+    /// The name of the event without its version, `<domain>.<event>`.
     pub fn fact(&self) -> String {
         format!("{}.{}", self.metadata.event_type.domain, self.metadata.event_type.name)
     }
@@ -97,6 +98,6 @@ pub fn display_name(event: &str) -> String {
 }
 
 fn capitalised(word: &str) -> String {
-    let mut letters = word.chars();
-    letters.next().map(|first| first.to_ascii_uppercase().to_string() + letters.as_str()).unwrap_or_default()
+    let mut chars = word.chars();
+    chars.next().map(|first| first.to_ascii_uppercase().to_string() + chars.as_str()).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! What the services report about the deliveries of some flows, and what they are asked for that.
+//! The evidence that services report about the deliveries of some flows, and the questions that collect it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +17,13 @@ pub struct Evidence {
     pub alive: bool,
     /// Whether it reported on every delivery in question.
     pub explained: bool,
-    /// Why it was not asked, or not about everything, though it may be there.
+    /// Why the service was not asked, or not about everything, although it may be running.
     pub unasked: Option<String>,
     /// Messages for it that were not delivered yet.
     pub pending: Option<u64>,
     /// Its subscribers, by the heartbeats of all its processes.
     pub handlers: Vec<Handler>,
-    /// The deliveries that it knows something about.
+    /// The deliveries that it has a record of.
     pub deliveries: Vec<Delivered>,
     /// The events in its outbox.
     pub unpublished: Vec<Unpublished>,
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn replicas_are_seen_as_one_service() {
-        let trouble = |id: u128| Retry {
+        let retry = |id: u128| Retry {
             event_id: Uuid::from_u128(id),
             attempt: 1,
             attempts_max: 5,
@@ -118,8 +118,8 @@ mod tests {
             pending: watermark,
             handlers: vec![Handler { subscriber: "confirm".to_owned(), watermark, retrying }],
         };
-        // One of them could not ask the server just then.
-        let evidence = Evidence::of_heartbeats(&[beat(1, None, vec![trouble(7)]), beat(2, Some(40), vec![trouble(8)])]);
+        // The first replica could not query the server for this heartbeat.
+        let evidence = Evidence::of_heartbeats(&[beat(1, None, vec![retry(7)]), beat(2, Some(40), vec![retry(8)])]);
         assert!(evidence.alive && !evidence.explained);
         assert_eq!(
             (evidence.pending, evidence.handlers[0].watermark, evidence.handlers[0].retrying.len()),

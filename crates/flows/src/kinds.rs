@@ -53,7 +53,7 @@ fn openers(step: &Step) -> impl Iterator<Item = &String> {
     std::iter::once(&step.after).chain(&step.given)
 }
 
-/// The catalogue says which events are failures and compensations. The steps add what it marks as no more than an end.
+/// The events that mean that a flow will not succeed: the catalogue's failures and compensations, and those that the steps imply.
 fn setbacks(flow: &Flow, services: &[ServiceEntry]) -> BTreeSet<String> {
     let declared = || services.iter().flat_map(|entry| &entry.facts);
     let marked =
@@ -63,14 +63,14 @@ fn setbacks(flow: &Flow, services: &[ServiceEntry]) -> BTreeSet<String> {
     let effects: BTreeSet<String> = marked(OutcomeKind::Effect).collect();
     let mut setbacks: BTreeSet<String> = marked(OutcomeKind::Failure).chain(undos.iter().cloned()).collect();
     let is_undeclared = |name: &str| declared().all(|event| event.event_type.fact() != name);
-    setbacks.extend(events_of(flow).filter(|event| is_undeclared(event) && guess(flow, event)).cloned());
-    // What makes a compensation due, other than the effect that is to be undone.
+    setbacks.extend(events_of(flow).filter(|event| is_undeclared(event) && looks_like_setback(flow, event)).cloned());
+    // Add the events that trigger a compensation, other than the effect that is compensated.
     let compensations = flow.steps.iter().filter(|step| step.expect.iter().all(|event| undos.contains(event)));
     let unexplained = compensations.filter(|step| !openers(step).any(|event| setbacks.contains(event)));
     let trigger = |step| openers(step).filter(|event| !effects.contains(*event) && **event != flow.entry).last();
     let triggers: Vec<String> = unexplained.filter_map(trigger).cloned().collect();
     setbacks.extend(triggers);
-    // A flow with one end has it for success too.
+    // If a flow has only one terminal event, that event also marks success.
     if flow.terminal.len() > 1 {
         let after_setback = flow.steps.iter().filter(|step| openers(step).any(|event| setbacks.contains(event)));
         let ends = after_setback.filter(|step| step.expect.len() == 1).flat_map(|step| &step.expect);
@@ -80,9 +80,9 @@ fn setbacks(flow: &Flow, services: &[ServiceEntry]) -> BTreeSet<String> {
     setbacks
 }
 
-/// For an event that the catalogue does not have: something other than an end is owed only given it, or it leads to nothing but
-/// an end of that kind.
-fn guess(flow: &Flow, event: &str) -> bool {
+/// Guesses whether an event that the catalogue lacks is a setback. It is if it is the `given` of a step that expects a
+/// non-terminal event, or if it leads only to terminal events that are such a `given`.
+fn looks_like_setback(flow: &Flow, event: &str) -> bool {
     let is_join = |step: &&Step| step.expect.iter().all(|owed| flow.terminal.contains(owed));
     let given =
         |event: &str| flow.steps.iter().filter(|step| !is_join(step)).any(|step| step.given.as_deref() == Some(event));

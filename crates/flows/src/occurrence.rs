@@ -10,7 +10,7 @@ use super::event::RecordedEvent;
 /// A newer major version in which an event was published as well.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NewerVersion {
-    /// Identity of the event in this major.
+    /// The event's id in this major version.
     pub id: Uuid,
     /// `<domain>.<event>.v<major>`.
     #[serde(rename = "type")]
@@ -21,12 +21,12 @@ pub struct NewerVersion {
     pub key_sequence: u64,
 }
 
-/// One thing that happened, with every message that reports it.
+/// One event with all its messages: duplicates and dual-published versions.
 pub(super) struct Occurrence {
-    /// In its oldest major, the first copy.
+    /// The first copy of its oldest major version.
     pub(super) event: RecordedEvent,
-    /// Newer majors, each by its first copy.
-    twins: Vec<RecordedEvent>,
+    /// The first copy of each newer major version.
+    newer_versions: Vec<RecordedEvent>,
     /// The stream sequences of further copies.
     pub(super) duplicates: Vec<u64>,
     /// The stream sequences of messages with the same id and other content.
@@ -37,7 +37,7 @@ pub(super) struct Occurrence {
 pub(super) fn fold(messages: Vec<RecordedEvent>) -> Vec<Occurrence> {
     let mut folded: Vec<Occurrence> = Vec::new();
     let mut by_id: HashMap<(Uuid, String), usize> = HashMap::new();
-    // A foreign publisher may give one occurrence to events of different names, which are different things.
+    // Another publisher may give one occurrence id to events of different names. Those stay separate.
     let mut by_occurrence: HashMap<(Uuid, String), usize> = HashMap::new();
     for message in messages {
         let id = (message.metadata.id, message.metadata.source.clone());
@@ -56,15 +56,15 @@ pub(super) fn fold(messages: Vec<RecordedEvent>) -> Vec<Occurrence> {
 
 impl Occurrence {
     fn of(event: RecordedEvent) -> Self {
-        Self { event, twins: Vec::new(), duplicates: Vec::new(), conflicts: Vec::new() }
+        Self { event, newer_versions: Vec::new(), duplicates: Vec::new(), conflicts: Vec::new() }
     }
 
     fn add(&mut self, message: RecordedEvent) {
         let known = self.messages().find(|known| known.metadata.id == message.metadata.id);
         if let Some(known) = known {
             let is_copy = known.fingerprint == message.fingerprint;
-            let places = if is_copy { &mut self.duplicates } else { &mut self.conflicts };
-            places.push(message.stream_sequence);
+            let sequences = if is_copy { &mut self.duplicates } else { &mut self.conflicts };
+            sequences.push(message.stream_sequence);
             return;
         }
         let newer = if message.metadata.event_type.major < self.event.metadata.event_type.major {
@@ -72,23 +72,23 @@ impl Occurrence {
         } else {
             message
         };
-        self.twins.push(newer);
-        self.twins.sort_by_key(|twin| twin.metadata.event_type.major);
+        self.newer_versions.push(newer);
+        self.newer_versions.sort_by_key(|version| version.metadata.event_type.major);
     }
 
-    /// The first copy of each major, the oldest first.
+    /// The first copy of each major version, the oldest first.
     pub(super) fn messages(&self) -> impl Iterator<Item = &RecordedEvent> {
-        std::iter::once(&self.event).chain(&self.twins)
+        std::iter::once(&self.event).chain(&self.newer_versions)
     }
 
-    /// The newer majors.
-    pub(super) fn twins(&self) -> Vec<NewerVersion> {
-        let twin = |twin: &RecordedEvent| NewerVersion {
-            id: twin.metadata.id,
-            event_type: twin.metadata.event_type.to_string(),
-            stream_sequence: twin.stream_sequence,
-            key_sequence: twin.metadata.sequence,
+    /// The newer major versions.
+    pub(super) fn newer_versions(&self) -> Vec<NewerVersion> {
+        let version = |version: &RecordedEvent| NewerVersion {
+            id: version.metadata.id,
+            event_type: version.metadata.event_type.to_string(),
+            stream_sequence: version.stream_sequence,
+            key_sequence: version.metadata.sequence,
         };
-        self.twins.iter().map(twin).collect()
+        self.newer_versions.iter().map(version).collect()
     }
 }

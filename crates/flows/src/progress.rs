@@ -1,4 +1,4 @@
-//! Where a flow stands against its declaration.
+//! Compares a flow's events with its declaration, to find its open steps and its terminal events.
 
 use contracts::flow::{Flow, Step};
 use envelope::Timestamp;
@@ -20,11 +20,11 @@ pub struct Expected {
 }
 
 /// The open steps at `now`, most urgent first, and the events that ended the flow.
-pub(super) fn of(flow: &Flow, facts: &[TimelineEvent], now: Timestamp) -> (Vec<Expected>, Vec<String>) {
-    let mut expected: Vec<Expected> = flow.steps.iter().filter_map(|step| open(step, facts, now)).collect();
+pub(super) fn of(flow: &Flow, events: &[TimelineEvent], now: Timestamp) -> (Vec<Expected>, Vec<String>) {
+    let mut expected: Vec<Expected> = flow.steps.iter().filter_map(|step| open(step, events, now)).collect();
     expected.sort_by_key(|step| step.due_in_ms);
     let mut ended_with: Vec<String> = Vec::new();
-    for event in facts.iter().map(TimelineEvent::fact).filter(|event| flow.terminal.iter().any(|end| end == event)) {
+    for event in events.iter().map(TimelineEvent::fact).filter(|event| flow.terminal.iter().any(|end| end == event)) {
         if !ended_with.iter().any(|known| known == event) {
             ended_with.push(event.to_owned());
         }
@@ -32,8 +32,8 @@ pub(super) fn of(flow: &Flow, facts: &[TimelineEvent], now: Timestamp) -> (Vec<E
     (expected, ended_with)
 }
 
-fn open(step: &Step, facts: &[TimelineEvent], now: Timestamp) -> Option<Expected> {
-    let find = |name: &String| facts.iter().find(|event| event.fact() == name);
+fn open(step: &Step, events: &[TimelineEvent], now: Timestamp) -> Option<Expected> {
+    let find = |name: &String| events.iter().find(|event| event.fact() == name);
     if step.expect.iter().any(|name| find(name).is_some()) {
         return None;
     }

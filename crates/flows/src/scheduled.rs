@@ -9,7 +9,7 @@ use crate::evidence::Delivered;
 use crate::progress::Expected;
 use crate::timeline::{Timeline, TimelineEvent};
 
-/// An event that waits for its time, as its service reports it.
+/// An event that is scheduled and not yet published, as its service reports it.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Scheduled {
     /// Its flow.
@@ -25,7 +25,8 @@ pub struct Scheduled {
 }
 
 impl Scheduled {
-    /// Gives a delivery that scheduled this event its reason for having published nothing, so that it is not taken for a bug.
+    /// Sets the reason `scheduled` on the delivery that scheduled this event, so that its lack of output is not reported as a
+    /// bug.
     pub fn explain(&self, deliveries: &mut [Delivered]) {
         let name = self.emitter.split(['/', '@']).nth(1);
         let is_it = |it: &&mut Delivered| Some(it.event_id) == self.caused_by && Some(it.subscriber.as_str()) == name;

@@ -5,12 +5,12 @@ use std::str::FromStr;
 use envelope::Timestamp;
 use time::Duration;
 
-/// A time to begin at: an instant, or so long ago.
+/// The start of a time range: an instant, or a duration before now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Since {
-    /// So long before now.
+    /// This long before now.
     Ago(Duration),
-    /// Then.
+    /// At this instant.
     At(Timestamp),
 }
 

@@ -56,7 +56,7 @@ impl FlowState {
         }
     }
 
-    /// Whether something is still owed.
+    /// Whether the flow still expects an event.
     pub fn is_open(self) -> bool {
         matches!(self, Self::Running | Self::Compensating | Self::Late | Self::Stuck)
     }
@@ -68,16 +68,16 @@ impl fmt::Display for FlowState {
     }
 }
 
-/// The state at `now` of a flow with these events, of which these steps are open and these ends have come.
+/// The state at `now` of a flow with these events, open steps and terminal events.
 pub(super) fn of(
     kind: Option<&Kind>,
-    facts: &[TimelineEvent],
+    events: &[TimelineEvent],
     expected: &[Expected],
     ended_with: &[String],
     now: Timestamp,
 ) -> FlowState {
-    let (Some(Kind { flow, setbacks }), Some(first)) = (kind, facts.first()) else { return FlowState::Undeclared };
-    let is_set_back = facts.iter().any(|event| setbacks.contains(event.fact()));
+    let (Some(Kind { flow, setbacks }), Some(first)) = (kind, events.first()) else { return FlowState::Undeclared };
+    let is_set_back = events.iter().any(|event| setbacks.contains(event.fact()));
     if expected.is_empty() && !ended_with.is_empty() {
         return if is_set_back { FlowState::Cancelled } else { FlowState::Completed };
     }
@@ -92,7 +92,7 @@ pub(super) fn of(
     }
 }
 
-/// The time until the deadline of a flow that started then; negative when it has passed.
+/// The time until the deadline of a flow that began at `started_at`; negative when it has passed.
 pub(super) fn deadline_in_ms(flow: &Flow, started_at: Timestamp, now: Timestamp) -> Option<i64> {
     let deadline = i64::try_from(flow.deadline()?.as_millis()).ok()?;
     Some(deadline.saturating_sub(now.unix_millis() - started_at.unix_millis()))

@@ -1,4 +1,4 @@
-//! The body of any event in a few words.
+//! Summarises the body of any event in a few words.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use envelope::json::Json;
 use serde_json::Value;
 use uuid::Uuid;
 
-/// Fields whose values speak for themselves.
+/// Fields that are shown without their names, because their values are self-explanatory.
 const UNNAMED: [&str; 3] = ["amount", "reason", "total"];
 /// Characters of one value, and of a whole summary.
 const VALUE_MAX: usize = 40;
@@ -82,10 +82,7 @@ impl Summary<'_> {
 /// An error with `#` for each word that has a digit, so that errors which differ only in ids and numbers are equal.
 pub fn signature(error: &str) -> String {
     let words = error.split_whitespace();
-    words
-        .map(|word| if word.contains(|letter: char| letter.is_ascii_digit()) { "#" } else { word })
-        .collect::<Vec<_>>()
-        .join(" ")
+    words.map(|word| if word.contains(|c: char| c.is_ascii_digit()) { "#" } else { word }).collect::<Vec<_>>().join(" ")
 }
 
 fn shortened(text: &str, most: usize) -> String {
@@ -100,7 +97,7 @@ pub fn money(value: &Value) -> Option<String> {
 fn amount(value: &Json) -> Option<String> {
     let minor = value.get("minor")?.as_i64()?;
     let currency = value.get("currency")?.as_str()?;
-    // The body is anybody's, and the scale is a width to pad to.
+    // The body is untrusted, and the scale becomes a padding width, so it is bounded to a `u8`.
     let scale = usize::from(u8::try_from(value.get("scale")?.as_i64()?).ok()?);
     let digits = format!("{:0>width$}", minor.unsigned_abs(), width = scale + 1);
     let (whole, fraction) = digits.split_at(digits.len() - scale);
@@ -128,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_is_told_by_what_it_has() {
+    fn a_summary_shows_quantities_amounts_and_reasons() {
         let created = json!({
             "order_id": Uuid::max(), "total": { "minor": 3998, "currency": "EUR", "scale": 2 },
             "lines": [{ "sku": "mug", "quantity": 2 }]

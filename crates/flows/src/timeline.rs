@@ -43,7 +43,8 @@ pub struct Timeline {
     pub expected: Vec<Expected>,
     /// Anomalies, as sentences.
     pub anomalies: Vec<String>,
-    /// Events that were stored since it began and not looked at: any about other keys than its own may be among them.
+    /// The number of events that were stored since the flow began and were not read. They may include its events about other
+    /// keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unread: Option<u64>,
 }
@@ -74,7 +75,7 @@ pub struct TimelineEvent {
     pub stored_at: Timestamp,
     /// The key's gapless version in its source; 0 when it is not known.
     pub key_sequence: u64,
-    /// The event that was reacted to.
+    /// The event that caused this one.
     pub caused_by: Option<Uuid>,
     /// Its name, `<domain>.<event>`, when it is in the stream.
     pub because_of: Option<String>,
@@ -94,40 +95,40 @@ pub struct TimelineEvent {
 }
 
 impl TimelineEvent {
-    /// The name without its major, `<domain>.<event>`.
+    /// The name without its version, `<domain>.<event>`.
     pub fn fact(&self) -> &str {
         self.event_type.rsplit_once(".v").map_or(self.event_type.as_str(), |(event, _major)| event)
     }
 
-    /// The stream sequence of its last version. A subscriber that has passed it has had the event.
+    /// The stream sequence of its last version. A subscriber whose watermark has passed it has received the event.
     pub fn last_place(&self) -> u64 {
-        self.twins.iter().map(|twin| twin.stream_sequence).fold(self.stream_sequence, u64::max)
+        self.twins.iter().map(|version| version.stream_sequence).fold(self.stream_sequence, u64::max)
     }
 
     /// The stream sequence of its first version, which is its position in the timeline.
     pub fn first_sequence(&self) -> u64 {
-        self.twins.iter().map(|twin| twin.stream_sequence).fold(self.stream_sequence, u64::min)
+        self.twins.iter().map(|version| version.stream_sequence).fold(self.stream_sequence, u64::min)
     }
 
-    /// The numbers that its service gave to its majors; none when they are not known.
+    /// The key sequence numbers of its major versions; none when they are not known.
     fn key_sequences(&self) -> impl Iterator<Item = u64> {
-        let twins = self.twins.iter().map(|twin| twin.key_sequence);
-        std::iter::once(self.key_sequence).chain(twins).filter(|sequence| *sequence > 0)
+        let newer_versions = self.twins.iter().map(|version| version.key_sequence);
+        std::iter::once(self.key_sequence).chain(newer_versions).filter(|sequence| *sequence > 0)
     }
 }
 
 impl Timeline {
     /// As [`Timeline::of`] where only the flows are known, so that failures and compensations are inferred from their steps.
-    pub fn new(flow_id: Uuid, facts: Vec<RecordedEvent>, flows: &[Flow], now: Timestamp) -> Option<Self> {
-        Self::of(flow_id, facts, &Kinds::new(&[], flows, BTreeSet::new()), now)
+    pub fn new(flow_id: Uuid, events: Vec<RecordedEvent>, flows: &[Flow], now: Timestamp) -> Option<Self> {
+        Self::of(flow_id, events, &Kinds::new(&[], flows, BTreeSet::new()), now)
     }
 
-    /// The flow `flow_id` as it stands at `now`. Nothing when none of the events is of it.
-    pub fn of(flow_id: Uuid, facts: Vec<RecordedEvent>, kinds: &Kinds, now: Timestamp) -> Option<Self> {
-        let mut facts: Vec<RecordedEvent> =
-            facts.into_iter().filter(|event| event.metadata.correlation_id == flow_id).collect();
-        facts.sort_by_key(|event| event.stream_sequence);
-        let occurrences = fold(facts);
+    /// The timeline of the flow `flow_id` at `now`. `None` when none of the events belongs to the flow.
+    pub fn of(flow_id: Uuid, all_events: Vec<RecordedEvent>, kinds: &Kinds, now: Timestamp) -> Option<Self> {
+        let mut all_events: Vec<RecordedEvent> =
+            all_events.into_iter().filter(|event| event.metadata.correlation_id == flow_id).collect();
+        all_events.sort_by_key(|event| event.stream_sequence);
+        let occurrences = fold(all_events);
         let started_at = occurrences.first()?.event.metadata.time;
         let events = entries(&occurrences, started_at, kinds);
         let kind = events.iter().find_map(|event| kinds.begun_by(event.fact()));
@@ -148,7 +149,7 @@ impl Timeline {
         })
     }
 
-    /// The same when its events about its own key were read and no others.
+    /// Marks the timeline as partial: only the events about the flow's own key were read, and `unread` others were skipped.
     pub fn without_other_keys(self, unread: u64) -> Self {
         let anomalies = anomalies(self.flow_id, &self.facts, &self.ended_with, Causes::SomeUnread);
         Self { anomalies, unread: Some(unread), ..self }
@@ -203,7 +204,7 @@ fn entries(occurrences: &[Occurrence], started_at: Timestamp, kinds: &Kinds) -> 
             depth: depth(event, &by_id),
             phrase: summary(&event.data, &metadata.key, &kinds.personal_fields),
             data: event.data.clone(),
-            twins: occurrence.twins(),
+            twins: occurrence.newer_versions(),
             duplicates: occurrence.duplicates.clone(),
             conflicts: occurrence.conflicts.clone(),
         }
@@ -211,39 +212,39 @@ fn entries(occurrences: &[Occurrence], started_at: Timestamp, kinds: &Kinds) -> 
     occurrences.iter().map(entry).collect()
 }
 
-/// Steps along the causes, as far as they are known. A ring of causes, which nobody of ours makes, ends the walk.
+/// The length of an event's known causation chain. The walk is bounded, in case another publisher made a cycle of causes.
 fn depth(event: &RecordedEvent, by_id: &HashMap<Uuid, &RecordedEvent>) -> usize {
     let causes = std::iter::successors(Some(event), |event| by_id.get(&event.metadata.causation_id?).copied());
     causes.skip(1).take(by_id.len()).count()
 }
 
-/// Whether a cause that is not there is missing.
+/// Whether all events were read, so that an absent cause is an anomaly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Causes {
     AllRead,
     SomeUnread,
 }
 
-fn anomalies(flow_id: Uuid, facts: &[TimelineEvent], ended_with: &[String], causes: Causes) -> Vec<String> {
+fn anomalies(flow_id: Uuid, events: &[TimelineEvent], ended_with: &[String], causes: Causes) -> Vec<String> {
     let mut found = Vec::from_iter(anomaly::several_ends(ended_with));
-    for event in facts {
+    for event in events {
         found
             .extend(event.conflicts.iter().map(|other| anomaly::conflict(event.fact(), event.stream_sequence, *other)));
         if let (Some(cause), None, Causes::AllRead) = (event.caused_by, &event.because_of, causes) {
             found.push(anomaly::missing_cause(event.fact(), cause));
         }
     }
-    found.extend(misnumbered(flow_id, facts));
+    found.extend(misnumbered(flow_id, events));
     found
 }
 
-/// Repeats and holes in the numbers that a service gives to its events about one key.
+/// Repeats and gaps in the sequence numbers that a service gives to its events about one key.
 ///
-/// A hole is between two numbers that were seen: what is before the first may have been published in an earlier flow, or have
-/// expired. Only the flow's own key is its own: between its events about another one are those of other flows.
-fn misnumbered(flow_id: Uuid, facts: &[TimelineEvent]) -> Vec<String> {
+/// A gap lies between two numbers that were seen: events before the first may belong to an earlier flow, or have expired. Gaps
+/// count only for the flow's own key, since other flows publish events about other keys too.
+fn misnumbered(flow_id: Uuid, events: &[TimelineEvent]) -> Vec<String> {
     let mut numbers: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
-    for event in facts {
+    for event in events {
         numbers.entry((event.service.as_str(), event.key.as_str())).or_default().extend(event.key_sequences());
     }
     let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! Causes as people read them.
+//! Formats causes as text.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! A timeline as people read it.
+//! Formats a timeline as text.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use super::{Timeline, TimelineEvent};
 use crate::event::display_name;
 use crate::progress::Expected;
 
-/// An event that was stored this much later than it happened is worth a remark: its outbox was held up.
+/// An event that was stored this much later than it happened gets a remark, since it was delayed in its outbox.
 const HELD_UP_MS: i64 = 1_000;
 
 impl fmt::Display for Timeline {
@@ -40,7 +40,7 @@ pub fn section(f: &mut fmt::Formatter<'_>, title: &str, lines: impl ExactSizeIte
 }
 
 fn state(timeline: &Timeline) -> String {
-    let facts = timeline.facts.len();
+    let events = timeline.facts.len();
     let copies: usize = timeline.facts.iter().map(|event| event.duplicates.len()).sum();
     let ends: Vec<String> = timeline.ended_with.iter().map(|event| display_name(event)).collect();
     let mut state = match (timeline.finished, ends.is_empty()) {
@@ -49,7 +49,7 @@ fn state(timeline: &Timeline) -> String {
         (false, true) if timeline.kind.is_none() => "not covered by any declared flow,".to_owned(),
         (false, true) => "not finished".to_owned(),
     };
-    state += &format!(" after {}, {facts} {}", duration(timeline.duration_ms), plural(facts, "event"));
+    state += &format!(" after {}, {events} {}", duration(timeline.duration_ms), plural(events, "event"));
     if copies > 0 {
         state += &format!(", {copies} {}", plural(copies, "duplicate"));
     }
@@ -75,13 +75,13 @@ fn why(event: &TimelineEvent) -> String {
         parts.push(format!("published {} later", duration(held_up)));
     }
     if !event.twins.is_empty() {
-        let majors = std::iter::once(&event.event_type).chain(event.twins.iter().map(|twin| &twin.event_type));
+        let majors = std::iter::once(&event.event_type).chain(event.twins.iter().map(|version| &version.event_type));
         let majors: Vec<&str> = majors.map(|major| major.rsplit('.').next().unwrap_or_default()).collect();
         parts.push(format!("published as {}", majors.join("+")));
     }
     if !event.duplicates.is_empty() {
-        let places: Vec<String> = event.duplicates.iter().map(u64::to_string).collect();
-        parts.push(format!("stored again at {}", places.join(", ")));
+        let sequences: Vec<String> = event.duplicates.iter().map(u64::to_string).collect();
+        parts.push(format!("stored again at {}", sequences.join(", ")));
     }
     parts.retain(|part| !part.is_empty());
     parts.join(", ")
@@ -89,7 +89,7 @@ fn why(event: &TimelineEvent) -> String {
 
 fn owed(expected: &Expected) -> String {
     let join =
-        |facts: &[String], word: &str| facts.iter().map(|event| display_name(event)).collect::<Vec<_>>().join(word);
+        |events: &[String], word: &str| events.iter().map(|event| display_name(event)).collect::<Vec<_>>().join(word);
     let due = match expected.due_in_ms {
         late if late < 0 => format!("late by {}", duration(-late)),
         due => format!("due in {}", duration(due)),
