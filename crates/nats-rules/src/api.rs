@@ -1,4 +1,4 @@
-//! Where the JetStream API is.
+//! The subjects of the JetStream API, with or without a domain.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ impl Api {
     /// # Errors
     /// When the name is not one token of a subject.
     pub fn of_domain(domain: &str) -> Result<Self, &'static str> {
-        let is_odd = |letter: char| letter.is_whitespace() || letter.is_control() || ".*>&=%#".contains(letter);
+        let is_odd = |c: char| c.is_whitespace() || c.is_control() || ".*>&=%#".contains(c);
         if domain.is_empty() || domain.contains(is_odd) {
             return Err("expected a JetStream domain without dots, spaces or wildcards");
         }
@@ -43,13 +43,13 @@ impl Api {
         self.domain.as_deref()
     }
 
-    /// What the subjects of the API begin with, without the last dot.
+    /// The prefix of the API's subjects, without the last dot.
     pub fn prefix(&self) -> String {
         self.domain().map_or_else(|| "$JS.API".to_owned(), |domain| format!("$JS.{domain}.API"))
     }
 
-    /// Where to publish what would go to `subject` without a domain. Requests to the API and writes to buckets do not cross
-    /// a leaf node connection by themselves; events and acknowledgements do.
+    /// Rewrites `subject` for the domain. API requests and bucket writes do not cross a leaf node connection without that;
+    /// events and acknowledgements do.
     pub fn route(&self, subject: String) -> String {
         match (self.domain(), subject.strip_prefix("$JS.API.")) {
             (Some(domain), Some(request)) => format!("$JS.{domain}.API.{request}"),

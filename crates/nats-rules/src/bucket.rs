@@ -1,11 +1,11 @@
-//! What a service requires of its key-value buckets.
+//! Checks the configuration of a service's key-value buckets.
 
 use std::time::Duration;
 
 use crate::{Config, Violation, duration, flag, limit, list, text};
 
-/// What keeps a service from using the bucket `name`, whose stream has this configuration. `events_age` is the `max_age` of the
-/// stream of events, if it has one.
+/// The violations that prevent a service from using the bucket `name`, whose stream has this configuration. `events_age` is the
+/// `max_age` of the event stream, if it has one.
 pub fn bucket(name: &str, config: &Config, events_age: Option<Duration>) -> Vec<Violation> {
     let mut found = Vec::new();
     let subject = format!("$KV.{name}.>");
@@ -21,13 +21,13 @@ pub fn bucket(name: &str, config: &Config, events_age: Option<Duration>) -> Vec<
         }
     }
     if text(config, "discard") != Some("new") {
-        found.push(Violation::new("discard", "is not `new`, so a full bucket forgets"));
+        found.push(Violation::new("discard", "is not `new`, so a full bucket drops old entries"));
     }
     if !flag(config, "allow_msg_ttl") {
-        found.push(Violation::new("allow_msg_ttl", "is not set, so what is not settled would expire"));
+        found.push(Violation::new("allow_msg_ttl", "is not set, so unsettled entries would expire"));
     }
     match (name.split_once('_'), duration(config, "max_age")) {
-        (Some(("inbox", _)), Some(age)) => found.extend(too_forgetful(age, events_age)),
+        (Some(("inbox", _)), Some(age)) => found.extend(inbox_retention_violation(age, events_age)),
         (Some(("dead", _)), Some(_)) => found.push(Violation::new("max_age", "is set, which drops dead letters")),
         _ => {}
     }
@@ -40,9 +40,9 @@ pub fn forgets_at_restart(config: &Config) -> bool {
     limit(config, "max_age").is_some() && limit(config, "subject_delete_marker_ttl").is_none()
 }
 
-/// An event may be published again under its id as long as its publisher remembers it, which is as long as the stream keeps
-/// it; the stream then keeps it once more. An inbox that forgets earlier would take the repeat for news.
-fn too_forgetful(inbox: Duration, events: Option<Duration>) -> Option<Violation> {
+/// Checks that inbox entries outlive duplicates. An event may be republished under its id for the stream's `max_age`, and the
+/// stream then retains it that long again. An inbox that expires earlier would treat the duplicate as a new event.
+fn inbox_retention_violation(inbox: Duration, events: Option<Duration>) -> Option<Violation> {
     let horizon = match events.map(|events| events * 2) {
         Some(horizon) if inbox >= horizon => return None,
         Some(horizon) => format!("for {} s, twice the age of EVT", horizon.as_secs()),
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_lose_entries_is_named() {
+    fn settings_that_lose_entries_are_reported() {
         for (field, value) in [
             ("subjects", json!(["$KV.other.>"])),
             ("max_msgs_per_subject", json!(5)),
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn an_inbox_remembers_longer_than_an_event_may_come_again() {
+    fn inbox_retention_must_be_twice_that_of_the_stream() {
         for (inbox, events) in [(30, 14), (28, 14), (0, 14), (0, 0)] {
             assert!(violated("max_age", json!(inbox * DAY), events).is_empty(), "{inbox} and {events} days");
         }

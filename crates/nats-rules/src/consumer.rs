@@ -1,4 +1,4 @@
-//! What a service requires of its durable consumer.
+//! Checks the configuration of a service's durable consumer.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use crate::{Config, Violation, duration, flag, limit, list, text};
 
-/// A service tells the server that it is still at work often enough for this wait, and for no shorter one.
+/// A service sends in-progress acknowledgements often enough for this `ack_wait`, but not for a shorter one.
 const ACK_WAIT_MIN: Duration = Duration::from_secs(10);
 
-/// What keeps a service from using this consumer.
+/// The violations that prevent a service from using this consumer.
 pub fn consumer(config: &Config) -> Vec<Violation> {
     let mut found = Vec::new();
     let ack_policy = text(config, "ack_policy").unwrap_or("none");
@@ -20,9 +20,9 @@ pub fn consumer(config: &Config) -> Vec<Violation> {
         found.push(Violation::new("max_deliver", format!("is {most}, which drops a message after it")));
     }
     if limit(config, "inactive_threshold").is_some() {
-        found.push(Violation::new("inactive_threshold", "is set, which deletes an idle durable"));
+        found.push(Violation::new("inactive_threshold", "is set, which deletes an idle durable consumer"));
     }
-    found.extend(too_impatient(config));
+    found.extend(ack_wait_violation(config));
     let groups = list(config, "priority_groups").len();
     match (text(config, "priority_policy").unwrap_or("none"), groups) {
         ("none", 0) | ("pinned_client", 1) => {}
@@ -40,8 +40,8 @@ pub fn consumer(config: &Config) -> Vec<Violation> {
     found
 }
 
-/// The server puts the first step of `backoff` in the place of `ack_wait`.
-fn too_impatient(config: &Config) -> Option<Violation> {
+/// Checks that `ack_wait` is long enough. If `backoff` is set, the server uses its first step as `ack_wait`.
+fn ack_wait_violation(config: &Config) -> Option<Violation> {
     if let Some(first) = list(config, "backoff").first().and_then(Value::as_u64).map(Duration::from_nanos) {
         let why = format!("begins with {first:?}, which makes ack_wait shorter than 10 s");
         return (first < ACK_WAIT_MIN).then(|| Violation::new("backoff", why));
@@ -50,12 +50,12 @@ fn too_impatient(config: &Config) -> Option<Violation> {
     Some(Violation::new("ack_wait", format!("is {wait:?}, shorter than 10 s")))
 }
 
-/// Whether a filter with wildcards takes a subject, or all that another filter takes.
+/// Whether a filter with wildcards matches a subject, or every subject that another filter matches.
 pub fn covers(filter: &str, subject: &str) -> bool {
     let (mut parts, mut tokens) = (filter.split('.').peekable(), subject.split('.'));
     while let Some(part) = parts.next() {
         match (part, tokens.next()) {
-            // Only at the end is it a wildcard.
+            // `>` is a wildcard only as the last token.
             (">", Some(_)) if parts.peek().is_none() => return true,
             ("*", Some(token)) if token != ">" => {}
             (part, Some(token)) if part == token => {}
@@ -70,7 +70,7 @@ mod tests {
     use super::covers;
 
     #[test]
-    fn filters_take_subjects_as_the_server_does() {
+    fn filters_match_subjects_as_the_server_does() {
         let subject = "evt.orders.order_created.v1.0";
         for filter in ["evt.>", "evt.orders.order_created.v1.*", "evt.*.*.*.*", subject] {
             assert!(covers(filter, subject), "{filter}");

@@ -1,5 +1,5 @@
-//! What services and `meshctl` have to agree on about NATS. A service checks its consumer and buckets by these rules when it
-//! starts, and `meshctl streams` checks a declaration by the same before it changes anything.
+//! The rules for NATS configuration that services and `meshctl` share. A service checks its consumer and buckets by these rules
+//! when it starts, and `meshctl streams` checks a declaration by them before it changes anything.
 //!
 //! Configurations are JSON in the form of the JetStream API: durations are nanoseconds, and an absent field has its default.
 
@@ -16,7 +16,8 @@ pub use api::Api;
 pub use bucket::{bucket, forgets_at_restart};
 pub use consumer::{consumer, covers};
 
-/// Where `meshctl doctor` asks services to reply, to see that they may not. A service expects that refusal.
+/// The reply subject with which `meshctl doctor` verifies that services may not reply to arbitrary subjects. A service expects
+/// that permission error.
 pub const REPLY_PROBE: &str = "mesh.doctor.reply";
 
 /// The configuration of a stream or a consumer.
@@ -27,7 +28,7 @@ pub type Config = Map<String, Value>;
 pub struct Violation {
     /// Its name in the JetStream API.
     pub field: String,
-    /// What is wrong, in a sentence that names the field.
+    /// The problem, as a sentence that names the field.
     pub why: String,
 }
 
