@@ -1,4 +1,4 @@
-//! What a capture holds.
+//! The contents of a capture: its header, flows, deliveries and gaps.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use crate::StoredEvent;
 
-/// A gap names so many of its flows, which keeps the first line of a file short.
+/// The most flows that a gap lists, which keeps the first line of a file short.
 const GAP_FLOWS_MAX: usize = 100;
 
 /// The flows of one file.
@@ -35,7 +35,7 @@ pub struct Header {
     pub builds: BTreeMap<String, String>,
     /// The fields that hold pseudonyms.
     pub pseudonyms: Vec<String>,
-    /// What could not be captured.
+    /// The parts that could not be captured.
     pub gaps: Vec<Gap>,
 }
 
@@ -43,9 +43,9 @@ pub struct Header {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Gap {
-    /// Why.
+    /// The reason for the gap.
     pub cause: GapCause,
-    /// Whose part it is, if it is one service's.
+    /// The service whose data is missing, if the gap concerns only one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<String>,
     /// A description, from the first flow that has the gap.
@@ -76,7 +76,7 @@ pub enum GapCause {
 pub struct Flow {
     /// The correlation id of its events.
     pub id: Uuid,
-    /// What each service's handlers read, by service. [`state`](crate::state) converts it without rounding.
+    /// The state that each service's handlers read, by service. [`state`](crate::state) converts it without rounding.
     pub states: BTreeMap<String, Value>,
     /// In stream order.
     pub events: Vec<StoredEvent>,
@@ -125,7 +125,7 @@ pub enum Ending {
     Handled,
     /// The handler decided to change nothing.
     NoEffect,
-    /// It had not been made yet.
+    /// The event had not been delivered yet.
     Pending,
     /// It failed, and has attempts left.
     Retrying,

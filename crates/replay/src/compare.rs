@@ -1,4 +1,4 @@
-//! Where a replayed flow differs from the captured one. Ids are derived, so events are paired by id. Times are not compared.
+//! Compares a replayed flow with the captured one. Ids are derived, so events are paired by id. Times are not compared.
 
 use std::collections::BTreeSet;
 
@@ -70,7 +70,7 @@ fn events(captured: &Flow, replayed: &Replayed) -> Vec<(Rank, Difference)> {
         let rank = (replayed.published_in.get(&new.id()).copied().unwrap_or_default(), 1);
         let difference = match captured.event(new.id()) {
             None => Some(of(new, ("type".to_owned(), Json::Null, type_of(new)))),
-            // The replay knows who published it even where a plain log does not.
+            // The replay knows the event's emitter even when a plain log does not.
             Some(old) => changed_field((captured, old), (&replayed.flow, new))
                 .map(|change| Difference { subscriber: new.emitter().to_owned(), ..of(old, change) }),
         };

@@ -21,7 +21,7 @@ impl StoredEvent {
     /// got them again would act on them.
     ///
     /// # Errors
-    /// When the headers are no envelope, or disagree with the subject.
+    /// When the headers are not a valid envelope, or disagree with the subject.
     pub fn new(raw: RawMessage, sequence: u64, stored_at: Timestamp) -> Result<Self, DecodeError> {
         let mut raw = raw.normalized(stored_at);
         raw.headers.retain(|(name, _)| !name.starts_with("Nats-"));
@@ -59,7 +59,7 @@ impl StoredEvent {
         &self.metadata.event_type.domain
     }
 
-    /// The name of the subscriber, operation or timer that published it; empty when the publisher did not say.
+    /// The name of the subscriber, operation or timer that published it; empty when `ce-emitter` names none.
     pub fn emitter(&self) -> &str {
         let name = self.metadata.emitter.split('@').next().unwrap_or_default();
         name.split_once('/').map_or(name, |(_service, name)| name)

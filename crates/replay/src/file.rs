@@ -29,7 +29,7 @@ pub enum FileError {
     Line {
         /// From 1.
         line: usize,
-        /// What is wrong.
+        /// The problem with the line.
         problem: String,
     },
 }
@@ -44,7 +44,7 @@ fn in_full(error: &dyn std::error::Error) -> String {
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
-/// What serde found, less the position that it counts from the beginning of the line.
+/// The text of a serde error without its position, which serde counts from the beginning of the record.
 fn without_position(error: &serde_json::Error) -> String {
     let text = error.to_string();
     text.rsplit_once(" at line ").map_or(text.as_str(), |(problem, _)| problem).to_owned()

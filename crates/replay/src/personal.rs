@@ -82,7 +82,7 @@ impl PersonalValues {
     /// Adds one value.
     pub fn insert(&mut self, value: &str) {
         let without_hyphens = Uuid::try_parse(value).ok().map(|id| id.simple().to_string());
-        // What looks like an escape in the value itself is undone together with the real ones around it.
+        // Unescaping a text also undoes anything in the value itself that looks like an escape, so every reading is stored.
         let readings = Reading::all(value).into_iter().map(|reading| folded(&reading.text));
         for spelling in readings.chain(without_hyphens).filter(|it| !it.is_empty()) {
             self.by_folded.entry(spelling).or_default().insert(value.to_owned());
@@ -141,7 +141,7 @@ impl PersonalValues {
                     let spelling = |(at, mark): (usize, char)| {
                         (mark, &text[searched.source(start + at..start + at + mark.len_utf8())])
                     };
-                    let marks = needle.char_indices().filter(|(_, letter)| !letter.is_alphanumeric());
+                    let marks = needle.char_indices().filter(|(_, c)| !c.is_alphanumeric());
                     found.push(Found { value, range, punctuation: marks.map(spelling).collect() });
                 }
             }
@@ -154,18 +154,18 @@ impl Found<'_> {
     /// A pseudonym with its punctuation spelled as the value's was, so that the escapes around it stay valid.
     pub(crate) fn respell(&self, pseudonym: &str) -> String {
         let (mut spelled, mut punctuation) = (String::new(), self.punctuation.iter());
-        for letter in pseudonym.trim_matches(is_space).chars() {
-            if letter.is_alphanumeric() {
-                spelled.push(letter);
+        for c in pseudonym.trim_matches(is_space).chars() {
+            if c.is_alphanumeric() {
+                spelled.push(c);
                 continue;
             }
-            let wanted = if is_space(letter) { ' ' } else { letter };
+            let wanted = if is_space(c) { ' ' } else { c };
             // One that the text lacks, such as the hyphen of a UUID, is left out.
             if punctuation.clone().any(|(mark, _)| *mark == wanted) {
                 spelled.extend(punctuation.find(|(mark, _)| *mark == wanted).map(|(_, spelling)| *spelling));
-            } else if letter == ':' {
+            } else if c == ':' {
                 // The pseudonym of a time may have seconds where the value had none.
-                spelled.push(letter);
+                spelled.push(c);
             }
         }
         spelled
@@ -183,6 +183,6 @@ fn is_boundary(text: &str, at: usize) -> bool {
 
 /// Whether a value reads like `shipping` or `address_line2`, and not like an id, an address or a full name.
 fn could_name_a_field(value: &str) -> bool {
-    value.chars().all(|letter| letter.is_alphanumeric() || "_-".contains(letter))
+    value.chars().all(|c| c.is_alphanumeric() || "_-".contains(c))
         && value.chars().filter(char::is_ascii_digit).count() <= 2
 }

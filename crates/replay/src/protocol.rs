@@ -35,7 +35,7 @@ pub struct CaptureReply {
 /// One service's part in one flow.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Part {
-    /// What its handlers read.
+    /// The state that its handlers read.
     #[serde(default, serialize_with = "state::serialize_optional", deserialize_with = "state::deserialize_optional")]
     pub state: Option<Value>,
     /// Why that could not be exported.
@@ -55,7 +55,7 @@ pub struct Part {
 pub struct Published {
     /// Its id.
     pub id: Uuid,
-    /// Where the stream stored it.
+    /// Its stream sequence.
     pub sequence: u64,
     /// The time just before its commit, while its transaction held its locks.
     pub at: i64,
@@ -100,7 +100,7 @@ pub enum Reply {
     Failed(String),
 }
 
-/// What a replay has to know about a service.
+/// The description of a service that a replay needs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
     /// Its build.

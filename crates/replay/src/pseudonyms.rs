@@ -18,8 +18,8 @@ use crate::personal::{DISTINCTIVE_BYTES, PersonalValues, Scope};
 use crate::{Flow, StoredEvent, state};
 use rewrite::Rewriter;
 
-/// The pseudonyms of one capture: equal values get equal ones. Without the key, which is not stored, nobody can test a
-/// guess against them.
+/// The pseudonyms of one capture: equal values get equal pseudonyms. The key is not stored, so a guessed value cannot be tested
+/// against them.
 #[derive(Clone)]
 pub struct Pseudonyms {
     key: [u8; 64],
@@ -117,13 +117,13 @@ impl Pseudonyms {
         let is_number = tokens::is_number(value.as_bytes());
         let first_digit = is_number.then(|| usize::from(value.starts_with('-')));
         let exponent = value.find(['e', 'E']).filter(|_| is_number).unwrap_or(value.len());
-        let replace = |(at, letter): (usize, char)| match letter {
-            _ if at >= exponent => letter,
+        let replace = |(at, c): (usize, char)| match c {
+            _ if at >= exponent => c,
             _ if Some(at) == first_digit => char::from(b'1' + below(8)),
-            _ if letter.is_numeric() => char::from(b'0' + below(10)),
-            _ if letter.is_uppercase() => char::from(b'A' + below(26)),
-            _ if letter.is_alphabetic() => char::from(b'a' + below(26)),
-            _ => letter,
+            _ if c.is_numeric() => char::from(b'0' + below(10)),
+            _ if c.is_uppercase() => char::from(b'A' + below(26)),
+            _ if c.is_alphabetic() => char::from(b'a' + below(26)),
+            _ => c,
         };
         value.char_indices().map(replace).collect()
     }

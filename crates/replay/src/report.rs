@@ -21,7 +21,7 @@ pub struct FlowReport {
     pub same: bool,
     /// In causal order.
     pub differences: Vec<Difference>,
-    /// What the file lacks that may explain the first of them.
+    /// Data that the file lacks and that may explain the first difference.
     pub likely_cause: Option<String>,
     /// The captured timeline.
     pub captured: Vec<Row>,
@@ -121,10 +121,10 @@ fn likely_cause(first: &Difference, captured: &Flow, header: Option<&Header>, se
     Some(format!("{service} ran without its state, as {why}; --load {service}=FILE.sql fills its tables"))
 }
 
-/// The text on one line, with nothing in it that a terminal would obey.
+/// The text on one line, with control characters escaped for a terminal.
 pub(crate) fn plain(text: &str) -> String {
-    let is_kept = |letter: char| "\"'\\".contains(letter) || letter.escape_debug().len() == 1;
-    text.chars().map(|letter| if is_kept(letter) { letter.into() } else { letter.escape_debug().to_string() }).collect()
+    let is_kept = |c: char| "\"'\\".contains(c) || c.escape_debug().len() == 1;
+    text.chars().map(|c| if is_kept(c) { c.into() } else { c.escape_debug().to_string() }).collect()
 }
 
 impl Difference {

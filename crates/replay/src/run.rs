@@ -1,5 +1,5 @@
-//! Takes one flow through a sandbox, one transaction at a time. Nothing waits for a clock: a step is taken as soon as
-//! what it depends on has happened.
+//! Replays one flow in a sandbox, one transaction at a time. There are no timed waits: a step runs as soon as the steps that it
+//! depends on are done.
 
 mod plan;
 mod schedule;
@@ -14,9 +14,9 @@ use crate::{Delivery, Ending, Flow, StoredEvent, Turn};
 use plan::{Action, Step};
 use schedule::Schedule;
 
-/// A flow that takes more steps does not come to rest.
+/// A flow that takes more steps is treated as an endless loop.
 const STEPS_MAX: usize = 10_000;
-/// A service is killed at most so long after it was asked: about what a transaction takes in a sandbox.
+/// The longest delay between a request and an injected kill: about the duration of a transaction in a sandbox.
 const KILL_WITHIN_MICROS: u64 = 12_000;
 
 /// The services that run in a sandbox. One without a description cannot be stepped, and consumes from the stream.
@@ -77,7 +77,7 @@ pub enum RunError<E> {
     /// The sandbox failed.
     #[error("{0:#}")]
     Sandbox(E),
-    /// A service did not take its state.
+    /// A service could not import its state.
     #[error("{0} cannot import its state: {1}")]
     State(String, String),
     /// A service could not make a delivery at all.
@@ -88,7 +88,7 @@ pub enum RunError<E> {
     Restless,
 }
 
-/// What happened in a replay.
+/// The result of a replay.
 #[derive(Debug, Clone, Default)]
 pub struct Replayed {
     /// The events in the order of the sandbox's stream, and how every delivery ended.
@@ -104,7 +104,7 @@ pub struct Replayed {
 /// Replays one flow.
 ///
 /// # Errors
-/// See [`RunError`]. A handler that fails is no error: it is a delivery's ending.
+/// See [`RunError`]. A failing handler is not an error: it is recorded as the delivery's ending.
 pub async fn run<S: Sandbox>(
     sandbox: &mut S,
     captured: &Flow,
@@ -184,7 +184,7 @@ impl<S: Sandbox> Run<'_, S> {
         Request::Deliver { event, subscriber: step.name.clone(), again, once }
     }
 
-    /// Has the service redo what published `event`, or else injects all that its transaction published.
+    /// Asks the service to redo the transaction that published `event`, or else injects all events of that transaction.
     async fn publish(&mut self, step: &Step, event: &StoredEvent) -> Result<(), RunError<S::Error>> {
         if self.replayed.flow.event(event.id()).is_some() {
             // A service that was killed had committed it.
@@ -218,7 +218,7 @@ impl<S: Sandbox> Run<'_, S> {
         Ok(())
     }
 
-    /// Takes in new events, and tells whether there were any.
+    /// Collects new events, and returns whether there were any.
     async fn collect(&mut self, patient: bool) -> Result<bool, RunError<S::Error>> {
         let events = self.sandbox.collect(patient).await.map_err(RunError::Sandbox)?;
         let mut any = false;

@@ -23,7 +23,7 @@ const TAIL_FIELDS: [(&str, &str); 7] = [
     ("caused_by", "causationid"),
     ("occurrence_id", "occurrenceid"),
 ];
-/// What `meshctl doctor` has each service publish. It belongs to no flow.
+/// The probe event that `meshctl doctor` asks each service to publish. It belongs to no flow.
 const ROUTE_PROBE: &str = "route_probed";
 /// The time of an event that has none.
 const DEFAULT_TIME: &str = "1970-01-01T00:00:00Z";

@@ -1,4 +1,4 @@
-//! From lines to flows.
+//! Reads the lines of a capture file and groups them into flows.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
@@ -17,7 +17,7 @@ use crate::{Capture, Delivery, Flow, Header, StoredEvent, Turn};
 /// Reads a capture or a plain event log.
 ///
 /// # Errors
-/// What is wrong, with the line where there is one.
+/// When the file is unreadable or invalid. The error names the line, if there is one.
 pub fn read(path: &Path) -> Result<Capture, FileError> {
     read_from(BufReader::new(File::open(path).map_err(FileError::Io)?))
 }
@@ -27,7 +27,7 @@ pub fn read(path: &Path) -> Result<Capture, FileError> {
 /// # Errors
 /// As [`read`].
 pub fn read_from(input: impl BufRead) -> Result<Capture, FileError> {
-    /// Only what tells a capture from a log, and one format from another.
+    /// The fields that distinguish a capture from a log, and one format from another.
     #[derive(Deserialize)]
     struct First {
         kind: Option<String>,

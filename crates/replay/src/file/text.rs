@@ -10,7 +10,7 @@ use super::{FileError, LINE_BYTES_MAX, at, without_position};
 /// The largest file that has to be held in memory whole: an array of events, or UTF-16.
 const WHOLE_BYTES_MAX: u64 = 256 << 20;
 
-/// Hands out the text of each object, and never holds more than one that is too long.
+/// Yields the text of each object. It stops buffering an object that exceeds the size limit.
 pub(super) struct Records<'a> {
     input: Box<dyn BufRead + 'a>,
     /// The items that are left of an array, each with its first line.
@@ -97,7 +97,8 @@ fn in_utf8<'a>(mut input: impl BufRead + 'a) -> Result<Box<dyn BufRead + 'a>, Fi
         }
     };
     let units: Vec<u16> = whole(input)?.as_chunks().0.iter().skip(1).copied().map(unit).collect();
-    let text = String::from_utf16(&units).map_err(|_| at(1, "it begins as UTF-16, and does not go on so"))?;
+    let text =
+        String::from_utf16(&units).map_err(|_| at(1, "it has a UTF-16 byte order mark, but is not valid UTF-16"))?;
     Ok(Box::new(Cursor::new(text.into_bytes())))
 }
 

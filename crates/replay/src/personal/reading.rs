@@ -70,8 +70,8 @@ impl Reading {
     fn unescaped(&self) -> Option<Self> {
         let unescaped = self.rewritten(|first, rest, out| {
             let escaped = if matches!(first, '\\' | '%' | '&' | '\'' | '"') { escape(rest) } else { None };
-            let (letter, length) = escaped.unwrap_or((first, first.len_utf8()));
-            out.push(letter);
+            let (c, length) = escaped.unwrap_or((first, first.len_utf8()));
+            out.push(c);
             length
         });
         (unescaped.text != self.text).then_some(unescaped)
@@ -96,14 +96,14 @@ pub(super) fn folded(value: &str) -> String {
 }
 
 /// A query string spells a space as `+`.
-pub(super) fn is_space(letter: char) -> bool {
-    letter.is_whitespace() || letter == '+'
+pub(super) fn is_space(c: char) -> bool {
+    c.is_whitespace() || c == '+'
 }
 
 /// The character that `text` begins with an escape of, and the length of that escape.
 fn escape(text: &str) -> Option<(char, usize)> {
     let fixed = FIXED.iter().find(|(escape, _)| text.starts_with(escape));
-    (fixed.map(|(escape, letter)| (*letter, escape.len())))
+    (fixed.map(|(escape, c)| (*c, escape.len())))
         .or_else(|| utf16(text))
         .or_else(|| utf8(text, "%"))
         .or_else(|| utf8(text, "\\x"))
@@ -123,18 +123,18 @@ fn units<'a>(mut text: &'a str, prefix: &'a str, digits: usize) -> impl Iterator
 }
 
 fn utf16(text: &str) -> Option<(char, usize)> {
-    let letter = char::decode_utf16(units(text, "\\u", 4).map_while(|unit| u16::try_from(unit).ok())).next()?.ok()?;
-    Some((letter, 6 * letter.len_utf16()))
+    let c = char::decode_utf16(units(text, "\\u", 4).map_while(|unit| u16::try_from(unit).ok())).next()?.ok()?;
+    Some((c, 6 * c.len_utf16()))
 }
 
 fn utf8(text: &str, prefix: &str) -> Option<(char, usize)> {
     let bytes: Vec<u8> = units(text, prefix, 2).map_while(|unit| u8::try_from(unit).ok()).take(4).collect();
-    let letter = bytes.utf8_chunks().next()?.valid().chars().next()?;
-    Some((letter, (prefix.len() + 2) * letter.len_utf8()))
+    let c = bytes.utf8_chunks().next()?.valid().chars().next()?;
+    Some((c, (prefix.len() + 2) * c.len_utf8()))
 }
 
 fn code_point(text: &str, prefix: &str, end: char, radix: u32) -> Option<(char, usize)> {
     let rest = text.strip_prefix(prefix)?;
-    let digits = rest.find(|letter: char| !letter.is_digit(radix)).filter(|at| rest[*at..].starts_with(end))?;
+    let digits = rest.find(|c: char| !c.is_digit(radix)).filter(|at| rest[*at..].starts_with(end))?;
     Some((char::from_u32(u32::from_str_radix(&rest[..digits], radix).ok()?)?, prefix.len() + digits + 1))
 }

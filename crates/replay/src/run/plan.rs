@@ -80,7 +80,7 @@ pub(super) fn queues(flow: &Flow, services: &Services, actions: &BTreeSet<String
     queues.into_values().map(|steps| in_captured_order(flow, steps)).collect()
 }
 
-/// How an event comes about in a replay; none for one that a subscriber in the sandbox has to publish.
+/// The action that produces an event in a replay; none for one that a subscriber in the sandbox has to publish.
 fn publisher(flow: &Flow, event: &StoredEvent, services: &Services, actions: &BTreeSet<String>) -> Option<Action> {
     let Some(description) = services.get(event.service()) else { return Some(Action::Inject) };
     if event.is_scheduled() && description.is_some() {

@@ -1,4 +1,4 @@
-//! Which step comes next.
+//! Chooses the next step of a replay.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -42,7 +42,7 @@ impl<'a> Schedule<'a> {
         }
         let known = queues.iter().flatten().cloned().collect();
         if mutations.is_none() {
-            // What had not been delivered at the time of the capture is not delivered here either.
+            // Deliveries that were pending at the time of the capture are withheld here too.
             let ending = |step: &Step| captured.delivery(&step.service, &step.name, step.event).map(|it| it.ending);
             queues.iter_mut().for_each(|queue| queue.retain(|step| ending(step) != Some(Ending::Pending)));
         }
@@ -87,7 +87,7 @@ impl<'a> Schedule<'a> {
         })
     }
 
-    /// What the capture does not have goes first: a flow that a fix lets finish does so before its captured deadline.
+    /// Deliveries that the capture lacks go first, so that a flow that a fix lets finish does so before its captured deadline.
     fn in_order(&mut self, replayed: &Flow) -> Option<Step> {
         if !self.open.is_empty() {
             return Some(self.open.remove(0));
@@ -119,7 +119,7 @@ impl<'a> Schedule<'a> {
         true
     }
 
-    /// Counts a step of a service. For the one in which it is killed, how long after its beginning.
+    /// Counts a step of a service. For the step in which the service is killed, returns the delay from its start to the kill.
     pub(super) fn crash(&mut self, within_micros: u64) -> Option<Duration> {
         let left = self.crash_in?;
         self.crash_in = left.checked_sub(1);
