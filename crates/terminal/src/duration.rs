@@ -1,4 +1,4 @@
-//! Durations for people.
+//! Formats durations for display.
 
 /// Milliseconds in the unit that a person would choose.
 pub fn duration(millis: i64) -> String {

@@ -9,45 +9,45 @@ pub struct Escaped<T>(pub T);
 
 impl<T: Display> Display for Escaped<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&spelled(&self.0.to_string(), is_obeyed))
+        f.pad(&escaped(&self.0.to_string(), needs_escape))
     }
 }
 
-/// A whole report, which keeps the line ends and tabs that lay it out.
+/// Escapes a multi-line report, but preserves its line breaks and tabs.
 pub fn harmless(text: &str) -> String {
-    spelled(text, |letter| is_obeyed(letter) && !matches!(letter, '\n' | '\t'))
+    escaped(text, |c| needs_escape(c) && !matches!(c, '\n' | '\t'))
 }
 
-/// The same JSON value, with escapes for what JSON allows in a string and a terminal obeys.
+/// The same JSON value, with escapes for the control characters that JSON allows in a string and a terminal would interpret.
 pub fn harmless_json(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
-    for letter in json.chars() {
-        if letter > '~' && is_obeyed(letter) {
+    for c in json.chars() {
+        if c > '~' && needs_escape(c) {
             // Writing to a string does not fail.
-            let _ = write!(escaped, "\\u{:04x}", u32::from(letter));
+            let _ = write!(escaped, "\\u{:04x}", u32::from(c));
         } else {
-            escaped.push(letter);
+            escaped.push(c);
         }
     }
     escaped
 }
 
-fn spelled(text: &str, is_spelled: impl Fn(char) -> bool) -> String {
-    let mut spelled = String::with_capacity(text.len());
-    for letter in text.chars() {
-        if is_spelled(letter) {
-            spelled.extend(letter.escape_default());
+fn escaped(text: &str, should_escape: impl Fn(char) -> bool) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        if should_escape(c) {
+            escaped.extend(c.escape_default());
         } else {
-            spelled.push(letter);
+            escaped.push(c);
         }
     }
-    spelled
+    escaped
 }
 
 /// Control characters, the separators of lines and paragraphs, and Unicode's `Bidi_Control`.
-fn is_obeyed(letter: char) -> bool {
-    letter.is_control()
-        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+fn needs_escape(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]
