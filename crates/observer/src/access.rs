@@ -1,4 +1,4 @@
-//! Who is let in, as whom, and from which pages. Pure.
+//! Authenticates callers, assigns their roles, and checks `Host` and `Origin`. Does no I/O.
 
 use std::net::IpAddr;
 
@@ -18,7 +18,7 @@ const TOKEN_CHARS_MIN: usize = 16;
 /// The characters of a user's name that are recorded with an operation.
 const NAME_CHARS_MAX: usize = 64;
 
-/// What a caller may do.
+/// A caller's permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
@@ -28,12 +28,12 @@ pub enum Role {
     Operator,
 }
 
-/// Who sent a request.
+/// The authenticated sender of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Caller {
     /// The name that operations are recorded under.
     pub name: String,
-    /// What they may do.
+    /// The caller's permissions.
     pub role: Role,
 }
 
@@ -52,7 +52,7 @@ impl Caller {
 /// The access rules of a configuration that is safe to serve.
 #[derive(Debug, Clone)]
 pub struct Access {
-    /// Digests, so that the time of a comparison says nothing about a token.
+    /// Digests, so that the timing of a comparison reveals nothing about a token.
     tokens: Vec<([u8; 32], Role)>,
     proxy_user_header: Option<HeaderName>,
     trusted_proxies: Vec<IpNet>,
@@ -65,7 +65,7 @@ impl Access {
     /// Checks the configuration.
     ///
     /// # Errors
-    /// When it would let anybody in from another machine, or a token or a host name cannot be used.
+    /// When it would allow unauthenticated access from another machine, or a token or a host name is invalid.
     pub fn new(config: &Config) -> Result<Self, String> {
         let access = &config.access;
         let mut tokens = Vec::new();
@@ -94,7 +94,7 @@ impl Access {
         };
         if !rules.authenticates() && !config.listen.ip().is_loopback() {
             return Err(format!(
-                "{} can be reached from other machines, and nobody would have to log in: set --viewer-tokens, \
+                "{} can be reached from other machines, and no authentication is configured: set --viewer-tokens, \
                  --operator-tokens or --proxy-user-header, or listen on 127.0.0.1",
                 config.listen
             ));
@@ -106,7 +106,7 @@ impl Access {
         !self.tokens.is_empty() || self.proxy_user_header.is_some()
     }
 
-    /// Refuses a name that somebody else's DNS may have pointed here, and a request that another site's page made.
+    /// Refuses an unknown `Host`, against DNS rebinding, and a cross-origin request, against CSRF.
     pub(crate) fn check_site(&self, method: &Method, headers: &HeaderMap) -> Result<(), Error> {
         let authority = text(headers, HOST.as_str()).unwrap_or_default();
         if !host_of(authority).is_some_and(|(host, _)| self.allows_host(&host)) {
@@ -161,7 +161,7 @@ impl Access {
         };
         // A token that is in both lists gets the lesser role.
         let role = self.tokens.iter().filter(|(token, _)| *token == given).map(|(_, role)| *role).min()?;
-        // The user name of HTTP Basic is anybody's claim, so the record names the token.
+        // The user name of HTTP Basic is not verified, so operations are recorded under the token's digest.
         Some(Caller { name: format!("token {:02x}{:02x}{:02x}", given[0], given[1], given[2]), role })
     }
 }
@@ -175,7 +175,7 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 /// The host in lower case, and the port.
 fn host_of(authority: &str) -> Option<(String, Option<u16>)> {
     let parsed: Authority = authority.parse().ok().filter(|_| !authority.contains('@'))?;
-    // The parser takes a port that is no number for none.
+    // The parser treats a non-numeric port as absent.
     let is_whole = parsed.port_u16().is_some() || parsed.host() == authority;
     is_whole.then(|| (parsed.host().to_ascii_lowercase(), parsed.port_u16()))
 }

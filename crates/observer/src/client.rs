@@ -1,4 +1,4 @@
-//! What the observer needs from a mesh.
+//! The interface through which the observer reaches a mesh.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The only module that asks the machine for the time.
+//! The only module that reads the system clock.
 
 use envelope::Timestamp;
 use time::{Duration, OffsetDateTime};

@@ -32,12 +32,12 @@ pub struct Config {
     /// Empty the database and read the stream again from its first message
     #[arg(long)]
     pub rebuild: bool,
-    /// Who is let in.
+    /// Authentication and authorization.
     #[command(flatten)]
     pub access: AccessConfig,
 }
 
-/// Who is let in.
+/// Authentication and authorization.
 #[derive(Clone, Default, Args)]
 #[command(next_help_heading = "Access")]
 #[non_exhaustive]

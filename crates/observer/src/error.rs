@@ -1,4 +1,4 @@
-//! Why a request fails.
+//! The errors of requests, and their HTTP responses.
 
 use axum::http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
@@ -15,7 +15,7 @@ pub enum Error {
     Invalid {
         /// Its name.
         parameter: String,
-        /// What is wrong with it.
+        /// The problem with its value.
         problem: String,
     },
     /// 401: the caller is not known.

@@ -17,7 +17,7 @@ const GONE_AFTER: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(crate) struct Heartbeats {
     beats: Mutex<BTreeMap<Uuid, Beat>>,
-    /// By service. The heartbeat of a service without a database has no counts of dead letters, so it is asked.
+    /// Dead-letter counts by service. A service without a database omits them from its heartbeat, so the observer polls it.
     counted: Mutex<BTreeMap<String, Vec<Failures>>>,
     listening_since: Instant,
 }
@@ -73,16 +73,16 @@ impl Heartbeats {
         Self { beats: Mutex::default(), counted: Mutex::default(), listening_since: Instant::now() }
     }
 
-    /// Whether it has listened for long enough that a service without a heartbeat is down.
+    /// Whether the observer has listened long enough to conclude that a service without a heartbeat is down.
     pub(crate) fn are_complete(&self) -> bool {
         self.listening_since.elapsed() >= GONE_AFTER
     }
 
-    /// Takes a message of `mesh.ops.<service>`, where operational events come too.
+    /// Records a message from `mesh.ops.<service>` if it is a heartbeat. Operational events use the same subject.
     pub(crate) fn record(&self, subject: &str, payload: &[u8]) {
         let Ok(message) = serde_json::from_slice::<Value>(payload) else { return };
         let Ok(heartbeat) = Heartbeat::deserialize(&message) else { return };
-        // Permissions vouch for the subject, and not for the body.
+        // NATS permissions protect the subject but not the body, so the two must name the same service.
         if message["kind"] == "heartbeat" && subject.strip_prefix("mesh.ops.") == Some(&heartbeat.service) {
             let details = Details::deserialize(&message).unwrap_or_default();
             let mut beats = self.beats.lock().unwrap_or_else(PoisonError::into_inner);

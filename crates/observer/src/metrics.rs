@@ -48,7 +48,7 @@ impl Metrics {
         self.0.register_histogram(&key, &METADATA).record(flow.duration_ms as f64 / 1_000.0);
     }
 
-    /// Folds the recorded samples into their buckets, which otherwise happens only when somebody scrapes.
+    /// Folds the recorded samples into their buckets, which otherwise happens only on a scrape.
     pub(crate) fn upkeep(&self) {
         self.0.handle().run_upkeep();
     }

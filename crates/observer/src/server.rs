@@ -1,4 +1,4 @@
-//! Start and shutdown.
+//! Starts and stops the observer's HTTP server and background tasks.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ impl Server {
     pub async fn stop(mut self) {
         self.observer.shutdown.cancel();
         self.tasks.shutdown().await;
-        // A client that does not read is cut off.
+        // A client that does not read its response is disconnected after the timeout.
         let _ = tokio::time::timeout(DRAIN, &mut self.http).await;
     }
 }

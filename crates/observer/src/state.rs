@@ -1,4 +1,4 @@
-//! What the background tasks and the requests share.
+//! The state that the background tasks and the request handlers share.
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Deref;
@@ -22,9 +22,9 @@ use crate::metrics::Metrics;
 use crate::store::{Changes, Store};
 use crate::view::{Freshness, Status};
 
-/// Notifications that a slow listener may fall behind before it is told that anything may have changed.
+/// How many notifications a slow listener may lag behind. Beyond that, it assumes that any flow may have changed.
 const CHANGES_BUFFERED: usize = 64;
-/// A capture reads the stream and is held in memory.
+/// Limits concurrent captures, since each reads the stream and is held in memory.
 const CAPTURES_AT_ONCE: usize = 2;
 
 /// Raised when a build derives other rows from the same events, so that the flows that an older one stored are corrected.
@@ -135,11 +135,11 @@ impl Observer {
     }
 
     pub(crate) fn notify(&self, changed: Changed) {
-        // Fails only when nobody listens.
+        // Fails only when there is no listener.
         let _ = self.changes.send(changed);
     }
 
-    /// Why each of these flows has not finished, by what the services say now.
+    /// Why each of these flows has not finished, according to the services' current replies.
     pub(crate) async fn explain(&self, timelines: &[Timeline], timeout: Duration) -> Vec<Vec<Why>> {
         let model = self.model();
         let services = &model.declarations.services;

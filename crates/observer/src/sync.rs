@@ -22,7 +22,7 @@ pub(crate) use ingest::reset;
 
 const DUE_AT_ONCE: i64 = 500;
 const EXPLAINED_AT_ONCE: i64 = 200;
-/// How long a service may take to say why flows wait.
+/// How long a service may take to explain why flows wait.
 const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause of a task with a backlog, in which the stream's writer gets the lock.
 const YIELD: Duration = Duration::from_millis(20);
@@ -82,11 +82,11 @@ async fn count_dead_letters(observer: Observer) -> More {
         // A service in another language may send heartbeats and have no control endpoints.
         let Ok(page) = observer.mesh.control(&service, "dead.list", &json!({ "limit": 200 })).await else { continue };
         let mut subscribers: BTreeMap<String, Failures> = BTreeMap::new();
-        for letter in Vec::<DeadLetter>::deserialize(&page["letters"]).unwrap_or_default() {
-            let none = Failures { subscriber: letter.subscriber.clone(), ..Failures::default() };
-            let failures = subscribers.entry(letter.subscriber).or_insert(none);
-            failures.dead += u64::from(letter.state == "dead");
-            failures.parked += u64::from(letter.state == "parked");
+        for dead_letter in Vec::<DeadLetter>::deserialize(&page["letters"]).unwrap_or_default() {
+            let none = Failures { subscriber: dead_letter.subscriber.clone(), ..Failures::default() };
+            let failures = subscribers.entry(dead_letter.subscriber).or_insert(none);
+            failures.dead += u64::from(dead_letter.state == "dead");
+            failures.parked += u64::from(dead_letter.state == "parked");
         }
         counted.insert(service, subscribers.into_values().collect());
     }
@@ -105,9 +105,9 @@ async fn mark_overdue(observer: Observer) -> More {
     Ok(true)
 }
 
-/// Never hurries: a backlog of stuck flows must not become a load on the services.
+/// Asks the services why open flows wait. Always pauses afterwards, so that a backlog of stuck flows does not overload them.
 async fn explain(observer: Observer) -> More {
-    // While it is behind, the events that flows seem to wait for may be in the stream already.
+    // While the observer is behind, the events that flows seem to wait for may be in the stream already.
     if observer.status().state != Freshness::Live {
         return Ok(false);
     }

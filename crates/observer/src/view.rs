@@ -75,7 +75,7 @@ pub struct Problem {
     pub status: u16,
     /// Its reason phrase.
     pub title: String,
-    /// What is wrong.
+    /// A description of the error.
     pub detail: String,
     /// The parameter or field that a 400 is about.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,6 +1,6 @@
 //! Live updates as server-sent events.
 //!
-//! An event says that something has changed, and the client fetches what it shows. Each connection begins with such an
+//! An event only signals a change, and the client then fetches the data that it shows. Each connection begins with such an
 //! event, so a client that reconnects has missed nothing and the server keeps no history.
 
 use std::convert::Infallible;

@@ -1,4 +1,4 @@
-//! What all pages have in common: the caller, the frame around the content, and the page for an error.
+//! The parts that all pages share: the caller, the frame around the content, and the error page.
 
 use std::collections::BTreeMap;
 

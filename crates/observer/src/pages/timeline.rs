@@ -122,7 +122,7 @@ fn waiting(detail: &FlowDetail) -> Vec<Row<'_>> {
     rows
 }
 
-/// Sorts rows by service, and makes their causes point to the new places. A service without a row gets no lane.
+/// Sorts rows by service, and updates their causes to the new row numbers. A service without a row gets no lane.
 fn into_lanes<'a>(rows: Vec<Row<'a>>, services: &[String]) -> (Vec<Lane<'a>>, Vec<Row<'a>>) {
     let mut numbered: Vec<(usize, Row<'a>)> = rows.into_iter().enumerate().collect();
     numbered.sort_by_key(|(_, row)| (services.iter().position(|service| service == row.service), row.service));

@@ -1,4 +1,4 @@
-//! Dead letters. The services hold them and act on them; the observer only asks.
+//! Lists, redrives and discards dead letters through the control endpoints of the services that store them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -101,7 +101,7 @@ impl Observer {
     /// Asks a service what an action would do.
     ///
     /// # Errors
-    /// When the caller is no operator, or the service refuses or does not answer.
+    /// When the caller is not an operator, or the service refuses or does not answer.
     pub async fn preview(&self, caller: &Caller, request: &PreviewRequest) -> Result<Preview, Error> {
         caller.require_operator()?;
         if request.ids.is_empty() {
@@ -111,10 +111,10 @@ impl Observer {
         self.ask(&request.service, "dead.preview", &question).await
     }
 
-    /// Has a service start the action that it previewed.
+    /// Asks a service to start the action that it previewed.
     ///
     /// # Errors
-    /// When the caller is no operator, gives no reason, or the service refuses or does not answer.
+    /// When the caller is not an operator, gives no reason, or the service refuses or does not answer.
     pub async fn act(&self, caller: &Caller, action: Action, request: &ActionRequest) -> Result<Operation, Error> {
         caller.require_operator()?;
         let ActionRequest { service, token, reason } = request;
@@ -137,7 +137,7 @@ impl Observer {
     /// The progress of an operation.
     ///
     /// # Errors
-    /// When the caller is no operator, there is no such operation, or the service does not answer.
+    /// When the caller is not an operator, there is no such operation, or the service does not answer.
     pub async fn operation(&self, caller: &Caller, service: &str, id: Uuid) -> Result<Operation, Error> {
         caller.require_operator()?;
         self.ask(service, "operation.show", &json!({ "operation_id": id })).await

@@ -1,4 +1,4 @@
-//! Query strings. An empty value means no value, as HTML forms send it. Pure.
+//! Parses the query strings of lists into filters. An empty value counts as absent, as HTML forms send it.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -85,7 +85,7 @@ impl FlowFilter {
                 "cursor" => filter.cursor = Some(position(&value).ok_or_else(|| bad_cursor(&value))?),
                 "limit" => {
                     let limit = value.parse().ok().filter(|limit| (1..=LIMIT_MAX).contains(limit));
-                    let unusable = || Error::invalid(&name, format!("{value:?} is no number from 1 to {LIMIT_MAX}"));
+                    let unusable = || Error::invalid(&name, format!("{value:?} is not a number from 1 to {LIMIT_MAX}"));
                     filter.limit = Some(limit.ok_or_else(unusable)?);
                 }
                 _ => {
@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cursor_comes_back_as_it_went() {
+    fn a_cursor_round_trips() {
         let mut random = fastrand::Rng::with_seed(1);
         for _ in 0..1_000 {
             let started_at = clock::at(random.i64(..) >> random.u32(0..40));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn any_query_is_a_usable_filter_or_names_a_parameter_of_it() {
+    fn any_query_parses_or_its_error_names_the_parameter() {
         let names = ["state", "cause", "since", "until", "limit", "cursor", "anomalous", "type", "page"];
         let pieces = ["late", ",", "4294967295", "d", "-9", "_", "%00", "%ff", "ü", "T", "+", "2026-01-31", "0"];
         let mut random = fastrand::Rng::with_seed(2);

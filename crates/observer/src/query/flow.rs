@@ -25,7 +25,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The events that a service is asked about: the latest ones.
 const ASKED_MAX: usize = 200;
 
-/// What the events of one flow are shown with.
+/// The data that is needed to present the events of one flow.
 struct Context<'a> {
     /// The flow's kind and start.
     timeline: &'a Timeline,
@@ -59,7 +59,8 @@ impl Observer {
         };
         let flow = self.store.derived(&[flow_id], &model.kinds, now).await?.pop().ok_or_else(|| not_found(name))?;
         let mut page = self.store.messages(flow_id, cursor, limit).await?;
-        // After the page, so that it knows every body on it. Any page may quote a personal value of another.
+        // The mask is built after the page is read, so that it knows every body on it. A page may quote a personal value from
+        // another page.
         let mask = self.mask_of(caller, [flow_id].into()).await?;
         let related = fold(&mut page, flow_id, &model, now);
         let is_shown = |event: &&TimelineEvent| {
@@ -102,7 +103,7 @@ impl Observer {
         Ok(TimelinePage { detail, previous_cursor, next_cursor, last_cursor })
     }
 
-    /// The flow's id, and a file for `meshctl replay`. Personal fields hold pseudonyms, whoever asks.
+    /// The flow's id, and a file for `meshctl replay`. Personal fields hold pseudonyms for every role.
     ///
     /// # Errors
     /// When there is no such flow, or the stream cannot be read or no longer has it.
@@ -116,7 +117,7 @@ impl Observer {
         }
     }
 
-    /// What the running services have scheduled in the flow.
+    /// The events that the running services have scheduled in the flow.
     async fn scheduled(&self, timeline: &Timeline, model: &Model) -> Vec<flows::Scheduled> {
         let running = self.heartbeats.by_service();
         let may_answer = |service: &String| running.contains_key(service) || !self.heartbeats.are_complete();
@@ -129,7 +130,7 @@ impl Observer {
         join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten().flatten().collect()
     }
 
-    /// What the running services did with the events that they subscribe to.
+    /// The delivery states that the running services report for the events that they subscribe to.
     async fn deliveries(&self, shown: &[&TimelineEvent], model: &Model) -> Vec<(String, Delivered)> {
         let running = self.heartbeats.by_service();
         let may_answer = |service: &String| running.contains_key(service) || !self.heartbeats.are_complete();

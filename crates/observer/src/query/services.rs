@@ -33,7 +33,7 @@ fn service(name: String, entry: Option<&ServiceEntry>, beats: &[Beat], silence_i
         running if running.iter().any(|instance| !instance.problems.is_empty()) => "degraded",
         _ => "up",
     };
-    // Replicas share one consumer and one outbox, so the latest heartbeat speaks for all.
+    // Replicas share one consumer and one outbox, so the latest heartbeat represents all of them.
     let latest = beats.iter().max_by_key(|beat| beat.received);
     let outbox = latest.and_then(|beat| beat.details.outbox.as_ref());
     let subscribers = subscribers(entry, beats);

@@ -15,7 +15,7 @@ const CHUNK: u32 = 500;
 /// The latest messages in a long flow's sample, so that the services are asked about them too.
 const LATEST: i64 = 200;
 
-/// A flow as it stands.
+/// The current state of a flow, derived from its events.
 #[derive(Debug)]
 pub(crate) struct Derived {
     /// Without bodies. Of a long flow it has the first and latest events, and those that decide its state.

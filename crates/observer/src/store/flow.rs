@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::{Derived, signed, storable};
 use crate::clock;
 
-/// Most waits end sooner, and nobody is asked about those.
+/// How long a flow waits before the services are asked why. Most waits end sooner.
 const EXPLAIN_AFTER_MS: i64 = 1_000;
 /// The services are asked again after a tenth of the time that a flow has waited, and at least this often.
 const EXPLAIN_EVERY_MS_MAX: i64 = 30_000;

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{Activity, Counted, Derived, FlowRecord, Row, Store, derive, events, storable};
 
-/// A place in the order of lists.
+/// A position in the sort order of flow lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
     pub(crate) started_at: Timestamp,

@@ -26,7 +26,7 @@ pub(crate) struct Writer {
     changes: Changes,
 }
 
-/// What a committed transaction changed.
+/// The changes of a committed transaction.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     pub(crate) flows: HashSet<Uuid>,

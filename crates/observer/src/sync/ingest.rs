@@ -50,7 +50,8 @@ async fn follow(observer: &Observer) -> anyhow::Result<()> {
         status.reset = last_reset.map(|(at, reason)| Reset { at: Time(at.into()), reason });
     });
     anyhow::ensure!(observer.is_connected(), "the connection to NATS is lost");
-    // The consumer comes first. It does not outlive its stream, so what is checked next is what it delivers.
+    // Create the consumer before checking the stream. It does not outlive its stream, so the stream that is checked is the one
+    // that it reads.
     let mut reader = Reader::open(observer.mesh.jetstream(), checkpoint.stream_sequence).await?;
     match reader.check(&checkpoint).await? {
         Continuity::Same { created, .. } => checkpoint.stream_created = Some(created),
@@ -71,9 +72,9 @@ async fn follow(observer: &Observer) -> anyhow::Result<()> {
             continue;
         }
         let Continuity::Same { last_sequence, .. } = reader.check(&checkpoint).await? else { return Ok(()) };
-        // Once may be an event that has just come. Twice means that the last delivery was lost.
+        // If the stream is ahead once, an event may have just arrived. If it is ahead twice in a row, the last delivery was lost.
         let is_ahead = last_sequence > checkpoint.stream_sequence;
-        if is_ahead && was_ahead || !same_place(&observer.store.checkpoint().await?, &checkpoint) {
+        if is_ahead && was_ahead || !same_position(&observer.store.checkpoint().await?, &checkpoint) {
             return Ok(());
         }
         was_ahead = is_ahead;
@@ -85,7 +86,7 @@ async fn follow(observer: &Observer) -> anyhow::Result<()> {
 async fn write(observer: &Observer, checkpoint: &mut Checkpoint, batch: Option<Batch>) -> sqlx::Result<bool> {
     let Some(batch) = batch else { return Ok(true) };
     let mut writer = observer.store.write().await?;
-    if !same_place(&writer.checkpoint, checkpoint) {
+    if !same_position(&writer.checkpoint, checkpoint) {
         return Ok(false);
     }
     (checkpoint.stream_sequence, checkpoint.stored_at_ns) = (batch.last_sequence, batch.last_stored_at_ns);
@@ -98,7 +99,7 @@ async fn write(observer: &Observer, checkpoint: &mut Checkpoint, batch: Option<B
     Ok(true)
 }
 
-fn same_place(one: &Checkpoint, other: &Checkpoint) -> bool {
+fn same_position(one: &Checkpoint, other: &Checkpoint) -> bool {
     (one.stream_sequence, one.stored_at_ns) == (other.stream_sequence, other.stored_at_ns)
 }
 

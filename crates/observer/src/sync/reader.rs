@@ -1,4 +1,4 @@
-//! Reads the stream in batches, and checks that it still is the stream that was read before.
+//! Reads the stream in batches, and detects when it has been recreated or restored.
 //!
 //! The client's ordered consumer would recreate itself after an outage and go on at the same sequence, even in a stream
 //! that was restored meanwhile. This reader fails instead, and its successor checks the stream first.
@@ -38,7 +38,7 @@ pub(super) struct Reader {
 /// Consecutive messages of the stream.
 #[derive(Debug)]
 pub(super) struct Batch {
-    /// Those that are events of a flow.
+    /// The messages that are events of a flow.
     pub(super) events: Vec<Message>,
     pub(super) last_sequence: u64,
     pub(super) last_stored_at_ns: i64,

@@ -117,13 +117,13 @@ pub struct Attempt {
     pub build: Option<String>,
 }
 
-/// What is done to dead letters.
+/// An action on dead letters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
     /// Deliver them to their subscriber again.
     Redrive,
-    /// Give them up for good.
+    /// Discard them permanently.
     Discard,
 }
 
@@ -139,7 +139,7 @@ pub struct PreviewRequest {
     pub ids: Vec<i64>,
 }
 
-/// What an action would do.
+/// The effect that an action would have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Preview {
     /// The service.

@@ -125,7 +125,7 @@ pub struct Why {
     pub subscriber: Option<String>,
     /// The last error.
     pub error: Option<String>,
-    /// Whether nothing moves until a person acts.
+    /// Whether the flow stays blocked until an operator acts.
     pub needs_operator: bool,
 }
 
@@ -168,7 +168,7 @@ pub struct Event {
     pub body: String,
     /// Further copies of it in the stream.
     pub duplicates: usize,
-    /// What the running subscribers did with it.
+    /// Its deliveries to the running subscribers.
     pub deliveries: Vec<Delivery>,
 }
 

@@ -152,7 +152,7 @@ pub struct Subscriber {
     pub dead: u64,
 }
 
-/// Who publishes and who subscribes.
+/// The graph of publishers and subscribers.
 #[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
 pub struct Graph {
     /// How current the rates are.
@@ -214,6 +214,6 @@ pub struct Finding {
     pub severity: String,
     /// The event, subscriber or flow that it is about.
     pub subject: String,
-    /// What is wrong.
+    /// A description of the defect.
     pub detail: String,
 }
