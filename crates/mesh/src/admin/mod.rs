@@ -1,4 +1,4 @@
-//! What tools see of a running service over NATS: control endpoints, heartbeats, capture and replay.
+//! The NATS interface for tools: control endpoints, heartbeats, capture and replay.
 
 pub(crate) mod control;
 pub(crate) mod heartbeat;

@@ -1,4 +1,4 @@
-//! How the work is going that nobody waits for. Without this, a task that fails each time looks like one with nothing to do.
+//! Tracks the health of background tasks. Without this, a task that always fails would look idle.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -10,13 +10,13 @@ use tokio::time::Instant;
 
 use super::metrics;
 
-/// Failures in a row from which a task counts as failing. Fewer are a lost connection or a lock.
+/// Consecutive failures at which a task counts as failing. Fewer are usually a lost connection or a lock conflict.
 const FAILING_FROM: u32 = 3;
 
 /// How often the log repeats that a task is failing.
 const REMIND_EVERY: Duration = Duration::from_secs(60);
 
-/// Longest error that is kept.
+/// Stored errors are truncated to this length.
 const ERROR_CHARS_MAX: usize = 500;
 
 /// The background tasks of a process whose last run failed.
@@ -62,7 +62,7 @@ impl Background {
         }
     }
 
-    /// Adds a failed check for each task that keeps failing. The process stays ready: its replicas would fail alike.
+    /// Adds a failed check for each task that keeps failing. The process stays ready, since its replicas would fail too.
     pub(crate) fn add_to(&self, mut report: Report) -> Report {
         for (name, Failures { in_row, error, .. }) in self.lock().iter() {
             if *in_row >= FAILING_FROM {
@@ -74,7 +74,7 @@ impl Background {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, Failures>> {
-        // The map is whole between any two statements, so a panic elsewhere does not spoil it.
+        // The map is consistent between any two statements, so a poisoned lock is safe to use.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! What every part of one service process shares.
+//! The state that all parts of a service process share.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use super::history::History;
 use super::links::Links;
 use super::ops::Ops;
 
-/// How long waits may go on whose connections lead to a server that is gone or replaced.
+/// The grace period for operations on connections to a server that is gone or was replaced.
 pub(crate) const GRACE: Duration = Duration::from_secs(10);
 
 /// Identity and shared signals of one service process.
@@ -31,8 +31,8 @@ pub struct ServiceContext {
     pub wake: Wake,
     /// The state and operational events that the process reports.
     pub ops: Ops,
-    /// Raised by whoever finds a connection to the database dead.
-    pub(crate) database_doubted: Notify,
+    /// Notified by any task that finds a database connection dead.
+    pub(crate) database_suspect: Notify,
     /// The connections to the database.
     pub(crate) links: Links,
     /// Whether the database agrees with the stream.
@@ -53,14 +53,14 @@ impl ServiceContext {
             clock,
             wake: Wake::default(),
             ops: Ops::default(),
-            database_doubted: Notify::new(),
+            database_suspect: Notify::new(),
             links: Links::default(),
             history: History::default(),
             background: Background::default(),
         })
     }
 
-    /// Records which incarnation of the database a connection leads to. Older connections may still lead to the one before.
+    /// Records which incarnation of the database a connection reached. Older connections may still reach the previous one.
     pub(crate) fn saw_database(&self, incarnation: &str) {
         if self.history.saw(incarnation) {
             self.links.give_up(GRACE);
@@ -80,14 +80,14 @@ pub struct Wake {
 }
 
 impl Wake {
-    /// Raised after a commit returned, never before.
-    pub(crate) fn facts_committed(&self) {
+    /// Wakes the local relay and the other replicas. Call it only after the commit has returned.
+    pub(crate) fn events_committed(&self) {
         self.relay.notify_one();
-        self.tell_peers();
+        self.notify_peers();
     }
 
-    /// The same when the relay of this process has the events already.
-    pub(crate) fn tell_peers(&self) {
+    /// Wakes only the other replicas, for when the local relay already has the events.
+    pub(crate) fn notify_peers(&self) {
         if !self.alone.load(Ordering::Relaxed) {
             self.peers.notify_one();
         }
@@ -97,7 +97,7 @@ impl Wake {
         self.alone.store(alone, Ordering::Relaxed);
     }
 
-    /// Raised when another replica says so.
+    /// Wakes the local relay on a hint from another replica.
     pub(crate) fn peer_committed(&self) {
         self.relay.notify_one();
     }
@@ -107,7 +107,7 @@ impl Wake {
         self.relay.notified().await;
     }
 
-    /// Waits until there is something to tell the other replicas.
+    /// Waits until a hint must be sent to the other replicas.
     pub(crate) async fn for_peers(&self) {
         self.peers.notified().await;
     }

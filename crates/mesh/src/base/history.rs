@@ -1,4 +1,4 @@
-//! What a process knows about whether its database still has all that the stream shows. `recovery` finds that out.
+//! Tracks whether the database still has everything that the stream shows. `recovery` does the comparison.
 
 use std::collections::HashSet;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
@@ -9,28 +9,28 @@ use envelope::Timestamp;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-/// Whether the database may be worked on.
+/// Whether the database is safe to use.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// It agrees with the stream.
+    /// The database agrees with the stream.
     #[default]
     Verified,
-    /// It is another incarnation than the one that was compared with the stream.
+    /// The database is a different incarnation from the one that was compared with the stream.
     Unverified,
-    /// The same, but it looks like a mere restart and the stream cannot be read. Requests go on, as in any outage of NATS.
+    /// Unverified, but it looks like a plain restart and the stream is unreadable. Requests are served, as in any NATS outage.
     Presumed,
-    /// It has gone back in time, and what it lost is being redone.
+    /// The database was rolled back, and the lost transactions are being redone.
     Recovering,
 }
 
 /// Events that the stream holds and whose effects the database lacks.
 #[derive(Debug, Default)]
 pub(crate) struct Held {
-    /// Their keys, until a person has settled them.
+    /// Their keys, until an operator has settled them.
     pub(crate) keys: HashSet<String>,
     /// Their ids, also after a discard.
     pub(crate) ids: HashSet<Uuid>,
-    /// The rollback that people should know of.
+    /// The rollback to report to operators.
     pub(crate) rollback: Option<Rollback>,
     pub(crate) unchecked: Option<Unchecked>,
 }
@@ -67,7 +67,7 @@ impl Standing {
         matches!(self, Self::Verified | Self::Presumed)
     }
 
-    /// The outage that work meets which is not admitted.
+    /// Returns the outage error for work that is not admitted in this state.
     pub(crate) fn refusal(self) -> sqlx::Error {
         sqlx::Error::Io(io::Error::other(match self {
             Self::Recovering => "the database has gone back in time and is being recovered from the stream",
@@ -77,7 +77,7 @@ impl Standing {
 }
 
 impl History {
-    /// Records the incarnation that a connection leads to. True when it replaces another.
+    /// Records the incarnation that a connection reached. Returns true if it replaces another.
     pub(super) fn saw(&self, incarnation: &str) -> bool {
         let mut replaces = false;
         self.state.send_if_modified(|state| {
@@ -91,7 +91,7 @@ impl History {
         replaces
     }
 
-    /// Records what was found out about an incarnation, unless another has been seen since.
+    /// Records the result of verifying an incarnation, unless another one has been seen since.
     pub(crate) fn set(&self, incarnation: &str, standing: Standing) {
         self.state.send_if_modified(|state| {
             state.incarnation.as_deref() == Some(incarnation)
@@ -107,7 +107,7 @@ impl History {
         self.standing() == Standing::Verified
     }
 
-    /// Waits for a standing that `is_awaited`, and returns it.
+    /// Waits until `is_awaited` accepts the state, and returns that state.
     pub(crate) async fn until(&self, is_awaited: impl Fn(Standing) -> bool) -> Standing {
         let mut states = self.state.subscribe();
         // The sender lives as long as `self`.
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_verdict_about_an_incarnation_that_was_replaced_opens_nothing() {
+    fn verifying_a_replaced_incarnation_has_no_effect() {
         let history = History::default();
         assert!(!history.saw("first"));
         assert!(history.saw("second"));

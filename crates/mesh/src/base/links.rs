@@ -1,7 +1,7 @@
-//! Ends waits on database connections that have fallen silent.
+//! Cancels operations on database connections that have stopped responding.
 //!
-//! A statement may rightly take long, so no wait has a time limit of its own. Each belongs to a generation of connections
-//! instead. When the sentinel finds that generation lost, its waits fail and the pools close its connections.
+//! A statement may legitimately take long, so operations have no timeout of their own. Instead, each belongs to a generation of
+//! connections. When the sentinel finds a generation lost, its operations fail and the pools close its connections.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,11 +11,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Between the questions of the sentinel.
+/// The interval between the sentinel's probes.
 pub(crate) const SENTINEL_EVERY: Duration = Duration::from_secs(1);
 
-/// A wait that is ended may have just got a new connection, and leaves it in a transaction. So these are closed as well.
-const BORN_WHILE_ENDING: Duration = Duration::from_millis(100);
+/// Connections opened this soon after a cancellation are closed too: a cancelled operation may have just acquired one and left
+/// it in a transaction.
+const CANCELLATION_MARGIN: Duration = Duration::from_millis(100);
 
 /// The database connections of one process. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -24,21 +25,21 @@ pub(crate) struct Links(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     current: Mutex<Current>,
-    is_away: watch::Sender<bool>,
+    is_unavailable: watch::Sender<bool>,
 }
 
 #[derive(Debug, Default)]
 struct Current {
     generation: u64,
-    /// Every wait of the generation holds a reference.
+    /// Every operation of this generation holds a reference.
     ended: Arc<CancellationToken>,
     trusted_from: Option<Instant>,
-    /// When the sentinel was last answered; none while it has no connection.
+    /// When a sentinel probe last succeeded; `None` while the sentinel has no connection.
     answered_at: Option<Instant>,
 }
 
 impl Links {
-    /// Runs `wait`, and fails with an outage if the connections that exist now are given up before it ends.
+    /// Runs `wait`, and fails with an outage if the current connections are abandoned before it ends.
     ///
     /// This is the one way to cancel a transaction, because its connection is never used again.
     pub(crate) fn bound<T, E, F>(&self, wait: F) -> impl Future<Output = Result<T, E>> + use<T, E, F>
@@ -61,7 +62,7 @@ impl Links {
         }
     }
 
-    /// Begins a new generation. Waits of the old one may go on for `grace`: most of them fail by themselves.
+    /// Abandons the current connections. Their operations are cancelled only after `grace`, since most fail on their own.
     pub(crate) fn give_up(&self, grace: Duration) {
         let ended = {
             let mut current = self.lock();
@@ -73,13 +74,13 @@ impl Links {
         tokio::spawn(async move {
             tokio::time::sleep(grace).await;
             if Arc::strong_count(&ended) > 1 {
-                links.lock().trusted_from = Some(Instant::now() + BORN_WHILE_ENDING);
+                links.lock().trusted_from = Some(Instant::now() + CANCELLATION_MARGIN);
                 ended.cancel();
             }
         });
     }
 
-    /// Grows whenever connections are given up.
+    /// Increases whenever connections are abandoned.
     pub(crate) fn generation(&self) -> u64 {
         self.lock().generation
     }
@@ -89,29 +90,29 @@ impl Links {
         self.lock().trusted_from.is_none_or(|from| from + age <= Instant::now())
     }
 
-    /// Records whether the sentinel's last question was answered.
+    /// Records whether the sentinel's last probe succeeded.
     pub(crate) fn answered(&self, was_answered: bool) {
         self.lock().answered_at = was_answered.then(Instant::now);
     }
 
-    /// Whether the sentinel was answered within this time.
+    /// Whether a sentinel probe succeeded within `time`.
     pub(crate) fn has_answered_within(&self, time: Duration) -> bool {
         self.lock().answered_at.is_some_and(|at| at.elapsed() < time)
     }
 
     /// Records whether neither old nor new connections reach the database.
-    pub(crate) fn set_away(&self, is_away: bool) {
-        self.0.is_away.send_if_modified(|known| std::mem::replace(known, is_away) != is_away);
+    pub(crate) fn set_unavailable(&self, is_unavailable: bool) {
+        self.0.is_unavailable.send_if_modified(|known| std::mem::replace(known, is_unavailable) != is_unavailable);
     }
 
-    pub(crate) fn is_away(&self) -> bool {
-        *self.0.is_away.borrow()
+    pub(crate) fn is_unavailable(&self) -> bool {
+        *self.0.is_unavailable.borrow()
     }
 
-    /// Waits until the database is not away.
+    /// Waits until the database is reachable.
     pub(crate) async fn back(&self) {
         // The sender lives as long as `self`.
-        let _ = self.0.is_away.subscribe().wait_for(|is_away| !is_away).await;
+        let _ = self.0.is_unavailable.subscribe().wait_for(|is_unavailable| !is_unavailable).await;
     }
 
     fn lock(&self) -> MutexGuard<'_, Current> {
@@ -126,7 +127,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn giving_up_ends_the_waits_from_before_and_no_later_one() {
+    async fn abandoning_connections_cancels_only_earlier_operations() {
         let links = Links::default();
         let (answer, answered) = tokio::sync::oneshot::channel();
         let old = links.bound(pending::<sqlx::Result<()>>());

@@ -1,4 +1,4 @@
-//! What every other module needs: clock, configuration, lifecycle, telemetry and fail-points.
+//! Foundations for all other modules: clock, configuration, lifecycle, telemetry and fail-points.
 
 pub(crate) mod background;
 pub(crate) mod backoff;

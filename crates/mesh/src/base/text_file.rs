@@ -1,4 +1,4 @@
-//! Text files as editors and shells save them: with or without a byte order mark, in UTF-8 or UTF-16.
+//! Reads text files as editors and shells save them: in UTF-8 or UTF-16, with or without a byte order mark.
 
 use std::io;
 use std::path::Path;
@@ -12,7 +12,7 @@ pub(crate) fn read(path: impl AsRef<Path>) -> io::Result<String> {
     decode(&std::fs::read(path)?)
 }
 
-/// The text of a file that begins with a byte order mark; `None` for any other, which a library can read by itself.
+/// Returns the text of a file that begins with a byte order mark; `None` for other files, which libraries can read directly.
 pub(crate) fn read_if_marked(path: &Path) -> Option<String> {
     let bytes = std::fs::read(path).ok()?;
     let is_marked = [UTF_8, UTF_16_LITTLE, UTF_16_BIG].iter().any(|mark| bytes.starts_with(mark));
@@ -29,7 +29,7 @@ fn decode(bytes: &[u8]) -> io::Result<String> {
         (_, Some(rest)) => utf_16(rest, u16::from_be_bytes),
         _ => String::from_utf8(bytes.strip_prefix(UTF_8).unwrap_or(bytes).to_vec()).ok(),
     };
-    text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is no text in UTF-8 or UTF-16"))
+    text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8 or UTF-16 text"))
 }
 
 #[cfg(test)]
@@ -37,12 +37,12 @@ mod tests {
     use super::decode;
 
     #[test]
-    fn a_byte_order_mark_is_no_part_of_the_text() {
+    fn a_byte_order_mark_is_stripped() {
         for bytes in [&b"S\xc3\xa9"[..], b"\xef\xbb\xbfS\xc3\xa9", b"\xff\xfeS\0\xe9\0", b"\xfe\xff\0S\0\xe9"] {
             assert_eq!(decode(bytes).unwrap(), "Sé");
         }
         for bytes in [&b"S\xe9"[..], b"\xff\xfeS\0\xe9"] {
-            assert_eq!(decode(bytes).unwrap_err().to_string(), "it is no text in UTF-8 or UTF-16");
+            assert_eq!(decode(bytes).unwrap_err().to_string(), "it is not UTF-8 or UTF-16 text");
         }
     }
 }

@@ -1,101 +1,101 @@
-//! How many messages share one transaction. Pure.
+//! Decides how many messages share one transaction. No I/O.
 //!
-//! Sharing saves a commit and round trips, which is nearly everything when handlers are quick; it makes messages run one
-//! after the other, which is the wrong thing when handlers wait for something. How long a message took does not tell the two
-//! apart: on busy cores quick handlers take as long as they have company. So both ways are measured, and the one that gets
-//! more done is used when more waits than a few can do at once.
+//! Batching saves a commit and round trips, which dominate the cost of quick handlers. But it runs messages sequentially, which
+//! hurts handlers that wait for I/O. Latency alone cannot tell the two apart, because on busy cores quick handlers slow down in
+//! proportion to the concurrency. So both modes are measured, and a backlog uses the one with the higher throughput.
 //!
-//! Handlers that have been quick without company skip that comparison, because a crowd of single messages wins it by taking the
-//! cores from other services. Their messages wait for the transaction in progress, and take the next one together. Another
-//! transaction starts beside it only for a backlog, and many do only while that makes none of them slower.
+//! Handlers that have been quick in isolation skip that comparison, because many single transactions would win it by taking CPU
+//! from other services. Their messages wait for the transaction in progress and share the next one. A concurrent transaction
+//! starts only for a backlog, and many start only while they do not slow each other down.
 
 use std::time::Duration;
 
 use crate::delivery::batch::PARTS_MAX;
 
-/// Shared transactions at the same time. A few keep the database busy; more only wait for each other.
-const GROUPS_MAX: usize = 4;
+/// The maximum number of concurrent batches. A few keep the database busy; more only wait for each other.
+const CONCURRENT_BATCHES_MAX: usize = 4;
 
-/// What one shared transaction may take: its locks are held so long, and its first message waits so long for the last.
+/// The target duration of a batch: its locks are held that long, and its first message waits that long for the last.
 const BUDGET: Duration = Duration::from_millis(50);
 
-/// Sharing among fewer is not worth the loss of concurrency.
+/// The minimum batch size. A smaller batch is not worth the loss of concurrency.
 const SHARED_MIN: usize = 4;
 
-/// So many single messages run at once before others share: they find an idle database sooner than a group would.
-const SINGLES: usize = 2 * GROUPS_MAX;
+/// Up to this many messages run in their own transactions before batching starts: on an idle database that is faster.
+const SINGLES: usize = 2 * CONCURRENT_BATCHES_MAX;
 
-/// Whoever takes longer by itself waits for somebody, and would keep others waiting with its locks.
+/// A handler that takes longer than this on its own is waiting for I/O. In a batch, its locks would block others.
 const SLOW: Duration = Duration::from_secs(1);
 
-/// What remains of the last measurement of groups with every single message: sooner or later a group is tried again.
-const FADING: (u32, u32) = (255, 256);
+/// The factor by which each single message decays the measured batch cost, so that batching is eventually tried again.
+const DECAY: (u32, u32) = (255, 256);
 
-/// Most messages of a transaction in which every handler takes many facts by one call.
+/// The maximum batch size when every subscriber is a batch subscriber.
 const BATCH_MAX: usize = 256;
 
 /// Handlers that take no longer than this are quick.
 const QUICK: Duration = Duration::from_millis(25);
 
-/// A transaction is overdue after this, and three times what its messages usually take. Nobody waits for it then.
-const PATIENCE: Duration = Duration::from_millis(100);
+/// A transaction is overdue after this plus three times the usual duration of its messages. Other messages then stop waiting
+/// for it.
+const OVERDUE_AFTER: Duration = Duration::from_millis(100);
 
-/// Groups that run one at a time after one has left messages undone, as happens when groups want the same row.
+/// The number of batches that run one at a time after a batch left messages unsettled, as happens under row contention.
 const AFTER_CONTENTION: u32 = 128;
 
-/// Decides by what it measures.
+/// Chooses between single and shared transactions from measured durations.
 #[derive(Debug)]
 pub(super) struct Sharing {
-    /// Handlers of one message by one call each, or of many by one.
+    /// The maximum batch size, which is larger when every subscriber is a batch subscriber.
     most: usize,
-    /// How long a message takes by itself, beside others that do the same; smoothed.
+    /// The smoothed duration of a message in its own transaction, including the effect of concurrent ones.
     single: Duration,
-    /// Its part of the time of a group, smoothed.
+    /// The smoothed duration per message in a batch.
     grouped: Duration,
     /// How long a message takes while no other transaction of this consumer runs.
     unloaded: Duration,
-    /// Groups that are still to run one at a time.
+    /// The number of batches that must still run one at a time because of contention.
     contended: u32,
 }
 
-/// What waits and what runs.
+/// The consumer's queued and running work.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Load {
     /// Messages of different keys that may start.
     pub(super) ready: usize,
     pub(super) singles: usize,
     pub(super) groups: usize,
-    /// Whether one of them has outlasted its [`Sharing::patience`].
+    /// Whether a running transaction has exceeded its [`Sharing::patience`].
     pub(super) is_overdue: bool,
-    /// Most transactions at once.
+    /// The maximum number of concurrent transactions.
     pub(super) workers: usize,
 }
 
-/// A transaction that has ended.
+/// The measurement of a finished transaction.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sample {
     pub(super) messages: usize,
     pub(super) settled: usize,
     pub(super) took: Duration,
-    pub(super) had_company: bool,
+    pub(super) was_concurrent: bool,
 }
 
-/// What to start next.
+/// The next work to start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Start {
     /// One message with a transaction of its own.
     Single,
-    /// So many messages with one transaction.
+    /// This many messages in one transaction.
     Shared(usize),
     /// Nothing until a worker is done.
     Wait,
 }
 
 impl Sharing {
-    /// `batches` is true when every subscriber takes many facts by one call.
+    /// `batches` is true when every subscriber is a batch subscriber.
     pub(super) fn new(batches: bool) -> Self {
         let most = if batches { BATCH_MAX } else { PARTS_MAX };
-        // The first group is a small one, and is tried before many single messages.
+        // These initial estimates make the first batch small, and have it tried before many single transactions.
         Self { most, single: BUDGET / 2, grouped: BUDGET / 8, unloaded: SLOW, contended: 0 }
     }
 
@@ -116,7 +116,7 @@ impl Sharing {
         let has_room = match running {
             0 => true,
             _ if self.contended > 0 => false,
-            _ if is_slowed => running < GROUPS_MAX && ready >= running * PARTS_MAX,
+            _ if is_slowed => running < CONCURRENT_BATCHES_MAX && ready >= running * PARTS_MAX,
             _ => ready >= share.min(PARTS_MAX),
         };
         match (has_room, ready) {
@@ -126,19 +126,19 @@ impl Sharing {
         }
     }
 
-    /// How long a transaction of so many messages is waited for.
+    /// How long other messages wait for a transaction of this size before it is overdue.
     pub(super) fn patience(&self, messages: usize) -> Duration {
-        PATIENCE + self.grouped.min(QUICK) * 3 * count(messages)
+        OVERDUE_AFTER + self.grouped.min(QUICK) * 3 * count(messages)
     }
 
-    pub(super) fn measured(&mut self, Sample { messages, settled, took, had_company }: Sample) {
-        if settled < messages && had_company && self.contended == 0 {
-            // One at a time they may do well, so this says nothing about sharing.
+    pub(super) fn measured(&mut self, Sample { messages, settled, took, was_concurrent }: Sample) {
+        if settled < messages && was_concurrent && self.contended == 0 {
+            // The batches may do well one at a time, so this sample does not count against batching.
             self.contended = AFTER_CONTENTION;
             return;
         }
         let each = took / count(settled);
-        self.unloaded = if had_company { self.unloaded } else { smoothed(self.unloaded, each) }.min(each);
+        self.unloaded = if was_concurrent { self.unloaded } else { smoothed(self.unloaded, each) }.min(each);
         if messages == 1 {
             self.single_took(took);
         } else {
@@ -147,42 +147,46 @@ impl Sharing {
         }
     }
 
-    /// What to start while handlers are not known to be quick.
+    /// Chooses the next work while handlers are not known to be quick.
     fn next(&self, ready: usize, singles: usize, groups: usize, workers: usize) -> Start {
         if ready == 0 || singles + groups >= workers {
             return Start::Wait;
         }
-        let pays = self.pays(workers);
-        if !pays || ready + singles <= SINGLES.min(workers) {
-            // With groups at work, the next one takes what waits: it is quicker than many small transactions.
-            return if groups > 0 && pays { Start::Wait } else { Start::Single };
+        let batching_is_faster = self.batching_is_faster(workers);
+        if !batching_is_faster || ready + singles <= SINGLES.min(workers) {
+            // While batches run, leave the waiting messages to the next batch: that is faster than many small transactions.
+            return if groups > 0 && batching_is_faster { Start::Wait } else { Start::Single };
         }
-        // What a transaction costs by itself is shared by its messages: while others run, a small one waits to grow.
+        // A batch amortizes the fixed cost of a transaction, so a small one waits to grow while others run.
         let share = self.fitting(self.grouped);
         let is_small = (singles > 0 && ready < SHARED_MIN) || (groups > 0 && ready < share / 2);
-        if is_small || groups >= GROUPS_MAX.min(workers) { Start::Wait } else { Start::Shared(share.min(ready)) }
+        if is_small || groups >= CONCURRENT_BATCHES_MAX.min(workers) {
+            Start::Wait
+        } else {
+            Start::Shared(share.min(ready))
+        }
     }
 
-    /// Whether groups get more done than as many single messages as there are workers.
-    fn pays(&self, workers: usize) -> bool {
-        let (workers, groups) = (count(workers), count(GROUPS_MAX.min(workers)));
+    /// Whether batches have a higher throughput than one single message per worker.
+    fn batching_is_faster(&self, workers: usize) -> bool {
+        let (workers, groups) = (count(workers), count(CONCURRENT_BATCHES_MAX.min(workers)));
         self.most >= SHARED_MIN && self.single < SLOW && self.grouped * workers <= self.single * groups
     }
 
-    /// Messages that fit the budget.
+    /// The number of messages that fit in [`BUDGET`].
     fn fitting(&self, each: Duration) -> usize {
         let fit = BUDGET.as_nanos() / each.as_nanos().max(1);
         usize::try_from(fit).unwrap_or(usize::MAX).clamp(SHARED_MIN, self.most)
     }
 
-    /// Takes in how long a message took by itself.
+    /// Records the duration of a message in its own transaction.
     fn single_took(&mut self, took: Duration) {
         self.single = smoothed(self.single, took);
-        self.grouped = self.grouped * FADING.0 / FADING.1;
+        self.grouped = self.grouped * DECAY.0 / DECAY.1;
     }
 
-    /// Takes in how long a group took and how many of its messages it settled. What it leaves to others is its loss: groups
-    /// that get in each other's way, at rows that everyone wants, are soon no groups any more.
+    /// Records the duration of a batch per settled message. Unsettled messages raise that cost, so batching soon stops when
+    /// batches contend for hot rows.
     fn group_took(&mut self, settled: usize, took: Duration) {
         self.grouped = smoothed(self.grouped, took / count(settled));
     }
@@ -192,7 +196,7 @@ fn smoothed(before: Duration, now: Duration) -> Duration {
     (before * 3 + now) / 4
 }
 
-/// Small numbers, and never none.
+/// Converts to a `u32` of at least 1, for arithmetic on durations.
 fn count(number: usize) -> u32 {
     u32::try_from(number.max(1)).unwrap_or(u32::MAX)
 }
@@ -213,7 +217,7 @@ mod tests {
         assert_eq!(sharing.next(5, 0, 0, 14), Start::Single);
         assert_eq!(sharing.next(3, 5, 0, 14), Start::Single);
         assert_eq!(sharing.next(10, 5, 0, 14), Start::Shared(10));
-        assert_eq!(sharing.next(3, 7, 0, 14), Start::Wait, "one of the seven has ended before three are more");
+        assert_eq!(sharing.next(3, 7, 0, 14), Start::Wait, "three are too few for a batch while others run");
         assert!(matches!(sharing.next(500, 0, 0, 14), Start::Shared(20..)));
         assert_eq!(sharing.next(0, 0, 0, 14), Start::Wait);
     }
@@ -222,17 +226,17 @@ mod tests {
         Load { ready, singles: 0, groups, is_overdue: false, workers: 14 }
     }
 
-    /// Many groups of ten, in which each message takes so long.
-    fn measure(sharing: &mut Sharing, millis: u64, had_company: bool) {
+    /// Records many batches of ten messages that take `millis` each.
+    fn measure(sharing: &mut Sharing, millis: u64, was_concurrent: bool) {
         let took = Duration::from_millis(10 * millis);
-        (0..20).for_each(|_| sharing.measured(Sample { messages: 10, settled: 10, took, had_company }));
+        (0..20).for_each(|_| sharing.measured(Sample { messages: 10, settled: 10, took, was_concurrent }));
     }
 
     #[test]
     fn quick_messages_wait_for_the_transaction_in_progress_and_share_the_next() {
         let mut sharing = Sharing::new(false);
         let beside_one = Load { singles: 1, ..load(2, 0) };
-        assert_eq!(sharing.start(beside_one), Start::Single, "nobody waits for an unknown handler");
+        assert_eq!(sharing.start(beside_one), Start::Single, "an unmeasured handler is not waited for");
         measure(&mut sharing, 2, false);
         assert_eq!(sharing.start(load(1, 0)), Start::Single);
         assert_eq!(sharing.start(beside_one), Start::Wait);
@@ -243,25 +247,25 @@ mod tests {
     }
 
     #[test]
-    fn a_backlog_gets_more_groups_until_they_slow_each_other_down() {
+    fn a_backlog_gets_more_batches_until_they_slow_each_other_down() {
         let mut sharing = Sharing::new(false);
         measure(&mut sharing, 2, false);
         assert_eq!([24, 25].map(|ready| sharing.start(load(ready, 10))), [Start::Wait, Start::Shared(25)]);
         measure(&mut sharing, 6, true);
         assert_eq!([119, 120].map(|ready| sharing.start(load(ready, 2))), [Start::Wait, Start::Shared(25)]);
-        assert_eq!(sharing.start(load(1_000, GROUPS_MAX)), Start::Wait);
+        assert_eq!(sharing.start(load(1_000, CONCURRENT_BATCHES_MAX)), Start::Wait);
     }
 
     #[test]
-    fn groups_that_want_the_same_row_run_one_at_a_time() {
+    fn contending_batches_run_one_at_a_time() {
         let mut sharing = Sharing::new(false);
         measure(&mut sharing, 2, false);
-        sharing.measured(Sample { messages: 25, settled: 0, took: Duration::from_millis(200), had_company: true });
+        sharing.measured(Sample { messages: 25, settled: 0, took: Duration::from_millis(200), was_concurrent: true });
         assert_eq!([0, 1].map(|groups| sharing.start(load(500, groups))), [Start::Shared(25), Start::Wait]);
     }
 
     #[test]
-    fn a_few_groups_run_and_the_rest_waits_for_the_next() {
+    fn a_few_batches_run_and_other_messages_wait_for_the_next() {
         let sharing = quick();
         assert_eq!(sharing.next(500, 0, 3, 14), Start::Shared(PARTS_MAX));
         assert_eq!(sharing.next(500, 0, 4, 14), Start::Wait);
@@ -269,17 +273,17 @@ mod tests {
         assert_eq!(sharing.next(20, 0, 1, 14), Start::Wait, "there will be more when the first has ended");
         assert_eq!(sharing.next(PARTS_MAX / 2, 0, 1, 14), Start::Shared(PARTS_MAX / 2));
         assert_eq!(sharing.next(3, 0, 1, 14), Start::Wait, "the next group is quicker than three commits");
-        assert_eq!(sharing.next(500, 0, 1, 1), Start::Wait, "no more than the workers that there are");
+        assert_eq!(sharing.next(500, 0, 1, 1), Start::Wait, "the worker limit applies");
         assert_eq!(sharing.next(500, 0, 0, 1), Start::Shared(PARTS_MAX));
-        assert_eq!(sharing.next(2, 0, 0, 1), Start::Shared(2), "nobody else would start them");
+        assert_eq!(sharing.next(2, 0, 0, 1), Start::Shared(2), "no other worker would start them");
     }
 
-    /// Runs `work` under a backlog until it has settled: `wall` is how long a message takes in company of so many.
+    /// Simulates a backlog and returns the steady-state decisions. `wall` gives a message's duration at a given concurrency.
     fn settled(sharing: &mut Sharing, wall: impl Fn(usize) -> Duration) -> Vec<Start> {
         let step = |_| {
             let start = sharing.next(500, 0, 0, 14);
             match start {
-                Start::Shared(messages) => sharing.group_took(messages, wall(GROUPS_MAX) * count(messages)),
+                Start::Shared(messages) => sharing.group_took(messages, wall(CONCURRENT_BATCHES_MAX) * count(messages)),
                 _ => sharing.single_took(wall(14)),
             }
             start
@@ -288,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn handlers_that_wait_for_somebody_keep_their_concurrency() {
+    fn io_bound_handlers_keep_their_concurrency() {
         let mut sharing = quick();
         let starts = settled(&mut sharing, |_| Duration::from_millis(30));
         let shared = starts.iter().filter(|start| matches!(start, Start::Shared(_))).count();
@@ -300,9 +304,9 @@ mod tests {
     #[test]
     fn quick_handlers_on_busy_cores_share_although_each_takes_long() {
         let mut sharing = quick();
-        // A crowd of single messages is all that was seen so far.
+        // So far, only many concurrent single transactions have been measured.
         (0..20).for_each(|_| sharing.single_took(Duration::from_millis(90)));
-        let starts = settled(&mut sharing, |company| Duration::from_millis(6) * count(company));
+        let starts = settled(&mut sharing, |concurrency| Duration::from_millis(6) * count(concurrency));
         assert!(starts.iter().all(|start| matches!(start, Start::Shared(SHARED_MIN..))), "{starts:?}");
     }
 
@@ -316,14 +320,14 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_share_never_does() {
+    fn disabled_batching_never_starts_a_batch() {
         let mut sharing = Sharing::none();
         (0..20).for_each(|_| sharing.single_took(Duration::from_micros(100)));
         assert_eq!(sharing.next(500, 0, 0, 14), Start::Single);
     }
 
     #[test]
-    fn sets_are_larger_than_sequences() {
+    fn batch_subscribers_get_larger_batches() {
         let mut sharing = Sharing::new(true);
         (0..20).for_each(|_| sharing.group_took(256, Duration::from_millis(12)));
         assert_eq!(sharing.next(1_000, 0, 0, 14), Start::Shared(256));

@@ -1,4 +1,4 @@
-//! The service's durable consumer: declared elsewhere, verified here, never created.
+//! Verifies the service's durable consumer. `meshctl streams apply` creates it; a service never does.
 
 use async_nats::jetstream::consumer::PullConsumer;
 use async_nats::jetstream::context::{ConsumerInfoError, ConsumerInfoErrorKind};
@@ -10,15 +10,15 @@ use crate::nats::{Connection, STREAM};
 /// Why the durable consumer cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DurableError {
-    /// The stream or the durable does not exist.
+    /// The stream or the durable consumer does not exist.
     #[error("durable consumer `{name}` on stream {STREAM} does not exist ({why}); run `meshctl streams apply`")]
     Missing { name: &'static str, why: String },
-    /// It cannot be looked at: no answer, which a missing permission looks like as well.
+    /// The lookup got no reply. A missing permission looks the same.
     #[error(
         "durable consumer `{name}` on stream {STREAM} cannot be read ({why}); a missing permission looks like this too"
     )]
     Unavailable { name: &'static str, why: String },
-    /// It differs from what this build relies on.
+    /// The consumer's configuration differs from what this build relies on.
     #[error("durable consumer `{name}` on stream {STREAM} has drifted: {}; run `meshctl streams diff`", .differences.join("; "))]
     Drifted { name: &'static str, differences: Vec<String> },
     /// A pull could not be started.
@@ -26,7 +26,7 @@ pub(crate) enum DurableError {
     Pull { name: &'static str, why: String },
 }
 
-/// Looks the durable up and compares what this build relies on.
+/// Looks up the durable consumer and checks the settings that this build relies on.
 pub(crate) async fn verify<Context>(
     connection: &Connection,
     name: &'static str,
@@ -50,7 +50,7 @@ fn lookup_failed(name: &'static str, error: &(dyn std::error::Error + Send + Syn
     }
 }
 
-/// What differs from what the runtime relies on, field by field.
+/// Lists the fields that differ from what the runtime relies on.
 fn differences<Context>(config: &async_nats::jetstream::consumer::Config, registry: &Registry<Context>) -> Vec<String> {
     let violations = serde_json::json!(config).as_object().map(nats_rules::consumer).unwrap_or_default();
     let mut found: Vec<String> = violations.into_iter().map(|violation| violation.why).collect();
@@ -59,11 +59,11 @@ fn differences<Context>(config: &async_nats::jetstream::consumer::Config, regist
     let wanted =
         registry.iter().flat_map(|subscriber| subscriber.reads().into_iter().map(move |wanted| (subscriber, wanted)));
     for (subscriber, wanted) in wanted {
-        let heard = |bucket: u32| {
+        let is_covered = |bucket: u32| {
             let subject = format!("evt.{}.{}.v{}.{bucket}", wanted.domain, wanted.name, wanted.major);
             filters.iter().any(|filter| covers(filter, &subject))
         };
-        if !filters.is_empty() && !(0..envelope::BUCKETS).all(heard) {
+        if !filters.is_empty() && !(0..envelope::BUCKETS).all(is_covered) {
             found.push(format!("no filter for all of {wanted}, which `{}` reads", subscriber.name()));
         }
     }

@@ -1,5 +1,5 @@
-//! Closed while the database, or what else deliveries need, is away: nothing is delivered then, nothing uses up an attempt, and one probe a second asks
-//! for its return instead of every waiting message.
+//! Pauses deliveries while the database or another dependency is unavailable, so that an outage uses up no attempts. One probe
+//! per second checks for recovery, instead of every waiting message.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::base::clock::{SharedClock, jittered};
 use crate::delivery::{ErasedSubscriber, Inbox, Outage, Registry};
 
-/// Between probes; jittered down to half of it, so at most one to two a second and replica.
+/// The interval between probes. Jitter shortens it by up to half, so a replica probes once or twice per second.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 
 /// Whether deliveries may run.
@@ -30,7 +30,7 @@ impl Gate {
         *self.open.borrow()
     }
 
-    /// Closes it; true if it was open, so that the caller starts the probe.
+    /// Closes the gate. Returns true if it was open, in which case the caller starts the probe.
     pub(super) fn close(&self) -> bool {
         self.open.send_replace(false)
     }
@@ -39,7 +39,7 @@ impl Gate {
         let _ = self.open.subscribe().wait_for(|open| *open).await;
     }
 
-    /// Probes until everything answers, then opens.
+    /// Probes until every dependency is available, then opens the gate.
     pub(super) async fn probe<I: Inbox>(
         &self,
         inbox: &I,
@@ -52,22 +52,22 @@ impl Gate {
                 () = tokio::time::sleep(jittered(PROBE_EVERY, &**clock)) => {}
                 () = stop.cancelled() => return,
             }
-            // Not a transaction: cancelling nothing, it may as well end by the pool's own time-out.
-            // Nobody watches this task, and after a panic the gate would stay closed.
-            let answered = AssertUnwindSafe(everything_answers(inbox, registry)).catch_unwind().await;
+            // The probe is not cancelled on shutdown; the pool's own timeout ends it. This task is unsupervised, so catch
+            // panics: otherwise the gate would stay closed.
+            let answered = AssertUnwindSafe(probe_all(inbox, registry)).catch_unwind().await;
             match answered.unwrap_or_else(|_| Err(Outage("the probe panicked".to_owned()))) {
                 Ok(()) => {
-                    tracing::info!("what deliveries need is back");
+                    tracing::info!("deliveries resumed: all dependencies are available");
                     self.open.send_replace(true);
                     return;
                 }
-                Err(why) => tracing::warn!(%why, "what deliveries need is away; they wait"),
+                Err(why) => tracing::warn!(%why, "deliveries paused: a dependency is unavailable"),
             }
         }
     }
 }
 
-async fn everything_answers<I: Inbox>(inbox: &I, registry: &Registry<I::Context>) -> Result<(), Outage> {
+async fn probe_all<I: Inbox>(inbox: &I, registry: &Registry<I::Context>) -> Result<(), Outage> {
     inbox.probe().await?;
     for subscriber in registry.iter() {
         answers(Arc::clone(subscriber)).await?;
@@ -75,15 +75,15 @@ async fn everything_answers<I: Inbox>(inbox: &I, registry: &Registry<I::Context>
     Ok(())
 }
 
-/// Asks in a task of its own: a probe that panics, or that never returns, has found nothing, and does not end the asking.
+/// Runs a subscriber's probe in its own task, so that a panic or a hang counts as a failed probe and probing continues.
 async fn answers<Context: 'static>(subscriber: Arc<dyn ErasedSubscriber<Context>>) -> Result<(), Outage> {
     let (name, timeout) = (subscriber.name(), subscriber.policy().timeout);
-    let mut asking = tokio::spawn(async move { subscriber.probe().await });
-    match tokio::time::timeout(timeout, &mut asking).await {
+    let mut task = tokio::spawn(async move { subscriber.probe().await });
+    match tokio::time::timeout(timeout, &mut task).await {
         Ok(Ok(answer)) => answer,
         Ok(Err(error)) => Err(Outage(format!("{name}: {error}"))),
         Err(_) => {
-            asking.abort();
+            task.abort();
             Err(Outage(format!("{name}: no answer within {timeout:?}")))
         }
     }

@@ -1,24 +1,24 @@
-//! Lanes by key: messages of one key run one after the other, messages of different keys at the same time. Pure.
+//! One queue (lane) per key: messages of one key run in order, and different keys run concurrently. No I/O.
 //!
-//! A message that has to be tried again stays at the head of its lane; the messages behind it wait, the other lanes go on.
+//! A message that must be retried stays at the head of its lane. The messages behind it wait, and other lanes continue.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, VecDeque};
 
 use tokio::time::Instant;
 
-/// Messages waiting for their turn, by key.
+/// Queued messages, by key.
 #[derive(Debug)]
 pub(super) struct Lanes<M> {
     lanes: HashMap<String, Lane<M>>,
     /// Keys whose head may start, in the order in which they became ready.
     ready: VecDeque<String>,
-    /// Keys whose head may start, but not together with others.
+    /// Keys whose head may start, but not in a shared transaction.
     alone: VecDeque<String>,
-    /// Keys whose head waits, and until when.
-    cooling: BinaryHeap<Reverse<(Instant, String)>>,
+    /// Keys whose head is in back-off, and until when.
+    backing_off: BinaryHeap<Reverse<(Instant, String)>>,
     running: usize,
-    /// Messages in lanes whose head waits.
+    /// The number of messages in lanes whose head is in back-off.
     held: usize,
 }
 
@@ -32,18 +32,18 @@ struct Lane<M> {
 enum State {
     Ready,
     Running,
-    /// The head is not tried before its time.
-    Cooling,
+    /// The head is in back-off.
+    BackingOff,
 }
 
 impl<M> Lanes<M> {
-    /// No lanes yet.
+    /// Creates an empty set of lanes.
     pub(super) fn new() -> Self {
         Self {
             lanes: HashMap::new(),
             ready: VecDeque::new(),
             alone: VecDeque::new(),
-            cooling: BinaryHeap::new(),
+            backing_off: BinaryHeap::new(),
             running: 0,
             held: 0,
         }
@@ -53,20 +53,21 @@ impl<M> Lanes<M> {
     pub(super) fn push(&mut self, key: &str, message: M) {
         if let Some(lane) = self.lanes.get_mut(key) {
             lane.queue.push_back(message);
-            self.held += usize::from(lane.state == State::Cooling);
+            self.held += usize::from(lane.state == State::BackingOff);
             return;
         }
         self.lanes.insert(key.to_owned(), Lane { queue: VecDeque::from([message]), state: State::Ready });
         self.ready.push_back(key.to_owned());
     }
 
-    /// Takes the next message that may run with others; it is running until [`Lanes::settled`] or one of the ways back.
+    /// Takes the next message that may share a transaction. It counts as running until it is [settled](Lanes::settled) or
+    /// requeued.
     pub(super) fn start(&mut self) -> Option<(String, M)> {
         let key = self.ready.pop_front()?;
         self.run(key)
     }
 
-    /// Takes the next message that has to run without others.
+    /// Takes the next message that needs its own transaction.
     pub(super) fn start_alone(&mut self) -> Option<(String, M)> {
         let key = self.alone.pop_front()?;
         self.run(key)
@@ -80,7 +81,7 @@ impl<M> Lanes<M> {
         Some((key, message))
     }
 
-    /// The running message of the key is done.
+    /// Marks the key's running message as done.
     pub(super) fn settled(&mut self, key: &str) {
         let Some(lane) = self.lanes.get_mut(key) else { return };
         self.running = self.running.saturating_sub(1);
@@ -92,14 +93,14 @@ impl<M> Lanes<M> {
         }
     }
 
-    /// The running message of the key goes back to the head of its lane, not before `at`.
+    /// Requeues the key's running message at the head of its lane, to run no earlier than `at`.
     pub(super) fn again(&mut self, key: &str, message: M, at: Instant) {
-        if self.back(key, message, State::Cooling) {
-            self.cooling.push(Reverse((at, key.to_owned())));
+        if self.back(key, message, State::BackingOff) {
+            self.backing_off.push(Reverse((at, key.to_owned())));
         }
     }
 
-    /// The running message of the key goes back to the head of its lane, to run next and without others.
+    /// Requeues the key's running message at the head of its lane, to run next in its own transaction.
     pub(super) fn again_alone(&mut self, key: &str, message: M) {
         if self.back(key, message, State::Ready) {
             self.alone.push_back(key.to_owned());
@@ -111,17 +112,17 @@ impl<M> Lanes<M> {
         self.running = self.running.saturating_sub(1);
         lane.queue.push_front(message);
         lane.state = state;
-        if state == State::Cooling {
+        if state == State::BackingOff {
             self.held += lane.queue.len();
         }
         true
     }
 
-    /// Makes the lanes ready whose time has come; returns when the next one is due.
-    pub(super) fn warm_up(&mut self, now: Instant) -> Option<Instant> {
-        while let Some(Reverse((at, key))) = self.cooling.pop() {
+    /// Marks the lanes whose back-off has ended as ready. Returns when the next back-off ends.
+    pub(super) fn release_due(&mut self, now: Instant) -> Option<Instant> {
+        while let Some(Reverse((at, key))) = self.backing_off.pop() {
             if at > now {
-                self.cooling.push(Reverse((at, key)));
+                self.backing_off.push(Reverse((at, key)));
                 return Some(at);
             }
             if let Some(lane) = self.lanes.get_mut(&key) {
@@ -133,16 +134,17 @@ impl<M> Lanes<M> {
         None
     }
 
-    /// Everything that waits, running messages not among it.
+    /// All queued messages, excluding running ones.
     pub(super) fn waiting(&self) -> impl Iterator<Item = &M> {
         self.lanes.values().flat_map(|lane| lane.queue.iter())
     }
 
-    /// Empties the lanes in which nothing runs. What waits behind a running message stays: whoever got it now would be ahead.
+    /// Empties the lanes in which nothing runs. Messages behind a running one stay, since another replica could handle them out
+    /// of order.
     pub(super) fn drain(&mut self) -> Vec<M> {
         self.ready.clear();
         self.alone.clear();
-        self.cooling.clear();
+        self.backing_off.clear();
         self.held = 0;
         let mut drained = Vec::new();
         self.lanes.retain(|_, lane| {
@@ -159,17 +161,17 @@ impl<M> Lanes<M> {
         self.running
     }
 
-    /// Keys whose head may start with others.
+    /// The number of keys whose head may start in a shared transaction.
     pub(super) fn ready(&self) -> usize {
         self.ready.len()
     }
 
-    /// Messages in lanes whose head waits for its time.
+    /// The number of messages in lanes whose head is in back-off.
     pub(super) fn held(&self) -> usize {
         self.held
     }
 
-    /// Keys with at least one message, running or waiting.
+    /// The number of keys with at least one running or queued message.
     pub(super) fn len(&self) -> usize {
         self.lanes.len()
     }
@@ -204,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_tried_again_holds_back_its_own_key_only() {
+    fn a_retried_message_blocks_only_its_own_key() {
         let now = Instant::now();
         let later = now + Duration::from_secs(5);
         let mut lanes = Lanes::new();
@@ -215,9 +217,9 @@ mod tests {
         lanes.push("b", 3);
         lanes.push("a", 4);
         assert_eq!(lanes.held(), 3, "the failed one and those behind it");
-        assert_eq!(lanes.warm_up(now), Some(later));
+        assert_eq!(lanes.release_due(now), Some(later));
         assert_eq!(started(&mut lanes), [pair("b", 3)]);
-        assert_eq!(lanes.warm_up(later), None);
+        assert_eq!(lanes.release_due(later), None);
         assert_eq!(lanes.held(), 0);
         assert_eq!(started(&mut lanes), [pair("a", 1)], "the failed one first, the one behind it waits");
     }
@@ -238,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_can_be_handed_back_while_the_rest_runs_on() {
+    fn idle_lanes_drain_while_running_ones_continue() {
         let mut lanes = Lanes::new();
         for (key, message) in [("a", 1), ("a", 2), ("b", 3)] {
             lanes.push(key, message);

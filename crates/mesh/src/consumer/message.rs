@@ -1,4 +1,4 @@
-//! A JetStream message as the consumer keeps it: what is delivered from it, and how it is answered.
+//! A JetStream message in flight: its unsettled subscribers, and how it is acknowledged or returned to the broker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,25 +11,25 @@ use tokio::time::timeout;
 use super::puller::Source;
 use crate::delivery::{Delivery, ErasedSubscriber, Inbox, Incoming, Next};
 
-/// How long an answer may wait for room in the client, which has none left after a long disconnection.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
+/// How long an ack or nak may wait for space in the client's buffer, which is full after a long disconnection.
+const ACK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// After which a place is delivered again that could not be acknowledged. Nobody waits for it but the durable's window.
-const ONCE_MORE_AFTER: Duration = Duration::from_millis(100);
+/// The redelivery delay of a message that could not be acknowledged. Until then it only occupies the acknowledgement window.
+const REDELIVERY_DELAY: Duration = Duration::from_millis(100);
 
 /// One message and the subscribers that have not settled it.
 pub(super) struct Pending<Context> {
     pub(super) incoming: Arc<Incoming>,
     pub(super) open: Vec<(Arc<dyn ErasedSubscriber<Context>>, Next)>,
-    /// Whether a subscriber hears it at all.
-    pub(super) is_heard: bool,
-    /// For every answer that settles nothing, and so may reach any stream.
+    /// Whether the message has any subscriber.
+    pub(super) has_subscribers: bool,
+    /// Sends naks and progress acknowledgements. They settle nothing, so they are safe even if the stream has been restored.
     acker: Arc<Acker>,
     reply: Subject,
     source: Source,
 }
 
-/// Why a message could not be taken over.
+/// The error for a message that lacks JetStream metadata.
 #[derive(Debug, thiserror::Error)]
 #[error("a message without JetStream metadata on `{subject}`: {why}")]
 pub(super) struct NoMetadata {
@@ -38,31 +38,31 @@ pub(super) struct NoMetadata {
 }
 
 impl<Context> Pending<Context> {
-    /// Takes over a message; `hearing` finds its subscribers.
+    /// Wraps a received message; `subscribed` finds its subscribers.
     pub(super) fn new(
         message: jetstream::Message,
         source: Source,
-        hearing: impl FnOnce(&Incoming) -> Vec<Arc<dyn ErasedSubscriber<Context>>>,
+        subscribed: impl FnOnce(&Incoming) -> Vec<Arc<dyn ErasedSubscriber<Context>>>,
     ) -> Result<Self, NoMetadata> {
         let without = |why: String| NoMetadata { subject: message.subject.to_string(), why };
-        let reply = message.reply.clone().ok_or_else(|| without("it asks for no answer".to_owned()))?;
+        let reply = message.reply.clone().ok_or_else(|| without("it has no reply subject".to_owned()))?;
         let info = message.info().map_err(|error| without(error.to_string()))?;
         let (sequence, delivered) = (info.stream_sequence, info.delivered);
         let stored_at = Timestamp::from_offset(info.published);
         let (message, acker) = message.split();
         let incoming = Arc::new(Incoming::new(raw(&message), sequence, stored_at, delivered > 1));
         let next = Next::on_arrival(&incoming);
-        let open: Vec<_> = hearing(&incoming).into_iter().map(|subscriber| (subscriber, next)).collect();
-        Ok(Self { is_heard: !open.is_empty(), incoming, open, acker: Arc::new(acker), reply, source })
+        let open: Vec<_> = subscribed(&incoming).into_iter().map(|subscriber| (subscriber, next)).collect();
+        Ok(Self { has_subscribers: !open.is_empty(), incoming, open, acker: Arc::new(acker), reply, source })
     }
 
-    /// How many of the subscribers that have not settled it call another system.
+    /// The number of unsettled subscribers that call another system.
     pub(super) fn open_calls(&self) -> usize {
         self.open.iter().filter(|(subscriber, _)| subscriber.call_permits().is_some()).count()
     }
 
-    /// Whether every subscriber that has not settled it has failed here. One that took too long and has not ended still has the
-    /// delivery, and whoever wants to keep it would wait for its end.
+    /// Whether every unsettled subscriber has failed in this process. A timed-out handler that is still running does not count:
+    /// it holds the claim, so parking the delivery would block until it ends.
     pub(super) fn has_failed<I: Inbox<Context = Context>>(&self, delivery: &Delivery<I>) -> bool {
         let failed = |(subscriber, next): &(Arc<dyn ErasedSubscriber<Context>>, Next)| {
             matches!(next, Next::Failed(_)) && !delivery.is_running(&self.incoming, subscriber.name())
@@ -70,7 +70,7 @@ impl<Context> Pending<Context> {
         !self.open.is_empty() && self.open.iter().all(failed)
     }
 
-    /// Keeps it for the next try of those that failed. False when one could not be kept.
+    /// Parks the message for the next attempt of each failed subscriber. Returns false if any could not be parked.
     pub(super) async fn leave<I: Inbox<Context = Context>>(&self, delivery: &Delivery<I>) -> bool {
         for (subscriber, next) in &self.open {
             let Next::Failed(attempt) = next else { return false };
@@ -81,31 +81,31 @@ impl<Context> Pending<Context> {
         true
     }
 
-    /// The message needs no further delivery. Only after everything about it is committed.
+    /// Acknowledges the message. Call this only after all of its deliveries are committed.
     ///
-    /// Where its place may be another's by now, whatever is there is asked for once more: the inbox tells a repeat, and that is
-    /// acknowledged.
+    /// If its stream sequence may now belong to another message, this asks for a redelivery instead. The inbox then detects a
+    /// duplicate, which is acknowledged.
     pub(super) async fn acknowledge(&self) {
-        match timeout(ANSWER_PATIENCE, self.source.acknowledge(self.reply.clone())).await {
+        match timeout(ACK_TIMEOUT, self.source.acknowledge(self.reply.clone())).await {
             Ok(true) => {}
-            Ok(false) => self.hand_back(ONCE_MORE_AFTER).await,
-            Err(_) => tracing::debug!(event = %self.incoming.id(), "the client has no room for an acknowledgement"),
+            Ok(false) => self.hand_back(REDELIVERY_DELAY).await,
+            Err(_) => tracing::debug!(event = %self.incoming.id(), "an ack was not sent: the client's buffer is full"),
         }
     }
 
-    /// What keeps the message alive while a worker has it.
+    /// Returns a handle that sends progress acknowledgements while a worker has the message.
     pub(super) fn keep_alive(&self) -> KeepAlive {
         KeepAlive(Arc::clone(&self.acker))
     }
 
-    /// The message goes back to the broker, for whoever asks next.
+    /// Returns the message to the broker with a nak, for any replica to receive.
     ///
-    /// A lost answer is repaired by redelivery and the inbox, so it is no error of the delivery.
+    /// Redelivery and the inbox make up for a lost nak, so a failure is only logged.
     pub(super) async fn hand_back(&self, delay: Duration) {
-        match timeout(ANSWER_PATIENCE, self.acker.ack_with(AckKind::Nak(Some(delay)))).await {
+        match timeout(ACK_TIMEOUT, self.acker.ack_with(AckKind::Nak(Some(delay)))).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::debug!(%error, event = %self.incoming.id(), "an answer was not sent"),
-            Err(_) => tracing::debug!(event = %self.incoming.id(), "the client has no room for an answer"),
+            Ok(Err(error)) => tracing::debug!(%error, event = %self.incoming.id(), "a nak was not sent"),
+            Err(_) => tracing::debug!(event = %self.incoming.id(), "a nak was not sent: the client's buffer is full"),
         }
     }
 }

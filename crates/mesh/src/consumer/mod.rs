@@ -1,8 +1,9 @@
-//! Pulls messages from the service's durable, runs them in lanes by key, answers the broker by verdict.
+//! Pulls messages from the service's durable consumer, runs them in lanes by key, and acknowledges them according to their
+//! verdicts.
 //!
-//! Everything that was received and is not yet answered is kept alive with progress acknowledgements. A message that has to
-//! be tried again waits here, at the head of its lane, so that order per key survives the retry; it goes back to the
-//! broker only when the process stops. What came by a pull that has ended is not acknowledged ([`Source`]).
+//! Every message in flight is kept alive with progress acknowledgements. A message that must be retried waits here, at the head
+//! of its lane, so that the retry preserves order per key; it returns to the broker only when the process stops. Messages from
+//! a pull that has ended are not acknowledged ([`Source`]).
 
 mod batching;
 mod durable;
@@ -39,19 +40,19 @@ use workers::Workers;
 
 pub(crate) use durable::{DurableError, verify};
 
-/// Pauses before the pull is built again.
+/// The back-off before the pull is rebuilt.
 const REBUILD: Backoff = Backoff { first: Duration::from_millis(250), longest: Duration::from_secs(4) };
 
-/// Failed rebuilds in a row after which the client itself is suspected and replaced.
+/// The number of consecutive failed rebuilds after which the NATS client is suspected and replaced.
 const REBUILDS_BEFORE_CLIENT: u32 = 3;
 
-/// How often messages in hand are kept alive: a third of the shortest `ack_wait` that is accepted.
+/// How often messages in flight are kept alive: a third of the shortest accepted `ack_wait`.
 const PROGRESS_EVERY: Duration = Duration::from_secs(3);
 
-/// How often a silent pull is compared with what the server says is waiting.
+/// How often an idle pull is checked against the server's count of pending messages.
 const WATCHDOG_EVERY: Duration = Duration::from_secs(10);
 
-/// The delay with which unworked messages go back at shutdown: long enough for this process to be gone.
+/// The redelivery delay of messages returned at shutdown: long enough for this process to exit.
 const HAND_BACK_DELAY: Duration = Duration::from_millis(100);
 
 /// The consumer of one process.
@@ -66,17 +67,17 @@ pub(crate) struct Consumer<I: Inbox> {
     workers: Workers<I::Context>,
     sharing: Sharing,
     pull: Pull,
-    /// From the pull before.
+    /// The pin of the previous pull.
     pin: Option<Pin>,
     last_message: Instant,
-    /// Pulls in a row that were opened and yielded nothing before they failed.
-    fruitless: u32,
-    /// The database is away, so nothing is pulled.
-    is_resting: bool,
+    /// The number of consecutive pulls that failed before yielding a message.
+    empty_pulls: u32,
+    /// Whether pulling is paused because the database is unavailable.
+    is_paused: bool,
 }
 
 impl<I: Inbox> Consumer<I> {
-    /// A consumer of the durable `name` that runs `concurrency` keys at the same time.
+    /// Creates a consumer that pulls from the durable consumer `name` and handles up to `concurrency` keys at a time.
     pub(crate) fn new(
         name: &'static str,
         broker: Arc<Broker>,
@@ -100,12 +101,12 @@ impl<I: Inbox> Consumer<I> {
             pull: Pull::Closed { failures: 0, due: Instant::now() },
             pin: None,
             last_message: Instant::now(),
-            fruitless: 0,
-            is_resting: false,
+            empty_pulls: 0,
+            is_paused: false,
         }
     }
 
-    /// Delivers until `soft`; then hands back what was not started and finishes what was.
+    /// Delivers until `soft` is cancelled. Then returns unstarted messages to the broker and finishes the running ones.
     pub(crate) async fn run(mut self, soft: CancellationToken) {
         let mut progress = interval(PROGRESS_EVERY);
         let mut watchdog = interval(WATCHDOG_EVERY);
@@ -114,7 +115,7 @@ impl<I: Inbox> Consumer<I> {
         let context = Arc::clone(&self.delivery.context);
         while !soft.is_cancelled() {
             let (now, is_verified) = (Instant::now(), context.history.is_verified());
-            let warm_at = self.lanes.warm_up(now);
+            let warm_at = self.lanes.release_due(now);
             self.delivery.held.are(self.lanes.held());
             self.start_workers();
             let due = self.workers.overdue_at().filter(|at| *at > now && self.lanes.ready() > 0);
@@ -122,12 +123,12 @@ impl<I: Inbox> Consumer<I> {
             self.delivery.context.ops.in_flight(self.lanes.running() as u64);
             tokio::select! {
                 () = soft.cancelled() => {}
-                next = next(&mut self.pull, &self.broker), if !self.is_resting => self.follow(next).await,
-                Some(ended) = self.workers.next() => self.take_back(ended, &soft).await,
+                next = next(&mut self.pull, &self.broker), if !self.is_paused => self.follow(next).await,
+                Some(ended) = self.workers.next() => self.finish_worker(ended, &soft).await,
                 () = sleep_until(warm_at.into_iter().chain(due).min()) => {}
                 () = self.gate.opened(), if !self.gate.is_open() => {}
                 () = context.history.verified(), if !is_verified => {}
-                () = context.links.back(), if self.is_resting => (self.is_resting, self.last_message) = (false, Instant::now()),
+                () = context.links.back(), if self.is_paused => (self.is_paused, self.last_message) = (false, Instant::now()),
                 _ = progress.tick() => {
                     self.keep_alive().await;
                     self.follow_database().await;
@@ -147,25 +148,25 @@ impl<I: Inbox> Consumer<I> {
         }
     }
 
-    /// Takes a message into its lane.
+    /// Queues a message in its key's lane.
     fn take(&mut self, message: jetstream::Message, source: Source) {
         self.last_message = Instant::now();
-        self.fruitless = 0;
+        self.empty_pulls = 0;
         let registry = &self.registry;
-        let hearing = |incoming: &crate::delivery::Incoming| {
-            incoming.subject_type().map(|event_type| registry.hearing(&event_type)).unwrap_or_default()
+        let subscribed = |incoming: &crate::delivery::Incoming| {
+            incoming.subject_type().map(|event_type| registry.subscribed(&event_type)).unwrap_or_default()
         };
-        match Pending::new(message, source, hearing) {
+        match Pending::new(message, source, subscribed) {
             Ok(pending) => {
                 let key = pending.incoming.key().to_owned();
                 self.lanes.push(&key, pending);
             }
-            Err(error) => tracing::error!(%error, "not a message of the durable"),
+            Err(error) => tracing::error!(%error, "ignored a message that is not from the durable consumer"),
         }
     }
 
     async fn keep_alive(&self) {
-        // While disconnected nothing takes the reports, and waiting for room would hold up everything else.
+        // While disconnected the client's buffer does not drain, and waiting for space would block the consumer loop.
         if !self.broker.events().is_connected() {
             return;
         }
@@ -178,7 +179,7 @@ impl<I: Inbox> Consumer<I> {
     }
 
     async fn shut_down(mut self, soft: &CancellationToken) {
-        // Before anything is handed back: it would come back to this pull.
+        // End the pull first, or it would receive the returned messages again.
         self.finish_pull().await;
         let is_pinned = matches!(&self.pull, Pull::Open(puller) if puller.pin.is_some());
         if !is_pinned {
@@ -186,16 +187,16 @@ impl<I: Inbox> Consumer<I> {
         }
         let mut progress = interval(PROGRESS_EVERY);
         loop {
-            // While a replica is pinned, the server puts what comes back to it behind what is there already: all is finished here.
+            // With a pinned replica, the server queues returned messages behind pending ones. Finish them here to preserve order.
             if is_pinned {
                 self.start_workers();
             }
             tokio::select! {
                 ended = self.workers.next() => match ended {
-                    Some(ended) => self.take_back(ended, soft).await,
+                    Some(ended) => self.finish_worker(ended, soft).await,
                     None => break,
                 },
-                // What runs on and what waits behind it would else come to somebody meanwhile.
+                // Otherwise running messages, and those queued behind them, would be redelivered to another replica meanwhile.
                 _ = progress.tick() => self.keep_alive().await,
             }
         }
@@ -203,7 +204,7 @@ impl<I: Inbox> Consumer<I> {
         self.leave_pull().await;
     }
 
-    /// Gives up the pin, and sends what would otherwise be lost with the process in the buffers of its clients.
+    /// Releases the pin and flushes the clients, whose buffers would otherwise be lost when the process exits.
     async fn leave_pull(&self) {
         let mut are_acks_out = true;
         if let Pull::Open(puller) = &self.pull {
@@ -213,18 +214,20 @@ impl<I: Inbox> Consumer<I> {
         let connection = self.broker.connection();
         let is_rest_out = answers(&connection.client, &connection.api).await;
         if !(are_acks_out && is_rest_out) {
-            tracing::warn!("the last acknowledgements may not have reached the broker; the inbox absorbs the repeats");
+            tracing::warn!(
+                "the last acknowledgements may not have reached the broker; the inbox deduplicates the redeliveries"
+            );
         }
     }
 
-    /// Empties the lanes that stand still: what has failed here is kept ahead of its key, the rest goes back to the broker.
+    /// Empties the idle lanes. Failed messages are parked, so that they stay ahead in their keys; the rest return to the broker.
     async fn hand_back(&mut self) {
-        let mut keeps = true;
+        let mut can_park = true;
         for pending in self.lanes.drain() {
-            // One that cannot be kept is enough: with the database away, each of them would take its time to fail.
-            if keeps && pending.has_failed(&self.delivery) {
-                keeps = pending.leave(&self.delivery).await;
-                if keeps {
+            // Stop parking after the first failure: with the database unavailable, each attempt would wait for a timeout.
+            if can_park && pending.has_failed(&self.delivery) {
+                can_park = pending.leave(&self.delivery).await;
+                if can_park {
                     pending.acknowledge().await;
                     continue;
                 }

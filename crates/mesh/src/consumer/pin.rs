@@ -1,22 +1,22 @@
-//! A durable that gives its messages to one replica at a time, for services that need the order of a key across replicas.
+//! Supports pinned consumers, which deliver to one replica at a time, for services that need order per key across replicas.
 //!
-//! The server tells the replica of its choice an id with each message, and wants it back with each request. The others keep a
-//! request open and take over when the chosen one has made none for the durable's `priority_timeout`.
+//! The server sends the pinned replica an id with each message, and expects it in each pull request. The other replicas keep a
+//! request open, and take over when the pinned one has made none for the consumer's `priority_timeout`.
 
 use async_nats::jetstream::consumer::{Config, Info, PriorityPolicy};
 use async_nats::{HeaderMap, header};
 
-/// This replica's part in the priority group of its durable.
+/// This replica's membership in the priority group of its durable consumer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Pin {
     group: String,
-    /// Given by the server to the replica that it has chosen.
+    /// The id that the server assigns to the pinned replica.
     id: Option<String>,
 }
 
 impl Pin {
-    /// What the durable wants of its readers; none for one that shares its messages out. `before` is the part in an earlier
-    /// pull: the server still waits for that replica.
+    /// Returns the pin that the consumer's configuration requires, or `None` if it delivers to all replicas. The id of
+    /// `before`, the pin of an earlier pull, is reused because the server still waits for it.
     pub(super) fn wanted(config: &Config, before: Option<Self>) -> Option<Self> {
         let group = match config.priority_policy {
             PriorityPolicy::PinnedClient => config.priority_groups.first()?,
@@ -34,19 +34,19 @@ impl Pin {
         self.id.as_deref()
     }
 
-    /// Takes in the id that came with a message. A publisher may have sent such a header too; the server's is the last.
+    /// Records the pin id of a message. A publisher may have sent the same header; the server's value is the last.
     pub(super) fn received(&mut self, headers: Option<&HeaderMap>) {
         if let Some(id) = headers.and_then(|headers| headers.get_last(header::NATS_PIN_ID)) {
             self.id = Some(id.as_str().to_owned());
         }
     }
 
-    /// The server has chosen another replica.
+    /// Forgets the id, because the server has pinned another replica.
     pub(super) fn lost(&mut self) {
         self.id = None;
     }
 
-    /// Whether messages go to another replica now, so that none has to come here.
+    /// Whether another replica is pinned, so that no messages are expected here.
     pub(super) fn is_elsewhere(&self, durable: &Info) -> bool {
         let group = durable.priority_groups.iter().find(|group| group.group == self.group);
         group.is_some_and(|group| group.pinned_client_id.is_some() && group.pinned_client_id != self.id)
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_durable_that_pins_wants_an_id_and_it_outlives_a_pull() {
+    fn only_a_pinned_consumer_has_a_pin_and_its_id_outlives_a_pull() {
         assert_eq!(Pin::wanted(&durable(PriorityPolicy::None), None), None);
         let mut pin = Pin::wanted(&durable(PriorityPolicy::PinnedClient), None).unwrap();
         assert_eq!((pin.group(), pin.id()), ("one", None));
@@ -97,6 +97,6 @@ mod tests {
         let standby = Pin::wanted(&durable(PriorityPolicy::PinnedClient), None).unwrap();
         let chosen = Pin { id: Some("ours".to_owned()), ..standby.clone() };
         assert!(standby.is_elsewhere(&info(Some("ours"))) && !chosen.is_elsewhere(&info(Some("ours"))));
-        assert!(!standby.is_elsewhere(&info(None)), "nobody has been chosen, and messages wait");
+        assert!(!standby.is_elsewhere(&info(None)), "no replica is pinned, and messages are pending");
     }
 }

@@ -1,7 +1,7 @@
-//! One pull on the durable: its requests and what they yield.
+//! Sends pull requests to the durable consumer and receives their messages.
 //!
-//! Requests are made here and not by the client's own message stream, because that can only be dropped: the server would
-//! go on sending for a request until it notices, and each such message would come again only after `ack_wait`.
+//! The client's own message stream is not used, because it can only be dropped, not drained. The server would keep sending for
+//! an open request until it notices, and those messages would be redelivered only after `ack_wait`.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -17,39 +17,39 @@ use tokio::time::{Instant, timeout_at};
 use super::pin::Pin;
 use crate::nats::{AckConnection, BrokerEvents, Connection, STREAM};
 
-/// How long a request waits at the server. Short, because a process that stops has to wait for its requests to end; so short that
-/// their ends are heartbeat enough.
+/// How long a pull request waits at the server. It is short because shutdown waits for open requests to expire; the expiries
+/// also serve as heartbeats.
 const EXPIRES: Duration = Duration::from_millis(500);
 
-/// Silence after which a request is taken for lost.
+/// The silence after which a request is considered lost.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 
-/// Messages per request, unless the durable allows fewer; the next one is made when half of it has come.
+/// Messages per request, unless the consumer allows fewer. The next request is sent when half of them have arrived.
 const REQUEST_MESSAGES: usize = 256;
 
-/// How long the end of a pull may take: until the last request has expired, and the server has said so.
+/// How long draining a pull may take: enough for the last request to expire and for the server to report that.
 const FINISH_MAX: Duration = Duration::from_secs(2);
 
-/// Why a pull has to be built again.
+/// The reason why a pull must be rebuilt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Trouble {
-    /// The label under which it is counted.
+    /// The metric label.
     pub(super) reason: &'static str,
     pub(super) detail: String,
 }
 
-/// What the server is asked for.
+/// The body of a pull request.
 #[derive(Serialize)]
 struct Request<'a> {
     #[serde(flatten)]
     batch: BatchConfig,
-    /// Of a replica that the durable has chosen.
+    /// The pin id, if this replica is pinned.
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<&'a str>,
 }
 
-/// The pull by which a message came. An acknowledgement names a place in the stream and no fact: once the pull or its connection
-/// has ended, the stream may have been restored or made anew, and another message may be at that place.
+/// The pull that delivered a message. An acknowledgement names a stream sequence, not an event. Once the pull or its connection
+/// has ended, the stream may have been restored or recreated, and that sequence may hold another message.
 #[derive(Clone)]
 pub(super) struct Source {
     acks: Weak<AckConnection>,
@@ -58,9 +58,9 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Acknowledges the delivery that asked for its answer at `reply`. False when its place may be another's by now.
+    /// Acknowledges the delivery with the reply subject `reply`. Returns false if its sequence may now hold another message.
     pub(super) async fn acknowledge(&self, reply: Subject) -> bool {
-        // In a cluster the two connections may be to different nodes, and the pull may not have been looked at since.
+        // In a cluster the two connections may go to different nodes, and the pull may not have noticed its disconnection yet.
         match self.acks.upgrade().filter(|_| self.events.disconnects() == self.disconnects) {
             Some(acks) => acks.acknowledge(reply).await,
             None => false,
@@ -68,31 +68,31 @@ impl Source {
     }
 }
 
-/// A running pull on a durable.
+/// A running pull on a durable consumer.
 pub(super) struct Puller {
     pub(super) consumer: PullConsumer,
-    /// Of a durable that gives its messages to one replica at a time.
+    /// Present if the consumer delivers to one replica at a time.
     pub(super) pin: Option<Pin>,
     client: Client,
     jetstream: jetstream::Context,
     api: nats_rules::Api,
-    /// Messages per request, and how long it waits, within the limits of the durable. A server may set those by itself.
+    /// The size and expiry of a request, within the consumer's limits, which a server may impose by default.
     batch: usize,
     expires: Duration,
     subscriber: Subscriber,
     inbox: Subject,
     /// Messages that the server may still send for the requests made.
     outstanding: usize,
-    heard: Instant,
-    /// How often the connection had been lost when the pull began.
+    last_activity: Instant,
+    /// The connection's disconnect count when the pull began.
     disconnects: u64,
-    /// Older than every message of the pull, and closed with it.
+    /// The connection for acknowledgements. It is opened before the pull's first message and closed with the pull.
     pub(super) acks: Arc<AckConnection>,
 }
 
 impl Puller {
-    /// Begins a pull on a durable that was looked up over `connection`; `disconnects` is from before that, `pin` from the pull
-    /// before.
+    /// Begins a pull on a consumer that was looked up over `connection`. `disconnects` is the count from before that lookup,
+    /// and `pin` is the pin of the previous pull.
     pub(super) async fn begin(
         connection: &Connection,
         acks: AckConnection,
@@ -118,13 +118,13 @@ impl Puller {
             subscriber,
             inbox,
             outstanding: 0,
-            heard: Instant::now(),
+            last_activity: Instant::now(),
             disconnects,
             acks: Arc::new(acks),
         })
     }
 
-    /// Of the messages that it yields.
+    /// The source of this pull's messages.
     pub(super) fn source(&self, events: &Arc<BrokerEvents>) -> Source {
         Source { acks: Arc::downgrade(&self.acks), events: Arc::clone(events), disconnects: self.disconnects }
     }
@@ -132,7 +132,7 @@ impl Puller {
     /// Waits for the next message. Nothing is lost when the wait is cancelled.
     pub(super) async fn next(&mut self, events: &BrokerEvents) -> Result<jetstream::Message, Trouble> {
         loop {
-            // What was asked for is taken first: left behind, it would come again behind newer messages of its keys.
+            // Drain the requested messages first. Otherwise they would be redelivered after newer messages of their keys.
             match (self.acks.is_ending(), self.outstanding) {
                 (false, _) => self.request().await?,
                 (true, 0) => {
@@ -141,29 +141,29 @@ impl Puller {
                 }
                 (true, _) => {}
             }
-            let silent_at = self.heard + SILENCE_MAX;
+            let silent_at = self.last_activity + SILENCE_MAX;
             let received = tokio::select! {
-                // What has arrived is read before anything else is believed.
+                // Read buffered messages before acting on a disconnection or a timeout.
                 biased;
                 received = self.subscriber.next() => received,
                 () = events.disconnected_since(self.disconnects) => {
                     return Err(trouble("disconnected", "the connection was lost, and the requests with it"));
                 }
                 () = tokio::time::sleep_until(silent_at) => {
-                    return Err(trouble("missing_heartbeat", "the server said nothing about the requests"));
+                    return Err(trouble("missing_heartbeat", "the server did not respond to the pull requests"));
                 }
             };
             let Some(message) = received else {
                 return Err(trouble("ended", "the subscription ended, which means that the client is gone"));
             };
-            self.heard = Instant::now();
+            self.last_activity = Instant::now();
             if let Some(message) = self.take(message)? {
                 return Ok(message);
             }
         }
     }
 
-    /// Makes a request when there is room for one.
+    /// Sends another pull request once at most half a batch is outstanding.
     async fn request(&mut self) -> Result<(), Trouble> {
         if self.outstanding > self.batch / 2 {
             return Ok(());
@@ -177,16 +177,16 @@ impl Puller {
         };
         let request = serde_json::to_vec(&Request { batch, id: pin.and_then(Pin::id) });
         let request = request.map_err(|error| trouble("error", &error.to_string()))?;
-        // The client's own request has no room for the id.
+        // The client's own request type has no field for the pin id.
         let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{STREAM}.{}", self.consumer.cached_info().name);
         let sent = self.client.publish_with_reply(self.api.route(subject), self.inbox.clone(), request.into()).await;
         sent.map_err(|error| trouble("error", &error.to_string()))?;
         self.outstanding += self.batch;
-        self.heard = Instant::now();
+        self.last_activity = Instant::now();
         Ok(())
     }
 
-    /// Tells messages from what the server says about the requests.
+    /// Separates stream messages from the server's status messages about requests.
     fn take(&mut self, message: async_nats::Message) -> Result<Option<jetstream::Message>, Trouble> {
         let said = message.description.clone().unwrap_or_default();
         match message.status {
@@ -197,7 +197,7 @@ impl Puller {
                 }
                 return Ok(Some(jetstream::Message { message, context: self.jetstream.clone() }));
             }
-            // The request has expired, or is of a replica that is not the chosen one any more, with so many messages left of it.
+            // The request has expired, or this replica has lost the pin. A header gives the number of undelivered messages.
             Some(status @ (StatusCode::TIMEOUT | StatusCode::NOT_FOUND | StatusCode::PIN_ID_MISMATCH)) => {
                 if let (StatusCode::PIN_ID_MISMATCH, Some(pin)) = (status, &mut self.pin) {
                     pin.lost();
@@ -212,14 +212,14 @@ impl Puller {
             Some(StatusCode::REQUEST_TERMINATED) if said.starts_with("Exceeded") => {
                 return Err(trouble("request_limit", &said));
             }
-            Some(StatusCode::NO_RESPONDERS) => return Err(trouble("no_responders", "nobody serves the stream")),
-            // A new leader, a server that shuts down: whatever the requests were, they are gone.
+            Some(StatusCode::NO_RESPONDERS) => return Err(trouble("no_responders", "no server is serving the stream")),
+            // Any other status, such as a leader change or a server shutdown, means that the requests are gone.
             Some(status) => return Err(trouble("error", &format!("{status} {said}"))),
         }
         Ok(None)
     }
 
-    /// Ends the pull in order: makes no more requests and returns what still comes for those that were made.
+    /// Drains the pull: sends no more requests, and returns the messages that still arrive for the open ones.
     pub(super) async fn finish(&mut self) -> Vec<jetstream::Message> {
         let mut rest = Vec::new();
         let deadline = Instant::now() + FINISH_MAX;
@@ -233,13 +233,13 @@ impl Puller {
         rest
     }
 
-    /// Has the server choose the next replica at once instead of after `priority_timeout`.
+    /// Releases the pin, so that the server pins the next replica immediately instead of after `priority_timeout`.
     pub(super) async fn release(&self) {
         let Some(pin) = self.pin.as_ref().filter(|pin| pin.id().is_some()) else { return };
         let subject = format!("$JS.API.CONSUMER.UNPIN.{STREAM}.{}", self.consumer.cached_info().name);
         let group = json!({ "group": pin.group() }).to_string();
         if let Err(error) = self.client.publish(self.api.route(subject), group.into()).await {
-            tracing::debug!(%error, "the next replica has to wait for the end of the pin");
+            tracing::debug!(%error, "the pin was not released; the next replica waits for it to expire");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The pull in use: what it yields, and when the next one is built.
+//! Opens the consumer's pull, watches it for stalls, and rebuilds it after failures.
 
 use std::sync::Arc;
 
@@ -16,14 +16,15 @@ use crate::base::metrics;
 use crate::delivery::{Inbox, Registry};
 use crate::nats::{AckConnection, Broker};
 
-/// The pull in use, or when the next one is built.
+/// The state of the consumer's pull.
 pub(super) enum Pull {
     Open(Box<Puller>),
     Closed {
         failures: u32,
         due: Instant,
     },
-    /// By a task: a silent server takes seconds to give up on, and what is in hand has to be kept alive meanwhile.
+    /// Opening runs in a task: an unresponsive server takes seconds to time out, and messages in flight must be kept alive
+    /// meanwhile.
     Opening {
         failures: u32,
         task: AbortOnDropHandle<Built>,
@@ -32,12 +33,12 @@ pub(super) enum Pull {
 
 type Built = Result<Box<Puller>, DurableError>;
 
-/// What comes next from the pull.
+/// The next thing that the consumer loop must handle for the pull.
 pub(super) enum NextStep {
     Message(Box<jetstream::Message>, Source),
     Trouble(Trouble),
     BuildDue,
-    /// And how many failures came before.
+    /// The result of opening a pull, and the number of earlier failures.
     Built(Built, u32),
 }
 
@@ -58,7 +59,7 @@ pub(super) async fn next(pull: &mut Pull, broker: &Broker) -> NextStep {
     }
 }
 
-/// Verifies the durable and begins a pull, which asks for nothing before it is looked at.
+/// Verifies the durable consumer and begins a pull, which sends no request until it is polled.
 async fn begin<C>(name: &'static str, broker: Arc<Broker>, registry: Registry<C>, pin: Option<Pin>) -> Built {
     let failed = |why| DurableError::Pull { name, why };
     let disconnects = broker.events().disconnects();
@@ -75,13 +76,13 @@ impl<I: Inbox> Consumer<I> {
         let Trouble { reason, detail } = trouble;
         tracing::warn!(consumer = self.name, reason, detail, "building the pull again");
         metrics::consumer_rebuilt(reason);
-        // An ended pull is the mark of a dead client: count it as tried often enough to replace that too.
-        let failures = if *reason == "ended" { REBUILDS_BEFORE_CLIENT } else { self.fruitless + 1 };
+        // An ended subscription indicates a dead client, so skip to the failure count at which the client is replaced.
+        let failures = if *reason == "ended" { REBUILDS_BEFORE_CLIENT } else { self.empty_pulls + 1 };
         self.closed(failures);
     }
 
-    /// Ends the pull in order and takes over what still comes for its requests: left behind, that would come again only
-    /// after `ack_wait`, behind newer messages of its keys.
+    /// Drains the pull and queues its remaining messages. Otherwise they would be redelivered only after `ack_wait`, behind
+    /// newer messages of their keys.
     pub(super) async fn finish_pull(&mut self) {
         if let Pull::Open(puller) = &mut self.pull
             && self.broker.events().is_connected()
@@ -99,11 +100,11 @@ impl<I: Inbox> Consumer<I> {
         self.pull = Pull::Closed { failures, due: Instant::now() + pause };
     }
 
-    /// Starts to build a pull; after several failures with a fresh client.
+    /// Starts building a pull. After several failures, a dead client is replaced first.
     pub(super) async fn build(&mut self) {
         let Pull::Closed { failures, .. } = self.pull else { return };
         if !self.broker.events().is_connected() {
-            // The client connects again by itself, and then there is no time to lose.
+            // The client reconnects automatically. Do not back off, so that pulling resumes as soon as it has.
             self.readiness.fails(Check::Consumer, "not connected to NATS");
             self.pull = Pull::Closed { failures, due: Instant::now() + REBUILD.first };
             return;
@@ -124,7 +125,7 @@ impl<I: Inbox> Consumer<I> {
                 tracing::info!(consumer = self.name, "pulling");
                 self.readiness.holds(Check::Consumer);
                 self.last_message = Instant::now();
-                self.fruitless = self.fruitless.saturating_add(1);
+                self.empty_pulls = self.empty_pulls.saturating_add(1);
                 self.pull = Pull::Open(puller);
             }
             Err(error) => {
@@ -135,25 +136,25 @@ impl<I: Inbox> Consumer<I> {
         }
     }
 
-    /// Compares a silent pull with what the server says: messages that wait while nothing comes mean a stalled pull.
+    /// Rebuilds a stalled pull: one that receives nothing although the server reports pending messages.
     pub(super) async fn watch(&mut self) {
         let Pull::Open(puller) = &self.pull else { return };
         let (waiting, is_expected) = match puller.consumer.get_info().await {
-            // Without room for more, what is missing is with another replica. So it is when that is the chosen one.
+            // No messages are expected while another replica fills the acknowledgement window or holds the pin.
             Ok(info) => {
                 let has_room = (info.num_ack_pending as i64) < info.config.max_ack_pending;
                 let is_elsewhere = puller.pin.as_ref().is_some_and(|pin| pin.is_elsewhere(&info));
                 (info.num_pending, has_room && !is_elsewhere)
             }
-            // Whether the pull is alive, its heartbeats tell.
-            Err(error) => return tracing::debug!(%error, "the durable could not be looked at"),
+            // The pull's heartbeats will show whether it is still alive.
+            Err(error) => return tracing::debug!(%error, "the durable consumer's info could not be read"),
         };
         metrics::consumer_pending(waiting);
-        // It ends by itself, with the time limit of a request.
+        // The request timeout ends this task.
         tokio::spawn(puller.acks.probe(self.name));
         let silent = self.last_message.elapsed() >= WATCHDOG_EVERY && self.lanes.len() == 0;
-        if waiting > 0 && is_expected && silent && !self.is_resting {
-            let detail = format!("{waiting} messages wait at the server and none comes");
+        if waiting > 0 && is_expected && silent && !self.is_paused {
+            let detail = format!("{waiting} messages are pending at the server, but none is arriving");
             self.rebuild(&Trouble { reason: "stalled", detail });
         }
     }

@@ -1,4 +1,4 @@
-//! A process that cannot reach its database stops pulling, and leaves its messages to a replica that can.
+//! Pauses pulling while this process cannot reach its database, and leaves its messages to a replica that can.
 
 use super::durable::verify;
 use super::pulling::Pull;
@@ -6,17 +6,17 @@ use super::{Consumer, HAND_BACK_DELAY};
 use crate::delivery::Inbox;
 
 impl<I: Inbox> Consumer<I> {
-    /// Begins to rest, or goes on with it.
+    /// While the database is unavailable, pauses pulling and returns queued messages if another replica is pulling.
     pub(super) async fn follow_database(&mut self) {
-        if !self.delivery.context.links.is_away() {
+        if !self.delivery.context.links.is_unavailable() {
             return;
         }
-        if !self.is_resting {
+        if !self.is_paused {
             tracing::warn!("no more events are pulled until the database is back");
             self.finish_pull().await;
-            self.is_resting = true;
+            self.is_paused = true;
         }
-        if self.is_anybody_pulling().await {
+        if self.is_another_replica_pulling().await {
             if let Pull::Open(puller) = &self.pull {
                 puller.release().await;
             }
@@ -26,8 +26,8 @@ impl<I: Inbox> Consumer<I> {
         }
     }
 
-    /// A redelivery counts as an attempt. So where the database is away for all replicas, each keeps what it has.
-    async fn is_anybody_pulling(&self) -> bool {
+    /// A redelivery counts as an attempt, so if the database is unavailable to all replicas, each keeps its messages.
+    async fn is_another_replica_pulling(&self) -> bool {
         self.broker.events().is_connected()
             && verify(&self.broker.connection(), self.name, &self.registry)
                 .await

@@ -1,4 +1,4 @@
-//! What a worker does with one message: every open subscriber in turn, a verdict for each.
+//! Delivers messages to their unsettled subscribers, and combines the verdicts into one action per message.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,29 +11,29 @@ use crate::base::{failpoints, metrics};
 use crate::delivery::Unit;
 use crate::delivery::{Delivered, Delivery, Inbox, Incoming, Retry, RetryCause, Verdict};
 
-/// What is to happen with the message.
+/// The consumer's next action for a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Answer {
     /// Every subscriber has settled it.
     Acknowledge,
-    /// At least one has not; when to try again.
+    /// At least one subscriber has not settled it: retry after this delay.
     Again(Duration),
-    /// Something that deliveries need is away: again as soon as it is back.
+    /// A dependency is unavailable: retry as soon as it is back.
     Outage,
-    /// Again at once, with a transaction of its own.
+    /// Retry immediately, in a transaction of its own.
     Alone,
 }
 
-/// Delivers the message to its open subscribers, but for those that call another system.
+/// Delivers the message to its unsettled subscribers, except those that call another system.
 pub(super) async fn work<I: Inbox>(delivery: &Delivery<I>, pending: &mut Pending<I::Context>) -> Answer {
     failpoints::hit("consume.after_receive");
-    if !pending.is_heard {
-        return unheard(delivery, &pending.incoming).await;
+    if !pending.has_subscribers {
+        return settle_unsubscribed(delivery, &pending.incoming).await;
     }
     work_on(delivery, pending, false, Answer::Acknowledge).await
 }
 
-/// Delivers the message to its open subscribers that call another system. `answer` is that of the others.
+/// Delivers the message to its unsettled subscribers that call another system. `answer` is the result of the other subscribers.
 pub(super) async fn work_calls<I: Inbox>(
     delivery: &Delivery<I>,
     pending: &mut Pending<I::Context>,
@@ -43,7 +43,7 @@ pub(super) async fn work_calls<I: Inbox>(
     work_on(delivery, pending, true, answer).await
 }
 
-/// Subscribers that settle the message are not asked again.
+/// Runs either the calling or the other subscribers. Those that settle the message are removed from `pending`.
 async fn work_on<I: Inbox>(
     delivery: &Delivery<I>,
     pending: &mut Pending<I::Context>,
@@ -64,7 +64,7 @@ async fn work_on<I: Inbox>(
         }
         report(delivery, subscriber.name(), &incoming, &delivered);
         if delivered.verdict == Verdict::Duplicate {
-            report_repeat(delivery, subscriber.name(), &incoming).await;
+            report_duplicate(delivery, subscriber.name(), &incoming).await;
         }
         if let Verdict::Retry(retry) = &delivered.verdict {
             answer = answer.and(retry);
@@ -76,14 +76,11 @@ async fn work_on<I: Inbox>(
     answer
 }
 
-/// Delivers many messages by one transaction, as far as they let themselves; an answer for each.
-pub(super) async fn work_together<I: Inbox>(
-    delivery: &Delivery<I>,
-    messages: &mut [Pending<I::Context>],
-) -> Vec<Answer> {
+/// Delivers as many of the messages as possible in one transaction. Returns an answer for each.
+pub(super) async fn work_batch<I: Inbox>(delivery: &Delivery<I>, messages: &mut [Pending<I::Context>]) -> Vec<Answer> {
     failpoints::hit("consume.after_receive");
     let (places, units) = shared(delivery, messages);
-    let verdicts = if units.is_empty() { Vec::new() } else { delivery.deliver_together(units).await };
+    let verdicts = if units.is_empty() { Vec::new() } else { delivery.deliver_batch(units).await };
     let mut outage = vec![false; messages.len()];
     for ((message, subscriber), verdict) in places.into_iter().zip(verdicts) {
         let Some(verdict) = verdict else { continue };
@@ -105,10 +102,13 @@ pub(super) async fn work_together<I: Inbox>(
 }
 
 /// The position of a message and the name of one of its subscribers.
-type Place = (usize, &'static str);
+type DeliveryIndex = (usize, &'static str);
 
-/// The deliveries that may share a transaction, and which message and subscriber each is of.
-fn shared<I: Inbox>(delivery: &Delivery<I>, messages: &[Pending<I::Context>]) -> (Vec<Place>, Vec<Unit<I::Context>>) {
+/// The deliveries that may share a transaction, each with its message index and subscriber.
+fn shared<I: Inbox>(
+    delivery: &Delivery<I>,
+    messages: &[Pending<I::Context>],
+) -> (Vec<DeliveryIndex>, Vec<Unit<I::Context>>) {
     let mut places = Vec::new();
     let mut units = Vec::new();
     for (message, pending) in messages.iter().enumerate() {
@@ -124,14 +124,14 @@ fn shared<I: Inbox>(delivery: &Delivery<I>, messages: &[Pending<I::Context>]) ->
     (places, units)
 }
 
-/// What is to happen with a message after the shared transaction.
+/// Decides the answer for a message after the shared transaction.
 async fn rest<I: Inbox>(delivery: &Delivery<I>, pending: &Pending<I::Context>) -> Answer {
     if pending.open.len() > pending.open_calls() {
         Answer::Alone
-    } else if pending.is_heard {
+    } else if pending.has_subscribers {
         Answer::Acknowledge
     } else {
-        unheard(delivery, &pending.incoming).await
+        settle_unsubscribed(delivery, &pending.incoming).await
     }
 }
 
@@ -139,19 +139,19 @@ impl Answer {
     fn and(self, retry: &Retry) -> Self {
         match (self, retry.cause) {
             (_, RetryCause::Outage) | (Self::Outage, _) => Self::Outage,
-            // The latest: none is tried before its own back-off is over.
+            // Use the longest delay, so that no subscriber is retried before its back-off ends.
             (Self::Again(later), _) => Self::Again(later.max(retry.after)),
             (Self::Acknowledge | Self::Alone, _) => Self::Again(retry.after),
         }
     }
 }
 
-/// A type that no subscriber hears is counted and done with; a subject that cannot be read is kept.
-async fn unheard<I: Inbox>(delivery: &Delivery<I>, incoming: &Incoming) -> Answer {
+/// Counts and acknowledges an event type without subscribers. Parks a message whose subject cannot be parsed.
+async fn settle_unsubscribed<I: Inbox>(delivery: &Delivery<I>, incoming: &Incoming) -> Answer {
     let verdict = match incoming.subject_type() {
         Some(_) => Verdict::Foreign,
         None => {
-            delivery.keep_unroutable(incoming, format!("`{}` is no subject of an event", incoming.raw().subject)).await
+            delivery.park_unroutable(incoming, format!("`{}` is no subject of an event", incoming.raw().subject)).await
         }
     };
     let delivered = Delivered { verdict, attempt: 0 };
@@ -170,9 +170,9 @@ fn span(service: &'static str, subscriber: &str, incoming: &Incoming) -> tracing
     span
 }
 
-/// Tells a duplicate from another event under the same id, which the subscriber never gets to see. Only repeats pay for this
-/// look, and they never share a transaction.
-async fn report_repeat<I: Inbox>(delivery: &Delivery<I>, subscriber: &'static str, incoming: &Incoming) {
+/// Distinguishes a duplicate from a different event with the same id, which the subscriber never sees. Only duplicates pay for
+/// this lookup, and they never share a transaction.
+async fn report_duplicate<I: Inbox>(delivery: &Delivery<I>, subscriber: &'static str, incoming: &Incoming) {
     let first = delivery.inbox.content(incoming.id(), subscriber).await.ok().flatten();
     if first.is_some_and(|first| first.contradicts(incoming.content())) {
         metrics::id_conflict(subscriber);
@@ -189,7 +189,7 @@ async fn report_repeat<I: Inbox>(delivery: &Delivery<I>, subscriber: &'static st
     }
 }
 
-/// One line and one count per verdict.
+/// Logs a verdict and updates its metrics.
 fn report<I>(delivery: &Delivery<I>, subscriber: &'static str, incoming: &Incoming, delivered: &Delivered) {
     let Delivered { verdict, attempt } = delivered;
     metrics::verdict(verdict.label(), subscriber);
@@ -229,7 +229,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_open_subscriber_keeps_the_message_and_an_outage_outweighs_a_delay() {
+    fn the_longest_retry_delay_wins_and_an_outage_overrides_it() {
         let retry = |cause, after| Retry { after: Duration::from_secs(after), cause };
         let failure = Answer::Acknowledge.and(&retry(RetryCause::Failure, 9)).and(&retry(RetryCause::Failure, 4));
         assert_eq!(failure, Answer::Again(Duration::from_secs(9)));

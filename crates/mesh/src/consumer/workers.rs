@@ -1,4 +1,5 @@
-//! The tasks that deliver: starting them as the decision of `sharing` says, and answering the broker when they are done.
+//! Starts delivery tasks as [`Sharing`](super::batching::Sharing) decides, and acknowledges or requeues their messages when
+//! they end.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::Consumer;
 use super::batching::{Load, Sample, Start};
 use super::message::{KeepAlive, Pending};
-use super::work::{Answer, work, work_calls, work_together};
+use super::work::{Answer, work, work_batch, work_calls};
 use crate::base::failpoints;
 use crate::delivery::{Delivery, Inbox};
 
@@ -21,16 +22,16 @@ type Messages<Context> = Vec<(String, Pending<Context>)>;
 /// Running deliveries.
 pub(super) struct Workers<Context> {
     tasks: JoinSet<Done<Context>>,
-    /// What the tasks have, so that it can be kept alive, and whose lanes it is.
+    /// Each task's keys and messages, so that the messages can be kept alive and the lanes freed.
     work: HashMap<Id, Vec<(String, KeepAlive)>>,
-    /// Tasks that have several messages.
+    /// The number of tasks that run a batch.
     groups: usize,
     most: usize,
     /// When each task is overdue, and whether another has run beside it. Tasks that make outside calls are not among them.
     timing: HashMap<Id, (Instant, bool)>,
 }
 
-/// A worker's end.
+/// The result of a worker.
 pub(super) struct Done<Context> {
     messages: Messages<Context>,
     answers: Vec<Answer>,
@@ -43,17 +44,17 @@ pub(super) struct Done<Context> {
 type Ended<Context> = Result<(Id, Done<Context>), JoinError>;
 
 impl<Context: 'static> Workers<Context> {
-    /// At most `most` at the same time.
+    /// Creates a set of at most `most` concurrent workers.
     pub(super) fn new(most: usize) -> Self {
         Self { tasks: JoinSet::new(), work: HashMap::new(), groups: 0, most, timing: HashMap::new() }
     }
 
-    /// The next one that is done; none when none runs.
+    /// Waits for the next worker to finish. `None` if none is running.
     pub(super) async fn next(&mut self) -> Option<Ended<Context>> {
         self.tasks.join_next_with_id().await
     }
 
-    /// The messages in work.
+    /// The messages that workers are handling.
     pub(super) fn in_work(&self) -> impl Iterator<Item = &KeepAlive> {
         self.work.values().flatten().map(|(_, message)| message)
     }
@@ -72,13 +73,13 @@ impl<Context: 'static> Workers<Context> {
         let work: Vec<_> = messages.iter().map(|(key, pending)| (key.clone(), pending.keep_alive())).collect();
         self.groups += usize::from(work.len() > 1);
         let task = self.tasks.spawn(deliver(delivery, messages));
-        self.timing.values_mut().for_each(|(_, had_company)| *had_company = true);
+        self.timing.values_mut().for_each(|(_, was_concurrent)| *was_concurrent = true);
         self.timing.insert(task.id(), (Instant::now() + patience, !self.timing.is_empty()));
         self.work.insert(task.id(), work);
     }
 
-    /// Makes the outside calls of a message, in a task that does not count as a worker: it holds no connection while it waits
-    /// for its turn or for the other system, and each subscriber has a limit of its own.
+    /// Makes a message's outside calls in a task that does not count as a worker: it holds no connection while it waits for a
+    /// permit or for the other system, and each subscriber has its own limit.
     fn start_calls<I: Inbox<Context = Context>>(
         &mut self,
         delivery: Delivery<I>,
@@ -94,7 +95,7 @@ impl<Context: 'static> Workers<Context> {
         self.work.insert(task.id(), work);
     }
 
-    /// The lanes of a task that has ended.
+    /// Removes a finished task and returns its lanes.
     fn ended(&mut self, id: Id) -> Vec<(String, KeepAlive)> {
         self.timing.remove(&id);
         let work = self.work.remove(&id).unwrap_or_default();
@@ -108,7 +109,7 @@ async fn deliver<I: Inbox>(delivery: Delivery<I>, messages: Messages<I::Context>
     let (keys, mut pending): (Vec<String>, Vec<Pending<I::Context>>) = messages.into_iter().unzip();
     let answers = match &mut pending[..] {
         [single] => vec![work(&delivery, single).await],
-        several => work_together(&delivery, several).await,
+        several => work_batch(&delivery, several).await,
     };
     Done { messages: keys.into_iter().zip(pending).collect(), answers, begun, has_called: false }
 }
@@ -131,7 +132,7 @@ impl<I: Inbox> Consumer<I> {
         }
     }
 
-    /// What one more worker is to do; nothing when there is none, or none to do it.
+    /// Takes the messages for one more worker. Empty if there is no work to start or no free worker.
     fn next_messages(&mut self) -> Messages<I::Context> {
         let running = self.workers.timing.len();
         if running >= self.workers.most {
@@ -150,11 +151,11 @@ impl<I: Inbox> Consumer<I> {
         }
     }
 
-    /// Answers the broker by the verdicts of a worker, and frees its lanes.
-    pub(super) async fn take_back(&mut self, ended: Ended<I::Context>, soft: &CancellationToken) {
+    /// Acknowledges or requeues a finished worker's messages, and frees their lanes.
+    pub(super) async fn finish_worker(&mut self, ended: Ended<I::Context>, soft: &CancellationToken) {
         match ended {
             Ok((id, done)) => {
-                self.measure(&done, self.workers.timing.get(&id).is_some_and(|(_, had_company)| *had_company));
+                self.measure(&done, self.workers.timing.get(&id).is_some_and(|(_, was_concurrent)| *was_concurrent));
                 self.workers.ended(id);
                 for ((key, pending), answer) in done.messages.into_iter().zip(done.answers) {
                     let has_run_all = matches!(answer, Answer::Acknowledge | Answer::Again(_));
@@ -166,8 +167,8 @@ impl<I: Inbox> Consumer<I> {
                 }
             }
             Err(error) => {
-                // Nothing was acknowledged: the broker delivers it again.
-                tracing::error!(%error, "a delivery worker ended by itself");
+                // Nothing was acknowledged, so the broker redelivers the messages.
+                tracing::error!(%error, "a delivery worker ended unexpectedly");
                 for (key, _) in self.workers.ended(error.id()) {
                     self.lanes.settled(&key);
                 }
@@ -175,12 +176,12 @@ impl<I: Inbox> Consumer<I> {
         }
     }
 
-    /// Lets the decision about sharing learn from a worker that was kept up by nothing but its work.
-    fn measure(&mut self, done: &Done<I::Context>, had_company: bool) {
+    /// Feeds a worker's duration into the batching decision, unless an outage, an outside call or a lone failure distorted it.
+    fn measure(&mut self, done: &Done<I::Context>, was_concurrent: bool) {
         let settled = done.answers.iter().filter(|answer| **answer == Answer::Acknowledge).count();
         let messages = done.answers.len();
         if !done.has_called && !done.answers.contains(&Answer::Outage) && (messages > 1 || settled == 1) {
-            self.sharing.measured(Sample { messages, settled, took: done.begun.elapsed(), had_company });
+            self.sharing.measured(Sample { messages, settled, took: done.begun.elapsed(), was_concurrent });
         }
     }
 

@@ -1,50 +1,50 @@
-//! Attempts that did not settle, counted durably. A first delivery that succeeds writes nothing here.
+//! Counts the attempts of unsettled deliveries durably. A first delivery that succeeds writes nothing.
 
 use super::Incoming;
 
-/// Which execution of one subscriber for one message comes next, as far as this process knows.
+/// The next attempt of one delivery, as far as this process knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// The first, with nothing to count.
+    /// The first attempt, which is not counted in the store.
     First,
-    /// To be counted before it starts: an earlier one may have happened elsewhere.
+    /// Count the attempt before it starts, because an earlier one may have run in another process.
     Count,
-    /// The same after execution number so many failed here.
+    /// Like `Count`, after this attempt failed in this process.
     Failed(u32),
-    /// Counted already as this one; what it met was an outage, or a version from the future, not a failure.
+    /// Already counted as this attempt, which met an outage or a newer version and did not fail.
     Counted(u32),
 }
 
 impl Next {
-    /// What to do when the message arrives.
+    /// The state of a message that has just arrived.
     pub(crate) fn on_arrival(incoming: &Incoming) -> Self {
         if incoming.is_redelivery() { Self::Count } else { Self::First }
     }
 
-    /// What comes after execution `attempt` that was no failure of the message.
+    /// The state after `attempt` ended without a failure of the message.
     pub(super) fn again(attempt: u32) -> Self {
         if attempt == 1 { Self::First } else { Self::Counted(attempt) }
     }
 }
 
-/// What is written down of the executions of a delivery that has not settled.
+/// The stored attempt counts of an unsettled delivery.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Attempts {
-    /// How many were counted.
+    /// The number of attempts started.
     pub(crate) begun: u32,
-    /// The number of the latest that has a line in the history; 0 when none has.
+    /// The latest attempt with an entry in the error history, or 0.
     pub(crate) ended: u32,
 }
 
 impl Attempts {
-    /// As they were before execution number `attempt`, which is counted and has met an outage. If that has a line in the history,
-    /// it is the note that it is the last, and the only line.
+    /// The counts before `attempt`, which was counted and then met an outage. If that attempt has a history entry, it is the
+    /// last-attempt marker, and there are no others.
     pub(crate) fn before(self, attempt: u32) -> Self {
         Self { begun: attempt.saturating_sub(1), ended: if self.ended < attempt { self.ended } else { 0 } }
     }
 
-    /// Whether executions were counted and none of them has failed by itself.
-    pub(super) fn were_all_cut_off(self) -> bool {
+    /// Whether attempts were started and all were interrupted, with no recorded failure.
+    pub(super) fn were_all_interrupted(self) -> bool {
         self.begun > 0 && self.ended == 0
     }
 }

@@ -10,15 +10,15 @@ use envelope::HOPS_MAX;
 use super::execution::abort_late;
 use super::{BatchError, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Unit, Verdict};
 
-/// Most savepoints of one transaction. A backend remembers 64 subtransactions where every snapshot of the server can see
-/// them; with more, each look at a row has to search for them.
+/// The maximum number of savepoints per transaction. A backend caches 64 subtransaction ids in shared memory; beyond that,
+/// visibility checks across the server must look them up.
 pub(crate) const PARTS_MAX: usize = 60;
 
-/// How long a shared transaction starts handlers. What it has not come to by then is delivered alone.
+/// How long a shared transaction keeps starting handlers. The remaining deliveries run alone.
 pub(crate) const SHARED_MAX: Duration = Duration::from_secs(1);
 
 impl<I: Inbox> Delivery<I> {
-    /// Whether the delivery may share a transaction: nothing about it has to be counted, put off or kept first.
+    /// Whether the delivery may share a transaction: it does not have to be counted, deferred or parked first.
     pub(crate) fn may_share(
         &self,
         subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
@@ -38,14 +38,14 @@ impl<I: Inbox> Delivery<I> {
             && !self.running.contains(incoming.id(), subscriber.name())
     }
 
-    /// Delivers the units in one transaction. None for each that has to be delivered alone.
-    pub(crate) async fn deliver_together(&self, units: Vec<Unit<I::Context>>) -> Vec<Option<Verdict>> {
+    /// Delivers the units in one transaction. Returns `None` for each that must be delivered alone.
+    pub(crate) async fn deliver_batch(&self, units: Vec<Unit<I::Context>>) -> Vec<Option<Verdict>> {
         let count = units.len();
         let running: Vec<_> =
             units.iter().map(|unit| self.running.enter(unit.incoming.id(), unit.subscriber.name())).collect();
         let timeout = longest(&units);
-        let work = self.inbox.clone().run_together(units);
-        // A task of its own, as for a single execution: nothing cancels it, and a panic ends there.
+        let work = self.inbox.clone().run_batch(units);
+        // Spawn it, as for a single execution, so that nothing cancels the transaction and a panic is contained.
         let mut task = tokio::spawn(async move {
             let _running = running;
             work.await
@@ -63,14 +63,14 @@ impl<I: Inbox> Delivery<I> {
     }
 }
 
-/// How long a shared transaction may take, with the second run that a failure costs. A handler has its own limit; a statement
-/// on a connection that has died without a word has none.
+/// The timeout of a shared transaction, including the rerun after a failure. Handlers have their own timeouts, but a statement
+/// on a silently dropped connection has none.
 fn longest<Context>(units: &[Unit<Context>]) -> Duration {
     let handler = units.iter().map(|unit| unit.subscriber.policy().timeout).max().unwrap_or_default();
     2 * (SHARED_MAX + handler)
 }
 
 pub(crate) fn alone(count: usize, why: &dyn std::fmt::Display) -> Vec<Option<Verdict>> {
-    tracing::debug!(%why, count, "a shared transaction came to nothing; its deliveries run alone");
+    tracing::debug!(%why, count, "a shared transaction failed; its deliveries run alone");
     vec![None; count]
 }

@@ -16,7 +16,7 @@ use crate::handler::failure::{Failure, OrReject};
 use crate::handler::subscriber::{Handled, Policy, Received};
 use crate::handler::tx::Tx;
 
-/// What an execution may take beyond its call: counting it, storing its result, and the transaction that records it.
+/// The time allowed beyond the call itself, for counting it, storing its result, and the transaction that records it.
 const RECORD_WITHIN: Duration = Duration::from_secs(30);
 
 struct Calling<S> {
@@ -96,7 +96,7 @@ impl<S: CallSubscriber> PreparedCall for PendingCall<S> {
 impl<S: CallSubscriber> Prepared for PendingCall<S> {
     fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
         Box::pin(async move {
-            // The dead letter that kept the call from being made has gone since. The next try makes it.
+            // A dead letter prevented the call, but has since been removed. The next attempt makes the call.
             let result = self.result.ok_or_else(|| Failure::Conflict(anyhow!("the call has not been made yet")))?;
             let output = serde_json::from_str(&result);
             let output = output.map_err(|error| anyhow!("the stored result of the call cannot be read: {error}"));

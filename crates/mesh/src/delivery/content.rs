@@ -1,15 +1,15 @@
-//! A digest of what an event says, to tell a repeat from another event under the same id.
+//! A digest of an event's content, to distinguish a duplicate from a different event with the same id.
 //!
-//! Every delivery pays for it, so it is one pass over the body that allocates nothing, and no cryptographic hash: it finds
-//! mistakes, and decides nothing. Spelling does not count, as with [`envelope::fingerprint`]: order of members, white space, escapes,
-//! `1.0` for `1`, a null member for an absent one. Digests are stored, so the function must not change.
+//! Every delivery computes it, so it is a single, non-cryptographic pass over the body that allocates nothing. It only reports
+//! mistakes and decides nothing. Like [`envelope::fingerprint`], it ignores formatting: field order, white space, escapes,
+//! `1.0` for `1`, and a null field for an absent one. Digests are stored, so the function must not change.
 
 use std::fmt;
 
 use envelope::RawMessage;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
-/// Of the 64 bits, these are of key and body; the rest is of the type with its major version.
+/// The number of bits that digest the key and body. The rest of the 64 digest the type and its major version.
 const DATA_BITS: u32 = 48;
 
 /// The digest of one message.
@@ -38,7 +38,7 @@ fn hash(kind: u8, bytes: &[u8]) -> u64 {
     mix(bytes.iter().fold(step(0xcbf2_9ce4_8422_2325, &kind), step))
 }
 
-/// Of two digests in their order.
+/// Combines two digests, depending on their order.
 fn pair(first: u64, second: u64) -> u64 {
     mix(mix(first).wrapping_add(second))
 }
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn other_data_is_a_contradiction_and_other_spelling_is_none() {
+    fn different_data_conflicts_but_different_formatting_does_not() {
         let first = content(1, "k", BODY);
         assert_eq!(first, content(1, "k", r#" { "b": ["\u0078", {"c": true, "d": null}], "a": 1.0 } "#));
         for other in [
@@ -142,7 +142,7 @@ mod tests {
             assert!(first.contradicts(content(1, "k", other)), "{other}");
         }
         assert!(first.contradicts(content(1, "other key", BODY)));
-        assert!(!first.contradicts(content(2, "k", "{}")), "its twin in another major version");
+        assert!(!first.contradicts(content(2, "k", "{}")), "another major version of the same event");
     }
 
     /// The number is from a separate implementation of the description above.

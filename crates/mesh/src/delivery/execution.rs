@@ -1,4 +1,4 @@
-//! One execution of a handler, in a task that nothing cancels.
+//! Runs one execution of a handler, in a task that nothing cancels.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,13 +10,13 @@ use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::handler::failure::Failure;
 
-/// Fresh tries after losing a race for the same rows, before it counts as a failed attempt.
+/// The number of tries after a conflict over the same rows, before the attempt counts as failed.
 const CONFLICT_TRIES: u32 = 5;
 
 /// Delays between those tries.
 const CONFLICT_BACKOFF: Backoff = Backoff { first: Duration::from_millis(5), longest: Duration::from_millis(80) };
 
-/// Executes the handler, again from a fresh read when another transaction won a race.
+/// Executes the handler, and reruns it from a fresh read after a conflict with another transaction.
 pub(super) async fn execute<I: Inbox>(
     delivery: &Delivery<I>,
     subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
@@ -38,8 +38,8 @@ pub(super) async fn execute<I: Inbox>(
     }
 }
 
-/// Runs the handler in its own task: a panic is caught there, and a handler that takes too long loses its slot but is
-/// not cut off inside its transaction. If it commits after all, the redelivery finds it settled.
+/// Runs the handler in its own task, which contains a panic. A handler that times out loses its slot, but is not interrupted
+/// inside its transaction. If it still commits, the redelivery is a duplicate.
 async fn guarded<I: Inbox>(
     delivery: &Delivery<I>,
     subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
@@ -53,7 +53,7 @@ async fn guarded<I: Inbox>(
     let (inbox, subscriber) = (delivery.inbox.clone(), Arc::clone(subscriber));
     let work = async move {
         let _running = running;
-        // The contract's own code takes part in it, and may panic as well.
+        // Decode inside the task: it runs the contract's own code, which may panic too.
         match subscriber.prepare(&execution.incoming, attempt) {
             Ok(prepared) => inbox.run(execution, prepared).await,
             Err(error) => Ended::Undecodable(error),
@@ -62,7 +62,7 @@ async fn guarded<I: Inbox>(
     isolated("the handler", timeout, work).await
 }
 
-/// Runs a transaction in a task of its own, where a panic ends and the time-out cancels nothing.
+/// Runs a transaction in its own task, so that a panic is contained and the timeout does not cancel it.
 pub(crate) async fn isolated(
     what: &str,
     timeout: Duration,
@@ -79,11 +79,11 @@ pub(crate) async fn isolated(
     }
 }
 
-/// How long an execution that has lost its slot may still take.
+/// How long a timed-out execution may keep running.
 const GRACE: Duration = Duration::from_secs(60);
 
-/// Takes the connection from a handler that never returns. By then its BEGIN is long done, and the server has ended the
-/// session of a handler that waits without a statement; what is dropped is rolled back.
+/// Aborts a handler that never returns, to free its connection. After the grace period its `BEGIN` has long completed, and the
+/// server has ended a session that is idle in its transaction. Dropping the transaction rolls it back.
 pub(crate) fn abort_late<T: Send + 'static>(task: JoinHandle<T>) {
     tokio::spawn(async move {
         tokio::time::sleep(GRACE).await;

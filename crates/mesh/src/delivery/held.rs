@@ -1,19 +1,18 @@
-//! How much of what the broker lets out waits in this process for its next try.
+//! Limits the number of unacknowledged messages that wait in this process for a retry.
 //!
-//! A durable lets out so many messages and no more until some are acknowledged, over all replicas and all subscribers of the
-//! service. A subscriber that fails for everything it hears would fill that window with waiting messages, and nobody of
-//! the service would hear anything any more. Beyond the share of a process, what failed is therefore kept as a letter until
-//! its next try, and acknowledged. So is what waits for long: everything that comes behind it in its key would wait in the
-//! window as well.
+//! A durable consumer has one acknowledgement window for all replicas and subscribers of a service. A subscriber that fails on
+//! every event would fill that window with waiting messages, and the whole service would stop receiving. So beyond a process's
+//! share, a failed delivery is parked until its next attempt, and acknowledged. A delivery with a long back-off is parked too,
+//! because later events of its key would also wait in the window.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// A tenth of the `max_ack_pending` of 1,000 that the durables declare: nine replicas leave room for the tenth.
+/// A tenth of the consumers' `max_ack_pending` of 1,000, so that nine replicas leave room for a tenth.
 const HELD_MAX: usize = 100;
 
-/// The longest wait for a next try that is waited for here.
+/// The longest back-off that is spent in memory. A delivery with a longer one is parked.
 const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// The number of messages that wait in lanes whose head failed. Clones share it.
@@ -29,17 +28,17 @@ impl Held {
         Self { is_unlimited: true, ..Self::default() }
     }
 
-    /// So many wait now.
+    /// Sets the number of waiting messages.
     pub(crate) fn are(&self, messages: usize) {
         self.messages.store(messages, Ordering::Relaxed);
     }
 
-    /// Whether one more is too many.
+    /// Whether the limit is reached.
     pub(super) fn are_too_many(&self) -> bool {
         self.messages.load(Ordering::Relaxed) >= HELD_MAX
     }
 
-    /// Whether a message may wait here for so long.
+    /// Whether another message may wait in memory for this long.
     pub(super) fn have_room(&self, wait: Duration) -> bool {
         self.is_unlimited || (wait <= WAIT_MAX && !self.are_too_many())
     }

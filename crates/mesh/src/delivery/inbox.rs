@@ -1,4 +1,4 @@
-//! What deliveries need of a service's memory. The decisions are the same whether that is a database or a bucket.
+//! The store interface of deliveries. The delivery logic is the same for a database and for a bucket.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -16,17 +16,17 @@ use super::{Attempts, ErasedSubscriber, Incoming, Next, Verdict};
 use crate::handler::failure::Failure;
 use crate::handler::tx::Tx;
 
-/// Where a service remembers its deliveries: claims, attempts, dead letters. Clones share it.
+/// The store of a service's deliveries: claims, attempts and dead letters. Clones share it.
 ///
-/// Everything here is about one delivery, which is a fact and a subscriber. No method may be cancelled half-way.
+/// A delivery is one event for one subscriber. No method may be cancelled half-way.
 pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
-    /// What a handler works in.
+    /// The context passed to handlers.
     type Context: Send + 'static;
 
-    /// What the store needs to know about a dead letter while its handler runs again.
+    /// The store's reference to a dead letter that is being redriven.
     type Letter: Copy + Debug + Send + Sync + 'static;
 
-    /// Which execution begins; written down first when an earlier one failed or may have happened.
+    /// Returns the number of the attempt that begins. Records it first if an earlier one failed or may have run.
     fn begin(
         &self,
         next: Next,
@@ -34,28 +34,28 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
         subscriber: &'static str,
     ) -> impl Future<Output = Result<Begun, Outage>> + Send;
 
-    /// Whether the delivery needs nothing any more: it was settled, or is kept as a dead letter.
+    /// Whether the delivery is already settled or dead-lettered.
     fn is_concluded(
         &self,
         event_id: Uuid,
         subscriber: &'static str,
     ) -> impl Future<Output = Result<bool, Outage>> + Send;
 
-    /// What was delivered under the id, if that is known.
+    /// The digest of the event that was delivered under this id, if known.
     fn content(
         &self,
         event_id: Uuid,
         subscriber: &'static str,
     ) -> impl Future<Output = Result<Option<Content>, Outage>> + Send;
 
-    /// What is written down of its executions; nothing once it is concluded.
+    /// The delivery's recorded attempts; zero once it is concluded.
     fn attempts(
         &self,
         event_id: Uuid,
         subscriber: &'static str,
     ) -> impl Future<Output = Result<Attempts, Outage>> + Send;
 
-    /// Writes down that execution number `attempt` failed, and why.
+    /// Records that `attempt` failed, and why.
     fn record_failure(
         &self,
         event_id: Uuid,
@@ -64,7 +64,7 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
         error: &str,
     ) -> impl Future<Output = Result<(), Outage>> + Send;
 
-    /// Writes down that execution number `attempt` is the last, before it begins.
+    /// Records that `attempt` is the last one, before it begins.
     fn note_last(
         &self,
         event_id: Uuid,
@@ -73,7 +73,7 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
         why: &str,
     ) -> impl Future<Output = Result<(), Outage>> + Send;
 
-    /// Keeps a delivery as a dead letter. False when it was settled or kept before.
+    /// Stores a delivery as a dead letter. Returns false if it is already settled or dead-lettered.
     fn keep(&self, letter: &DeadLetter<'_>) -> impl Future<Output = Result<bool, Outage>> + Send;
 
     /// Claims the delivery, runs the handler, settles the delivery.
@@ -83,28 +83,28 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
         handler: Box<dyn Prepared<Self::Context>>,
     ) -> impl Future<Output = Ended> + Send;
 
-    /// Whether what has failed is kept when the process stops, and does not go back to the broker.
-    const KEEPS_AT_STOP: bool = false;
+    /// Whether failed deliveries are parked at shutdown instead of being returned to the broker.
+    const PARKS_AT_SHUTDOWN: bool = false;
 
     /// Whether several deliveries can be settled by one commit.
     const SHARES: bool = false;
 
-    /// Runs many first executions with one commit. None for each that has to run alone, which tells nothing about it.
-    fn run_together(
+    /// Runs several first attempts with one commit. Returns `None` for each that must run alone, which is not a failure.
+    fn run_batch(
         self,
         units: Vec<Unit<Self::Context>>,
     ) -> impl Future<Output = Result<Vec<Option<Verdict>>, BatchError>> + Send {
         std::future::ready(Ok(vec![None; units.len()]))
     }
 
-    /// Whether it answers.
+    /// Checks that the store is available.
     fn probe(&self) -> impl Future<Output = Result<(), Outage>> + Send;
 }
 
-/// What precedes an execution.
+/// The result of [`Inbox::begin`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Begun {
-    /// It is this one: 1 is the first.
+    /// The number of this attempt, starting at 1.
     Attempt(u32),
     /// Another process may be executing the handler for this delivery.
     Elsewhere,
@@ -115,35 +115,35 @@ pub(crate) enum Begun {
 pub(crate) enum Ended {
     /// Committed, or found settled.
     Settled(Verdict),
-    /// An earlier fact of the key is in the way.
+    /// An earlier event of the same key blocks the delivery.
     Behind(Uuid),
-    /// Somebody else has it in work, or may have.
+    /// Another execution is, or may be, in progress.
     Elsewhere,
-    /// Something that is needed went away; nothing can be said about the message.
+    /// A dependency is unavailable, which is not the message's fault.
     Outage(String),
-    /// The message is none that the subscriber can read.
+    /// The subscriber cannot decode the message.
     Undecodable(DecodeError),
-    /// The handler did not settle it.
+    /// The handler failed.
     Failed(Failure),
 }
 
-/// What one execution is about.
+/// The input of one execution.
 #[derive(Debug)]
 pub(crate) struct Execution<Letter> {
     /// The subscriber.
     pub(crate) name: &'static str,
     pub(crate) incoming: Arc<Incoming>,
-    /// Which execution of this delivery it is: 1 is the first.
+    /// The number of this attempt, starting at 1.
     pub(crate) attempt: u32,
-    /// The delivery did not arrive just now: it was kept as this dead letter.
+    /// The dead letter from which the delivery is redriven, if any.
     pub(crate) letter: Option<Letter>,
 }
 
-/// One subscriber and one message that it hears.
+/// One delivery of a batch: a subscriber and a message.
 pub(crate) struct Unit<Context = Tx> {
     pub(crate) subscriber: Arc<dyn ErasedSubscriber<Context>>,
     pub(crate) incoming: Arc<Incoming>,
-    /// What the handler runs in.
+    /// The span in which the handler runs.
     pub(crate) span: Span,
 }
 

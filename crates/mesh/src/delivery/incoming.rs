@@ -1,4 +1,4 @@
-//! A message on its way to its subscribers: its bytes, its envelope, and what is known about its deliveries.
+//! A received message: its bytes, its envelope and its delivery metadata.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub(crate) struct Incoming {
 }
 
 impl Incoming {
-    /// `redelivered` is the server's word that the message was delivered before.
+    /// `redelivered` is whether the server reports an earlier delivery of the message.
     pub(crate) fn new(raw: RawMessage, stream_sequence: u64, stored_at: Timestamp, redelivered: bool) -> Self {
         let metadata = peek_stored(&raw, stored_at);
         let id = match &metadata {
@@ -34,8 +34,8 @@ impl Incoming {
         Self { raw, metadata, id, unscoped_id, stream_sequence, received_at: Instant::now(), redelivered }
     }
 
-    /// The id under which earlier releases recorded it, if that is not [`id`](Self::id): they took the UUID of an external
-    /// producer as it was, whatever its source.
+    /// The id under which earlier releases recorded the message, if it differs from [`id`](Self::id). They used an external
+    /// producer's UUID as it was, without scoping it by source.
     pub(crate) fn unscoped_id(&self) -> Option<Uuid> {
         self.unscoped_id
     }
@@ -57,9 +57,8 @@ impl Incoming {
         self.metadata.as_ref()
     }
 
-    /// What its deliveries are remembered under: the id of what happened, the same in whatever major it is told, so that a
-    /// subscriber that receives two twins handles one. For a message without a readable envelope, an id derived from its
-    /// bytes.
+    /// The id under which deliveries are recorded: the occurrence id, which all major versions share, so that a subscriber
+    /// handles only one dual-published version. Without a readable envelope, the id is derived from the message's bytes.
     pub(crate) fn id(&self) -> Uuid {
         self.id
     }
@@ -72,17 +71,17 @@ impl Incoming {
         }
     }
 
-    /// The digest of what it says.
+    /// The digest of the message's content.
     pub(crate) fn content(&self) -> Content {
         Content::of(&self.raw, self.key())
     }
 
-    /// The type that the subject names: routing and permissions went by it.
+    /// The event type in the subject, on which routing and permissions are based.
     pub(crate) fn subject_type(&self) -> Option<EventType> {
         Subject::parse(&self.raw.subject).ok().map(|subject| subject.event_type().clone())
     }
 
-    /// For tables and logs.
+    /// The event type, or else the subject, for tables and logs.
     pub(crate) fn event_type_text(&self) -> String {
         self.subject_type().map_or_else(|| self.raw.subject.clone(), |event_type| event_type.to_string())
     }
@@ -91,7 +90,8 @@ impl Incoming {
         self.stream_sequence
     }
 
-    /// How long this process has had it. A restart begins anew, which only waits longer; no two clocks are compared.
+    /// The time since this process received the message. A restart resets it, which only lengthens a wait and avoids comparing
+    /// clocks.
     pub(crate) fn waited(&self) -> Duration {
         self.received_at.elapsed()
     }
@@ -102,13 +102,13 @@ impl Incoming {
     }
 }
 
-/// What a server adds to a delivery and not to the message.
-const OF_THE_DELIVERY: &str = "Nats-Pin-Id";
+/// A header that the server adds to a delivery. It is not part of the stored message.
+const PIN_ID_HEADER: &str = "Nats-Pin-Id";
 
-/// Same bytes, same id, so that keeping the message twice keeps it once. The client gives headers in another order each time.
+/// Derives an id from the bytes, so that a redelivery is dead-lettered only once. Headers are sorted because their order varies.
 fn content_id(raw: &RawMessage, stored_at: Timestamp) -> Uuid {
     let mut headers: Vec<_> =
-        raw.headers.iter().filter(|(name, _)| !name.eq_ignore_ascii_case(OF_THE_DELIVERY)).collect();
+        raw.headers.iter().filter(|(name, _)| !name.eq_ignore_ascii_case(PIN_ID_HEADER)).collect();
     headers.sort_unstable();
     let millis = u128::try_from(stored_at.unix_millis()).unwrap_or_default();
     let root = Uuid::from_u128(millis << 80);

@@ -1,5 +1,5 @@
-//! One message and one subscriber to one verdict. No NATS types here: the consumer translates verdicts to acknowledgements,
-//! and tests call this with messages of their own.
+//! Delivers one message to one subscriber and returns a verdict. No NATS types are used here: the consumer translates verdicts
+//! to acknowledgements, and tests pass their own messages.
 
 pub(crate) mod attempts;
 pub(crate) mod batch;
@@ -46,17 +46,17 @@ pub(crate) use registry::{ErasedSubscriber, Prepared, Registry};
 pub(crate) use verdict::Outage;
 pub use verdict::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
 
-/// The wait after something went away that deliveries need; the consumer probes it before it goes on.
+/// The retry delay after an outage. The consumer probes the dependency before it continues.
 const OUTAGE_DELAY: Duration = Duration::from_secs(1);
 
-/// What became of one delivery, and which execution of it that was: 0 when none was begun.
+/// The verdict of one delivery and the number of its attempt, which is 0 if none began.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Delivered {
     pub(crate) verdict: Verdict,
     pub(crate) attempt: u32,
 }
 
-/// Runs deliveries against the service's memory.
+/// Runs deliveries against the service's inbox.
 #[derive(Debug, Clone)]
 pub(crate) struct Delivery<I> {
     pub(crate) inbox: I,
@@ -65,11 +65,11 @@ pub(crate) struct Delivery<I> {
     newer_version_wait: Duration,
     pub(crate) running: Executions,
     soft: CancellationToken,
-    /// What may be the cause that processes end.
+    /// Deliveries that are suspected of crashing the process.
     pub(crate) suspects: Suspects,
-    /// What the consumer of this process holds.
+    /// The number of messages that wait in this process for a retry.
     pub(crate) held: Held,
-    /// What the consumer of this process has settled.
+    /// The sequence numbers that this process has settled, for detecting gaps.
     pub(crate) order: KeyOrder,
 }
 
@@ -83,9 +83,9 @@ impl<I: Inbox> Delivery<I> {
 
     /// Delivers one message to one subscriber.
     ///
-    /// Never cancelled half-way: the transaction runs in a task of its own. The order of the steps is the guarantee: the
-    /// attempt is counted before the message is decoded, the claim, the handler and its facts are one commit, and only a
-    /// verdict that is settled may be acknowledged.
+    /// Never cancelled half-way: the transaction runs in its own task. The guarantees depend on the order of the steps. The
+    /// attempt is counted before the message is decoded; the claim, the handler and its events are one commit; and only a
+    /// settled verdict may be acknowledged.
     pub(crate) async fn deliver(
         &self,
         subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
@@ -99,13 +99,13 @@ impl<I: Inbox> Delivery<I> {
         };
         let incoming = recorded.as_ref().unwrap_or(incoming);
         if self.is_running(incoming, subscriber.name()) {
-            // Another one would wait for the claim of the first, with a connection of its own.
+            // A second execution would occupy another connection while it waits for the first one's claim.
             return not_begun(self.running_already());
         }
         if let Some(verdict) = self.newer_version(subscriber, incoming).await {
             return not_begun(verdict);
         }
-        // Before the attempt is counted: a process that ends while many wait for their turn costs them nothing.
+        // Take the permit before counting the attempt, so that a crash costs queued deliveries no attempt.
         let Some(_permit) = self.call_permit(&**subscriber).await else { return not_begun(self.running_already()) };
         let past = match self.past(subscriber.name(), incoming, *next).await {
             Ok(past) => past,
@@ -119,7 +119,7 @@ impl<I: Inbox> Delivery<I> {
             Ok(Begun::Elsewhere) => return not_begun(self.running_already()),
             Err(error) => return not_begun(self.unavailable(&error)),
         };
-        // What was counted before and met an outage has been admitted.
+        // An attempt that was counted and then met an outage has already been admitted.
         let admission = match *next {
             Next::Counted(_) => Ok(Admission::Admitted(turn)),
             _ => self.admit(subscriber, incoming, attempt, past, turn).await,
@@ -137,21 +137,22 @@ impl<I: Inbox> Delivery<I> {
         Delivered { verdict, attempt }
     }
 
-    /// Keeps a delivery whose execution number `attempt` failed here, because the process stops before its next try. The broker
-    /// would let later facts of the key go first; a kept one is before them, whoever receives them. False when the message
-    /// has to go back to the broker all the same.
+    /// Parks a delivery whose `attempt` failed here, because the process stops before the retry. The broker would let later
+    /// events of the key overtake it, whereas a parked delivery blocks them on every replica. Returns false if the message must
+    /// go back to the broker anyway.
     pub(crate) async fn leave(&self, subscriber: &'static str, incoming: &Incoming, attempt: u32) -> bool {
-        I::KEEPS_AT_STOP && self.park(subscriber, incoming, attempt, "the process stopped before the next try").await
+        I::PARKS_AT_SHUTDOWN
+            && self.park(subscriber, incoming, attempt, "the process stopped before the next try").await
     }
 
-    /// Parks a delivery, which is then tried again by itself. False when that cannot be written.
+    /// Parks a delivery for an automatic retry. Returns false if that cannot be stored.
     pub(crate) async fn park(&self, subscriber: &'static str, incoming: &Incoming, attempt: u32, why: &str) -> bool {
         let outcome = Outcome::Parked(ParkReason::Retrying(Duration::ZERO), why.to_owned());
         let Ok(recorded) = self.as_recorded(subscriber, incoming).await else { return false };
-        self.keep(subscriber, recorded.as_deref().unwrap_or(incoming), attempt, &outcome).await.is_settled()
+        self.dead_letter(subscriber, recorded.as_deref().unwrap_or(incoming), attempt, &outcome).await.is_settled()
     }
 
-    /// Runs the handler for a delivery that was kept; the caller has counted the execution and keeps what does not settle.
+    /// Runs the handler for a dead letter. The caller has counted the attempt, and stores the outcome if it does not settle.
     pub(crate) async fn redeliver(
         &self,
         subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
@@ -166,7 +167,7 @@ impl<I: Inbox> Delivery<I> {
         execute(self, subscriber, incoming, attempt, Some(letter)).await
     }
 
-    /// Waits until the subscriber may make another call, if it makes any. None when the process stops before.
+    /// Waits for a call permit, if the subscriber makes calls. Returns `None` if the process stops first.
     async fn call_permit<'a>(
         &self,
         subscriber: &'a dyn ErasedSubscriber<I::Context>,
@@ -185,7 +186,7 @@ impl<I: Inbox> Delivery<I> {
             Ok(metadata) if metadata.hops > HOPS_MAX => {
                 let detail = format!("{} reactions from its root", metadata.hops);
                 return self
-                    .keep(subscriber.name(), incoming, attempt, &Outcome::Parked(ParkReason::Loop, detail))
+                    .dead_letter(subscriber.name(), incoming, attempt, &Outcome::Parked(ParkReason::Loop, detail))
                     .await;
             }
             Ok(metadata) => metadata,
@@ -203,7 +204,7 @@ impl<I: Inbox> Delivery<I> {
         error: &DecodeError,
     ) -> Verdict {
         let outcome = Outcome::Parked(ParkReason::Undecodable(error.reason()), describe(error));
-        self.keep(subscriber.name(), incoming, attempt, &outcome).await
+        self.dead_letter(subscriber.name(), incoming, attempt, &outcome).await
     }
 
     async fn conclude(
@@ -220,7 +221,7 @@ impl<I: Inbox> Delivery<I> {
             Ended::Behind(event) => {
                 let detail = format!("{event} of the same key is kept as a dead letter");
                 // The handler was not entered.
-                self.keep(
+                self.dead_letter(
                     name,
                     incoming,
                     attempt.saturating_sub(1),
@@ -233,7 +234,7 @@ impl<I: Inbox> Delivery<I> {
             Ended::Outage(why) => self.unavailable(&why),
             Ended::Failed(Failure::Outage(error)) => self.unavailable(&format_args!("{error:#}")),
             Ended::Failed(Failure::Reject(error)) => {
-                self.keep(name, incoming, attempt, &Outcome::of_rejection(&error)).await
+                self.dead_letter(name, incoming, attempt, &Outcome::of_rejection(&error)).await
             }
             Ended::Failed(failure) => {
                 let error = failure.to_string();
@@ -259,7 +260,7 @@ impl<I: Inbox> Delivery<I> {
         let after = jittered(wait, &*self.context.clock);
         let is_last = attempt >= policy.attempts_max;
         if is_last || !self.held.have_room(wait) {
-            // Without a transaction nothing tells whether a handler that took too long settles it after all.
+            // Without a transaction, wait for a timed-out handler to end: it may still settle the delivery.
             if !I::SHARES && !self.until_ended(incoming, subscriber.name()).await {
                 return self.running_already();
             }
@@ -268,15 +269,21 @@ impl<I: Inbox> Delivery<I> {
             } else {
                 Outcome::Parked(ParkReason::Retrying(after), error.to_owned())
             };
-            return self.keep(subscriber.name(), incoming, attempt, &outcome).await;
+            return self.dead_letter(subscriber.name(), incoming, attempt, &outcome).await;
         }
         reporting::retrying(&self.context, subscriber.name(), incoming, (attempt, policy.attempts_max), after, error);
         Verdict::Retry(Retry { after, cause: RetryCause::Failure })
     }
 
-    /// Parks or gives up; when even that cannot be written, the message stays with the broker.
-    async fn keep(&self, subscriber: &'static str, incoming: &Incoming, attempt: u32, outcome: &Outcome) -> Verdict {
-        let (state, reason, detail) = outcome.words();
+    /// Parks or dead-letters a delivery. If that cannot be stored, the message stays with the broker.
+    async fn dead_letter(
+        &self,
+        subscriber: &'static str,
+        incoming: &Incoming,
+        attempt: u32,
+        outcome: &Outcome,
+    ) -> Verdict {
+        let (state, reason, detail) = outcome.dead_letter_fields();
         let letter = DeadLetter {
             subscriber,
             event_id: incoming.id(),
@@ -303,21 +310,21 @@ impl<I: Inbox> Delivery<I> {
         }
     }
 
-    /// Keeps a message that no subscriber can be found for because its subject cannot be read.
-    pub(crate) async fn keep_unroutable(&self, incoming: &Incoming, detail: String) -> Verdict {
+    /// Parks a message that cannot be routed to a subscriber because its subject cannot be parsed.
+    pub(crate) async fn park_unroutable(&self, incoming: &Incoming, detail: String) -> Verdict {
         let outcome = Outcome::Parked(ParkReason::Undecodable("unroutable"), detail);
-        self.keep("-", incoming, 1, &outcome).await
+        self.dead_letter("-", incoming, 1, &outcome).await
     }
 
     pub(crate) fn unavailable(&self, why: &dyn std::fmt::Display) -> Verdict {
-        tracing::warn!(%why, "what a delivery needs did not answer");
+        tracing::warn!(%why, "a dependency of the delivery is unavailable");
         let after = jittered(OUTAGE_DELAY, &*self.context.clock);
         Verdict::Retry(Retry { after, cause: RetryCause::Outage })
     }
 }
 
 impl<I: Inbox> Delivery<I> {
-    /// The same, for a process that stops with `soft`.
+    /// Makes waits end when `soft` is cancelled.
     pub(crate) fn until(self, soft: &CancellationToken) -> Self {
         Self { soft: soft.clone(), ..self }
     }
@@ -327,26 +334,26 @@ impl<I: Inbox> Delivery<I> {
         self.running.contains(incoming.id(), subscriber)
     }
 
-    /// The verdict of a delivery that another execution is in the way of.
+    /// The verdict of a delivery that is blocked by another execution.
     pub(super) fn running_already(&self) -> Verdict {
         let after = jittered(RUNNING_DELAY, &*self.context.clock);
         Verdict::Retry(Retry { after, cause: RetryCause::Running })
     }
 
-    /// Waits until no execution of the delivery runs in this process any more: one that took too long goes on for up to a minute.
-    /// False when the process stops before.
+    /// Waits until no execution of the delivery runs in this process; a timed-out one continues for up to a minute. Returns
+    /// false if the process stops first.
     pub(crate) async fn until_ended(&self, incoming: &Incoming, subscriber: &'static str) -> bool {
         self.soft.run_until_cancelled(self.running.ended(incoming.id(), subscriber)).await.is_some()
     }
 }
 
-/// The wait before a message of an unknown version is looked at again.
+/// The delay before a message of an unknown version is checked again.
 const NEWER_VERSION_DELAY: Duration = Duration::from_secs(5);
 
 impl<I: Inbox> Delivery<I> {
-    /// A version that this build does not know shows in the headers alone: it is put off without counting anything, and
-    /// parked when no build that knows it has come within the window, or too many wait here already. What was handled already as its older twin is a repeat,
-    /// and nothing has to wait behind it.
+    /// Handles a major version that this build does not know, judging by the headers alone. The delivery is deferred without
+    /// using an attempt. It is parked if no newer build takes it within the window, or if too many messages already wait here.
+    /// If an older dual-published version was already handled, it is a duplicate and blocks nothing.
     pub(super) async fn newer_version(
         &self,
         subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
@@ -368,6 +375,6 @@ impl<I: Inbox> Delivery<I> {
         }
         let error = DecodeError::NewerMajor { got, known };
         let outcome = Outcome::Parked(ParkReason::NewerVersion, error.to_string());
-        Some(self.keep(subscriber.name(), incoming, 0, &outcome).await)
+        Some(self.dead_letter(subscriber.name(), incoming, 0, &outcome).await)
     }
 }

@@ -1,8 +1,8 @@
-//! Whether the facts of a key are settled in their order, as far as one process can tell.
+//! Detects events of a key that are settled out of order, as far as one process can tell.
 //!
-//! A service hears some of the facts about a key, so that a number that it does not see says nothing. One that comes behind
-//! a higher one does: until then it was missing. What other replicas settled is not known here: everything that is found did
-//! happen, and more may have.
+//! A service subscribes to only some of a key's events, so a gap in the sequence numbers proves nothing. A number that arrives
+//! after a higher one does prove a reordering. Other replicas are not consulted, so there are no false positives, but some
+//! reorderings may be missed.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -10,14 +10,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use envelope::Metadata;
 
-/// Keys that are remembered at least; at most twice as many are.
+/// The minimum number of remembered keys; the maximum is twice that.
 const KEYS_MIN: usize = 8_192;
 
-/// The last number that was settled of each key that was heard of lately. Clones share it.
+/// The highest settled sequence number of each recently seen key. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct KeyOrder(Arc<Mutex<Numbers>>);
 
-/// By the hash of source and key: 64 bits tell some thousands apart. What is not heard of again leaves with the old ones.
+/// Two generations of numbers, by the 64-bit hash of source and key, which is enough for thousands of keys. A key that is not
+/// seen again is dropped with the old generation.
 #[derive(Debug, Default)]
 struct Numbers {
     hasher: RandomState,
@@ -26,22 +27,22 @@ struct Numbers {
 }
 
 impl KeyOrder {
-    /// Takes in a fact that was settled just now. True when a later one of its key was settled before.
-    pub(crate) fn settled(&self, fact: &Metadata) -> bool {
+    /// Records a settled event. Returns true if a later event of its key was settled before it.
+    pub(crate) fn settled(&self, event: &Metadata) -> bool {
         // Publishers in other languages may leave the number out.
-        fact.sequence > 0 && self.0.lock().unwrap_or_else(PoisonError::into_inner).take(fact)
+        event.sequence > 0 && self.0.lock().unwrap_or_else(PoisonError::into_inner).take(event)
     }
 }
 
 impl Numbers {
-    fn take(&mut self, fact: &Metadata) -> bool {
-        let key = self.hasher.hash_one((&fact.source, &fact.key));
+    fn take(&mut self, event: &Metadata) -> bool {
+        let key = self.hasher.hash_one((&event.source, &event.key));
         let last = self.young.get(&key).or_else(|| self.old.get(&key)).copied().unwrap_or_default();
         if self.young.len() >= KEYS_MIN && !self.young.contains_key(&key) {
             self.old = std::mem::take(&mut self.young);
         }
-        self.young.insert(key, last.max(fact.sequence));
-        fact.sequence < last
+        self.young.insert(key, last.max(event.sequence));
+        event.sequence < last
     }
 }
 
@@ -72,21 +73,21 @@ mod tests {
     }
 
     #[test]
-    fn a_fact_is_late_behind_a_later_one_of_its_key_and_source() {
+    fn an_event_after_a_later_one_of_its_key_and_source_is_late() {
         let order = KeyOrder::default();
         let settled = |source, key, sequence| order.settled(&fact(source, key, sequence));
-        assert!(!settled("orders", "a", 2), "what this service does not hear is not missed");
+        assert!(!settled("orders", "a", 2), "a gap alone is not a reordering");
         assert!(!settled("orders", "a", 5));
-        assert!(!settled("payments", "a", 1), "each source counts for itself");
+        assert!(!settled("payments", "a", 1), "each source has its own numbers");
         assert!(!settled("orders", "b", 1));
         assert!(settled("orders", "a", 4));
-        assert!(!settled("orders", "a", 5), "another subscriber of the same fact");
-        assert!(!settled("orders", "a", 0), "no number is not the lowest");
+        assert!(!settled("orders", "a", 5), "another subscriber of the same event");
+        assert!(!settled("orders", "a", 0), "a missing number is ignored");
         assert!(settled("orders", "a", 3));
     }
 
     #[test]
-    fn what_is_remembered_is_bounded_and_what_is_in_use_stays() {
+    fn memory_is_bounded_and_active_keys_are_retained() {
         let order = KeyOrder::default();
         order.settled(&fact("orders", "in use", 9));
         for n in 0..5 * KEYS_MIN {
@@ -95,7 +96,7 @@ mod tests {
                 assert!(order.settled(&fact("orders", "in use", 8)), "after {n}");
             }
         }
-        assert!(!order.settled(&fact("orders", "0", 1)), "forgotten, and so not accused");
+        assert!(!order.settled(&fact("orders", "0", 1)), "an evicted key is not reported");
         let numbers = order.0.lock().unwrap();
         assert!(numbers.young.len() + numbers.old.len() <= 2 * KEYS_MIN);
     }

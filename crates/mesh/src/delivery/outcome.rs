@@ -1,4 +1,4 @@
-//! Deliveries that end as dead letters.
+//! Maps the outcome of a dead-lettered delivery to its stored fields and its verdict.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use super::{DeadReason, ParkReason, Verdict};
 use crate::handler::failure::{is_diverged, publish_error};
 use crate::outbox::PublishError;
 
-/// A delivery that ends as a dead letter, with the words that are kept.
+/// The outcome of a delivery that ends as a dead letter, with the error text to store.
 pub(super) enum Outcome {
     Parked(ParkReason, String),
     Dead(DeadReason, String),
-    /// Its key is held. Programs match on [`DeadReason`] exhaustively, so to them this is a rejection.
+    /// The delivery's key is held. Applications match on [`DeadReason`] exhaustively, so they see this as a rejection.
     Diverged(String),
 }
 
 impl Outcome {
-    /// A handler said that trying again cannot help. What it would have said one reaction too many is the sign of a loop.
+    /// Classifies a handler's permanent error. A publish over the hop limit is parked as a loop.
     pub(super) fn of_rejection(error: &anyhow::Error) -> Self {
         let detail = format!("{error:#}");
         match publish_error(error) {
@@ -28,8 +28,8 @@ impl Outcome {
         }
     }
 
-    /// State, reason and detail of its letter.
-    pub(super) fn words(&self) -> (State, &'static str, &str) {
+    /// The dead letter's state, reason and detail.
+    pub(super) fn dead_letter_fields(&self) -> (State, &'static str, &str) {
         match self {
             Self::Parked(reason, detail) => (State::Parked, reason.code(), detail),
             Self::Dead(reason, detail) => (State::Dead, reason.code(), detail),
@@ -37,7 +37,7 @@ impl Outcome {
         }
     }
 
-    /// What becomes of the delivery.
+    /// The delivery's verdict.
     pub(super) fn verdict(&self) -> Verdict {
         match self {
             Self::Parked(reason, _) => Verdict::Parked(reason.clone()),
@@ -54,7 +54,7 @@ impl Outcome {
         }
     }
 
-    /// The wait before the delivery is tried again by itself.
+    /// The delay before the automatic retry.
     pub(super) fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Parked(ParkReason::Retrying(after), _) => Some(*after),

@@ -1,7 +1,7 @@
-//! Deliveries that were cut off again and again: each ended the process, or was in hand when another one did.
+//! Isolates suspected poison messages: deliveries that were repeatedly interrupted because the process died.
 //!
-//! What ends the process takes everything in hand with it, and all of that comes again together. So suspects take turns, and an
-//! execution is counted only when its turn has come: the cause uses up its own attempts, and those of no other.
+//! A crash interrupts every delivery in flight, and they are all redelivered together. So suspects run one at a time, and an
+//! attempt is counted only once the suspect has the permit. The poison message then uses up its own attempts and no others.
 
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use super::outcome::Outcome;
 use super::{Attempts, DeadReason, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Outage, Verdict};
 
-/// Has them run one at a time in this process, whether they came from the broker or were kept as letters. Clones share the turn.
+/// Runs suspects one at a time in this process, whether they come from the broker or from dead letters. Clones share the permit.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Suspects(Arc<Mutex<()>>);
 
-/// Leave to execute, until it is dropped: beside anything else, or, with the guard, beside no other suspect.
+/// A permit to execute, until it is dropped. With the guard it excludes other suspects; without, it excludes nothing.
 #[derive(Debug, Default)]
 pub(crate) struct Turn(Option<OwnedMutexGuard<()>>);
 
@@ -26,8 +26,8 @@ pub(super) enum Admission {
 }
 
 impl Suspects {
-    /// The turn of a delivery with this past; none for a suspect while another one has it. It is not waited for: suspects in a
-    /// queue would take the workers of all other keys.
+    /// Returns a permit for a delivery with these attempts, or `None` for a suspect while another suspect runs. It does not
+    /// wait, because queued suspects would occupy the workers of all other keys.
     pub(crate) fn turn(&self, past: Attempts, attempts_max: u32) -> Option<Turn> {
         if !is_suspect(past, attempts_max) {
             return Some(Turn::default());
@@ -36,7 +36,7 @@ impl Suspects {
     }
 }
 
-/// Any kill cuts off what is in hand once. That is no reason to slow it down, unless it has no attempt to spare.
+/// Any kill interrupts the deliveries in flight once, so one interruption makes a suspect only if a single attempt remains.
 fn is_suspect(past: Attempts, attempts_max: u32) -> bool {
     match past.begun.saturating_sub(past.ended) {
         0 => false,
@@ -46,7 +46,7 @@ fn is_suspect(past: Attempts, attempts_max: u32) -> bool {
 }
 
 impl<I: Inbox> Delivery<I> {
-    /// The executions before the `next` one.
+    /// The attempts before the `next` one.
     pub(super) async fn past(
         &self,
         subscriber: &'static str,
@@ -58,17 +58,17 @@ impl<I: Inbox> Delivery<I> {
             Next::Failed(attempt) => Attempts { begun: attempt, ended: attempt },
             Next::Count => {
                 let recorded = self.inbox.attempts(incoming.id(), subscriber).await?;
-                // A first execution is not written down.
+                // The first attempt is not recorded.
                 Attempts { begun: recorded.begun.max(1), ..recorded }
             }
             Next::Counted(attempt) => self.inbox.attempts(incoming.id(), subscriber).await?.before(attempt),
         })
     }
 
-    /// Decides about an execution that is the last of its policy, or would be one more.
+    /// Admits or refuses an attempt that reaches or exceeds the policy's limit.
     ///
-    /// A short policy can be used up before anything is suspected. So what was never anything but cut off gets a last execution
-    /// in a turn of its own, which is written down before it begins.
+    /// A short policy can be exhausted before any delivery is suspected. So a delivery that was only ever interrupted gets a
+    /// last attempt under the exclusive permit, which is recorded before it begins.
     pub(super) async fn admit(
         &self,
         subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
@@ -81,9 +81,9 @@ impl<I: Inbox> Delivery<I> {
         if attempt < attempts_max {
             return Ok(Admission::Admitted(turn));
         }
-        // Who is allowed one execution gets one, whatever became of it.
-        if attempts_max > 1 && past.were_all_cut_off() {
-            // Without a turn only when another process has counted the same fact meanwhile.
+        // A policy of one attempt gets exactly one, however it ended.
+        if attempts_max > 1 && past.were_all_interrupted() {
+            // The guard is missing only if another process has counted an attempt of the same event meanwhile.
             if turn.0.is_none() {
                 turn.0 = Some(Arc::clone(&self.suspects.0).lock_owned().await);
             }
@@ -94,10 +94,10 @@ impl<I: Inbox> Delivery<I> {
         Ok(if attempt == attempts_max { Admission::Admitted(turn) } else { Admission::Spent })
     }
 
-    /// Gives up a delivery that has no attempt left.
+    /// Dead-letters a delivery whose attempts are exhausted.
     pub(super) async fn spent(&self, subscriber: &'static str, incoming: &Incoming, attempts: u32) -> Verdict {
         let detail = "every execution failed or ended the process".to_owned();
-        self.keep(subscriber, incoming, attempts, &Outcome::Dead(DeadReason::AttemptsExhausted, detail)).await
+        self.dead_letter(subscriber, incoming, attempts, &Outcome::Dead(DeadReason::AttemptsExhausted, detail)).await
     }
 }
 
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_suspect_was_cut_off_twice_in_a_row_or_just_before_its_last_attempt() {
+    fn two_interruptions_or_one_before_the_last_attempt_make_a_suspect() {
         for (begun, ended, expected) in [
             (0, 0, false),
             (1, 0, false),

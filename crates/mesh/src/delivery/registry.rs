@@ -1,4 +1,4 @@
-//! The subscribers of a service with their types erased, found by the fact that they hear.
+//! A service's type-erased subscribers, looked up by event type.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,25 +16,25 @@ use crate::handler::tx::Tx;
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// A subscriber whose event type is forgotten. Its handler works in a `Context`.
+/// A subscriber with its event type erased. Its handler receives a `Context`.
 pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
     fn name(&self) -> &'static str;
     fn policy(&self) -> Policy;
     fn event_type(&self) -> EventType;
-    /// The fact in every major that it reads, the oldest first: older ones are lifted.
+    /// The major versions of the event that the subscriber reads, oldest first. Older ones are upcast.
     fn reads(&self) -> Vec<EventType>;
     fn body_schema(&self) -> Option<serde_json::Value>;
     fn publishes(&self) -> Publishes;
     /// Decodes the message; the result runs the handler.
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared<Context>>, DecodeError>;
 
-    /// Decodes first deliveries for one call of the handler; none if it takes one fact at a time. The second value tells
-    /// which messages could be decoded.
+    /// Decodes first deliveries for one call of a batch handler; `None` for other subscribers. The second value marks the
+    /// messages that could be decoded.
     fn prepare_batch(self: Arc<Self>, _: &[&Incoming]) -> Option<(Box<dyn PreparedBatch<Context>>, Vec<bool>)> {
         None
     }
 
-    /// Whether one call of the handler takes many facts.
+    /// Whether this is a batch subscriber.
     fn takes_batches(&self) -> bool {
         false
     }
@@ -49,11 +49,11 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
         None
     }
 
-    /// Whether what the handler needs answers.
+    /// Checks that the handler's dependencies are available.
     fn probe(&self) -> BoxFuture<'_, Result<(), Outage>>;
 }
 
-/// A decoded message in front of its handler.
+/// A decoded message, bound to its handler.
 pub(crate) trait Prepared<Context = Tx>: Send {
     fn run<'a>(self: Box<Self>, context: &'a mut Context) -> BoxFuture<'a, Result<Handled, Failure>>;
 
@@ -72,7 +72,7 @@ pub(crate) trait PreparedCall: Send {
     fn answer(&mut self, result: String);
 }
 
-/// Decoded messages in front of one call of their handler.
+/// Decoded messages, bound to one call of their batch handler.
 pub(crate) trait PreparedBatch<Context = Tx>: Send {
     fn run<'a>(self: Box<Self>, context: &'a mut Context) -> BoxFuture<'a, Result<Vec<Handled>, Failure>>;
 }
@@ -188,8 +188,8 @@ impl<S: BatchSubscriber> PendingBatch<S> {
         if handled.len() == self.received.len() {
             return Ok(handled);
         }
-        let (answers, facts) = (handled.len(), self.received.len());
-        Err(Failure::Retry(anyhow::anyhow!("the handler gave {answers} answers for {facts} events")))
+        let (answers, events) = (handled.len(), self.received.len());
+        Err(Failure::Retry(anyhow::anyhow!("the handler gave {answers} answers for {events} events")))
     }
 }
 
@@ -203,7 +203,10 @@ impl<S: BatchSubscriber> Prepared for PendingBatch<S> {
     fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
         Box::pin(async move {
             let handled = self.handle(tx).await?;
-            handled.first().copied().ok_or_else(|| Failure::Retry(anyhow::anyhow!("the handler gave no answer")))
+            handled
+                .first()
+                .copied()
+                .ok_or_else(|| Failure::Retry(anyhow::anyhow!("the batch handler returned no result")))
         })
     }
 }
@@ -215,7 +218,7 @@ pub(super) fn majors<E: Event>() -> Vec<EventType> {
     majors.into_iter().map(|major| EventType { major, ..current.clone() }).collect()
 }
 
-/// The fact and its envelope.
+/// Decodes the event and its envelope.
 pub(super) fn received<E: Event>(incoming: &Incoming, attempt: u32) -> Result<Received<E>, DecodeError> {
     let metadata = incoming.metadata().map_err(Clone::clone)?;
     let event = decode_peeked(metadata, incoming.raw())?;
@@ -261,7 +264,7 @@ impl<Context> Registry<Context> {
         self.iter().any(|subscriber| subscriber.call_permits().is_some())
     }
 
-    /// Whether every subscriber takes many facts by one call.
+    /// Whether every subscriber is a batch subscriber.
     pub(crate) fn takes_batches_only(&self) -> bool {
         self.iter().all(|subscriber| subscriber.takes_batches())
     }
@@ -279,12 +282,12 @@ impl<Context> Registry<Context> {
         self.iter().for_each(|subscriber| metrics::subscriber_declared(subscriber.name(), &Verdict::LABELS));
     }
 
-    /// The subscribers that hear the fact, in whatever version it arrives.
-    pub(crate) fn hearing(&self, event_type: &EventType) -> Vec<Arc<dyn ErasedSubscriber<Context>>> {
+    /// The subscribers of an event type, in any major version.
+    pub(crate) fn subscribed(&self, event_type: &EventType) -> Vec<Arc<dyn ErasedSubscriber<Context>>> {
         self.iter().filter(|subscriber| subscriber.event_type().same_fact(event_type)).cloned().collect()
     }
 
-    /// A name that two subscribers share: their inboxes and derived ids would mix.
+    /// Finds a name that two subscribers share, which would mix up their inbox entries and derived ids.
     pub(crate) fn duplicate_name(&self) -> Option<&'static str> {
         let mut names: Vec<_> = self.iter().map(|subscriber| subscriber.name()).collect();
         names.sort_unstable();

@@ -1,4 +1,4 @@
-//! What outsiders are told about deliveries that do not simply settle.
+//! Reports retries and dead letters to operators, as logs and ops events.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::{ErasedSubscriber, Incoming};
 use crate::base::context::ServiceContext;
 use crate::base::ops::OpsEvent;
 
-/// A delivery waits for its next try, `after` from now; it was tried `attempt` of `attempts_max` times.
+/// Reports that a delivery is retried after the delay `after`, having used `attempt` of its `attempts_max` attempts.
 pub(super) fn retrying(
     context: &ServiceContext,
     subscriber: &'static str,
@@ -26,7 +26,7 @@ pub(super) fn retrying(
     context.ops.retrying(subscriber, retrying);
 }
 
-/// A delivery waits for a build that knows its version; no attempt is made.
+/// Reports that a delivery waits for a build that knows its version. No attempt is made.
 pub(super) fn newer_version<C>(
     context: &ServiceContext,
     subscriber: &dyn ErasedSubscriber<C>,
@@ -37,10 +37,10 @@ pub(super) fn newer_version<C>(
     retrying(context, subscriber.name(), incoming, attempts, after, "a version that this build does not know");
 }
 
-/// A delivery is kept as a dead letter.
+/// Reports a new dead letter.
 pub(super) fn kept(context: &ServiceContext, letter: &DeadLetter<'_>, incoming: &Incoming) {
     let DeadLetter { subscriber, reason, detail, .. } = *letter;
-    tracing::error!(subscriber, event = %incoming.id(), reason, detail, "the delivery is kept as a dead letter");
+    tracing::error!(subscriber, event = %incoming.id(), reason, detail, "the delivery was dead-lettered");
     let (subscriber, event_id) = (letter.subscriber.to_owned(), letter.event_id);
     let (event_type, key) = (letter.event_type.to_owned(), letter.key.to_owned());
     let (flow_id, sequence) = (letter.correlation_id, incoming.stream_sequence());

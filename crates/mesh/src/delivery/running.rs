@@ -1,4 +1,4 @@
-//! Which handlers are executing right now in this process.
+//! Tracks the handlers that are executing in this process.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,21 +7,21 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-/// The wait before it is looked again whether an execution that is in the way has ended.
+/// The delay before a delivery that is blocked by another execution is checked again.
 pub(crate) const RUNNING_DELAY: Duration = Duration::from_secs(2);
 
-/// A delivery by its fact and its subscriber.
+/// Identifies a delivery by its event and subscriber.
 type Key = (Uuid, &'static str);
 
 /// The executions of this process. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Executions {
     running: Arc<Mutex<HashSet<Key>>>,
-    /// Raised when one has ended.
+    /// Notified when an execution ends.
     ended: Arc<Notify>,
 }
 
-/// One of them, until it is dropped.
+/// A guard that marks an execution as running until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Running {
     executions: Executions,
@@ -53,7 +53,7 @@ impl Executions {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashSet<Key>> {
-        // The set is whole between any two statements, so a panic elsewhere does not spoil it.
+        // Every operation leaves the set consistent, so a poisoned lock is safe to use.
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -13,7 +13,7 @@ impl<I: Inbox> Delivery<I> {
     ) -> Result<Option<Arc<Incoming>>, Outage> {
         let Some(id) = incoming.unscoped_id() else { return Ok(None) };
         let is_recorded = if self.inbox.is_concluded(id, subscriber).await? {
-            // The record has no source. Only its content can show that it is of another producer's event.
+            // The record has no source, so only its content can show that it belongs to another producer's event.
             let content = self.inbox.content(id, subscriber).await?;
             !content.is_some_and(|content| content.contradicts(incoming.content()))
         } else {

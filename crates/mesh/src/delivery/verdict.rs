@@ -1,4 +1,4 @@
-//! What became of one delivery to one subscriber, as data.
+//! The outcome of one delivery to one subscriber.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -77,7 +77,7 @@ pub enum DeadReason {
 }
 
 impl Verdict {
-    /// The labels of what may become of a delivery to a subscriber.
+    /// The verdict labels that a subscriber's deliveries can have.
     pub(crate) const LABELS: [&'static str; 6] = ["handled", "no_effect", "duplicate", "retry", "parked", "dead"];
 
     /// The value of the `verdict` label.
@@ -106,7 +106,7 @@ impl Verdict {
         }
     }
 
-    /// Whether it was this delivery that the handler settled.
+    /// Whether the handler ran and committed in this delivery.
     pub(crate) fn is_handled(&self) -> bool {
         matches!(self, Self::Handled | Self::Compensated(_) | Self::NoEffect(_))
     }
@@ -119,7 +119,7 @@ impl Verdict {
 }
 
 impl From<Handled> for Verdict {
-    /// What is committed with what a handler did.
+    /// The verdict of a handler that committed.
     fn from(handled: Handled) -> Self {
         match handled {
             Handled::Effect => Self::Handled,
@@ -167,7 +167,7 @@ impl DeadReason {
     }
 }
 
-/// The memory could not be reached, so nothing can be said about the delivery; in its own words.
+/// The store or another dependency is unavailable, so the delivery's state is unknown. Holds the underlying error text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Outage(pub(crate) String);

@@ -75,8 +75,8 @@ pub trait CallSubscriber: Send + Sync + 'static {
         Policy::default()
     }
 
-    /// The most calls that one process makes at a time; 8 by default. Neither they nor the events that wait for their turn
-    /// count towards `MESH_CONCURRENCY`, so a slow system takes no worker from the other subscribers.
+    /// The maximum number of concurrent calls per process; 8 by default. Neither the calls nor the events queued for them count
+    /// towards `MESH_CONCURRENCY`, so a slow system takes no worker from the other subscribers.
     fn concurrency(&self) -> NonZeroUsize {
         NonZeroUsize::MIN.saturating_add(7)
     }
@@ -115,6 +115,6 @@ pub struct Call {
     /// The number of this call, from 1, committed before it is made. At 1 no call has been made before, and the result is
     /// only used if no other call has begun since. So a first attempt may safely decide not to call at all.
     pub attempt: u32,
-    /// The service's database, for reads. What is written through it is not part of the subscriber's commit.
+    /// The service's database, for reads. Writes through this pool are not part of the subscriber's commit.
     pub pool: PgPool,
 }

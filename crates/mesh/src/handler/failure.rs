@@ -1,4 +1,4 @@
-//! How a handler says that it could not do its work, and what that means for the delivery.
+//! The error type of handlers, which decides whether a delivery is retried or dead-lettered.
 
 use std::fmt;
 
@@ -41,7 +41,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// What went wrong.
+    /// The underlying error.
     pub(crate) fn error(&self) -> &anyhow::Error {
         let (Self::Retry(error) | Self::Conflict(error) | Self::Outage(error) | Self::Reject(error)) = self;
         error
@@ -61,17 +61,17 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
     }
 }
 
-/// The bucket's error under an error, likewise.
+/// Finds a [`KvError`] in the error's chain of causes.
 fn kv_error(error: &anyhow::Error) -> Option<&KvError> {
     error.chain().find_map(|cause| cause.downcast_ref())
 }
 
-/// Why a fact was refused, likewise.
+/// Finds a [`PublishError`] in the error's chain of causes.
 pub(crate) fn publish_error(error: &anyhow::Error) -> Option<&PublishError> {
     error.chain().find_map(|cause| cause.downcast_ref())
 }
 
-/// Whether a delivery was refused so that what the stream holds stays true.
+/// Whether a delivery was refused because it could contradict an event that is already in the stream.
 pub(crate) fn is_diverged(error: &anyhow::Error) -> bool {
     error.is::<Diverged>() || matches!(publish_error(error), Some(PublishError::Held { .. }))
 }
@@ -97,7 +97,7 @@ impl<T, E: Into<anyhow::Error>> OrReject<T> for Result<T, E> {
     fn or_reject(self) -> Result<T, Failure> {
         self.map_err(|error| {
             let error = error.into();
-            // These say nothing about the work, so there is nothing to give up.
+            // Outages and statement timeouts are not the event's fault, so they are never permanent.
             match (database_error(&error), kv_error(&error)) {
                 (Some(database), _) if is_outage(database) || is_cancelled(database) => Failure::Retry(error),
                 (_, Some(KvError::Unavailable { .. })) => Failure::Outage(error),

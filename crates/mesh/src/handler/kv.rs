@@ -55,6 +55,6 @@ impl Kv {
     /// Returns the service's bucket `<name>_<service>`.
     #[must_use]
     pub fn bucket(&self, name: &str) -> Bucket {
-        Bucket::new(Arc::clone(&self.broker), &bucket_name(name, self.context.name)).noting(&self.writes)
+        Bucket::new(Arc::clone(&self.broker), &bucket_name(name, self.context.name)).recording_writes(&self.writes)
     }
 }

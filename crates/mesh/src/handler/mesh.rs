@@ -1,4 +1,4 @@
-//! What HTTP handlers of a service share.
+//! The state shared by a service's HTTP handlers.
 
 use std::sync::Arc;
 
@@ -60,7 +60,7 @@ impl Mesh {
         &self.lifecycle
     }
 
-    /// Begins a transaction for a request from outside; its first fact will carry `root_id`.
+    /// Begins a transaction for an external request. Its first event gets the id `root_id`.
     pub(crate) async fn begin(&self, operation: &str, root_id: Uuid) -> sqlx::Result<Tx> {
         Tx::begin_root(&self.database, &self.context, operation, root_id).await
     }

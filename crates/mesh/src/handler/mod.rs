@@ -1,4 +1,4 @@
-//! What a service's own code touches: subscribers, timers, transactions and failures.
+//! The API that service code uses: subscribers, timers, transactions and failures.
 
 pub(crate) mod call;
 pub(crate) mod failure;

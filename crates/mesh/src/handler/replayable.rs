@@ -1,4 +1,4 @@
-//! What a service adds so that its flows replay exactly: the state that its handlers read, and its own events.
+//! Optional hooks for exact replay: exporting the state that handlers read, and redoing requests and timer ticks.
 
 use envelope::json::Json;
 use futures_util::future::BoxFuture;

@@ -1,4 +1,4 @@
-//! What a team writes to react to a fact: the trait, what it receives, what it answers.
+//! The subscriber traits, with their input, result and retry policy.
 
 use std::future::Future;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Work that time makes due: deadlines, sweeps. One unit per transaction.
+//! Runs periodic work, such as deadlines and sweeps, one unit per transaction.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -59,10 +59,10 @@ pub enum Progress {
     More,
 }
 
-/// Pauses after a failed tick.
+/// The back-off after a failed tick.
 const PAUSE: Backoff = Backoff { first: Duration::from_millis(500), longest: Duration::from_secs(30) };
 
-/// Ticks until `soft`.
+/// Runs the timer until `soft` is cancelled.
 pub(crate) async fn run<T: Timer>(
     timer: Arc<T>,
     period: Duration,
@@ -71,9 +71,9 @@ pub(crate) async fn run<T: Timer>(
     soft: CancellationToken,
 ) {
     let mut failures = 0;
-    // A database that has gone back in time has deadlines of flows that ended long ago.
+    // Wait for verification: a rolled-back database still has deadlines of flows that ended long ago.
     while soft.run_until_cancelled(context.history.verified()).await.is_some() {
-        // A task of its own: a panic ends the tick, not the timer, and nothing cancels the transaction.
+        // Spawn the tick, so that a panic does not end the timer and nothing cancels the transaction.
         let ticking = tick(Arc::clone(&timer), pool.clone(), Arc::clone(&context));
         let ticked = tokio::spawn(context.links.bound(ticking)).await;
         let ticked = match ticked {
@@ -99,7 +99,7 @@ pub(crate) async fn tick<T: Timer>(
     pool: PgPool,
     context: Arc<ServiceContext>,
 ) -> Result<Progress, Failure> {
-    // A tick that never names its flow would start one; the drawn root keeps even that fact unique.
+    // A tick that does not call `continue_flow` starts a new flow. A fresh root id keeps its events unique.
     let mut tx = Tx::begin_root(&pool.into(), &context, T::NAME, context.clock.draw_id()).await?;
     match timer.tick(&mut tx).await {
         Ok(progress) => {

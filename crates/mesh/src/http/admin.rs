@@ -1,4 +1,4 @@
-//! What operators and their tools ask every service: is it alive, is it ready, what does it count, what does it offer.
+//! The operational HTTP endpoints of every service: liveness, readiness, metrics and OpenAPI.
 
 use std::sync::Arc;
 
@@ -12,13 +12,13 @@ use serde_json::{Value, json};
 use crate::base::lifecycle::Readiness;
 use crate::base::metrics::Exposition;
 
-/// What every service answers beside its own routes.
+/// The paths that every service serves in addition to its own routes.
 pub(super) const PATHS: [&str; 4] = ["/livez", "/readyz", "/metrics", "/openapi.json"];
 
 /// The Prometheus text format.
 const METRICS_MEDIA_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// What the endpoints of a process answer from.
+/// The state behind the operational endpoints.
 #[derive(Debug, Clone)]
 pub(super) struct Admin {
     /// Readiness and draining.
@@ -44,8 +44,8 @@ impl Admin {
     }
 }
 
-/// That this is answered is the answer: the runtime schedules. Nothing outside the process may make it fail, or an outage
-/// of the database would restart every service.
+/// Liveness: any response proves that the runtime still schedules tasks. It must not depend on anything outside the process, or
+/// a database outage would restart every service.
 async fn live() -> impl IntoResponse {
     Json(json!({ "live": true }))
 }

@@ -1,17 +1,18 @@
-//! Refuses requests at once while an operation, or the flows that it starts, cannot keep up. A refusal costs no database time.
+//! Load shedding: rejects requests while an operation, or the flows that it starts, cannot keep up. A rejection costs no
+//! database time.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Requests of one operation that may be in progress for good.
+/// The sustained limit on concurrent requests of one operation.
 const IN_PROGRESS_MAX: usize = 256;
 
-/// How long there may be more: a burst is no overload.
+/// How long the limit may be exceeded, so that a burst does not count as overload.
 const BURST: Duration = Duration::from_millis(100);
 
-/// How often an operation is asked about its backlog, and how long its answer holds when no newer one comes.
+/// How often an operation's backlog is checked, and how long the last result stays valid.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 const ANSWER_HOLDS: Duration = Duration::from_secs(1);
 
@@ -23,7 +24,7 @@ pub(super) struct Admission(Arc<Mutex<Load>>);
 struct Load {
     in_progress: usize,
     full_since: Option<Instant>,
-    /// When the operation last answered about its backlog, and whether it has one.
+    /// The time and result of the last backlog check.
     answer: Option<(Instant, bool)>,
     is_asking: bool,
 }
@@ -45,7 +46,7 @@ impl Admission {
         Some(Admitted(self.clone()))
     }
 
-    /// Whether the caller is to ask about the backlog now, and to call [`Admission::answered`].
+    /// Whether the caller must check the backlog now, and then call [`Admission::answered`].
     pub(super) fn begin_asking(&self, now: Instant) -> bool {
         let mut load = self.load();
         let is_due = !load.is_asking && load.answer.is_none_or(|(at, _)| now >= at + ASK_EVERY);
@@ -67,7 +68,7 @@ impl Drop for Admitted {
     fn drop(&mut self) {
         let mut load = self.0.load();
         load.in_progress -= 1;
-        // Not as soon as there is room for one: under overload that would let in one burst after another.
+        // Reset at half the limit, not at the first free slot: under overload that would admit one burst after another.
         if load.in_progress < IN_PROGRESS_MAX / 2 {
             load.full_since = None;
         }

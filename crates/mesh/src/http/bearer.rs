@@ -1,4 +1,4 @@
-//! Routes that only the holder of a token may call (RFC 6750).
+//! Bearer token authentication for routes (RFC 6750).
 
 use std::sync::Arc;
 
@@ -12,14 +12,14 @@ use sha2::{Digest, Sha256};
 use super::problem::{Kind, Problem};
 use crate::base::config::ConfigError;
 
-/// Shorter ones can be guessed.
+/// Shorter tokens could be guessed.
 const TOKEN_LENGTH_MIN: usize = 16;
 
 /// The tokens that [guarded](Self::guard) routes accept in `Authorization: Bearer`.
 #[derive(Debug, Clone)]
 pub struct BearerToken {
     pub(super) variable: &'static str,
-    /// Digests, so that neither a log nor the time of a comparison tells anything of a token. `None` lets everybody in.
+    /// Digests, so that neither logs nor comparison timing leak a token. `None` allows every request.
     digests: Option<Arc<[[u8; 32]]>>,
 }
 
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_is_no_token_lets_nobody_in() {
+    fn an_invalid_token_setting_rejects_every_request() {
         for value in ["", "short", "0123456789abcdef,", "0123456789 abcdef"] {
             let refused = BearerToken::new("TOKEN", Some(value)).check().unwrap_err();
             assert_eq!((refused.variable.as_str(), refused.value), ("TOKEN", None));

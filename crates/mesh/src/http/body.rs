@@ -1,4 +1,4 @@
-//! Request bodies: read whole, checked against the JSON profile, then typed, with every mistake named by its member.
+//! Reads a request body, checks it against the JSON profile and deserializes it. Errors name the invalid field.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::locate::member_at;
+use super::locate::field_at;
 use super::problem::Kind;
 use super::{BODY_BYTES_MAX, FieldError, Problem};
 
 /// How long a client may take to send its body.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How much of a body that is too large is received to tell its sender so.
+/// How much of an oversized body is read and discarded, so that the client can receive the 413.
 const DISCARDED_BYTES_MAX: usize = 16 * BODY_BYTES_MAX;
 
 /// The body type of an operation without a body. Accepts an empty body or an empty object.
@@ -27,12 +27,12 @@ const DISCARDED_BYTES_MAX: usize = 16 * BODY_BYTES_MAX;
 #[serde(deny_unknown_fields)]
 pub struct NoBody {}
 
-/// A body that was read and typed.
+/// A deserialized body.
 #[derive(Debug)]
 pub(super) struct Parsed<T> {
-    /// What it says.
+    /// The typed value.
     pub(super) value: T,
-    /// The same however it is spelt: members sorted, no spaces, no escapes that need not be.
+    /// The canonical JSON: sorted fields, no whitespace, no unnecessary escapes.
     pub(super) canonical: String,
 }
 
@@ -42,8 +42,8 @@ pub(super) async fn read(body: Body) -> Result<Bytes, Problem> {
     tokio::time::timeout(READ_TIMEOUT, collect(body)).await.map_err(late)?
 }
 
-/// A client that is still sending does not hear an answer when the connection is closed on it, so what is beyond the limit
-/// is taken in, within reason, and thrown away.
+/// Buffers the body. A client that is still sending misses the response if the connection is closed, so bytes beyond the limit
+/// are read and discarded, up to `DISCARDED_BYTES_MAX`.
 async fn collect(body: Body) -> Result<Bytes, Problem> {
     let mut chunks = body.into_data_stream();
     let mut bytes = Vec::new();
@@ -65,7 +65,7 @@ fn too_large(limit: usize) -> Problem {
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, Kind::TooLarge, detail)
 }
 
-/// Types a body. An empty one is the empty object, for operations that need nothing.
+/// Deserializes a body. An empty body is read as `{}`, for operations that need no input.
 pub(super) fn parse<T: DeserializeOwned>(headers: &HeaderMap, bytes: &[u8]) -> Result<Parsed<T>, Problem> {
     if bytes.is_empty() {
         let value = serde_json::from_str("{}")
@@ -76,12 +76,12 @@ pub(super) fn parse<T: DeserializeOwned>(headers: &HeaderMap, bytes: &[u8]) -> R
     check_content_type(headers)?;
     profile::check_within(bytes, super::BODY_BYTES_MAX).map_err(|error| broken_profile(&error, bytes))?;
     let value = serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_slice(bytes)).map_err(mistyped)?;
-    // A map of serde_json is sorted by key as long as nobody turns on `preserve_order`, which the build checks.
+    // serde_json sorts maps by key unless its feature `preserve_order` is enabled, which the build checks.
     let canonical = serde_json::from_slice::<Value>(bytes).map_err(Problem::internal)?.to_string();
     Ok(Parsed { value, canonical })
 }
 
-/// Nothing is decompressed here, and a compressed body must not pass for broken JSON.
+/// Rejects compressed bodies explicitly, so that they are not reported as malformed JSON.
 fn check_encoding(headers: &HeaderMap) -> Result<(), Problem> {
     for (name, plain) in [(header::CONTENT_ENCODING, "identity"), (header::TRANSFER_ENCODING, "chunked")] {
         let given: Vec<_> =
@@ -111,9 +111,9 @@ fn check_content_type(headers: &HeaderMap) -> Result<(), Problem> {
     Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, Kind::MediaType, detail))
 }
 
-/// 413 for size, 400 for what is no JSON, 422 for JSON that not every reader of the mesh could hold.
+/// Maps a profile error: 413 for size, 400 for malformed JSON, 422 for JSON that not every consumer could represent.
 fn broken_profile(error: &ProfileError, bytes: &[u8]) -> Problem {
-    let member = || member_at(&String::from_utf8_lossy(bytes), error.offset);
+    let member = || field_at(&String::from_utf8_lossy(bytes), error.offset);
     match &error.violation {
         Violation::TooLarge(_) => too_large(envelope::BODY_BYTES_MAX),
         Violation::DuplicateKey(_) | Violation::Nul | Violation::LoneSurrogate | Violation::NumberRange => {
@@ -123,14 +123,14 @@ fn broken_profile(error: &ProfileError, bytes: &[u8]) -> Problem {
     }
 }
 
-/// A member of the wrong type, a missing or an unknown one.
+/// Builds the problem for a mistyped, missing or unknown field.
 fn mistyped(error: serde_path_to_error::Error<serde_json::Error>) -> Problem {
     let path = error.path().to_string();
     let text = error.into_inner().to_string();
     // The parser's position means nothing to a caller who built the text with a library.
     let detail = text.rsplit_once(" at line ").map_or(text.as_str(), |(detail, _)| detail);
-    let field = match quoted_member(detail) {
-        // The path ends at the object around a missing member, and at the member itself when it is unknown.
+    let field = match quoted_field(detail) {
+        // For a missing field the path ends at the enclosing object; for an unknown field, at the field itself.
         Some(name) if path == "." => name.to_owned(),
         Some(name) if path != name && !path.ends_with(&format!(".{name}")) => format!("{path}.{name}"),
         _ => path,
@@ -138,8 +138,8 @@ fn mistyped(error: serde_path_to_error::Error<serde_json::Error>) -> Problem {
     Problem::invalid(vec![FieldError::new(field, detail)])
 }
 
-/// The member that a message of serde is about, when it is missing, unknown or there twice.
-fn quoted_member(detail: &str) -> Option<&str> {
+/// Extracts the name of a missing, unknown or duplicate field from a serde error message.
+fn quoted_field(detail: &str) -> Option<&str> {
     let rest = ["missing field `", "unknown field `", "duplicate field `"]
         .iter()
         .find_map(|prefix| detail.strip_prefix(prefix))?;

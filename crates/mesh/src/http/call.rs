@@ -15,14 +15,15 @@ use crate::Tx;
 pub(super) struct Call<O: Operation> {
     pub(super) path: O::Path,
     pub(super) body: O::Body,
-    /// The idempotency key with what it was used for; none when the client sent none.
+    /// The idempotency key and the request's fingerprint; `None` if the client sent no key.
     pub(super) claim: Option<Claim>,
     /// The id of its first event, the same in every run.
     pub(super) root_id: Uuid,
 }
 
 impl<O: Operation> Call<O> {
-    /// A panic is caught here and not with the task, so that the rollback is awaited and the key is free when the client hears.
+    /// Runs the operation. Panics are caught here, not at the task, so that the rollback frees the key before the response is
+    /// sent.
     pub(super) async fn execute(&self, operation: &O, tx: &mut Tx) -> Result<Rendered, Problem> {
         tx.repeat.request_digest = self.claim.as_ref().map(Claim::digest);
         let execution = AssertUnwindSafe(operation.execute(tx, self.path.clone(), self.body.clone()));
@@ -30,7 +31,7 @@ impl<O: Operation> Call<O> {
     }
 }
 
-/// What a client without a key is told when the answer to the COMMIT was lost.
+/// The error detail for a request without an idempotency key whose COMMIT got no response.
 pub(super) const MAY_BE_DONE: &str = "the connection to the database was lost during the commit, so the request may have been \
      done; with an Idempotency-Key it can be repeated safely";
 

@@ -1,4 +1,4 @@
-//! Lists in pieces: opaque keyset cursors, so that a page costs the same wherever it is and misses nothing that stays.
+//! Pagination with opaque keyset cursors: every page costs the same, and no item that stays in the list is skipped.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -7,9 +7,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{FieldError, Problem};
 
-/// Items of a page when the caller does not say.
+/// The default page size.
 pub(super) const LIMIT_DEFAULT: u16 = 50;
-/// Most items of a page.
+/// The maximum page size.
 pub(super) const LIMIT_MAX: u16 = 200;
 
 /// Converts between the sort key of a page's last item and the opaque cursor that a client sends for the next page.
@@ -33,7 +33,7 @@ impl Cursor {
         let bytes = URL_SAFE_NO_PAD.decode(cursor).ok();
         bytes
             .and_then(|bytes| serde_json::from_slice(&bytes).ok())
-            .ok_or_else(|| Problem::invalid(vec![FieldError::new("cursor", "is not one that this list gave out")]))
+            .ok_or_else(|| Problem::invalid(vec![FieldError::new("cursor", "was not issued by this list")]))
     }
 }
 
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cursor_gives_back_its_key_and_nothing_else_is_one() {
+    fn a_cursor_round_trips_and_other_text_is_rejected() {
         let key = ("2026-01-02T03:04:05Z".to_owned(), 7_u64);
         let cursor = Cursor::encode(&key).unwrap();
         assert!(cursor.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_'), "{cursor}");

@@ -1,4 +1,4 @@
-//! Keeps a service's routes from answering out of a database that has gone back in time, and from waiting on a silent one.
+//! Stops a service's routes from serving data from a rolled-back database, and from hanging on an unresponsive one.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use super::Problem;
 use crate::base::context::ServiceContext;
 use crate::handler::tx::admit_request;
 
-/// The same routes, guarded.
+/// Adds the guard to `routes`.
 pub(crate) fn guard(routes: Router, context: &Arc<ServiceContext>) -> Router {
     routes.layer(from_fn_with_state(Arc::clone(context), guarded))
 }
 
-/// Operations are guarded by their transactions, which know whether a request may have been done.
+/// Guards safe methods only. Operations are guarded by their transactions, which know whether a commit may have happened.
 async fn guarded(
     State(context): State<Arc<ServiceContext>>,
     request: Request,
@@ -28,7 +28,7 @@ async fn guarded(
     }
     admit_request(&context).await?;
     let response = context.links.bound(next.run(request).map(Ok::<_, sqlx::Error>)).await?;
-    // Its own connection may have been the first to the new server.
+    // Check again: this request's connection may have been the first to reach a new server.
     admit_request(&context).await?;
     Ok(response)
 }

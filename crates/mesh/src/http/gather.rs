@@ -6,41 +6,41 @@ use std::time::Duration;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
-/// Most requests of one transaction.
+/// The maximum number of requests in one transaction.
 const GROUP_MAX: usize = 32;
 
 /// How long a group waits for the transaction before it, which may be stuck on a lock.
-const TURN_WITHIN: Duration = Duration::from_millis(25);
+const PERMIT_TIMEOUT: Duration = Duration::from_millis(25);
 
 /// The first request of a group leads it, and the others hand themselves to the leader.
 #[derive(Debug)]
 pub(super) struct Gathering<M> {
     forming: Mutex<Option<mpsc::Sender<M>>>,
-    turn: Semaphore,
+    permit: Semaphore,
 }
 
-/// The members that a leader has to serve, itself first. The next group waits until this is dropped.
+/// The requests that a leader must run, its own first. The next group waits until this is dropped.
 #[derive(Debug)]
 pub(super) struct Group<'a, M> {
     pub(super) members: Vec<M>,
-    _turn: Option<SemaphorePermit<'a>>,
+    _permit: Option<SemaphorePermit<'a>>,
 }
 
 impl<M> Gathering<M> {
     pub(super) fn new() -> Self {
-        Self { forming: Mutex::new(None), turn: Semaphore::new(1) }
+        Self { forming: Mutex::new(None), permit: Semaphore::new(1) }
     }
 
-    /// Joins the group that is forming and returns nothing, or leads a new one and returns it when it is due.
+    /// Joins the forming group and returns `None`, or leads a new group and returns it when it may run.
     pub(super) async fn join(&self, member: M) -> Option<Group<'_, M>> {
         let (leader, mut followers) = self.lead_or_follow(member)?;
-        let turn = tokio::time::timeout(TURN_WITHIN, self.turn.acquire()).await.ok().and_then(Result::ok);
+        let permit = tokio::time::timeout(PERMIT_TIMEOUT, self.permit.acquire()).await.ok().and_then(Result::ok);
         followers.close();
         let mut members = vec![leader];
         while let Some(follower) = followers.recv().await {
             members.push(follower);
         }
-        Some(Group { members, _turn: turn })
+        Some(Group { members, _permit: permit })
     }
 
     fn lead_or_follow(&self, member: M) -> Option<(M, mpsc::Receiver<M>)> {
@@ -67,7 +67,7 @@ mod tests {
         let first = gathering.join(0).await.unwrap();
         assert_eq!(first.members, [0]);
 
-        // The first is still in progress, so these go ahead without their turn.
+        // The first group still holds the permit, so these proceed after the timeout.
         let groups = join_all((1..=GROUP_MAX + 2).map(|member| gathering.join(member))).await;
         let groups: Vec<Vec<usize>> = groups.into_iter().flatten().map(|group| group.members).collect();
         assert_eq!(groups, [(1..=GROUP_MAX).collect(), vec![GROUP_MAX + 1, GROUP_MAX + 2]]);

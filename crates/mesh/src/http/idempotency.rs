@@ -1,10 +1,10 @@
-//! `Idempotency-Key`: whoever repeats a request gets the first answer again, and the work is done once.
+//! `Idempotency-Key`: a repeated request gets the stored response, and the work is done once.
 //!
-//! The key is claimed by an advisory lock of the transaction that does the work, and found by the row that this
-//! transaction stores with its reply. So a second request while the first runs sees the lock, one after it sees the row,
-//! and one after a failure sees neither.
+//! The transaction that does the work takes an advisory lock on the key, and stores a row with its reply. A concurrent repeat
+//! therefore sees the lock, a later one sees the row, and one after a failure sees neither.
 //!
-//! A request's first event carries a digest of its key. When the database has lost the request, recovery stores a row under that.
+//! A request's first event carries a digest of its key. If the database loses the request, recovery stores a row under that
+//! digest.
 
 use std::collections::HashSet;
 
@@ -30,25 +30,25 @@ const KEY_LEN_MAX: usize = 255;
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Key(String);
 
-/// A key and what it is used for.
+/// An idempotency key and the request that uses it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Claim {
     pub(super) operation: &'static str,
     pub(super) key: Key,
-    /// SHA-256 over all that makes two requests the same.
+    /// The SHA-256 of everything that identifies the request.
     pub(super) fingerprint: [u8; 32],
 }
 
-/// What is known about a key.
+/// The result of claiming a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Found {
-    /// It is ours now, until the transaction ends.
+    /// The key is new, and locked until this transaction ends.
     Nothing,
     /// The reply to the same request.
     Reply(Rendered),
-    /// Another transaction holds it.
+    /// Another transaction holds the key.
     Running,
-    /// It was used for a request that said something else.
+    /// The key was used for a different request.
     OtherRequest,
 }
 
@@ -58,8 +58,8 @@ impl Claim {
         format!("mesh/http\u{1f}{}\u{1f}{}", self.operation, self.key.0)
     }
 
-    /// `<digest of the key>.<digest of key and request>`. Every service can read the stream, so it shows neither the key nor
-    /// anything that a body could be guessed from.
+    /// Returns `<digest of the key>.<digest of key and request>`. Every service can read the stream, so this reveals neither
+    /// the key nor anything from which a body could be guessed.
     pub(super) fn digest(&self) -> String {
         format!("{}.{}", self.hashed(&[]), self.hashed(&self.fingerprint))
     }
@@ -122,20 +122,20 @@ fn unquote(text: &str) -> Option<String> {
     Some(key)
 }
 
-/// What makes two requests the same: method, operation, path parameters and the canonical body. Not the headers, and not
-/// the spelling.
+/// Hashes everything that identifies a request: method, operation, path parameters and the canonical body. Headers and JSON
+/// formatting do not count.
 pub(super) fn fingerprint(method: &str, operation: &str, path: &RawPathParams, canonical_body: &str) -> [u8; 32] {
     let parameters = path.iter().flat_map(|(name, value)| [name, value]);
     let mut hash = Sha256::new();
     for part in [method, operation].into_iter().chain(parameters).chain([canonical_body]) {
-        // With its length in front, no part can pass for the end of another.
+        // The length prefix makes the boundaries between parts unambiguous.
         hash.update(u64::try_from(part.len()).unwrap_or(u64::MAX).to_be_bytes());
         hash.update(part);
     }
     hash.finalize().into()
 }
 
-/// Takes the key for this transaction, or says why not.
+/// Claims the key for this transaction, or reports how it is already used.
 pub(super) async fn claim(tx: &mut Tx, claim: &Claim) -> sqlx::Result<Found> {
     let lock = claim.lock();
     let held = sqlx::query_scalar!(r#"select pg_try_advisory_xact_lock(hashtextextended($1, 0)) as "held!""#, lock)
@@ -144,7 +144,7 @@ pub(super) async fn claim(tx: &mut Tx, claim: &Claim) -> sqlx::Result<Found> {
     if !held {
         return Ok(Found::Running);
     }
-    // A statement of its own: its snapshot is younger than the lock, so it sees what the last holder committed.
+    // A separate statement, so that its snapshot is taken after the lock and includes the last holder's commit.
     let stored = sqlx::query!(
         "select fingerprint, status, headers, body from mesh.idempotency where operation = $1 and key in ($2, $3)",
         claim.operation,
@@ -168,7 +168,7 @@ pub(super) async fn claim(tx: &mut Tx, claim: &Claim) -> sqlx::Result<Found> {
     }))
 }
 
-/// Keeps the reply for the next request with this key.
+/// Stores the reply for later requests with this key.
 pub(super) async fn store(tx: &mut Tx, claim: &Claim, root_id: Uuid, reply: &Rendered) -> Result<(), Problem> {
     Ok(insert(tx, (claim.operation, &claim.key.0), &claim.fingerprint, root_id, reply).await?)
 }
@@ -248,7 +248,7 @@ pub(super) async fn claim_new(tx: &mut Tx, operation: &str, claims: &[&Claim]) -
     Ok(unused.fetch_all(&mut **tx).await?.into_iter().map(Key).collect())
 }
 
-/// Keeps many replies, each with its key and its root id.
+/// Stores many replies, each with its key and its root id.
 pub(super) async fn store_all(tx: &mut Tx, operation: &str, done: &[(&Claim, Uuid, &Rendered)]) -> Result<(), Problem> {
     if done.is_empty() {
         return Ok(());

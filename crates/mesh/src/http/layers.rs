@@ -1,4 +1,4 @@
-//! What happens around every request: its span and its metric, panics, and errors that are no problem details yet.
+//! Middleware for every request: tracing, metrics, panic handling, and conversion of errors to problem details.
 
 use std::any::Any;
 
@@ -31,13 +31,13 @@ pub(super) async fn observe(request: Request, next: Next) -> Response {
     response
 }
 
-/// The span of a request, in the trace that its client started. What probes ask every few seconds is in no trace.
+/// Creates a request's span, in the client's trace. The operational endpoints are polled often, and are not traced.
 fn span(request: &Request, operation: &str) -> Span {
     let path = request.uri().path();
     if admin::PATHS.contains(&path) {
         return Span::none();
     }
-    // The conventions have no name for a route that there is not, and their own for a method that there is not.
+    // The semantic conventions omit an unmatched route from the name, and use `_OTHER` for an unknown method.
     let name = operation.trim_end_matches(" unmatched");
     let (method, name) = match name.strip_prefix("OTHER") {
         Some(route) => ("_OTHER", format!("HTTP{route}")),
@@ -58,7 +58,7 @@ fn span(request: &Request, operation: &str) -> Span {
     span
 }
 
-/// Method and route, which are few; never the path, which has ids, nor a method that a client made up.
+/// Returns a low-cardinality label of method and route: never the path, which has ids, nor an unknown method.
 fn operation(request: &Request) -> String {
     let route = request.extensions().get::<MatchedPath>().map_or("unmatched", MatchedPath::as_str);
     let method = match *request.method() {
@@ -94,7 +94,7 @@ async fn settle(response: Response, path: String) -> Response {
     problem.at(path).into_response()
 }
 
-/// An error that is not in a form that a program could read: the framework's own, or text.
+/// Whether the response is an error without a JSON body, such as the framework's own.
 fn is_bare_error(response: &Response) -> bool {
     let status = response.status();
     let json = |value: &header::HeaderValue| value.to_str().is_ok_and(|text| text.contains("json"));
@@ -102,7 +102,7 @@ fn is_bare_error(response: &Response) -> bool {
         && !response.headers().get(header::CONTENT_TYPE).is_some_and(json)
 }
 
-/// Longest text of an error that is taken over, in bytes.
+/// The longest error text that is copied into a problem, in bytes.
 const DETAIL_BYTES_MAX: usize = 4096;
 
 async fn describe(response: Response, path: String) -> Response {
@@ -117,14 +117,14 @@ async fn describe(response: Response, path: String) -> Response {
     };
     let detail = if text.is_empty() { fallback.to_owned() } else { String::from_utf8_lossy(&text).into_owned() };
     let problem = Problem::new(parts.status, kind, detail).at(path).into_response();
-    // Headers of the error stay (`Allow`), those of its body go.
+    // Retain the error's headers, such as `Allow`, and replace those that describe its body.
     let (problem_parts, body) = problem.into_parts();
     parts.headers.remove(header::CONTENT_LENGTH);
     parts.headers.extend(problem_parts.headers);
     Response::from_parts(parts, body)
 }
 
-/// What a panic in a handler answers.
+/// The response to a panic in a handler.
 pub(super) fn panicked(panic: Box<dyn Any + Send>) -> Response<Body> {
     Problem::panicked(panic).into_response()
 }

@@ -1,7 +1,7 @@
-//! From an offset in a JSON text to the member that stands there.
+//! Finds the field path at an offset in a JSON text.
 
 /// An object or array around the position.
-enum Around<'a> {
+enum Container<'a> {
     /// The name read last, with its escapes.
     Object(&'a str),
     /// How many commas were passed.
@@ -9,24 +9,24 @@ enum Around<'a> {
 }
 
 /// The path of the value at `offset`, as `lines[3].quantity`; empty at the top. The text before the offset must be JSON.
-pub(super) fn member_at(text: &str, offset: usize) -> String {
-    let mut around: Vec<Around<'_>> = Vec::new();
+pub(super) fn field_at(text: &str, offset: usize) -> String {
+    let mut around: Vec<Container<'_>> = Vec::new();
     let mut at = 0;
-    // The name of a member ends before its value starts; a string that holds the offset is the value or the name itself.
+    // A field's name ends before its value starts, so a string that contains the offset is either the value or the name.
     while at < text.len() && at <= offset {
         let rest = &text[at..];
         match rest.as_bytes()[0] {
-            b'{' => around.push(Around::Object("")),
-            b'[' => around.push(Around::Array(0)),
+            b'{' => around.push(Container::Object("")),
+            b'[' => around.push(Container::Array(0)),
             b'}' | b']' => drop(around.pop()),
             b',' => match around.last_mut() {
-                Some(Around::Array(index)) => *index += 1,
-                Some(Around::Object(name)) => *name = "",
+                Some(Container::Array(index)) => *index += 1,
+                Some(Container::Object(name)) => *name = "",
                 None => {}
             },
             b'"' => {
                 let len = string_len(rest);
-                if let Some(Around::Object(name @ "")) = around.last_mut() {
+                if let Some(Container::Object(name @ "")) = around.last_mut() {
                     *name = rest.get(1..len - 1).unwrap_or_default();
                 }
                 at += len;
@@ -39,18 +39,18 @@ pub(super) fn member_at(text: &str, offset: usize) -> String {
     path(&around)
 }
 
-fn path(around: &[Around<'_>]) -> String {
+fn path(around: &[Container<'_>]) -> String {
     let mut path = String::new();
     for step in around {
         match step {
-            Around::Object("") => {}
-            Around::Object(name) => {
+            Container::Object("") => {}
+            Container::Object(name) => {
                 if !path.is_empty() {
                     path.push('.');
                 }
                 path.push_str(name);
             }
-            Around::Array(index) => path.push_str(&format!("[{index}]")),
+            Container::Array(index) => path.push_str(&format!("[{index}]")),
         }
     }
     path
@@ -72,27 +72,27 @@ fn string_len(text: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::member_at;
+    use super::field_at;
 
     #[test]
-    fn members_are_named_by_their_path() {
+    fn fields_are_named_by_their_path() {
         let text = r#"{"a":1,"lines":[{"sku":"x,\"}","q":7},{"q":8}],"ä":{"b":[[9]]}}"#;
         let check = |literal: &str, path: &str| {
             let offset = text.find(literal).unwrap() + literal.len() - 1;
-            assert_eq!(member_at(text, offset), path, "{literal}");
+            assert_eq!(field_at(text, offset), path, "{literal}");
         };
         check("\"a\":1", "a");
         check("\"q\":7", "lines[0].q");
         check("x,", "lines[0].sku");
         check("\"q\":8", "lines[1].q");
         check("[[9", "ä.b[0][0]");
-        assert_eq!(member_at(text, 0), "");
-        assert_eq!(member_at("", 0), "");
+        assert_eq!(field_at(text, 0), "");
+        assert_eq!(field_at("", 0), "");
     }
 
     #[test]
-    fn an_offset_beyond_a_cut_off_text_is_harmless() {
-        assert_eq!(member_at(r#"{"a":"unterminated"#, 500), "a");
-        assert_eq!(member_at(r#"{""#, 500), "");
+    fn an_offset_beyond_truncated_text_is_harmless() {
+        assert_eq!(field_at(r#"{"a":"unterminated"#, 500), "a");
+        assert_eq!(field_at(r#"{""#, 500), "");
     }
 }

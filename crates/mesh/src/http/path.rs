@@ -1,4 +1,4 @@
-//! Path parameters whose rejection is a problem.
+//! An extractor for path parameters that rejects with problem details.
 
 use axum::extract::FromRequestParts;
 use axum::extract::rejection::PathRejection;

@@ -1,4 +1,4 @@
-//! Query parameters and path parameters that name what is wrong with them.
+//! An extractor for query parameters whose errors name the invalid parameter.
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -21,7 +21,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
     }
 }
 
-/// The text is `<preamble>: <path>: <reason>`, without the path when the mistake is in no one value.
+/// Parses axum's rejection, `<preamble>: <path>: <reason>`. The path is absent when the error is not about one value.
 fn refused(text: &str) -> Problem {
     let reason = text.split_once(": ").map_or(text, |(_, reason)| reason);
     let (field, detail) = match reason.split_once(": ") {

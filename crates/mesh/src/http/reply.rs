@@ -1,4 +1,4 @@
-//! What an operation answers, in a form that can be stored and given again.
+//! An operation's response, in a form that can be stored and replayed.
 
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
@@ -50,7 +50,7 @@ impl Reply {
         Self { status, location: None, body: Some(serde_json::to_vec(resource)) }
     }
 
-    /// The reply as bytes. It is made before the commit, so that a reply that cannot be told undoes the work.
+    /// Serializes the reply. This happens before the commit, so that a serialization error rolls the work back.
     pub(super) fn render(self) -> Result<Rendered, Problem> {
         let mut headers = Vec::new();
         if let Some(location) = self.location {

@@ -19,7 +19,7 @@ use super::shared::{self, Member};
 use super::{Path, Problem, body, transaction};
 use crate::Mesh;
 
-/// What the requests to one route have in common.
+/// The state that all requests to one route share.
 struct Route<O: Operation> {
     operation: O,
     admission: Admission,
@@ -51,10 +51,10 @@ async fn accept<O: Operation>(
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    // Read first, so that slow clients take no places and a refusal leaves the connection usable.
+    // Read the body first, so that slow clients take no admission slots and a rejection leaves the connection usable.
     let bytes = body::read(body).await?;
     if route.admission.begin_asking(Instant::now()) {
-        tokio::spawn(ask_about_backlog(Arc::clone(&route), mesh.clone()));
+        tokio::spawn(check_backlog(Arc::clone(&route), mesh.clone()));
     }
     let admitted = route.admission.admit(Instant::now());
     let admitted = admitted.ok_or_else(|| Problem::unavailable("the service has more work than it can do"))?;
@@ -84,8 +84,8 @@ async fn accept<O: Operation>(
     tasks.spawn(settle.in_current_span()).await.unwrap_or_else(|error| Err(Problem::internal(error)))
 }
 
-async fn ask_about_backlog<O: Operation>(route: Arc<Route<O>>, mesh: Mesh) {
-    // After a panic nobody would ever ask again.
+async fn check_backlog<O: Operation>(route: Arc<Route<O>>, mesh: Mesh) {
+    // Catch panics, or the backlog would never be checked again.
     let answer =
         AssertUnwindSafe(mesh.context().links.bound(route.operation.is_backlogged(mesh.pool()))).catch_unwind().await;
     if let Ok(Err(error)) = &answer {

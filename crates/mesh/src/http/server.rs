@@ -1,4 +1,4 @@
-//! The server of a process.
+//! The HTTP server of a service process.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,17 +22,17 @@ use super::{BODY_BYTES_MAX, Problem, layers};
 use crate::base::lifecycle::{Lifecycle, Readiness};
 use crate::base::metrics::Exposition;
 
-/// How long a connection may be silent before the other end is asked whether it is still there.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// How long a connection may be idle before TCP keepalive probes start.
+const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
 
-/// How long a connection may be open without the whole head of its next request. Longer than proxies keep an idle connection,
-/// so that they close it and not the server, just when the next request comes.
+/// How long a connection may wait for a complete request head. Longer than the idle timeout of proxies, so that they close the
+/// connection first, and the server never closes it just as a request arrives.
 const HEAD_WAIT_MAX: Duration = Duration::from_secs(75);
 
-/// How long connections wait for a start before they are answered without the service's routes.
+/// How long connections wait for start-up before they are served without the service's routes.
 const QUICK_START: Duration = Duration::from_millis(500);
 
-/// The service's own routes and those of every service, with what happens around each request.
+/// Merges the service's routes with the operational endpoints, and adds the middleware.
 pub(crate) fn router(
     readiness: &Readiness,
     routes: Router,
@@ -74,7 +74,7 @@ pub(crate) async fn serve(listener: TcpListener, router: Router, lifecycle: Life
     }
 }
 
-/// Answers probes while a start waits for its servers, so that nobody restarts the process for their outage.
+/// Serves probes while start-up waits for its servers, so that their outage does not get the process restarted.
 pub(crate) async fn serve_while_starting(
     listener: &TcpListener,
     readiness: &Readiness,
@@ -96,14 +96,14 @@ pub(crate) async fn serve_while_starting(
     }
 }
 
-/// Makes an accepted connection what a server of short replies needs.
+/// Sets the socket options of an accepted connection.
 fn prepare(connection: &mut TcpStream) {
     // Replies are written whole; waiting for more only delays them.
     let at_once = connection.set_nodelay(true);
-    // Whoever went away without a word is found out: each would keep a socket for as long as the process lives.
-    let watched = SockRef::from(&*connection).set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE_MAX));
+    // Detect peers that vanished without closing: each would otherwise hold a socket until the process exits.
+    let watched = SockRef::from(&*connection).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_TIME));
     if let Err(error) = at_once.and(watched) {
-        tracing::debug!(%error, "a connection is left as the system makes it");
+        tracing::debug!(%error, "a connection's socket options could not be set");
     }
 }
 

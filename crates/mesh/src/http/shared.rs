@@ -1,7 +1,7 @@
-//! Several requests, one transaction, for an operation that allows it.
+//! Runs several requests in one transaction, for operations that allow it.
 //!
-//! A shared transaction only ever answers with success. A request whose key is known or taken, and every request of a
-//! transaction in which something failed, runs alone afterwards and gets its answer there.
+//! A shared transaction only produces successful responses. A request whose key is already used or locked, and every request of
+//! a failed transaction, is rerun alone and gets its response from that run.
 
 use std::sync::Arc;
 
@@ -29,9 +29,9 @@ pub(super) struct Member<O: Operation> {
 /// How a shared transaction ended for one request.
 enum Ended {
     Done(Rendered),
-    /// It has to run alone.
-    Open,
-    /// Nobody knows whether it was committed, and it has no key to find out with.
+    /// The request must be rerun alone.
+    RunAlone,
+    /// The commit's outcome is unknown, and the request has no idempotency key to resolve it.
     InDoubt,
 }
 
@@ -53,23 +53,23 @@ pub(super) async fn settle<O: Operation>(
             let _ = member.ended.send(ended);
         }
     }
-    // Without an answer, the leader's connection was given up.
+    // No outcome arrives if the leader's connection was abandoned.
     match outcome.await.unwrap_or(Ended::InDoubt) {
         Ended::Done(reply) => Ok(reply.into_response()),
-        Ended::Open => transaction::settle(operation, mesh, &call).await,
+        Ended::RunAlone => transaction::settle(operation, mesh, &call).await,
         Ended::InDoubt => Err(Problem::unavailable(MAY_BE_DONE)),
     }
 }
 
 async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) -> Vec<Ended> {
-    let all_open = || members.iter().map(|_| Ended::Open).collect();
-    let Ok(mut tx) = mesh.begin_shared().await else { return all_open() };
+    let all_alone = || members.iter().map(|_| Ended::RunAlone).collect();
+    let Ok(mut tx) = mesh.begin_shared().await else { return all_alone() };
     let replies = match work(operation, &mut tx, members).await {
         Ok(replies) => replies,
         Err(problem) => {
             tracing::debug!(operation = O::NAME, %problem, "a shared transaction is rolled back; its requests run alone");
             undo(tx).await;
-            return all_open();
+            return all_alone();
         }
     };
     failpoints::hit("api.before_commit");
@@ -83,7 +83,7 @@ async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) ->
             Ended::Done(reply)
         }
         (Err(error), Some(_), None) if is_outage(error) => Ended::InDoubt,
-        _ => Ended::Open,
+        _ => Ended::RunAlone,
     };
     members.iter().zip(replies).map(end).collect()
 }
@@ -98,12 +98,12 @@ async fn work<O: Operation>(
     let mut new_keys = idempotency::claim_new(tx, O::NAME, &claims).await?;
     let mut replies = Vec::with_capacity(members.len());
     for Member { call, span, .. } in members {
-        // Taken out as it is used: a second request with the same key is a repeat.
+        // Remove each key as it is used, so that a second request with the same key counts as a repeat.
         if call.claim.as_ref().is_some_and(|claim| !new_keys.remove(&claim.key)) {
             replies.push(None);
             continue;
         }
-        tx.turn_to(O::NAME, Origin::Root { id: call.root_id, first: None }).instrument(span.clone()).await?;
+        tx.begin_handler(O::NAME, Origin::Root { id: call.root_id, first: None }).instrument(span.clone()).await?;
         replies.push(Some(call.execute(operation, tx).instrument(span.clone()).await?));
     }
     let done: Vec<_> = members

@@ -1,4 +1,4 @@
-//! One request, one transaction: the key, the work, the facts and the reply.
+//! Runs one request in one transaction: the idempotency key, the work, the events and the reply.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::base::{clock, failpoints, metrics};
 use crate::postgres::errors::is_outage;
 use crate::{Mesh, Tx};
 
-/// How often an operation runs before the client is asked to come back.
+/// How many times an operation runs before the client gets the error.
 const RUNS_MAX: u32 = 3;
 
 /// The pause before a run after a lost race, before jitter.
@@ -34,7 +34,7 @@ pub(super) async fn settle<O: Operation>(operation: &O, mesh: &Mesh, call: &Call
                 tokio::time::sleep(clock::jittered(PAUSE, &*mesh.context().clock)).await;
                 run += 1;
             }
-            Err(problem) => return Err(lost_for_good(problem)),
+            Err(problem) => return Err(final_problem(problem)),
             Ok(response) => return Ok(response),
         }
     }
@@ -62,7 +62,7 @@ async fn run_once<O: Operation>(operation: &O, mesh: &Mesh, call: &Call<O>) -> R
     }
 }
 
-/// What the transaction came to.
+/// The outcome of the transaction.
 enum Outcome {
     /// The work is done once this commits.
     Done(Rendered),
@@ -88,7 +88,8 @@ async fn work<O: Operation>(operation: &O, tx: &mut Tx, call: &Call<O>) -> Resul
     Ok(Outcome::Done(reply))
 }
 
-/// A COMMIT whose answer was lost may have happened. With a key another run finds out; without one only the client can.
+/// Handles a failed COMMIT. If its response was lost it may have succeeded: with a key a rerun finds out, without one only the
+/// client can.
 fn not_committed(error: sqlx::Error, claim: Option<&Claim>) -> Problem {
     match (is_outage(&error), claim) {
         (true, Some(_)) => Problem::from(error).lost(Race::UnknownCommit),
@@ -97,8 +98,8 @@ fn not_committed(error: sqlx::Error, claim: Option<&Claim>) -> Problem {
     }
 }
 
-/// What to say when the last run lost as well.
-fn lost_for_good(problem: Problem) -> Problem {
+/// Maps the error of the last run, when no rerun is left.
+fn final_problem(problem: Problem) -> Problem {
     match problem.race() {
         Some(Race::UniqueKey) => Problem::conflict("something with this identity exists already"),
         Some(Race::Serialization) => Problem::unavailable("too many requests change the same resource at once"),

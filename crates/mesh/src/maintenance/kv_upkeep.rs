@@ -1,4 +1,4 @@
-//! What a process without a database looks after besides its work: its connection, its buckets, its gauges.
+//! Periodic checks of a process without a database: its connection, its buckets and its gauges.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::store::kv::KvInbox;
 use crate::store::kv::dead_letters::Counted;
 use crate::store::kv::declared::Buckets;
 
-/// How often all of it is looked at.
+/// The interval between checks.
 const EVERY: Duration = Duration::from_secs(5);
 
-/// Looks after the process until it stops.
+/// Runs the checks until the process stops.
 pub(crate) async fn run(buckets: Buckets, inbox: KvInbox, broker: Arc<Broker>, lifecycle: Lifecycle) {
     let mut ticks = interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -1,4 +1,4 @@
-//! What a process looks after besides its work: partitions ahead of time, gauges, the health of its connections.
+//! Periodic upkeep: creates partitions ahead of time, updates gauges and checks the connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const GAUGES_EVERY: Duration = Duration::from_secs(5);
 /// How often partitions are made.
 const PARTITIONS_EVERY: Duration = Duration::from_secs(3_600);
 
-/// How soon after a failure. Rows go to the default partition meanwhile.
+/// The retry delay after a failure to create partitions. Rows go to the default partition meanwhile.
 const PARTITIONS_AGAIN: Duration = Duration::from_secs(60);
 
 /// How often it is checked that the tables are still the service's own.
@@ -30,7 +30,7 @@ const TABLES_EVERY: Duration = Duration::from_secs(30);
 /// Partitions ready before their day comes: a week, so that days of failing DDL do not matter.
 const PARTITION_DAYS_AHEAD: i32 = 7;
 
-/// Looks after the process until it stops.
+/// Runs the upkeep until the process stops.
 pub(crate) async fn run(mesh: Mesh, broker: Arc<Broker>, tables: Tables) {
     let lifecycle = mesh.lifecycle().clone();
     let mut gauges = interval(GAUGES_EVERY);
@@ -63,7 +63,7 @@ async fn ensure_partitions(pool: &PgPool) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// Tables that hide the service's own may appear while it runs. A database that does not answer is the other check's matter.
+/// Checks that no new tables shadow the service's own. Outages are left to `check_database`.
 async fn check_tables(mesh: &Mesh, tables: &Tables) {
     let checked = async { tables.check(&mut *mesh.pool().acquire().await?).await };
     match tokio::time::timeout(GAUGES_EVERY, checked).await {
@@ -73,10 +73,10 @@ async fn check_tables(mesh: &Mesh, tables: &Tables) {
     }
 }
 
-/// Asks the broker, and leaves a server that is going to shut down.
+/// Probes the broker, and leaves a server that has announced its shutdown.
 pub(crate) async fn check_broker(broker: &Broker, lifecycle: &Lifecycle) {
     if broker.events().take_lame_duck() {
-        // The server cuts the connection some time after its notice; this tick comes at a different moment in each process.
+        // The server disconnects some time after its notice. Ticks differ between processes, which spreads the reconnects.
         broker.leave_server().await;
     }
     if broker.events().take_unreadable_address() {
@@ -96,7 +96,7 @@ pub(crate) async fn check_broker(broker: &Broker, lifecycle: &Lifecycle) {
 async fn check_database(pool: &PgPool, lifecycle: &Lifecycle, context: &ServiceContext) {
     metrics::pool_connections(pool.size(), u32::try_from(pool.num_idle()).unwrap_or(u32::MAX));
     if let Err(error) = context.links.bound(ping(pool)).await {
-        context.database_doubted.notify_one();
+        context.database_suspect.notify_one();
         return lifecycle.readiness().fails(Check::Database, format!("the database does not answer: {error}"));
     }
     lifecycle.readiness().holds(Check::Database);

@@ -1,7 +1,7 @@
-//! What keeps the dead rows of the outbox.
+//! Reports the outbox's dead rows, and the transaction that prevents vacuum from removing them.
 //!
-//! Every fact leaves a dead row behind. PostgreSQL removes none that the oldest open transaction might still see, whatever
-//! table that one reads, and whoever reads the outbox passes over all of them.
+//! Every event leaves a dead row. PostgreSQL removes none that the oldest open transaction might still see, whichever table
+//! that transaction reads, and every outbox read has to skip them all.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use tokio_util::sync::CancellationToken;
 use crate::base::context::ServiceContext;
 use crate::base::metrics;
 
-/// How often is looked.
+/// The interval between checks.
 const EVERY: Duration = Duration::from_secs(30);
 
-/// Whose transaction is open for longer is named in the log.
+/// The age at which an open transaction is logged.
 const OLD: Duration = Duration::from_secs(60);
 
 /// The session with the oldest open transaction.
@@ -24,23 +24,23 @@ const OLD: Duration = Duration::from_secs(60);
 struct Holder {
     pid: i32,
     application_name: String,
-    /// Not told of another role's session, and neither is its age, except to members of `pg_read_all_stats`.
+    /// The state and age of another role's session are visible only to members of `pg_read_all_stats`.
     state: Option<String>,
     seconds: Option<f64>,
-    /// What it holds on to, which tells its transaction from its next one.
+    /// The transaction id that the session holds, which distinguishes this transaction from its next.
     xid: String,
 }
 
-/// The same transaction from look to look.
+/// A transaction that is tracked across checks.
 #[derive(Debug)]
 struct Seen {
     pid: i32,
     xid: String,
     since: Instant,
-    is_told: bool,
+    is_logged: bool,
 }
 
-/// Takes the gauges until `soft`, and names who holds dead rows for long.
+/// Updates the gauges until `soft` is cancelled, and logs sessions that hold back vacuum for long.
 pub(crate) async fn watch(pool: PgPool, context: Arc<ServiceContext>, soft: CancellationToken) {
     let mut seen = None;
     while soft.run_until_cancelled(tokio::time::sleep(EVERY)).await.is_some() {
@@ -51,25 +51,25 @@ pub(crate) async fn watch(pool: PgPool, context: Arc<ServiceContext>, soft: Canc
     }
 }
 
-/// How old the oldest transaction is: by what the server tells, or since it was first seen here. Names it once when it is old.
+/// Returns the oldest transaction's age, as the server reports it or since it was first seen. Logs it once when it is old.
 fn follow(seen: &mut Option<Seen>, holder: Option<Holder>, now: Instant) -> Duration {
     let Some(Holder { pid, application_name, state, seconds, xid }) = holder else {
         *seen = None;
         return Duration::ZERO;
     };
     let known = seen.take().filter(|seen| seen.pid == pid && seen.xid == xid);
-    let seen = seen.insert(known.unwrap_or(Seen { pid, xid, since: now, is_told: false }));
-    let told = Duration::try_from_secs_f64(seconds.unwrap_or_default()).unwrap_or_default();
-    let age = told.max(now - seen.since);
-    if age >= OLD && !seen.is_told {
-        seen.is_told = true;
-        let state = state.as_deref().unwrap_or("not told to this role");
+    let seen = seen.insert(known.unwrap_or(Seen { pid, xid, since: now, is_logged: false }));
+    let reported = Duration::try_from_secs_f64(seconds.unwrap_or_default()).unwrap_or_default();
+    let age = reported.max(now - seen.since);
+    if age >= OLD && !seen.is_logged {
+        seen.is_logged = true;
+        let state = state.as_deref().unwrap_or("not visible to this role");
         tracing::warn!(pid, application_name, state, ?age, "an old transaction keeps dead rows from being removed");
     }
     age
 }
 
-/// Of the tables that every published fact changes.
+/// Counts the dead rows of the tables that every published event changes.
 async fn dead_tuples(pool: &PgPool) -> sqlx::Result<u64> {
     let dead = sqlx::query_scalar!(
         r#"
@@ -83,7 +83,8 @@ async fn dead_tuples(pool: &PgPool) -> sqlx::Result<u64> {
     Ok(dead.unsigned_abs())
 }
 
-/// Those without a user are the server's own, which hold nothing back. Those without a database are replicas.
+/// Finds the oldest transaction. Sessions without a user are the server's own and hold nothing back; those without a database
+/// are replicas.
 async fn holder(pool: &PgPool) -> sqlx::Result<Option<Holder>> {
     sqlx::query_as!(
         Holder,
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_whose_age_is_not_told_is_as_old_as_it_is_known() {
+    fn a_hidden_transaction_age_counts_from_its_first_sighting() {
         let transaction = |xid: &str, seconds| {
             Some(Holder { pid: 7, application_name: String::new(), state: None, seconds, xid: xid.to_owned() })
         };

@@ -1,9 +1,9 @@
-//! The connection over which a pull acknowledges. It is never made again.
+//! The connection over which a pull acknowledges. It never reconnects.
 //!
-//! An acknowledgement names a place in the stream and no fact. The client of the process keeps what it could not send and sends it
-//! over its next connection, to a server that may have come back with an older stream and another fact at that place. A connection
-//! that was there before the delivery and has no next one ends with its server. In a cluster that is one node, which
-//! passes on what it gets to whoever leads by then.
+//! An acknowledgement names a stream sequence, not an event. The main client buffers unsent messages and sends them after
+//! reconnecting, possibly to a server that was restored with an older stream and has another event at that sequence. A
+//! connection that predates the delivery and never reconnects ends with its server. In a cluster that server is one node, which
+//! forwards acknowledgements to the current leader.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -23,11 +23,11 @@ use super::{ACK_TIMEOUT, Broker, CredentialsError, STREAM, answers};
 /// Nothing can listen on port 0. `async_nats` cannot be told not to reconnect, but it can be left without a server.
 const NOWHERE: &str = "127.0.0.1:0";
 
-/// How long a server is ahead of the next one that is tried, as RFC 8305 has it for addresses. One that is silent takes five seconds to
-/// give up on, and the client of the process never forgets a server that it was told of.
+/// The delay between connection attempts to successive servers, as in RFC 8305. An unresponsive server takes five seconds to
+/// time out, and the main client never forgets a discovered server.
 const HEAD_START: Duration = Duration::from_millis(250);
 
-/// Carries acknowledgements until its connection is lost or it is dropped. What is not sent by then is not sent at all.
+/// Sends acknowledgements until its connection is lost or it is dropped. Any that are unsent by then are discarded.
 #[derive(Debug)]
 pub(crate) struct AckConnection {
     client: Client,
@@ -44,18 +44,18 @@ pub(crate) enum AckConnectionError {
     Connect(#[from] async_nats::ConnectError),
     #[error("it was lost at once")]
     Lost,
-    #[error("the durable does not answer over it")]
+    #[error("the durable consumer does not respond over it")]
     Unanswered,
-    #[error("the client of the process does not tell its servers")]
+    #[error("the NATS client did not report its servers")]
     NoServers,
 }
 
 impl AckConnection {
-    /// Connects to the first server over which `durable` answers, of all that the client of the process knows. Its own may take nobody
-    /// else: it is full, or shuts down.
+    /// Connects to the first server known to the main client over which the consumer `durable` responds. The main client's own
+    /// server may accept no more connections, because it is full or shutting down.
     ///
     /// # Errors
-    /// That of the server which was tried first, when all have failed.
+    /// When all servers fail, the error of the first one tried.
     pub(crate) async fn open(broker: &Broker, durable: &str) -> Result<Self, AckConnectionError> {
         let pool = timeout(ACK_TIMEOUT, broker.connection().client.server_pool()).await;
         let Ok(Ok(mut pool)) = pool else { return Err(AckConnectionError::NoServers) };
@@ -70,7 +70,7 @@ impl AckConnection {
             match attempt {
                 Ok(connection) => return Ok(connection),
                 Err((0, error)) => failure = error,
-                Err((_, error)) => tracing::debug!(%error, "a server is of no use for acknowledgements"),
+                Err((_, error)) => tracing::debug!(%error, "a server cannot be used for acknowledgements"),
             }
         }
         Err(failure)
@@ -93,13 +93,13 @@ impl AckConnection {
         if connection.is_ending() { Err(AckConnectionError::Unanswered) } else { Ok(connection) }
     }
 
-    /// Whether it is lost or of no use, or its server has announced that it shuts down.
+    /// Whether the connection is lost or unusable, or its server has announced a shutdown.
     pub(crate) fn is_ending(&self) -> bool {
         self.is_ending.load(Ordering::Acquire)
     }
 
-    /// Counts as ending unless the durable answers over it. Nothing answers an acknowledgement, and a node that is cut off from
-    /// its cluster takes them all.
+    /// Marks the connection as ending unless the durable consumer responds over it. Acknowledgements get no reply, and a node
+    /// that is partitioned from its cluster accepts them all.
     pub(crate) fn probe(&self, durable: &str) -> impl Future<Output = ()> + use<> {
         let (client, is_ending) = (self.client.clone(), Arc::clone(&self.is_ending));
         let subject = self.api.route(format!("$JS.API.CONSUMER.INFO.{STREAM}.{durable}"));
@@ -112,24 +112,24 @@ impl AckConnection {
         }
     }
 
-    /// Acknowledges the delivery that asked for its answer at `reply`. False when the connection is known to be lost.
+    /// Acknowledges the delivery with the reply subject `reply`. Returns false if the connection is known to be lost.
     pub(crate) async fn acknowledge(&self, reply: Subject) -> bool {
         self.client.publish(reply, AckKind::Ack.into()).await.is_ok()
     }
 
-    /// Whether the server has read everything within two seconds.
+    /// Returns whether the server confirms within two seconds that it has read everything sent.
     pub(crate) async fn flush(&self) -> bool {
         answers(&self.client, &self.api).await
     }
 }
 
-/// Options of a client that gives up when its only server refuses.
+/// Returns options with which the client closes when its only server refuses the connection.
 fn once(options: ConnectOptions) -> ConnectOptions {
     options
         .ignore_discovered_servers()
         .max_reconnects(1)
         .reconnect_delay_callback(|_| Duration::ZERO)
-        // The client's own choice would come to the same end, and log it as an error.
+        // The client's default server selection would have the same result, but log it as an error.
         .reconnect_to_server_callback(|pool: Vec<Server>, last: ServerInfo| {
             let left = pool.into_iter().next().filter(|_| !last.server_id.is_empty());
             ready(left.map(|server| ReconnectToServer { addr: server.addr, delay: None }))
@@ -140,7 +140,7 @@ fn record(is_ending: &AtomicBool, event: &Event) {
     match event {
         Event::Disconnected | Event::Closed | Event::LameDuckMode => is_ending.store(true, Ordering::Release),
         Event::ServerError(error) => {
-            tracing::error!(%error, "the NATS server complains on the connection for acknowledgements");
+            tracing::error!(%error, "the NATS server reported an error on the connection for acknowledgements");
         }
         Event::Connected | Event::Draining | Event::SlowConsumer(_) | Event::ClientError(_) => {}
     }

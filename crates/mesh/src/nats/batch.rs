@@ -1,4 +1,4 @@
-//! One atomic batch: all messages are stored together or none is, with one fsync. The client library has no publisher for it.
+//! Publishes atomic batches: all messages are stored, with one fsync, or none is. The client library has no API for this.
 
 use async_nats::header::{HeaderMap, NATS_BATCH_COMMIT, NATS_BATCH_COMMIT_FINAL, NATS_BATCH_ID, NATS_BATCH_SEQUENCE};
 use async_nats::jetstream::ErrorCode;
@@ -13,15 +13,15 @@ use super::{ACK_TIMEOUT, Broker, Connection, Since, passes};
 pub(crate) trait Message {
     fn subject(&self) -> &str;
 
-    /// All but the marks of the batch. An error says why it can be no message.
+    /// The headers, without the batch headers. An error says why the message is invalid.
     fn headers(&self) -> Result<HeaderMap, String>;
 
     fn payload(&self) -> Bytes;
 
-    /// Passed between two messages.
+    /// The fail-point between two messages.
     fn hit_between() {}
 
-    /// Passed before the acknowledgement.
+    /// The fail-point before the acknowledgement.
     fn hit_before_ack() {}
 }
 
@@ -30,14 +30,14 @@ pub(crate) trait Message {
 pub(crate) enum BatchEnd {
     /// Stored, at consecutive sequences from this one.
     Stored(u64),
-    /// Nobody knows.
+    /// The batch may or may not have been stored.
     Unknown(String),
-    /// Nothing of it was stored. Single messages will tell which one is at fault.
+    /// Nothing was stored. Publishing the messages singly shows which one is at fault.
     Refused(String),
 }
 
-/// A batch of which everything but the last message was sent. The server stores nothing of it until that comes, and forgets
-/// it when it does not come.
+/// A batch that was sent except for its last message. The server stores nothing until that message arrives, and discards the
+/// batch if it never does.
 #[derive(Debug)]
 pub(crate) struct Staged {
     id: String,
@@ -69,7 +69,7 @@ pub(crate) async fn stage<M: Message>(broker: &Broker, id: String, messages: &[M
         return Err(BatchEnd::Refused("an empty batch".to_owned()));
     };
     for (index, message) in but_the_last.iter().enumerate() {
-        let headers = marked(message, &id, index, false).map_err(BatchEnd::Refused)?;
+        let headers = batch_headers(message, &id, index, false).map_err(BatchEnd::Refused)?;
         let sent = client.publish_with_headers(message.subject().to_owned(), headers, message.payload()).await;
         sent.map_err(|error| BatchEnd::Unknown(error.to_string()))?;
         M::hit_between();
@@ -77,11 +77,11 @@ pub(crate) async fn stage<M: Message>(broker: &Broker, id: String, messages: &[M
     Ok(Staged { id, client, generation, since })
 }
 
-/// Sends the last message, by which the whole batch is stored or none of it.
+/// Sends the last message, which commits the batch.
 pub(crate) async fn complete<M: Message>(broker: &Broker, staged: Staged, messages: &[M]) -> BatchEnd {
     let Staged { id, client, since, .. } = staged;
     let Some((last, before)) = messages.split_last() else { return BatchEnd::Refused("an empty batch".to_owned()) };
-    let headers = match marked(last, &id, before.len(), true) {
+    let headers = match batch_headers(last, &id, before.len(), true) {
         Ok(headers) => headers,
         Err(error) => return BatchEnd::Refused(error),
     };
@@ -91,20 +91,20 @@ pub(crate) async fn complete<M: Message>(broker: &Broker, staged: Staged, messag
     let events = broker.events();
     tokio::select! {
         answer = answer => match answer {
-            Ok(message) => judge(&message.payload, messages.len()),
+            Ok(message) => parse_ack(&message.payload, messages.len()),
             Err(error) if error.kind() == RequestErrorKind::MaxPayloadExceeded => BatchEnd::Refused(error.to_string()),
             Err(error) => BatchEnd::Unknown(error.to_string()),
         },
         // A refused commit is never answered; a refused message before it is missing when the commit arrives.
-        words = events.refused(since.refusals, last.subject()) => BatchEnd::Refused(words),
+        reason = events.refused(since.refusals, last.subject()) => BatchEnd::Refused(reason),
         () = events.disconnected_since(since.disconnects) => {
             BatchEnd::Unknown("the connection was lost before the acknowledgement".to_owned())
         }
     }
 }
 
-/// The headers of a message with the marks of its place in the batch.
-fn marked(message: &impl Message, id: &str, index: usize, is_last: bool) -> Result<HeaderMap, String> {
+/// Returns a message's headers, with the batch id and its position in the batch.
+fn batch_headers(message: &impl Message, id: &str, index: usize, is_last: bool) -> Result<HeaderMap, String> {
     let mut headers = message.headers()?;
     let mut mark = |name: async_nats::HeaderName, value: &str| {
         let value: async_nats::HeaderValue = value.parse().map_err(|_| format!("batch mark {value:?}"))?;
@@ -120,7 +120,7 @@ fn marked(message: &impl Message, id: &str, index: usize, is_last: bool) -> Resu
 }
 
 /// Reads the answer to the commit: the acknowledgement carries the sequence of the last message.
-fn judge(answer: &[u8], messages: usize) -> BatchEnd {
+fn parse_ack(answer: &[u8], messages: usize) -> BatchEnd {
     let count = messages as u64;
     match serde_json::from_slice::<Response<PublishAck>>(answer) {
         // Without the batch's own count the message was taken as a single one.
@@ -134,11 +134,11 @@ fn judge(answer: &[u8], messages: usize) -> BatchEnd {
             BatchEnd::Refused(error.to_string())
         }
         Ok(Response::Err { error }) => BatchEnd::Unknown(error.to_string()),
-        Err(error) => BatchEnd::Unknown(format!("an answer that is no acknowledgement: {error}")),
+        Err(error) => BatchEnd::Unknown(format!("the reply is not an acknowledgement: {error}")),
     }
 }
 
-/// Errors of the batch as such, whatever their status: with these nothing was stored.
+/// Errors of the batch protocol. Whatever their status, they mean that nothing was stored.
 fn is_about_the_batch(code: ErrorCode) -> bool {
     [
         ErrorCode::ATOMIC_PUBLISH_DISABLED,
@@ -156,23 +156,26 @@ mod tests {
     #[test]
     fn a_committed_batch_gives_every_message_its_sequence() {
         let answer = br#"{"stream":"EVT","seq":1207,"batch":"b1","count":200}"#;
-        assert_eq!(judge(answer, 200), BatchEnd::Stored(1008));
+        assert_eq!(parse_ack(answer, 200), BatchEnd::Stored(1008));
     }
 
     #[test]
     fn an_acknowledgement_of_fewer_messages_proves_nothing() {
         let answer = br#"{"stream":"EVT","seq":1207,"batch":"b1","count":199}"#;
-        assert!(matches!(judge(answer, 200), BatchEnd::Unknown(_)));
-        assert!(matches!(judge(br#"{"stream":"EVT","seq":5}"#, 2), BatchEnd::Unknown(_)), "taken as a single message");
+        assert!(matches!(parse_ack(answer, 200), BatchEnd::Unknown(_)));
+        assert!(
+            matches!(parse_ack(br#"{"stream":"EVT","seq":5}"#, 2), BatchEnd::Unknown(_)),
+            "taken as a single message"
+        );
     }
 
     #[test]
     fn a_known_id_refuses_the_batch_and_a_full_stream_does_not() {
         let known =
             br#"{"error":{"code":400,"err_code":10201,"description":"batch publish contains duplicate message id"}}"#;
-        assert!(matches!(judge(known, 2), BatchEnd::Refused(_)));
+        assert!(matches!(parse_ack(known, 2), BatchEnd::Refused(_)));
         let full = br#"{"error":{"code":503,"err_code":10077,"description":"maximum messages exceeded"}}"#;
-        assert!(matches!(judge(full, 2), BatchEnd::Unknown(_)));
-        assert!(matches!(judge(b"+OK", 2), BatchEnd::Unknown(_)));
+        assert!(matches!(parse_ack(full, 2), BatchEnd::Unknown(_)));
+        assert!(matches!(parse_ack(b"+OK", 2), BatchEnd::Unknown(_)));
     }
 }

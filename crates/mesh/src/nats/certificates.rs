@@ -21,7 +21,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
-use super::{Broker, PATIENCE, marked_tls, servers};
+use super::{Broker, ROUND_TRIP_TIMEOUT, marked_tls, servers};
 use crate::base::config::NatsTls;
 use crate::base::metrics;
 
@@ -44,7 +44,7 @@ impl Broker {
         if !self.options.tls.is_wanted() && !self.connection().client.server_info().tls_required {
             return;
         }
-        match self.options.tls.expiries(&self.options.url, PATIENCE).await {
+        match self.options.tls.expiries(&self.options.url, ROUND_TRIP_TIMEOUT).await {
             Ok(expiries) => expiries.into_iter().for_each(|(name, at)| metrics::certificate_expiry(name, at)),
             Err(error) => tracing::warn!(%error, "cannot read when the certificates of NATS expire"),
         }
@@ -95,7 +95,7 @@ impl NatsTls {
         let mut secured = TlsConnector::from(Arc::new(config)).connect(name, socket).await?;
         let presented = secured.get_ref().1.peer_certificates().unwrap_or_default();
         let chain = presented.iter().filter_map(|certificate| Certificate::parse(certificate)).collect();
-        // The certificates are known whether or not the server is told of the end.
+        // The certificates were read, so a failed shutdown does not matter.
         let _ = secured.shutdown().await;
         Ok(chain)
     }

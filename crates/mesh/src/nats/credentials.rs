@@ -1,4 +1,4 @@
-//! Who we are to NATS: a `.creds` file or a bare nkey seed, read again at every connect.
+//! Loads NATS credentials: a `.creds` file or a bare nkey seed, reread at every connect.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub(crate) enum CredentialsError {
     Seed { path: PathBuf, source: nkeys::error::Error },
 }
 
-/// What a credentials file says.
+/// The content of a credentials file.
 struct Credentials {
     jwt: Option<String>,
     key: KeyPair,
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_and_a_shapeless_file_are_named() {
+    fn errors_name_a_missing_or_malformed_file() {
         let missing = connect_options(Path::new("/nonexistent/orders.nk")).err().map(|error| error.to_string());
         assert_eq!(missing.as_deref(), Some("read NATS credentials /nonexistent/orders.nk"));
         let shapeless = read(Path::new("/dev/null")).err().map(|error| error.to_string());

@@ -1,4 +1,4 @@
-//! What the NATS client reports outside of any call: connection changes and refusals.
+//! Records the NATS client's asynchronous events: connection changes and permission errors.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,30 +13,29 @@ use crate::base::metrics;
 /// A refused permission is visible here only: the publish itself looks like a time-out.
 #[derive(Debug, Default)]
 pub(crate) struct BrokerEvents {
-    /// Which client in a row is listened to.
+    /// The generation of the client whose events are recorded.
     generation: AtomicU64,
     connected: watch::Sender<bool>,
-    /// Whether it ever was.
+    /// Whether the client was ever connected.
     was_connected: AtomicBool,
-    /// How often the connection was lost, or left for that of a new client.
+    /// How often the connection was lost, or its client replaced.
     disconnects: watch::Sender<u64>,
     lame_duck: AtomicBool,
-    /// A server told the client the address of another that is none, and the client will not connect to it for that.
+    /// A server advertised an invalid address for another, so the client refuses to connect to it.
     unreadable_address: AtomicBool,
     refusals: watch::Sender<Refusals>,
 }
 
-/// Publishes that the server refused for want of a permission.
+/// Publishes that the server refused for lack of a permission.
 #[derive(Debug, Default)]
 struct Refusals {
     count: u64,
-    /// By subject: which refusal was the last, and the server's words.
+    /// By subject: the number of the last refusal, and the server's error message.
     last: HashMap<String, (u64, String)>,
 }
 
 impl BrokerEvents {
-    /// Records what the client of `generation` reports. A client that was replaced may live on for a while, and what it
-    /// reports then is not about the connection in use.
+    /// Records an event of the client of `generation`. A replaced client may live on for a while, and its events are ignored.
     pub(super) fn record(&self, generation: u64, event: &Event) {
         if generation != self.generation.load(Ordering::Acquire) {
             return;
@@ -90,7 +89,7 @@ impl BrokerEvents {
         self.connected.send_replace(is_connected);
     }
 
-    /// Tells those who rely on the connection of until now that it is gone.
+    /// Notifies the tasks that rely on the current connection that it is gone.
     pub(super) fn count_disconnect(&self) {
         self.disconnects.send_modify(|count| *count += 1);
     }
@@ -99,12 +98,12 @@ impl BrokerEvents {
         *self.connected.borrow()
     }
 
-    /// True once after the server announced that it is going away.
+    /// True once after the server announced its shutdown.
     pub(crate) fn take_lame_duck(&self) -> bool {
         self.lame_duck.swap(false, Ordering::AcqRel)
     }
 
-    /// True once after a server told of one whose address cannot be read.
+    /// True once after a server advertised an invalid address.
     pub(crate) fn take_unreadable_address(&self) -> bool {
         self.unreadable_address.swap(false, Ordering::AcqRel)
     }
@@ -140,25 +139,25 @@ impl BrokerEvents {
             .map_or(seen, |refusals| refusals.count)
     }
 
-    /// Waits until the server refuses a publish to `subject`, after it had refused `seen` others; returns its words.
+    /// Waits for a refused publish to `subject` after the first `seen` refusals; returns the server's error message.
     pub(crate) async fn refused(&self, seen: u64, subject: &str) -> String {
         let mut counted = seen;
         loop {
-            if let Some(words) = self.refusal(seen, subject) {
-                return words;
+            if let Some(message) = self.refusal(seen, subject) {
+                return message;
             }
             counted = self.refused_since(counted).await;
         }
     }
 
-    /// The server's words if it refused a publish to `subject` after it had refused `seen` others.
+    /// Returns the server's error message if it refused a publish to `subject` after the first `seen` refusals.
     pub(crate) fn refusal(&self, seen: u64, subject: &str) -> Option<String> {
         let refusals = self.refusals.borrow();
-        refusals.last.get(subject).filter(|(number, _)| *number > seen).map(|(_, words)| words.clone())
+        refusals.last.get(subject).filter(|(number, _)| *number > seen).map(|(_, message)| message.clone())
     }
 }
 
-/// What the client had reported when a publish began: what it reports after it is about that publish, or a later one.
+/// The event counters at the start of a publish. Later events concern that publish or a later one.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Since {
     pub(crate) disconnects: u64,
@@ -185,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refused_publish_is_known_by_its_subject_to_those_who_published_before_it() {
+    fn a_refusal_applies_to_earlier_publishes_to_its_subject() {
         let events = BrokerEvents::default();
         let subject = "evt.orders.order_created.v1.7";
         let text = format!("Permissions Violation for Publish to \"{subject}\"");
@@ -197,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_was_replaced_is_not_listened_to() {
+    fn events_of_a_replaced_client_are_ignored() {
         let events = BrokerEvents::default();
         events.listen_to(1, false);
         events.record(1, &Event::Connected);

@@ -1,20 +1,20 @@
-//! Makes an answer or an operational event fit into one message. What exceeds `max_payload` is never sent, and whoever waits for
-//! it sees a time-out.
+//! Truncates a reply or an operational event to fit one message. A message over `max_payload` is never sent, so its receiver
+//! would only see a timeout.
 
 use async_nats::Client;
 use bytes::Bytes;
 use serde_json::Value;
 
-/// Members whose text has no limit of its own: errors of handlers, and what a foreign publisher sent.
+/// Fields of unbounded length: handler errors, and text from foreign publishers.
 const FREE_TEXT: [&str; 7] = ["detail", "error", "stop_reason", "last_error", "headers", "subject", "event_type"];
 
-/// The lengths to which such texts are cut, one after the other.
+/// The lengths to which such fields are truncated, tried in order.
 const TEXT_BYTES: [usize; 3] = [16_384, 2_048, 256];
 
 /// The JSON document as it is, or shortened.
 ///
 /// # Errors
-/// The size that the server takes, when it cannot be shortened to that.
+/// The server's `max_payload`, if the document cannot be shortened to that size.
 pub(crate) fn fit(document: Bytes, client: &Client) -> Result<Bytes, usize> {
     let limit = client.max_payload();
     within(document, limit).ok_or(limit)
@@ -29,7 +29,7 @@ fn within(document: Bytes, limit: usize) -> Option<Bytes> {
     loop {
         match lengths.next() {
             Some(length) => cut_texts(&mut value, length, false),
-            None => halve_page(&mut value).or_else(|| halve_letter(&mut value))?,
+            None => halve_page(&mut value).or_else(|| halve_dead_letter(&mut value))?,
         }
         let shortened = value.to_string();
         if shortened.len() <= limit {
@@ -45,14 +45,14 @@ fn cut_texts(value: &mut Value, length: usize, is_free: bool) {
             text.push('…');
         }
         Value::Array(items) => items.iter_mut().for_each(|item| cut_texts(item, length, is_free)),
-        Value::Object(members) => {
-            members.iter_mut().for_each(|(name, member)| cut_texts(member, length, FREE_TEXT.contains(&name.as_str())));
+        Value::Object(fields) => {
+            fields.iter_mut().for_each(|(name, field)| cut_texts(field, length, FREE_TEXT.contains(&name.as_str())));
         }
         _ => {}
     }
 }
 
-/// A page of dead letters ends earlier, and its cursor leads to the rest.
+/// Halves a page of dead letters, and points its cursor at the rest.
 fn halve_page(page: &mut Value) -> Option<()> {
     let letters = page.get_mut("letters")?.as_array_mut().filter(|letters| letters.len() > 1)?;
     letters.truncate(letters.len() / 2);
@@ -60,8 +60,8 @@ fn halve_page(page: &mut Value) -> Option<()> {
     Some(())
 }
 
-/// One dead letter shows less of the larger: its history, of which the end stays, or its payload, whose whole size it tells.
-fn halve_letter(letter: &mut Value) -> Option<()> {
+/// Halves a dead letter's history or payload, whichever is larger. The latest attempts and the payload's full size remain.
+fn halve_dead_letter(letter: &mut Value) -> Option<()> {
     let payload = letter.get("payload_base64")?.as_str()?.len();
     let is_history_larger = letter["history"].to_string().len() > payload;
     if let Some(history) = letter["history"].as_array_mut().filter(|history| is_history_larger && history.len() > 1) {
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_keeps_its_letters_while_shorter_texts_are_enough_and_leads_to_the_rest_otherwise() {
+    fn a_page_truncates_texts_before_it_drops_dead_letters() {
         let letters: Vec<Value> = (1..=8).rev().map(|id| json!({ "id": id, "detail": "é".repeat(25_000) })).collect();
         let page = json!({ "letters": letters, "next_cursor": null });
         assert_eq!(shortened(&page, 1_000_000).unwrap(), page);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_letter_keeps_its_last_attempt_and_the_beginning_of_its_payload() {
+    fn a_dead_letter_keeps_its_last_attempt_and_the_start_of_its_payload() {
         let history: Vec<Value> = (1..=1_000).map(|attempt| json!({ "attempt": attempt })).collect();
         let letter =
             json!({ "history": history, "payload_base64": "YWJj".repeat(1_000), "payload_text": "abc".repeat(1_000) });
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_free_text_is_never_cut() {
+    fn only_free_text_is_truncated() {
         assert_eq!(shortened(&json!({ "rows": "x".repeat(1_000) }), 500), None);
     }
 }

@@ -1,7 +1,7 @@
-//! TLS from files with a byte order mark, behind which the client finds no certificate.
+//! TLS configuration for PEM files with a byte order mark, which the NATS client cannot parse.
 //!
-//! The client would use a configuration of ours for all its connects. So the files are read in each handshake, and rotated ones
-//! take effect as they do without a mark.
+//! The client reuses a custom configuration for all its connects. The files are therefore read in each handshake, so that
+//! rotation works as it does without a mark.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -98,7 +98,10 @@ impl ResolvesClientCert for Files {
             let key = keys.into_iter().next().ok_or_else(|| Error::General(format!("{}: no key", key.display())))?;
             CertifiedKey::from_der(read(certificate)?, key, &self.provider)
         });
-        certified.inspect_err(|error| tracing::warn!(%error, "NATS is shown no certificate")).ok().map(Arc::new)
+        certified
+            .inspect_err(|error| tracing::warn!(%error, "the client certificate for NATS cannot be loaded"))
+            .ok()
+            .map(Arc::new)
     }
 
     fn has_certs(&self) -> bool {

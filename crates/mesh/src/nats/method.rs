@@ -1,8 +1,8 @@
-//! Which way of publishing is faster for how many messages: measured, not assumed. Pure.
+//! Chooses between atomic batches and pipelined publishes by measuring both. No I/O.
 //!
-//! With `sync_interval: always` one server writes an atomic batch with one fsync and single messages with one each; with
-//! the default, or on three servers, the order turns round. So the cost per message of both ways is kept for each size class,
-//! and the other way is tried now and then.
+//! With `sync_interval: always`, a single server writes an atomic batch with one fsync, and single messages with one each. With
+//! the default setting, or on three servers, single messages are faster. So the cost per message of both methods is tracked for
+//! each size class, and the slower one is retried occasionally.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const BATCH_MIN: usize = 8;
 /// Where a batch is assumed to win before anything was measured.
 const BATCH_ASSUMED: usize = 20;
 
-/// Every how many rounds of a class the slower way is measured again.
+/// The number of rounds in a class after which the slower method is measured again.
 const EXPLORE_EVERY: u32 = 256;
 
 /// In which round the other way is first measured, for sizes at which either may win.
@@ -24,7 +24,7 @@ const EXPLORE_FIRST: u32 = 8;
 /// How to publish a round of messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Method {
-    /// Each by itself, many in flight.
+    /// As single messages, many in flight.
     Pipelined,
     /// All as one atomic batch.
     Batch,
@@ -44,7 +44,7 @@ struct Class {
 }
 
 impl MethodChoice {
-    /// The way for the next round of so many.
+    /// Chooses the method for a round of this many messages.
     pub(crate) fn choose(&mut self, messages: usize) -> Method {
         if messages < BATCH_MIN {
             return Method::Pipelined;

@@ -1,5 +1,5 @@
-//! The connection to NATS: one client per process, its events, its replacement when it dies silently.
-//! Acknowledgements have a connection of their own.
+//! The connection to NATS: one client per process, which is replaced if it dies silently. Acknowledgements use a separate
+//! connection.
 
 mod acks;
 mod answer;
@@ -39,12 +39,12 @@ pub const STREAM: &str = "EVT";
 pub(crate) const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a round trip to the server may take.
-const PATIENCE: Duration = Duration::from_secs(2);
+const ROUND_TRIP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Publishes in flight before `send_publish` makes its caller wait.
 const ACKS_IN_FLIGHT_MAX: usize = 2_048;
 
-/// Where the broker is and who we are there.
+/// The broker's address and the credentials for it.
 #[derive(Debug, Clone)]
 pub(crate) struct BrokerOptions {
     pub(crate) url: String,
@@ -59,7 +59,7 @@ impl BrokerOptions {
         Self { url: config.nats_url.clone(), credentials: config.nats_creds.clone(), tls: config.nats_tls.clone() }
     }
 
-    /// Who we are and whom we trust.
+    /// Returns connect options with the credentials and TLS settings.
     fn identity(&self) -> Result<ConnectOptions, CredentialsError> {
         let mut options = match &self.credentials {
             Some(path) => credentials::connect_options(path)?,
@@ -74,11 +74,11 @@ impl BrokerOptions {
         if let Some(marked) = self.tls.for_marked_files() {
             options = options.tls_client_config(marked);
         }
-        // Whoever names files of TLS must not speak without it because of a slip in the address.
+        // If TLS files are configured, a typo in the URL must not result in a plaintext connection.
         Ok(options.require_tls(self.tls.is_wanted()))
     }
 
-    /// What every client of a process has in common.
+    /// Returns the options that all clients of a process share.
     fn client(&self, context: &ServiceContext) -> Result<ConnectOptions, CredentialsError> {
         Ok(self
             .identity()?
@@ -92,8 +92,8 @@ impl BrokerOptions {
 
 /// The process's connection to NATS.
 ///
-/// `async_nats` reconnects by itself; what it cannot do is notice that its own connection task has died. [`Broker::replace`]
-/// makes a new client then, once for all that ask.
+/// `async_nats` reconnects automatically, but does not notice when its own connection task has died. [`Broker::replace`] then
+/// creates one new client for all callers.
 #[derive(Debug)]
 pub(crate) struct Broker {
     options: BrokerOptions,
@@ -101,12 +101,12 @@ pub(crate) struct Broker {
     events: Arc<BrokerEvents>,
     current: watch::Sender<Connection>,
     replacing: Mutex<()>,
-    /// Whether servers that others tell of are left out, because one of them has no address.
+    /// Whether discovered servers are ignored, because one of them advertised an invalid address.
     named_only: AtomicBool,
     certificates: certificates::Schedule,
 }
 
-/// A client and which one in a row it is.
+/// A client and its generation.
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {
     pub(crate) client: Client,
@@ -121,15 +121,15 @@ pub(crate) struct Connection {
 pub(crate) enum BrokerError {
     #[error("connect to NATS at {url}")]
     Connect { url: String, source: async_nats::ConnectError },
-    #[error("`{url}` is no NATS address")]
+    #[error("`{url}` is not a NATS address")]
     Address { url: String, source: std::io::Error },
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
 }
 
 impl Broker {
-    /// Makes a client. An unreachable server is no error: the client keeps trying, and the service accepts work meanwhile
-    /// (its facts wait in the outbox). An unreadable credentials file is.
+    /// Creates a client. An unreachable server is not an error: the client keeps trying, and the service accepts work meanwhile
+    /// (its events wait in the outbox). An unreadable credentials file is an error.
     pub(crate) async fn connect(
         options: BrokerOptions,
         context: Arc<ServiceContext>,
@@ -149,16 +149,16 @@ impl Broker {
         }))
     }
 
-    /// The same for whoever only looks: a server that does not answer, or does not take us, is an error that says why.
+    /// Like [`Broker::connect`], but fails with the reason if the server is unreachable or rejects the client. For checks.
     pub(crate) async fn connect_now(
         options: BrokerOptions,
         context: Arc<ServiceContext>,
     ) -> Result<Arc<Self>, BrokerError> {
-        // What a server tells of others is left to the client that stays.
+        // Discovered servers are left to the long-lived client.
         let tried = options.identity()?.ignore_discovered_servers().connect(servers(&options.url)?).await;
         tried.map_err(|source| BrokerError::Connect { url: without_secret(&options.url), source })?;
         let broker = Self::connect(options, context).await?;
-        // Whoever asks next hears of a server that has gone since.
+        // If the server has gone down since, the next request reports that.
         let _ = tokio::time::timeout(ACK_TIMEOUT, broker.events.connected()).await;
         Ok(broker)
     }
@@ -168,13 +168,13 @@ impl Broker {
         self.current.borrow().clone()
     }
 
-    /// What the client reported.
+    /// The client's recorded events.
     pub(crate) fn events(&self) -> &Arc<BrokerEvents> {
         &self.events
     }
 
-    /// Replaces the client of `generation`; does nothing when another caller already has. That counts as a lost connection, since
-    /// nobody would hear when the client of before loses its own.
+    /// Replaces the client of `generation`, unless another caller already has. This counts as a lost connection, because the
+    /// old client's disconnects are no longer recorded.
     pub(crate) async fn replace(&self, generation: u64) -> Result<(), BrokerError> {
         let _one_at_a_time = self.replacing.lock().await;
         if self.current.borrow().generation != generation {
@@ -187,12 +187,12 @@ impl Broker {
         match open(&self.options, &self.context, &self.events, generation + 1, named_only).await {
             Ok(connection) => {
                 self.current.send_replace(connection);
-                // Only now: whoever reads the new count gets the new client.
+                // Count only after the swap, so that a task that sees the new count also gets the new client.
                 self.events.count_disconnect();
                 Ok(())
             }
             Err(error) => {
-                // As when a file of credentials is being written: the client of before stays in use.
+                // For example, the credentials file is being written. The old client stays in use.
                 self.events.listen_to(generation, was_connected);
                 Err(error)
             }
@@ -205,11 +205,11 @@ impl Broker {
         let _ = self.current.subscribe().wait_for(|connection| connection.generation > generation).await;
     }
 
-    /// Whether the client has died: it takes nothing any more, or says that it is connected and writes nothing. While it
-    /// is merely disconnected it is not dead; it connects again by itself.
+    /// Whether the client has died: it accepts no more commands, or reports a connection but writes nothing. A merely
+    /// disconnected client is not dead, since it reconnects automatically.
     pub(crate) async fn is_dead(&self) -> bool {
         let client = self.connection().client;
-        match tokio::time::timeout(PATIENCE, client.flush()).await {
+        match tokio::time::timeout(ROUND_TRIP_TIMEOUT, client.flush()).await {
             Ok(flushed) => flushed.is_err(),
             Err(_) => self.events.is_connected(),
         }
@@ -222,10 +222,12 @@ impl Broker {
         }
     }
 
-    /// Connects anew, to the servers of the configuration only. `async_nats` refuses a server that tells of another whose
-    /// address it cannot read, each time, and with it every server of a cluster in which one is configured wrongly.
+    /// Reconnects to the configured servers only. `async_nats` always refuses a server that advertises an invalid address for
+    /// another, so one misconfigured node would make the whole cluster unreachable.
     pub(crate) async fn keep_to_named_servers(&self) {
-        tracing::error!("a NATS server tells of another without an address (`client_advertise`); it is left out");
+        tracing::error!(
+            "a NATS server advertises another without a valid address (`client_advertise`); it is left out"
+        );
         self.named_only.store(true, Ordering::Release);
         if let Err(error) = self.replace(self.connection().generation).await {
             tracing::warn!(error = &error as &dyn std::error::Error, "the NATS client could not be replaced");
@@ -275,8 +277,8 @@ async fn open(
     Ok(Connection { client, jetstream, api, generation })
 }
 
-/// 200 ms doubled up to 1 s, jittered down to half of it: after the loss of a server its clients do not return in one wave,
-/// and none keeps its facts waiting for long once the server is back.
+/// Backs off from 200 ms to 1 s, jittered down to half: clients do not reconnect in one wave, and events do not wait long once
+/// the server is back.
 fn reconnect_delay(attempts: usize, clock: &SharedClock) -> Duration {
     let backoff = crate::Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(1) };
     crate::base::clock::jittered(backoff.delay(u32::try_from(attempts).unwrap_or(u32::MAX)), &**clock)
@@ -287,32 +289,32 @@ impl Broker {
     /// `Connected` when the connection task is dead. Nor would `Client::flush`, which returns once the socket has the bytes.
     pub(crate) async fn is_alive(&self) -> bool {
         let Connection { client, api, .. } = self.connection();
-        let question = question(&api);
+        let probe_subject = probe_subject(&api);
         if !self.events.is_connected() {
             return false;
         }
-        // A service that neither publishes nor consumes may not ask. It is left to the client's pings, not refused every time.
-        if self.events.refusal(0, &question).is_some() {
-            return matches!(tokio::time::timeout(PATIENCE, client.flush()).await, Ok(Ok(())));
+        // A service that neither publishes nor consumes may lack the permission. Rely on the client's pings instead of being
+        // refused every time.
+        if self.events.refusal(0, &probe_subject).is_some() {
+            return matches!(tokio::time::timeout(ROUND_TRIP_TIMEOUT, client.flush()).await, Ok(Ok(())));
         }
         tokio::select! {
             has_answered = answers(&client, &api) => has_answered,
-            _ = self.events.refused(0, &question) => true,
+            _ = self.events.refused(0, &probe_subject) => true,
         }
     }
 }
 
-fn question(api: &Api) -> String {
+fn probe_subject(api: &Api) -> String {
     api.route(format!("$JS.API.STREAM.INFO.{STREAM}"))
 }
 
-/// Whether the server answers within two seconds, and so has read everything that the client was given before.
+/// Whether the server responds within two seconds, which proves that it has read everything sent before.
 ///
-/// The client has no ping of its own to offer, so this asks about the stream. Any answer will do, also an error or
-/// that nobody listens.
+/// The client exposes no ping, so this requests the stream info. Any response counts, including an error or "no responders".
 pub(crate) async fn answers(client: &Client, api: &Api) -> bool {
-    let asked = client.request(question(api), "".into());
-    match tokio::time::timeout(PATIENCE, asked).await {
+    let asked = client.request(probe_subject(api), "".into());
+    match tokio::time::timeout(ROUND_TRIP_TIMEOUT, asked).await {
         Ok(Ok(_)) => true,
         Ok(Err(error)) => error.kind() == RequestErrorKind::NoResponders,
         Err(_) => false,

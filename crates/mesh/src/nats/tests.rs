@@ -17,7 +17,7 @@ async fn broker(options: BrokerOptions) -> Arc<Broker> {
 }
 
 #[tokio::test]
-async fn a_server_that_asks_for_a_certificate_is_shown_one_and_trusted_by_its_authority() {
+async fn mutual_tls_needs_the_client_certificate_and_the_ca() {
     let nats = Nats::start(NatsOptions::new().mutual_tls()).await.unwrap();
     let files = nats.tls_files().unwrap();
     let ca = Some(files.authority.clone());
@@ -29,7 +29,7 @@ async fn a_server_that_asks_for_a_certificate_is_shown_one_and_trusted_by_its_au
     .await
     .unwrap();
 
-    // Without a certificate, and to a server that nobody vouches for, there is no connection.
+    // Connecting fails without a client certificate, and without the server's CA.
     for tls in [NatsTls { ca, client: None }, NatsTls { ca: None, client }] {
         let stranger = options(&nats, tls).identity().unwrap();
         stranger.connect(nats.url()).await.unwrap_err();
@@ -37,7 +37,7 @@ async fn a_server_that_asks_for_a_certificate_is_shown_one_and_trusted_by_its_au
 }
 
 #[tokio::test]
-async fn files_of_tls_rule_out_a_connection_without_it() {
+async fn tls_files_forbid_a_plaintext_connection() {
     let (open, closed) = tokio::join!(Nats::start(NatsOptions::new()), Nats::start(NatsOptions::new().mutual_tls()));
     let (open, closed) = (open.unwrap(), closed.unwrap());
     let ca = Some(closed.tls_files().unwrap().authority.clone());
@@ -46,9 +46,9 @@ async fn files_of_tls_rule_out_a_connection_without_it() {
     options(&open, NatsTls::default()).identity().unwrap().connect(open.url()).await.unwrap();
 }
 
-/// As when the variable is empty that should hold the host.
+/// This happens when the variable that should hold the host is empty.
 #[tokio::test]
-async fn a_server_that_advertises_no_host_keeps_nobody_out() {
+async fn an_invalid_advertised_address_does_not_prevent_connecting() {
     let cluster = NatsCluster::start(2, NatsOptions::new().advertise(":4222")).await.unwrap();
     let refused = ConnectOptions::new().connect(cluster.node(0).url()).await.unwrap_err();
     assert_eq!(refused.kind(), async_nats::ConnectErrorKind::ServerParse, "what it is about");
@@ -61,7 +61,7 @@ async fn a_server_that_advertises_no_host_keeps_nobody_out() {
     })
     .await
     .unwrap();
-    // The other server is a way on all the same.
+    // Failover to the other server still works.
     cluster.node(0).kill9().await;
     wait::until("an answer of the other", Duration::from_secs(20), || async {
         if broker.is_alive().await { Ok(()) } else { Err("no answer") }
@@ -152,7 +152,7 @@ fn a_list_of_servers_is_taken_apart() {
     assert!(servers("nats://a:notaport").is_err());
 }
 
-/// As while the next file is being written.
+/// This happens while a new credentials file is being written.
 #[tokio::test]
 async fn a_client_that_cannot_be_replaced_stays_in_use() {
     let operator = Operator::generate();
@@ -168,10 +168,10 @@ async fn a_client_that_cannot_be_replaced_stays_in_use() {
     assert!(orders.is_alive().await);
 }
 
-/// Nobody hears of it when the client of before loses its connection. Whoever stayed with it would not know that the server may have
-/// forgotten what it was told.
+/// A replaced client's disconnects are not recorded. A task that still used it would not know that the server may have lost its
+/// writes.
 #[tokio::test]
-async fn whoever_stays_with_a_replaced_client_is_told_that_its_connection_is_lost() {
+async fn replacing_the_client_counts_as_a_disconnect() {
     let nats = Nats::start(NatsOptions::new()).await.unwrap();
     let orders = broker(options(&nats, NatsTls::default())).await;
     orders.events().connected().await;
@@ -181,7 +181,7 @@ async fn whoever_stays_with_a_replaced_client_is_told_that_its_connection_is_los
 }
 
 #[tokio::test]
-async fn a_connection_for_acknowledgements_is_not_made_again() {
+async fn an_ack_connection_never_reconnects() {
     let nats = Nats::start(NatsOptions::new()).await.unwrap();
     nats.apply(DECLARATIONS).await.unwrap();
     let proxy = Proxy::start(nats.address()).await.unwrap();
@@ -203,7 +203,7 @@ async fn a_connection_for_acknowledgements_is_not_made_again() {
 
 /// Proxies to one server stand for the nodes of a cluster.
 #[tokio::test]
-async fn a_connection_for_acknowledgements_is_made_although_the_node_of_the_process_takes_nobody_else() {
+async fn an_ack_connection_uses_another_node_when_one_refuses() {
     let nats = Nats::start(NatsOptions::new()).await.unwrap();
     nats.apply(DECLARATIONS).await.unwrap();
     let nodes = [Proxy::start(nats.address()).await.unwrap(), Proxy::start(nats.address()).await.unwrap()];
@@ -217,7 +217,7 @@ async fn a_connection_for_acknowledgements_is_made_although_the_node_of_the_proc
 }
 
 #[tokio::test]
-async fn a_connection_for_acknowledgements_does_not_wait_until_a_silent_node_is_given_up() {
+async fn an_ack_connection_does_not_wait_for_an_unresponsive_node() {
     let nats = Nats::start(NatsOptions::new()).await.unwrap();
     nats.apply(DECLARATIONS).await.unwrap();
     let orders = broker(options(&nats, NatsTls::default())).await;
@@ -228,7 +228,7 @@ async fn a_connection_for_acknowledgements_does_not_wait_until_a_silent_node_is_
     first.blackhole(Direction::ToClient);
     second.blackhole(Direction::ToClient);
 
-    // Only the first ever answers, and only once the second is being tried: one after the other, neither would do.
+    // Only the first responds, and only once the second is being tried, so sequential attempts would fail.
     let (acks, ()) = tokio::join!(AckConnection::open(&orders, "orders"), async {
         wait::until("the second to be tried", Duration::from_secs(20), || async {
             if second.accepted() == 1 { Ok(()) } else { Err("not yet") }
@@ -241,16 +241,16 @@ async fn a_connection_for_acknowledgements_does_not_wait_until_a_silent_node_is_
 }
 
 #[tokio::test]
-async fn a_connection_for_acknowledgements_is_of_no_use_where_the_durable_does_not_answer() {
+async fn an_ack_connection_fails_if_the_consumer_does_not_respond() {
     let nats = Nats::start(NatsOptions::new()).await.unwrap();
     let orders = broker(options(&nats, NatsTls::default())).await;
     orders.events().connected().await;
     let refused = AckConnection::open(&orders, "orders").await.unwrap_err();
-    assert_eq!(refused.to_string(), "the durable does not answer over it");
+    assert_eq!(refused.to_string(), "the durable consumer does not respond over it");
 }
 
 #[tokio::test]
-async fn a_connection_for_acknowledgements_is_left_when_its_node_is_cut_off_from_the_cluster() {
+async fn an_ack_connection_ends_when_its_node_is_partitioned() {
     let cluster = NatsCluster::start(3, NatsOptions::new().linked()).await.unwrap();
     cluster.apply(DECLARATIONS).await.unwrap();
     let orders = broker(options(cluster.node(0), NatsTls::default())).await;
@@ -269,9 +269,9 @@ async fn a_connection_for_acknowledgements_is_left_when_its_node_is_cut_off_from
     assert!(acks.acknowledge("place".into()).await, "the node itself would take them all");
 }
 
-/// The server may cut a user off before its new file has arrived: Kubernetes takes a minute to bring one.
+/// The server may disconnect a user before its new file has arrived: Kubernetes takes a minute to update one.
 #[tokio::test]
-async fn whose_token_was_revoked_comes_back_with_the_next_file() {
+async fn a_revoked_user_reconnects_with_new_credentials() {
     let operator = Operator::generate();
     let nats = Nats::start(operator.of(NatsOptions::new()).unwrap()).await.unwrap();
     let directory = testkit::scratch::dir("creds").unwrap();

@@ -1,14 +1,14 @@
 //! Hands committed events to the relay of the same process, so that it does not have to read them back.
 //!
-//! Only a shortcut: the rows are in the outbox, and whatever is not handed over or not taken is read from there.
+//! This is only an optimisation: the rows are in the outbox, and the relay reads any that it does not get this way.
 
 use time::OffsetDateTime;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::StagedFact;
+use super::StagedEvent;
 
-/// Transactions that wait for the relay, and the bytes of each. Together they bound the memory while the broker is away.
+/// The maximum number of queued transactions, and the maximum bytes of each. They bound memory while the broker is unavailable.
 const WAITING_MAX: usize = 64;
 const BYTES_MAX: usize = 128 * 1_024;
 
@@ -23,23 +23,23 @@ pub(crate) struct Position {
 /// The outbox rows of one transaction, in order.
 #[derive(Debug)]
 pub(crate) struct Committed {
-    pub(crate) rows: Vec<(StagedFact, Position)>,
+    pub(crate) rows: Vec<(StagedEvent, Position)>,
     /// No relay could see the rows before this.
     pub(crate) visible_after: Instant,
 }
 
-/// The transactions' end of the handover. The default has no relay.
+/// The sending end of the handover. The default has no relay.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Handover(Option<mpsc::Sender<Committed>>);
 
 impl Handover {
-    /// Both ends.
+    /// Creates the sender and the relay's receiver.
     pub(crate) fn new() -> (Self, mpsc::Receiver<Committed>) {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         (Self(Some(sender)), receiver)
     }
 
-    /// False when the relay has to read the rows.
+    /// Offers committed rows to the relay. Returns false if the relay must read them from the outbox instead.
     pub(crate) fn offer(&self, committed: Committed) -> bool {
         let bytes: usize = committed.rows.iter().map(|(event, _)| event.headers.len() + event.payload.len()).sum();
         bytes <= BYTES_MAX && self.0.as_ref().is_some_and(|relay| relay.try_send(committed).is_ok())

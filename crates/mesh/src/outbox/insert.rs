@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::StagedFact;
+use super::StagedEvent;
 use super::handover::Position;
 
 /// Inserts the events of one transaction, in order. Returns their positions, in the same order.
@@ -13,15 +13,15 @@ use super::handover::Position;
 /// The upsert of `key_version` takes the row lock of each key (in key order, so that two transactions cannot deadlock on
 /// it) before any `seq` is drawn; the sort by position comes after that join. For one key, `seq` order is therefore lock
 /// order, which is commit order.
-pub(crate) async fn insert(connection: &mut PgConnection, events: &[StagedFact]) -> sqlx::Result<Vec<Position>> {
+pub(crate) async fn insert(connection: &mut PgConnection, events: &[StagedEvent]) -> sqlx::Result<Vec<Position>> {
     match events {
         [event] => insert_one(connection, event).await,
         _ => insert_many(connection, events).await,
     }
 }
 
-/// The server plans the statement over arrays anew for every short array, which takes longer than inserting one row.
-async fn insert_one(connection: &mut PgConnection, event: &StagedFact) -> sqlx::Result<Vec<Position>> {
+/// A fast path: PostgreSQL replans the array statement for every short array, which takes longer than inserting one row.
+async fn insert_one(connection: &mut PgConnection, event: &StagedEvent) -> sqlx::Result<Vec<Position>> {
     sqlx::query_as!(
         Position,
         r#"
@@ -47,8 +47,8 @@ async fn insert_one(connection: &mut PgConnection, event: &StagedFact) -> sqlx::
     .await
 }
 
-async fn insert_many(connection: &mut PgConnection, events: &[StagedFact]) -> sqlx::Result<Vec<Position>> {
-    let columns = Columns::from_facts(events);
+async fn insert_many(connection: &mut PgConnection, events: &[StagedEvent]) -> sqlx::Result<Vec<Position>> {
+    let columns = Columns::from_events(events);
     let mut positions = sqlx::query_as!(
         Position,
         r#"
@@ -81,12 +81,12 @@ async fn insert_many(connection: &mut PgConnection, events: &[StagedFact]) -> sq
     )
     .fetch_all(connection)
     .await?;
-    // `seq` is drawn in the order of the events; RETURNING promises no order.
+    // `seq` is assigned in the order of the events, but RETURNING guarantees no order.
     positions.sort_unstable_by_key(|position| position.seq);
     Ok(positions)
 }
 
-/// The facts as one array per column.
+/// The events as one array per column.
 #[derive(Default)]
 struct Columns<'a> {
     groups: Vec<i16>,
@@ -94,29 +94,29 @@ struct Columns<'a> {
     subjects: Vec<&'a str>,
     types: Vec<&'a str>,
     keys: Vec<&'a str>,
-    /// How many facts of the same key follow in this transaction: the last one gets the key's new version.
+    /// The number of later events of the same key in this transaction. The last one gets the key's new version.
     later: Vec<i64>,
     headers: Vec<&'a str>,
     payloads: Vec<&'a [u8]>,
 }
 
 impl<'a> Columns<'a> {
-    fn from_facts(facts: &'a [StagedFact]) -> Self {
+    fn from_events(events: &'a [StagedEvent]) -> Self {
         let mut columns = Self::default();
         let mut remaining: HashMap<&str, i64> = HashMap::new();
-        for fact in facts {
-            *remaining.entry(&fact.key).or_default() += 1;
+        for event in events {
+            *remaining.entry(&event.key).or_default() += 1;
         }
-        for fact in facts {
-            let later = remaining.entry(&fact.key).and_modify(|count| *count -= 1).or_default();
-            columns.groups.push(fact.bucket_group);
-            columns.ids.push(fact.event_id);
-            columns.subjects.push(&fact.subject);
-            columns.types.push(&fact.event_type);
-            columns.keys.push(&fact.key);
+        for event in events {
+            let later = remaining.entry(&event.key).and_modify(|count| *count -= 1).or_default();
+            columns.groups.push(event.bucket_group);
+            columns.ids.push(event.event_id);
+            columns.subjects.push(&event.subject);
+            columns.types.push(&event.event_type);
+            columns.keys.push(&event.key);
             columns.later.push(*later);
-            columns.headers.push(&fact.headers);
-            columns.payloads.push(&fact.payload);
+            columns.headers.push(&event.headers);
+            columns.payloads.push(&event.payload);
         }
         columns
     }

@@ -1,4 +1,4 @@
-//! The transactional outbox: staging, and the statements on its tables. No publishing here; that is the relay's.
+//! The transactional outbox: staging and inserting events, and the relay, scheduler and reconciler that work on its tables.
 
 pub(crate) mod handover;
 pub(crate) mod held;
@@ -15,7 +15,7 @@ pub(crate) mod why;
 
 pub(crate) use insert::insert;
 pub use staged::PublishError;
-pub(crate) use staged::StagedFact;
+pub(crate) use staged::StagedEvent;
 
 /// Bucket groups per service: the unit that relays lease.
 pub(crate) const BUCKET_GROUPS: u32 = 16;

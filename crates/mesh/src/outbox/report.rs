@@ -9,10 +9,10 @@ use sqlx::PgPool;
 use super::status;
 use crate::outbox;
 
-/// Facts in the outbox that are listed.
+/// The maximum number of unpublished events listed.
 const LISTED_MAX: i64 = 500;
 
-/// Reads the unsent rows of the keys' groups: the table holds nothing else.
+/// Lists the unpublished events of these keys. It scans the keys' groups, which hold only unsent rows.
 pub(crate) async fn unpublished(pool: &PgPool, keys: &[String]) -> sqlx::Result<Vec<Unpublished>> {
     let groups: BTreeSet<i16> = keys.iter().map(|key| outbox::bucket_group(envelope::bucket(key))).collect();
     let groups: Vec<i16> = groups.into_iter().collect();
@@ -37,13 +37,13 @@ pub(crate) async fn unpublished(pool: &PgPool, keys: &[String]) -> sqlx::Result<
     .await
 }
 
-/// Keys in trouble that are listed, oldest first.
+/// The maximum number of failing keys listed, oldest first.
 const KEYS_MAX: i64 = 100;
 
-/// The code of a statement that was ended by its time limit.
+/// The SQLSTATE of a statement that timed out.
 const QUERY_CANCELED: &str = "57014";
 
-/// Reads all of it.
+/// Reads the full report.
 pub(crate) async fn look(pool: &PgPool) -> sqlx::Result<Outbox> {
     let gauges = status::gauges(pool).await?;
     Ok(Outbox {
@@ -104,7 +104,7 @@ pub(crate) async fn dead(pool: &PgPool) -> sqlx::Result<Vec<Dead>> {
     .await
 }
 
-/// `None` where they are too many to count while somebody waits.
+/// Counts the events sent in the last hour. `None` if that takes too long for an interactive request.
 pub(crate) async fn sent_last_hour(pool: &PgPool) -> sqlx::Result<Option<i64>> {
     let mut tx = pool.begin().await?;
     sqlx::query("set local statement_timeout = '2s'").execute(&mut *tx).await?;

@@ -1,26 +1,27 @@
-//! Rows that the relay gave up, back into the outbox: in their old places, before the later rows of their keys.
+//! Returns rows whose publish attempts were exhausted to the outbox. They keep their `seq`, and so precede later rows of their
+//! keys.
 
 use control::outbox::RetryFilter;
 use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-/// Rows that one retry takes at most.
+/// The maximum number of rows in one retry.
 const ROWS_MAX: i64 = 10_000;
 
 /// The rows that a retry would put back.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Dead {
-    /// By sequence, in order.
+    /// The rows' `seq` values, in order.
     pub(crate) members: Vec<i64>,
     pub(crate) digest: Vec<u8>,
-    /// Not asked for, but before a row that was, in its key.
+    /// The number of rows that were not selected, but precede a selected row in their key.
     pub(crate) included: usize,
-    /// More rows agree with what was asked for than one retry takes.
+    /// Whether more rows match the filter than one retry takes.
     pub(crate) more: bool,
 }
 
-/// Finds the rows that agree with `filter`, and those that are before them in their keys.
+/// Finds the rows that match `filter`, and their predecessors in their keys.
 pub(crate) async fn find(pool: &PgPool, filter: &RetryFilter) -> sqlx::Result<Dead> {
     let rows = sqlx::query!(
         r#"
@@ -74,11 +75,11 @@ pub(crate) async fn digest_now(connection: &mut PgConnection, members: &[i64]) -
     Ok(Sha256::digest(lines).to_vec())
 }
 
-/// Puts the rows back at their old sequences, with all their attempts before them.
+/// Puts the rows back with their old `seq` and a fresh set of attempts.
 ///
-/// Those sequences lie below the floors of the relays, which say that nothing can appear there any more. The epoch of each
-/// group grows, so that its holder reads it from the beginning and settles nothing that it read before; whoever takes the
-/// group later starts from the beginning anyway.
+/// Those values lie below the relays' floors, where no row is expected any more. So each group's epoch is raised: its holder
+/// then rereads it from the beginning, and settles nothing that it read before. A later holder starts from the beginning
+/// anyway.
 pub(crate) async fn put_back(connection: &mut PgConnection, members: &[i64]) -> sqlx::Result<()> {
     sqlx::query!(
         r#"

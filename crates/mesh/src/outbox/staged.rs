@@ -1,4 +1,4 @@
-//! A fact that is validated and waits in memory for the commit of its transaction.
+//! A validated event that waits in memory for its transaction's commit.
 
 use envelope::{
     BODY_BYTES_MAX, EncodeError, HEADERS_BYTES_MAX, HeaderError, MESSAGE_BYTES_MAX, Metadata, Subject, SubjectError,
@@ -58,14 +58,14 @@ pub enum PublishError {
     /// The key or the type cannot form a subject.
     #[error(transparent)]
     Subject(#[from] SubjectError),
-    /// The header list is no JSON.
+    /// The header list cannot be serialised as JSON.
     #[error("the header list cannot be stored")]
     HeaderList(#[from] serde_json::Error),
 }
 
-/// One row for the outbox, but for what only the database knows: its sequence, its key's version, its time.
+/// An outbox row without the columns that the database fills in: its `seq`, its key's version and its time.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct StagedFact {
+pub(crate) struct StagedEvent {
     pub(crate) bucket_group: i16,
     pub(crate) event_id: Uuid,
     pub(crate) subject: String,
@@ -80,7 +80,7 @@ pub(crate) struct StagedFact {
 /// atomic batch (names, values and separators, rounded up).
 const RELAY_HEADERS_BYTES: usize = 512;
 
-impl StagedFact {
+impl StagedEvent {
     /// `payload` is an encoded body.
     pub(crate) fn new(metadata: &Metadata, payload: Vec<u8>) -> Result<Self, PublishError> {
         let subject = Subject::new(&metadata.event_type, &metadata.key)?;

@@ -1,4 +1,4 @@
-//! How much waits, how long, and what was given up: the numbers behind the gauges.
+//! Queries the gauges of the outbox and the dead letters: backlog size, backlog age and failures.
 
 use std::time::Duration;
 
@@ -6,27 +6,27 @@ use sqlx::{PgConnection, PgPool};
 
 use crate::base::ops::Gauges;
 
-/// A deeper backlog is estimated. Every replica asks every few seconds, and counting would read the whole table each time.
+/// A larger backlog is estimated. Every replica queries it every few seconds, and counting would read the whole table each time.
 const COUNT_MAX: i64 = 100_000;
 
-/// Pages that an estimate reads, about: 16 MB. Its standard error is 1 / sqrt(n) where n of them hold rows: 2 % of a full table.
+/// The approximate number of pages that an estimate reads (16 MB). If n of them hold rows, the standard error is 1 / sqrt(n): 2
+/// % for a full table.
 const SAMPLE_PAGES: f64 = 2_000.0;
 
-/// Counting dead letters stops here. Somebody who has this many of them does not need to know how many more there are. Where
-/// more go on by themselves, the rest is told to need a person: so many are worth a look.
-const LETTERS_MAX: i64 = 100_000;
+/// Dead letters are counted up to this limit, beyond which the exact number does not matter. Automatically retried ones beyond
+/// it are reported as needing an operator, because so many deserve attention.
+const DEAD_LETTERS_MAX: i64 = 100_000;
 
-/// Rows at the front of each group among which the oldest one is looked for. All of them may wait behind facts that were given up:
-/// then none is told of.
+/// The number of rows at the front of each group that are searched for the oldest one. If all of them are blocked by failed
+/// events, no age is reported for the group.
 const FIRST_MAX: i64 = 1_000;
 
-/// Takes the numbers. The oldest row of each group is the first, or the first that waits behind no fact that was given up. The
-/// letters are counted in an index by state and in one of those that go on by themselves: what was discarded costs nothing, nor
-/// do the bytes of what is kept.
+/// Reads the gauges. A group's oldest row is its first that is not blocked by a failed event. Dead letters are counted from two
+/// indexes, one by state and one of the automatically retried, so discarded ones and payloads cost nothing.
 pub(crate) async fn gauges(pool: &PgPool) -> sqlx::Result<Gauges> {
-    let mut looking = pool.begin().await?;
-    sqlx::query("set local statement_timeout = '4s'").execute(&mut *looking).await?;
-    let pending = pending(&mut looking).await?;
+    let mut tx = pool.begin().await?;
+    sqlx::query("set local statement_timeout = '4s'").execute(&mut *tx).await?;
+    let pending = pending(&mut tx).await?;
     let row = sqlx::query!(
         r#"
         select coalesce((select extract(epoch from clock_timestamp() - min(first.created_at))
@@ -42,12 +42,12 @@ pub(crate) async fn gauges(pool: &PgPool) -> sqlx::Result<Gauges> {
                (select count(*) from (select from mesh.dead_letter where state = 'dead' limit $2) d) as "dead!"
         "#,
         FIRST_MAX,
-        LETTERS_MAX,
-        2 * LETTERS_MAX,
+        DEAD_LETTERS_MAX,
+        2 * DEAD_LETTERS_MAX,
     )
-    .fetch_one(&mut *looking)
+    .fetch_one(&mut *tx)
     .await?;
-    looking.commit().await?;
+    tx.commit().await?;
     Ok(Gauges {
         pending: pending.unsigned_abs(),
         oldest: Duration::try_from_secs_f64(row.oldest).unwrap_or_default(),
@@ -58,8 +58,8 @@ pub(crate) async fn gauges(pool: &PgPool) -> sqlx::Result<Gauges> {
     })
 }
 
-/// How many rows wait. The sample is of the same pages each time, so that a backlog that stands still does not seem to move. The
-/// statistics of the table would be cheaper, but a crash or a failover resets them, and that is when there is a backlog.
+/// Counts or estimates the pending rows. The same pages are sampled each time, so that a stalled backlog does not seem to move.
+/// Table statistics would be cheaper, but a crash or failover resets them, just when there is a backlog.
 pub(crate) async fn pending(connection: &mut PgConnection) -> sqlx::Result<i64> {
     sqlx::query_scalar!(
         r#"
@@ -85,9 +85,9 @@ mod tests {
     use super::*;
     use crate::postgres::schema;
 
-    /// Who locks the outbox for an hour is waited for no longer than a count may take: the process would be taken for dead.
+    /// A long lock on the outbox must time the query out, or the process would be considered dead.
     #[tokio::test]
-    async fn a_locked_outbox_is_an_error_in_time() {
+    async fn a_locked_outbox_times_out() {
         let database = schema::migrated().await;
         let mut held = database.pool().begin().await.unwrap();
         sqlx::query("lock table mesh.outbox in access exclusive mode").execute(&mut *held).await.unwrap();
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_deep_backlog_is_estimated_from_a_part_and_its_rest_is_counted() {
+    async fn a_large_backlog_is_estimated_and_a_small_one_is_counted() {
         let database = schema::migrated().await;
         // Some 17,000 pages of twelve rows.
         sqlx::query(
@@ -120,9 +120,9 @@ mod tests {
         assert_eq!(pending(&mut tx).await.unwrap(), 7);
     }
 
-    /// One mailbox that is full for a day wakes nobody.
+    /// A mailbox that is full for a day must not page an operator.
     #[tokio::test]
-    async fn letters_that_go_on_by_themselves_are_told_from_those_that_need_a_person() {
+    async fn automatically_retried_dead_letters_are_counted_separately() {
         let database = schema::migrated().await;
         sqlx::raw_sql(
             "insert into mesh.dead_letter (subscriber, event_id, event_type, partition_key, state, reason, detail, attempts, subject,
@@ -139,9 +139,9 @@ mod tests {
         assert_eq!((gauges.parked, gauges.going_on, gauges.dead), (1, 3, 2));
     }
 
-    /// It is told by itself, and would hide a relay that stands still.
+    /// The failed event has its own gauge, and the age of the rows behind it would mask a stalled relay.
     #[tokio::test]
-    async fn what_waits_behind_a_fact_that_was_given_up_is_not_overdue() {
+    async fn rows_blocked_by_a_failed_event_are_not_overdue() {
         let database = schema::migrated().await;
         sqlx::raw_sql(
             "insert into mesh.outbox_dead (bucket_group, seq, event_id, subject, event_type, partition_key, key_version, headers,

@@ -1,4 +1,4 @@
-//! Tells the relays of the other replicas that facts were committed, and hears it from them. Plain NATS, lossy by design.
+//! Exchanges wake-up hints with the relays of other replicas when events are committed. Uses core NATS; hints may be lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,25 +9,25 @@ use tokio_util::sync::CancellationToken;
 use crate::base::context::ServiceContext;
 use crate::nats::Broker;
 
-/// At most one hint in this time, however many commits.
+/// The minimum interval between hints, however many commits there are.
 const DEBOUNCE: Duration = Duration::from_millis(5);
 
-/// The pause before a lost subscription is made again; the poll of the relay covers the gap.
+/// The pause before a lost subscription is renewed; the relay's poll covers the gap.
 const RESUBSCRIBE: Duration = Duration::from_secs(5);
 
-/// Sends and hears hints until `soft`.
+/// Sends and receives hints until `soft` is cancelled.
 pub(crate) async fn run(broker: Arc<Broker>, context: Arc<ServiceContext>, soft: CancellationToken) {
     let subject = format!("mesh.wake.{}", context.name);
     while !soft.is_cancelled() {
         let connection = broker.connection();
         let client = connection.client;
-        let Ok(mut heard) = client.subscribe(subject.clone()).await else {
+        let Ok(mut hints) = client.subscribe(subject.clone()).await else {
             pause(RESUBSCRIBE, &soft).await;
             continue;
         };
         loop {
             tokio::select! {
-                hint = heard.next() => match hint {
+                hint = hints.next() => match hint {
                     Some(hint) if hint.payload == context.instance.as_bytes().as_slice() => {}
                     Some(_) => context.wake.peer_committed(),
                     None => {
@@ -36,7 +36,7 @@ pub(crate) async fn run(broker: Arc<Broker>, context: Arc<ServiceContext>, soft:
                     }
                 },
                 () = broker.replaced(connection.generation) => break,
-                // While disconnected nothing takes the hint, and waiting for room would hold up the shutdown.
+                // While disconnected the client's buffer does not drain, and waiting for space would delay the shutdown.
                 () = context.wake.for_peers(), if broker.events().is_connected() => {
                     let own = bytes::Bytes::copy_from_slice(context.instance.as_bytes());
                     if let Err(error) = client.publish(subject.clone(), own).await {

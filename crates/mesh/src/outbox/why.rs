@@ -1,13 +1,13 @@
-//! Where a fact is on its way to the stream, and what holds it up.
+//! Explains where an event is on its way to the stream, and what blocks it.
 
 use control::outbox::{Cause, Event, Explanation, Lease, Place, WhyRequest};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-/// Rows of one key that are looked at.
+/// The maximum number of rows read for one key.
 const ROWS_MAX: i64 = 200;
 
-/// A row that waits or was given up.
+/// A pending or failed row.
 #[derive(Debug, Clone)]
 struct Row {
     seq: i64,
@@ -19,7 +19,8 @@ struct Row {
     is_dead: bool,
 }
 
-/// Looks for it. There is no index for it, on purpose: the tables are written for every fact and searched by hand only.
+/// Finds the event or key. There is deliberately no index for this: the tables are written for every event, but searched only
+/// by hand.
 pub(crate) async fn explain(pool: &PgPool, question: &WhyRequest) -> sqlx::Result<Explanation> {
     let mut tx = pool.begin().await?;
     let explained = look(&mut tx, question).await;
@@ -42,11 +43,11 @@ async fn look(connection: &mut PgConnection, question: &WhyRequest) -> sqlx::Res
         explanation.lease = Some(lease);
     }
     if let Some(event_id) = question.event_id {
-        explanation.facts.retain(|fact| fact.event_id == event_id);
+        explanation.facts.retain(|event| event.event_id == event_id);
         if explanation.facts.is_empty()
-            && let Some((key, fact)) = sent(connection, event_id).await?
+            && let Some((key, event)) = sent(connection, event_id).await?
         {
-            explanation = Explanation { key: Some(key), lease: None, facts: vec![fact] };
+            explanation = Explanation { key: Some(key), lease: None, facts: vec![event] };
         }
     }
     Ok(explanation)
@@ -82,7 +83,7 @@ async fn lease(connection: &mut PgConnection, bucket_group: i16) -> sqlx::Result
     .await
 }
 
-/// What waits and what was given up, in its order.
+/// The key's pending and failed rows, in order.
 async fn rows(connection: &mut PgConnection, key: &str) -> sqlx::Result<Vec<Row>> {
     sqlx::query_as!(
         Row,
@@ -118,7 +119,7 @@ async fn sent(connection: &mut PgConnection, event_id: Uuid) -> sqlx::Result<Opt
     .fetch_optional(connection)
     .await?;
     Ok(row.map(|row| {
-        let fact = Event {
+        let event = Event {
             event_id,
             event_type: row.event_type,
             place: Place::Sent,
@@ -129,15 +130,15 @@ async fn sent(connection: &mut PgConnection, event_id: Uuid) -> sqlx::Result<Opt
             waiting_seconds: row.waiting_seconds,
             stream_sequence: Some(row.stream_sequence),
         };
-        (row.partition_key, fact)
+        (row.partition_key, event)
     }))
 }
 
-/// What holds up each row of one key. A relay holds a key back as long as any row of it is given up.
+/// Determines what blocks each row of one key. The relay blocks a key while any of its rows has failed.
 fn causes(rows: &[Row], is_leased: bool) -> Vec<Event> {
-    let given_up = rows.iter().filter(|row| row.is_dead).min_by_key(|row| row.seq);
+    let first_dead = rows.iter().filter(|row| row.is_dead).min_by_key(|row| row.seq);
     let first = rows.iter().filter(|row| !row.is_dead).min_by_key(|row| row.seq);
-    let cause = |row: &Row| match (given_up, first) {
+    let cause = |row: &Row| match (first_dead, first) {
         (Some(dead), _) if row.is_dead && dead.seq == row.seq => (Cause::GivenUp, None),
         (Some(dead), _) => (Cause::BehindGivenUp, Some(dead.event_id)),
         (None, Some(first)) if first.seq != row.seq => (Cause::Behind, Some(first.event_id)),
@@ -145,7 +146,7 @@ fn causes(rows: &[Row], is_leased: bool) -> Vec<Event> {
         _ if row.attempts > 0 => (Cause::BackingOff, None),
         _ => (Cause::Next, None),
     };
-    let fact = |row: &Row| {
+    let event = |row: &Row| {
         let (cause, held_by) = cause(row);
         Event {
             event_id: row.event_id,
@@ -159,7 +160,7 @@ fn causes(rows: &[Row], is_leased: bool) -> Vec<Event> {
             stream_sequence: None,
         }
     };
-    rows.iter().map(fact).collect()
+    rows.iter().map(event).collect()
 }
 
 #[cfg(test)]
@@ -178,22 +179,22 @@ mod tests {
         }
     }
 
-    fn told(rows: &[Row], is_leased: bool) -> Vec<(Cause, Option<u128>)> {
-        let facts = causes(rows, is_leased);
-        facts.into_iter().map(|fact| (fact.cause, fact.held_by.map(|id| id.as_u128()))).collect()
+    fn causes_of(rows: &[Row], is_leased: bool) -> Vec<(Cause, Option<u128>)> {
+        let events = causes(rows, is_leased);
+        events.into_iter().map(|event| (event.cause, event.held_by.map(|id| id.as_u128()))).collect()
     }
 
     #[test]
-    fn each_fact_of_a_key_says_what_it_waits_for() {
+    fn each_event_of_a_key_reports_what_blocks_it() {
         use Cause::{BackingOff, Behind, BehindGivenUp, GivenUp, Next, NobodyPublishes};
         let waiting = [row(4, 0, false), row(7, 0, false)];
-        assert_eq!(told(&waiting, true), [(Next, None), (Behind, Some(4))]);
-        assert_eq!(told(&waiting, false), [(NobodyPublishes, None), (Behind, Some(4))]);
-        assert_eq!(told(&[row(4, 2, false)], true), [(BackingOff, None)]);
+        assert_eq!(causes_of(&waiting, true), [(Next, None), (Behind, Some(4))]);
+        assert_eq!(causes_of(&waiting, false), [(NobodyPublishes, None), (Behind, Some(4))]);
+        assert_eq!(causes_of(&[row(4, 2, false)], true), [(BackingOff, None)]);
         let dead = [row(4, 10, true), row(5, 10, true), row(7, 0, false)];
-        assert_eq!(told(&dead, true), [(GivenUp, None), (BehindGivenUp, Some(4)), (BehindGivenUp, Some(4))]);
-        // Returned, while a later one of its key is still given up.
-        assert_eq!(told(&[row(4, 0, false), row(5, 10, true)], true), [(BehindGivenUp, Some(5)), (GivenUp, None)]);
-        assert_eq!(told(&[], true), []);
+        assert_eq!(causes_of(&dead, true), [(GivenUp, None), (BehindGivenUp, Some(4)), (BehindGivenUp, Some(4))]);
+        // Row 4 was retried, while a later row of its key is still failed.
+        assert_eq!(causes_of(&[row(4, 0, false), row(5, 10, true)], true), [(BehindGivenUp, Some(5)), (GivenUp, None)]);
+        assert_eq!(causes_of(&[], true), []);
     }
 }

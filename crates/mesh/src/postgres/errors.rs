@@ -2,13 +2,13 @@
 
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 
-/// The database's error under an error, however deep a team's own error types have wrapped it.
+/// Finds the database error in an error's chain, however deeply the application has wrapped it.
 pub(crate) fn database_error(error: &anyhow::Error) -> Option<&sqlx::Error> {
     error.chain().find_map(|cause| cause.downcast_ref())
 }
 
-/// True when another transaction won a race for the same rows: serialization failure, deadlock, a unique key that two
-/// writers took at once, or a lock that was not to be had in time. Running again from a fresh read decides it.
+/// True when another transaction won a race for the same rows: a serialization failure, deadlock, unique violation or lock
+/// timeout. A rerun from a fresh read resolves it.
 #[must_use]
 pub(crate) fn is_conflict(error: &sqlx::Error) -> bool {
     let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
@@ -19,17 +19,17 @@ fn has_code(error: &sqlx::Error, code: &str) -> bool {
     error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some(code)
 }
 
-/// True when a statement gave up on a lock that somebody else holds.
+/// True when a statement could not get a lock in time.
 pub(crate) fn is_locked(error: &sqlx::Error) -> bool {
     has_code(error, "55P03")
 }
 
-/// True when a statement was ended before it was done: by the limit of the role, or by an operator.
+/// True when a statement was cancelled, by the role's timeout or by an operator.
 pub(crate) fn is_cancelled(error: &sqlx::Error) -> bool {
     has_code(error, "57014")
 }
 
-/// True when the server is there, and has no room for another connection.
+/// True when the server is up but has no free connection slot.
 pub(super) fn is_full(error: &sqlx::Error) -> bool {
     has_code(error, "53300")
 }
@@ -39,11 +39,11 @@ fn is_panic(error: &dyn sqlx::error::DatabaseError) -> bool {
     error.try_downcast_ref::<PgDatabaseError>().is_some_and(|error| error.severity() == PgSeverity::Panic)
 }
 
-/// True when the database could not be reached or was going away, so that nothing can be said about the work itself.
+/// True when the database was unreachable or shutting down, so that the error says nothing about the work itself.
 ///
-/// Classes 08 (connection), 53 (resources) and 57P (operator intervention) of the PostgreSQL error codes, the session's own
-/// limits (25P03 and 25P04, which a process meets that was stopped for a while), a database that is read-only (25006), and the
-/// errors of the connection or the pool. Protocol errors are none: that is how the client reports a statement that can never be sent.
+/// Covers the PostgreSQL error classes 08 (connection), 53 (resources) and 57P (operator intervention), session timeouts (25P03
+/// and 25P04, which a suspended process hits), a read-only database (25006), and connection or pool errors. Protocol errors are
+/// not outages: that is how the client reports a statement that can never be sent.
 pub(crate) fn is_outage(error: &sqlx::Error) -> bool {
     match error {
         sqlx::Error::Io(_)
@@ -54,7 +54,7 @@ pub(crate) fn is_outage(error: &sqlx::Error) -> bool {
         sqlx::Error::Database(database) if is_panic(database.as_ref()) => true,
         sqlx::Error::Database(database) => database.code().is_some_and(|code| {
             let class = ["08", "53", "57P"].iter().any(|class| code.starts_with(class));
-            // 53400 is a limit of the configuration: it does not pass.
+            // 53400 is a configured limit, so it is not transient.
             (class && code != "53400") || matches!(&*code, "25P03" | "25P04" | "25006")
         }),
         _ => false,
@@ -69,14 +69,14 @@ mod tests {
 
     use super::*;
 
-    /// As PostgreSQL does while it dies: it takes the connection and says nothing.
+    /// PostgreSQL does this while it dies: it accepts the connection and sends nothing.
     #[tokio::test]
-    async fn a_server_that_hangs_up_on_a_new_connection_is_away() {
+    async fn a_hang_up_on_a_new_connection_is_an_outage() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("postgres://nobody@{}/nothing", listener.local_addr().unwrap());
         let dying = tokio::spawn(async move {
             while let Ok((connection, _)) = listener.accept().await {
-                // It reads the question first: unread, it would be a reset.
+                // Read the request first: closing with unread data would send a reset.
                 connection.readable().await.unwrap();
                 let _ = connection.try_read(&mut [0; 64]);
             }

@@ -1,10 +1,10 @@
-//! While the database is away one task of the process asks for it, and nobody else.
+//! Prevents reconnect storms: during a database outage, only one task per process tries to connect.
 //!
-//! A pool asks for each connection that somebody waits for, again and again: ten times a second for an idle process, and more
-//! under load. It looks up where to connect before each try, and waits on when nobody listens there. So the pools are sent
-//! where nobody does until the database lets somebody in. Who waits for a connection waits as before, and gets one as before.
+//! A pool retries for every waiting caller: ten times a second in an idle process, and more under load. It rereads its connect
+//! options before each try, and keeps waiting when the connection is refused. So the pools are pointed at a closed port until
+//! the database accepts connections again. Callers wait for a connection, and get one, as usual.
 //!
-//! Nothing else changes how a pool connects. So it is also here that pools are made to read their certificates again.
+//! Only this module changes a pool's connect options, so it also makes the pools reload their certificates.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,23 +21,23 @@ use crate::base::config::DatabaseUrl;
 use crate::base::context::ServiceContext;
 use crate::base::links::SENTINEL_EVERY;
 
-/// Pauses between tries; jittered down to half of it, so at most one a second when it takes longer.
+/// The back-off between probes. Jittered down to half, so a long outage sees at most one a second.
 pub(super) const ASK: Backoff = Backoff { first: Duration::from_millis(250), longest: Duration::from_secs(2) };
 
-/// How long the server may take to let somebody in.
+/// How long the server may take to accept a connection.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 /// How long new connections may go on with certificates that were replaced.
-const CERTIFICATES_KEPT: Duration = Duration::from_secs(1);
+const RELOAD_CERTIFICATES_EVERY: Duration = Duration::from_secs(1);
 
-/// Where nobody listens: the port of a service that was given up long ago.
+/// A closed port: port 1 belongs to a long-obsolete service.
 const NOWHERE: (&str, u16) = ("127.0.0.1", 1);
 
-/// Pools that lead to one database, each with how it connects.
+/// The pools of one database, each with its real connect options.
 pub(crate) struct Outages {
     url: DatabaseUrl,
     pools: Vec<(PgPool, PgConnectOptions)>,
-    /// A pool with an address of its own, which is sent nowhere else.
+    /// A pool with its own URL, which is never redirected.
     apart: Option<(PgPool, DatabaseUrl)>,
     context: Arc<ServiceContext>,
 }
@@ -50,91 +50,91 @@ impl Outages {
         context: &Arc<ServiceContext>,
     ) -> Self {
         let pools = pools.into_iter().map(|pool| {
-            let place = PgConnectOptions::clone(&pool.connect_options());
-            (pool, place)
+            let options = PgConnectOptions::clone(&pool.connect_options());
+            (pool, options)
         });
         Self { url, pools: pools.collect(), apart, context: Arc::clone(context) }
     }
 
-    /// Sits outages out until `soft`.
+    /// Handles outages until `soft` is cancelled.
     pub(crate) async fn watch(self, soft: CancellationToken) {
         soft.run_until_cancelled(join(self.follow(), self.renew_apart())).await;
-        // Whoever ends what is in hand may still find the database.
-        self.lead_back();
+        // Work that finishes during the drain may still reach the database.
+        self.restore_pools();
     }
 
     async fn follow(&self) {
         loop {
-            if tokio::time::timeout(CERTIFICATES_KEPT, self.context.database_doubted.notified()).await.is_ok() {
-                self.sit_out().await;
+            if tokio::time::timeout(RELOAD_CERTIFICATES_EVERY, self.context.database_suspect.notified()).await.is_ok() {
+                self.wait_for_database().await;
             }
-            self.lead_back();
+            self.restore_pools();
         }
     }
 
     async fn renew_apart(&self) {
         let Some((pool, url)) = &self.apart else { return };
         loop {
-            tokio::time::sleep(CERTIFICATES_KEPT).await;
+            tokio::time::sleep(RELOAD_CERTIFICATES_EVERY).await;
             pool.set_connect_options(url.with_current_files(&pool.connect_options()));
         }
     }
 
-    /// Asks for the database until it answers; at once when only a connection was lost.
-    async fn sit_out(&self) {
+    /// Probes the database until it responds. Returns at once if only one connection was lost.
+    async fn wait_for_database(&self) {
         let mut failures = 0;
         while let Err(error) = self.ask().await {
-            // What does not pass is for those to hear who need a connection.
+            // A permanent error must reach the callers that need a connection.
             if !is_outage(&error) {
                 break;
             }
             if failures == 0 {
-                tracing::warn!(%error, "the database is away");
-                self.lead_nowhere();
+                tracing::warn!(%error, "the database is unavailable");
+                self.redirect_pools();
             }
             // Where only new connections are refused, the old ones still do the work.
             let links = &self.context.links;
-            links.set_away(!is_full(&error) && !links.has_answered_within(2 * SENTINEL_EVERY));
+            links.set_unavailable(!is_full(&error) && !links.has_answered_within(2 * SENTINEL_EVERY));
             failures += 1;
             tokio::time::sleep(jittered(ASK.delay(failures), &*self.context.clock)).await;
         }
-        self.context.links.set_away(false);
+        self.context.links.set_unavailable(false);
         if failures > 0 {
             tracing::info!(failures, "the database is back");
         }
     }
 
     async fn ask(&self) -> sqlx::Result<()> {
-        let Some((_, place)) = self.pools.first() else { return Ok(()) };
-        ask(&self.url.with_current_files(place)).await
+        let Some((_, options)) = self.pools.first() else { return Ok(()) };
+        ask(&self.url.with_current_files(options)).await
     }
 
-    fn lead_nowhere(&self) {
+    fn redirect_pools(&self) {
         let (host, port) = NOWHERE;
         for (pool, _) in &self.pools {
             pool.set_connect_options(PgConnectOptions::new_without_pgpass().host(host).port(port));
         }
     }
 
-    fn lead_back(&self) {
-        for (pool, place) in &self.pools {
-            pool.set_connect_options(self.url.with_current_files(place));
+    fn restore_pools(&self) {
+        for (pool, options) in &self.pools {
+            pool.set_connect_options(self.url.with_current_files(options));
         }
     }
 }
 
 /// Tries one connection.
-pub(super) async fn ask(place: &PgConnectOptions) -> sqlx::Result<()> {
+pub(super) async fn ask(options: &PgConnectOptions) -> sqlx::Result<()> {
     let asked = async {
-        let mut connection = place.connect().await?;
+        let mut connection = options.connect().await?;
         refuse_read_only(&mut connection).await?;
         connection.close().await
     };
     tokio::time::timeout(ANSWER_WITHIN, asked).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
 }
 
-/// Fails for a connection that cannot write. After a failover an address may lead to a standby for a while, and
-/// a hosted database with a full disk is made read-only. A session would stay so for as long as it lives.
+/// Fails for a read-only connection, which would stay read-only for its lifetime. After a failover an address may point to a
+/// standby for a while, and a hosted database with a full disk is made read-only.
 pub(super) async fn refuse_read_only(connection: &mut PgConnection) -> sqlx::Result<()> {
     let asked = "select pg_is_in_recovery(), current_setting('transaction_read_only')::boolean";
     let why = match sqlx::query_as(asked).fetch_one(connection).await? {

@@ -1,4 +1,4 @@
-//! Connections to the database.
+//! Creates and checks the database connection pools.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -25,10 +25,10 @@ use crate::base::links::SENTINEL_EVERY;
 const RELAY_CONNECTIONS: u32 = 4;
 
 /// How long a request or a delivery waits for a connection.
-const WORK_PATIENCE: Duration = Duration::from_secs(5);
+const WORK_ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same for the relay, which nobody competes with: a longer wait means that the database is away.
-const RELAY_PATIENCE: Duration = Duration::from_secs(2);
+/// How long the relay waits for a connection. It has its own pool, so a longer wait means an outage.
+const RELAY_ACQUIRE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long one step of the start may take. No sentinel watches it yet.
 const STEP_MAX: Duration = Duration::from_secs(20);
@@ -36,7 +36,7 @@ const STEP_MAX: Duration = Duration::from_secs(20);
 /// Pauses between tries to reach the database at the start.
 const CONNECT: Backoff = Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(5) };
 
-/// Has the server end the sessions of a process that is cut off, so that other replicas get their locks.
+/// Makes the server end the sessions of a partitioned process, so that other replicas get their locks.
 const KEEPALIVES: [(&str, &str); 4] = [
     ("tcp_keepalives_idle", "5"),
     ("tcp_keepalives_interval", "3"),
@@ -44,13 +44,13 @@ const KEEPALIVES: [(&str, &str); 4] = [
     ("tcp_user_timeout", "14000"),
 ];
 
-/// The relay's statements have one right plan each: the rows that it names, one by one through the primary key. The planner
-/// cannot know that. Its statistics are those of an outbox that was empty or full a while ago, and by them it would read
-/// and sort a whole backlog. So it has no choice, and it plans once for each connection: planning a statement for one fact
-/// takes twice as long as running it.
+/// Planner settings for the relay. Each of its statements has one right plan: primary key lookups of the named rows. The
+/// planner cannot know that, because its statistics describe an outbox that was empty or full a while ago, and it would scan
+/// and sort a whole backlog. So the alternatives are disabled, and each statement is planned once per connection: planning for
+/// one event takes twice as long as running.
 ///
-/// Where no other plan exists the planner still takes a refused one, at a cost so high that it would compile the statement
-/// first: 8 ms for a look at the locks. So that is off as well.
+/// If no other plan exists, the planner still uses a disabled one, at a cost high enough to trigger JIT compilation: 8 ms for a
+/// query of the locks. So JIT is off too.
 pub(crate) const RELAY_PLANS: [(&str, &str); 8] = [
     ("plan_cache_mode", "force_generic_plan"),
     ("enable_seqscan", "off"),
@@ -62,8 +62,8 @@ pub(crate) const RELAY_PLANS: [(&str, &str); 8] = [
     ("jit", "off"),
 ];
 
-/// A connection that was used so recently is not tested before it is used again. Under load that is each of them, and the test
-/// is a round trip; a server that went away and came back took longer.
+/// The idle time after which a connection is tested before reuse. Skipping the test saves a round trip under load, and a server
+/// restart takes longer than this.
 const TESTED_AFTER: Duration = Duration::from_millis(250);
 
 /// The connections of a process: the relay's are its own, so that neither starves the other.
@@ -74,7 +74,8 @@ pub(crate) struct Pools {
 }
 
 impl Pools {
-    /// Makes them, and waits for the database. A process that `follows_history` works only on a database that `recovery` has verified.
+    /// Creates the pools, and waits for the database. A process that `follows_history` works only on a database that `recovery`
+    /// has verified.
     pub(crate) async fn connect(
         config: &Config,
         context: &Arc<ServiceContext>,
@@ -88,15 +89,17 @@ impl Pools {
         let relay_url = config.relay_database_url.as_ref().unwrap_or(&config.database_url);
         let (work, relay) = (options(&config.database_url, "work"), options(relay_url, "relay").options(RELAY_PLANS));
         let reach = || async { Ok(outage::ask(&work).await?) };
-        patiently(context, reach).await.with_context(|| format!("reach the database {:?}", config.database_url))?;
+        retry_during_outage(context, reach)
+            .await
+            .with_context(|| format!("reach the database {:?}", config.database_url))?;
         Ok(Self {
-            work: pool(work, config.database_connections_max, WORK_PATIENCE, &examiner),
-            relay: pool(relay, RELAY_CONNECTIONS, RELAY_PATIENCE, &examiner),
+            work: pool(work, config.database_connections_max, WORK_ACQUIRE_TIMEOUT, &examiner),
+            relay: pool(relay, RELAY_CONNECTIONS, RELAY_ACQUIRE_TIMEOUT, &examiner),
             examiner,
         })
     }
 
-    /// One for each address.
+    /// Creates one sentinel for each database URL.
     pub(crate) fn sentinels(&self, config: &Config) -> Vec<Sentinel> {
         let of = |pool: &PgPool, url: &DatabaseUrl, is_main| Sentinel {
             pool: pool.clone(),
@@ -108,8 +111,8 @@ impl Pools {
         [of(&self.work, &config.database_url, true)].into_iter().chain(apart).collect()
     }
 
-    /// What sits outages out. An address that is the relay's own is left to it: whether somebody answers there says nothing
-    /// about the other one.
+    /// Creates the outage handler. A relay pool with its own URL is not redirected, because the availability of one URL says
+    /// nothing about the other.
     pub(crate) fn outages(&self, config: &Config, context: &Arc<ServiceContext>) -> Outages {
         let (work, relay) = (self.work.clone(), self.relay.clone());
         let url = config.database_url.clone();
@@ -119,9 +122,9 @@ impl Pools {
         }
     }
 
-    /// Whether the relay's sessions are what it needs. A pooler may take them for its own, and drop what was asked of them.
+    /// Checks that the relay's sessions have its settings. A pooler may drop them.
     pub(crate) async fn check_relay(&self, context: &ServiceContext) -> anyhow::Result<()> {
-        patiently(context, || self.check_relay_once()).await
+        retry_during_outage(context, || self.check_relay_once()).await
     }
 
     async fn check_relay_once(&self) -> anyhow::Result<()> {
@@ -159,24 +162,24 @@ impl Pools {
     }
 }
 
-fn pool(options: PgConnectOptions, most: u32, patience: Duration, examiner: &Arc<Examiner>) -> PgPool {
+fn pool(options: PgConnectOptions, most: u32, max_wait: Duration, examiner: &Arc<Examiner>) -> PgPool {
     let (examiner, rested, returned) =
         (Arc::clone(examiner), Arc::clone(&examiner.context), Arc::clone(&examiner.context));
     PgPoolOptions::new()
         .max_connections(most)
-        .acquire_timeout(patience)
+        .acquire_timeout(max_wait)
         .after_connect(move |connection, _| {
             let examiner = Arc::clone(&examiner);
             Box::pin(async move { examiner.admit(connection).await })
         })
         .test_before_acquire(false)
-        .before_acquire(move |connection, meta| test_rested(connection, meta.age, meta.idle_for, Arc::clone(&rested)))
+        .before_acquire(move |connection, meta| test_idle(connection, meta.age, meta.idle_for, Arc::clone(&rested)))
         .after_release(move |connection, meta| test_returned(connection, meta.age, Arc::clone(&returned)))
         .connect_lazy_with(options)
 }
 
-/// What a pool does with a connection before it is used again.
-fn test_rested(
+/// Tests an idle connection before the pool hands it out.
+fn test_idle(
     connection: &mut PgConnection,
     age: Duration,
     idle_for: Duration,
@@ -187,14 +190,14 @@ fn test_rested(
             return Ok(false);
         }
         if idle_for >= TESTED_AFTER {
-            context.links.bound(connection.ping()).await.inspect_err(|_| context.database_doubted.notify_one())?;
+            context.links.bound(connection.ping()).await.inspect_err(|_| context.database_suspect.notify_one())?;
         }
         Ok(true)
     })
 }
 
-/// The pool tests a returned connection without a time limit, and a silent one would keep its place for good. So while the sentinel
-/// is overdue, a test goes first that can be ended.
+/// Tests a returned connection while the sentinel is overdue. The pool's own test has no timeout, so an unresponsive connection
+/// would hold its slot forever; this one can be cancelled.
 fn test_returned(
     connection: &mut PgConnection,
     age: Duration,
@@ -208,9 +211,9 @@ fn test_returned(
     })
 }
 
-/// Does a step of the start again for as long as the database is away: a restart of the process would not bring it back. A wrong
-/// password or a missing database is no reason to wait.
-pub(crate) async fn patiently<F>(context: &ServiceContext, step: impl Fn() -> F) -> anyhow::Result<()>
+/// Retries a start-up step for as long as the database is unavailable, since restarting the process would not help. A wrong
+/// password or a missing database fails at once.
+pub(crate) async fn retry_during_outage<F>(context: &ServiceContext, step: impl Fn() -> F) -> anyhow::Result<()>
 where
     F: Future<Output = anyhow::Result<()>>,
 {

@@ -33,7 +33,7 @@ const MISSING: &str = "
     from needed where not is_granted
     group by kind, name order by kind, name";
 
-/// What a pool's role is used for.
+/// The purpose of a pool's role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Service,

@@ -1,11 +1,12 @@
-//! One connection that asks the database every second, and so finds out what happens to the others.
+//! The sentinel: one connection that probes the database every second, to detect when the pool's connections are lost.
 //!
-//! After a failover, or behind a firewall that has lost its state, connections may stay open and never answer again. The sentinel
-//! waits for no lock and no disk, so its silence is that of the network or the server. Behind a pooler it is also the only one that
-//! notices another server, since the process keeps its connections.
+//! After a failover, or behind a firewall that has lost its state, connections may stay open and never respond again. The probe
+//! waits for no lock and no disk, so a timeout points to the network or the server. Behind a pooler only the sentinel notices a
+//! change of server, since the process keeps its connections.
 //!
-//! A pooler in transaction mode also delays the question while all its server connections are in use. Its queue is served in order,
-//! so a second connection tells the two cases apart: the first is lost if the second cannot log in, or is answered before it.
+//! A pooler in transaction mode also delays the probe while all its server connections are in use. Its queue is served in
+//! order, so a second connection tells the two cases apart: the first is lost if the second cannot log in, or is answered
+//! before it.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -35,8 +36,8 @@ const QUEUE_MAX: Duration = Duration::from_secs(120);
 /// Backends that are remembered: more than a pool has at a time.
 const BACKENDS_MAX: usize = 1_024;
 
-/// The server does not hear that silent connections were closed. Their transactions would keep their locks until they time out,
-/// one after the other. Half of the silence leaves out what began on a new connection.
+/// Terminates the backends of unresponsive connections. The server never sees them close, so their transactions would hold
+/// locks until they time out, one after the other. The age limit of half the silence excludes transactions on new connections.
 const END_SILENT: &str = "
     select count(*) filter (where pg_terminate_backend(pid))
     from pg_stat_activity
@@ -51,7 +52,7 @@ const OWN_BACKEND: &str = "
     where pid = pg_backend_pid()
       and (select source from pg_settings where name = 'idle_in_transaction_session_timeout') = 'client'";
 
-/// A server process that serves one connection only. Its id alone could be another's by now, or on another server.
+/// A server process, by pid and start time. The pid alone could have been reused, or belong to another server.
 type Backend = (i32, Option<OffsetDateTime>);
 
 /// Examines the connections of one pool.
@@ -60,12 +61,12 @@ pub(super) struct Examiner {
     pub(super) context: Arc<ServiceContext>,
     /// Whether the process compares its database with the stream.
     pub(super) follows_history: bool,
-    /// The server's processes of the latest connections. Those of a pooler are left out, because others work on them too.
+    /// The backends of the latest connections. A pooler's backends are excluded, because other clients use them too.
     pub(super) backends: Mutex<VecDeque<Backend>>,
 }
 
 impl Examiner {
-    /// What is done with a new connection before anybody works on it.
+    /// Checks a new connection before its first use, and records its backend.
     pub(super) async fn admit(&self, connection: &mut PgConnection) -> sqlx::Result<()> {
         self.examine(connection).await?;
         if let Some(backend) = own_backend(connection).await? {
@@ -83,7 +84,7 @@ impl Examiner {
         }
         match sqlx::query_scalar::<_, String>("select mesh.incarnation()").fetch_one(connection).await {
             Ok(incarnation) => self.context.saw_database(&incarnation),
-            // A schema that is missing, old or closed to the role is for the check of the schema to name.
+            // The schema check reports a schema that is missing, outdated or inaccessible.
             Err(sqlx::Error::Database(error)) if error.code().is_some_and(|code| is_about_schema(&code)) => {}
             Err(error) => return Err(error),
         }
@@ -103,7 +104,7 @@ async fn own_backend(connection: &mut PgConnection) -> sqlx::Result<Option<Backe
     }
 }
 
-/// Whether a pooler turns a client away for lack of room. PgBouncer gives all its errors one code, so the message decides.
+/// Whether a pooler rejected a client for lack of capacity. PgBouncer gives all its errors one code, so the message decides.
 fn is_busy(error: &sqlx::Error) -> bool {
     let message = error.as_database_error().map_or("", sqlx::error::DatabaseError::message);
     is_full(error) || ["query_wait_timeout", "no more connections allowed"].iter().any(|words| message.contains(words))
@@ -113,13 +114,13 @@ fn is_about_schema(code: &str) -> bool {
     code.starts_with("42") || code == "3F000"
 }
 
-/// Watches the way of one pool to the database.
+/// Watches one pool's network path to the database.
 pub(crate) struct Sentinel {
     pub(super) pool: PgPool,
-    /// Where the pool leads while there is no outage.
+    /// The pool's real URL and options, which an outage does not redirect.
     pub(super) address: (DatabaseUrl, Arc<PgConnectOptions>),
     pub(super) examiner: Arc<Examiner>,
-    /// Whether that is the way of requests and deliveries, and not the relay's own.
+    /// Whether this is the pool for requests and deliveries, not the relay's.
     pub(super) is_main: bool,
 }
 
@@ -127,7 +128,7 @@ pub(crate) struct Sentinel {
 enum Loss {
     Silence,
     Error(sqlx::Error),
-    /// It was given up with the others, or a busy pooler has closed it.
+    /// The connection was abandoned with the others, or a busy pooler has closed it.
     Replaced,
 }
 
@@ -150,19 +151,19 @@ impl Sentinel {
                     tracing::warn!(silence = ?SILENCE_MAX, "the connections to the database have fallen silent; they are replaced");
                     context.links.give_up(Duration::ZERO);
                 }
-                // Whoever waits for an answer sends nothing, and so may never learn of the same.
+                // A connection that waits for a response sends nothing, so it may never see the same error.
                 Loss::Error(error) => {
                     tracing::debug!(%error, "the sentinel has lost its connection; the others are replaced");
                     context.links.give_up(GRACE);
                 }
             }
             self.answered(false);
-            context.database_doubted.notify_one();
+            context.database_suspect.notify_one();
         }
     }
 
-    /// During an outage the pool's options lead nowhere, so these tries do not reach the server. Also returns whether the
-    /// connection leads to a pooler.
+    /// Connects, and also returns whether the peer is a pooler. During an outage the pool's options are redirected, so these
+    /// tries do not reach the server.
     async fn connect(&self, ends_silent: bool) -> (PgConnection, bool) {
         let mut failures = 0;
         loop {
@@ -208,13 +209,13 @@ impl Sentinel {
 
     async fn ask(&self, connection: &mut PgConnection, is_pooled: bool) -> Result<(), Loss> {
         let deadline = Instant::now() + QUEUE_MAX;
-        let mut question = pin!(self.examiner.examine(connection));
-        let answer = match timeout(SILENCE_MAX, &mut question).await {
+        let mut probe = pin!(self.examiner.examine(connection));
+        let answer = match timeout(SILENCE_MAX, &mut probe).await {
             Ok(answer) => answer,
             Err(_) if is_pooled => tokio::select! {
-                answer = &mut question => answer,
-                // A question that was merely queued has its answer by then, though it may not have been read yet.
-                _ = self.outwait_queue(deadline) => timeout(SENTINEL_EVERY, question).await.map_err(|_| Loss::Silence)?,
+                answer = &mut probe => answer,
+                // A probe that was merely queued has its response by then, though it may not have been read yet.
+                _ = self.outwait_queue(deadline) => timeout(SENTINEL_EVERY, probe).await.map_err(|_| Loss::Silence)?,
             },
             Err(_) => return Err(Loss::Silence),
         };
@@ -226,7 +227,7 @@ impl Sentinel {
         }
     }
 
-    /// Asks on new connections for as long as the pooler is busy. Returns whether one was answered before `deadline`.
+    /// Probes on new connections for as long as the pooler is busy. Returns whether one succeeded before `deadline`.
     async fn outwait_queue(&self, deadline: Instant) -> bool {
         let (url, options) = &self.address;
         let asking = async {

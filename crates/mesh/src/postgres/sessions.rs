@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::base::links::Links;
 
-/// Most connections that are kept. They are also at most a quarter of the pool, which serves everything else.
+/// The maximum number of kept connections. They are also at most a quarter of the pool, which serves everything else.
 const KEPT_MAX: u32 = 4;
 
 /// How long a kept connection may be unused.
@@ -40,7 +40,7 @@ pub(crate) struct Begin {
 pub(crate) struct Sessions {
     pool: PgPool,
     links: Links,
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     /// With the time of their last use, oldest first.
     idle: Arc<Mutex<Vec<(Session, Instant)>>>,
 }
@@ -55,7 +55,7 @@ pub(crate) struct Session {
 
 #[derive(Debug)]
 struct Kept {
-    _place: OwnedSemaphorePermit,
+    _slot: OwnedSemaphorePermit,
     since: Instant,
     /// Whether the role or the database sets a `statement_timeout`. Asked at the second use.
     has_timeout: Option<bool>,
@@ -67,9 +67,9 @@ impl Sessions {
         Self::over(pool, Links::default())
     }
 
-    /// The same, for a pool whose connections may be given up.
+    /// Like [`Sessions::of`], for a pool whose connections `links` may abandon.
     pub(crate) fn over(pool: PgPool, links: Links) -> Self {
-        Self { pool, links, places: Arc::new(Semaphore::new(0)), idle: Arc::default() }
+        Self { pool, links, slots: Arc::new(Semaphore::new(0)), idle: Arc::default() }
     }
 
     pub(crate) fn pool(&self) -> &PgPool {
@@ -78,11 +78,11 @@ impl Sessions {
 
     /// Keeps connections until `stop`, and returns idle ones to the pool.
     pub(crate) async fn keep(self, stop: CancellationToken) {
-        self.places.add_permits(KEPT_MAX.min(self.pool.options().get_max_connections() / 4) as usize);
+        self.slots.add_permits(KEPT_MAX.min(self.pool.options().get_max_connections() / 4) as usize);
         while stop.run_until_cancelled(tokio::time::sleep(IDLE_MAX / 2)).await.is_some() {
             self.release(IDLE_MAX);
         }
-        self.places.close();
+        self.slots.close();
         self.release(Duration::ZERO);
     }
 
@@ -112,8 +112,8 @@ impl Sessions {
         }
         let since = Instant::now();
         let transaction = self.pool.begin_with(begin.general).await?;
-        let place = Arc::clone(&self.places).try_acquire_owned().ok();
-        let kept = place.map(|place| Kept { _place: place, since, has_timeout: None });
+        let slot = Arc::clone(&self.slots).try_acquire_owned().ok();
+        let kept = slot.map(|slot| Kept { _slot: slot, since, has_timeout: None });
         Ok(Session { transaction, kept })
     }
 
@@ -121,7 +121,7 @@ impl Sessions {
     /// other statement is an error. So pass at least [`CHECK`], unless the previous statement is known to have succeeded.
     pub(crate) async fn commit_after(&self, mut session: Session, last: Option<SqlStr>) -> sqlx::Result<()> {
         let is_kept = session.kept.as_ref().is_some_and(|kept| kept.since.elapsed() < KEPT_FOR);
-        if !is_kept || self.places.is_closed() {
+        if !is_kept || self.slots.is_closed() {
             if let Some(last) = last {
                 sqlx::raw_sql(last).execute(&mut *session).await?;
             }
@@ -146,7 +146,7 @@ impl Session {
         Ok(())
     }
 
-    /// sqlx rolls back what it takes for an open transaction, and without one the server would log a warning.
+    /// Opens a transaction before the drop: sqlx assumes one and rolls it back, which would otherwise log a server warning.
     async fn release(mut self) -> sqlx::Result<()> {
         sqlx::raw_sql("begin").execute(&mut *self).await.map(drop)
     }

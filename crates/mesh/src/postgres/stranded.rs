@@ -1,8 +1,8 @@
-//! Transactions that the database's clock has left in the future.
+//! Terminates transactions that are stranded because the database's clock was set back.
 //!
-//! PostgreSQL's time-outs and its search for deadlocks are due by the clock of its machine. When that is put back, those that were
-//! running come late by the whole step. Until then a deadlock stands, and so do the locks of a process that has gone silent; whatever
-//! needs their rows uses up its attempts.
+//! PostgreSQL schedules its timeouts and deadlock checks by the wall clock. When that is set back, running timers fire late by
+//! the whole step. Until then deadlocks persist, as do the locks of an unresponsive process, and deliveries that need those
+//! rows use up their attempts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +13,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::base::context::ServiceContext;
 
-/// How often is looked.
+/// The interval between checks.
 const EVERY: Duration = Duration::from_secs(10);
 
-/// How long a look may take, with its wait for a connection.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long a check may take, including the wait for a connection.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Of all replicas, and of nobody else who uses the role. Only what waits for a lock or for its process: a commit is left alone. A
-/// smaller step than five seconds is sat out.
+/// Terminates stranded sessions of all replicas, but not of other users of the role. Only sessions that wait for a lock or for
+/// their client are affected, never a commit. Clock steps under five seconds are ignored.
 const END: &str = "
     select count(*) filter (where pg_terminate_backend(pid))
     from pg_stat_activity
@@ -28,13 +28,13 @@ const END: &str = "
       and greatest(xact_start, state_change) > clock_timestamp() + interval '5 seconds'
       and (wait_event_type = 'Lock' or state like 'idle in transaction%')";
 
-/// Ends their sessions, until `soft`. To a delivery that is an outage: it is rolled back and comes again.
+/// Terminates stranded sessions until `soft` is cancelled. A delivery sees that as an outage, and is rolled back and redelivered.
 pub(crate) async fn watch(pool: PgPool, context: Arc<ServiceContext>, soft: CancellationToken) {
     let looks = async {
         loop {
             sleep(EVERY).await;
-            // One statement that writes nothing, so that it may be given up.
-            let looked = timeout(PATIENCE, look(&pool)).await.unwrap_or(Err(sqlx::Error::PoolTimedOut));
+            // This is one statement that writes nothing, so it is safe to cancel.
+            let looked = timeout(CHECK_TIMEOUT, look(&pool)).await.unwrap_or(Err(sqlx::Error::PoolTimedOut));
             if let Some(sessions @ 1..) = context.background.record("stranded transactions", looked) {
                 tracing::warn!(sessions, "the database's clock was put back; transactions from before were ended");
             }
@@ -45,7 +45,7 @@ pub(crate) async fn watch(pool: PgPool, context: Arc<ServiceContext>, soft: Canc
 
 async fn look(pool: &PgPool) -> sqlx::Result<i64> {
     match end(pool).await {
-        // They may be what has used up the pool.
+        // The stranded transactions may have exhausted the pool.
         Err(sqlx::Error::PoolTimedOut) if pool.size() == pool.options().get_max_connections() => {
             let mut apart = PgConnection::connect_with(&pool.connect_options()).await?;
             let ended = end(&mut apart).await?;

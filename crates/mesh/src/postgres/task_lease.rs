@@ -1,8 +1,8 @@
-//! Work that one replica does for all: who does it, by a lease in the database.
+//! Database leases that elect one replica to run a task for the whole service.
 //!
-//! The lease is held by the database's clock. Its epoch fences the statements that must not be repeated by a holder that
-//! was paused; everything else that is done under it may be done twice. A lease that lasts longer than it can was written before
-//! that clock was set back, and is over.
+//! Leases use the database's clock. The epoch fences statements that a paused holder must not repeat; all other work under a
+//! lease may be done twice. A lease that expires impossibly far in the future was written before the clock was set back, and
+//! counts as expired.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use uuid::Uuid;
 /// How long a lease lasts without renewal: the longest wait for the work of a replica that was killed.
 const LEASE: Duration = Duration::from_secs(10);
 
-/// Work of which there is one for a service.
+/// A task that runs on one replica at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Task {
     /// Comparing the outbox with the stream.
@@ -41,7 +41,7 @@ pub(crate) struct TaskLease {
     pub(crate) epoch: i64,
 }
 
-/// Renews the lease of the task, or takes it when nobody holds it. `None` when another replica does.
+/// Renews the task's lease, or acquires it if it is free. Returns `None` if another replica holds it.
 pub(crate) async fn hold(pool: &PgPool, task: Task, owner: Uuid) -> sqlx::Result<Option<TaskLease>> {
     let epoch = sqlx::query_scalar!(
         r#"
@@ -61,7 +61,7 @@ pub(crate) async fn hold(pool: &PgPool, task: Task, owner: Uuid) -> sqlx::Result
     Ok(epoch.map(|epoch| TaskLease { owner, epoch }))
 }
 
-/// Gives the task up at shutdown, so that another replica need not wait for the lease to end.
+/// Releases the lease at shutdown, so that another replica need not wait for it to expire.
 pub(crate) async fn resign(pool: &PgPool, task: Task, owner: Uuid) -> sqlx::Result<()> {
     sqlx::query!(
         "update mesh.task_lease set owner = null, expires_at = '-infinity' where task = $1 and owner = $2",

@@ -1,4 +1,4 @@
-//! Positions in the stream up to which a database is known to have everything.
+//! The checkpoint: the stream positions up to which the database is known to be complete.
 
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
@@ -14,7 +14,7 @@ pub(super) struct Checkpoint {
     pub(super) stream_created: OffsetDateTime,
     /// The database knows the service's own events up to here.
     pub(super) last_sequence: u64,
-    /// When that was stored, which finds the position in another stream.
+    /// When that event was stored, to find the same position in another stream.
     #[serde(with = "rfc3339")]
     pub(super) last_stored_at: OffsetDateTime,
     /// None without a consumer.
@@ -22,12 +22,12 @@ pub(super) struct Checkpoint {
     pub(super) consumer_created: Option<OffsetDateTime>,
     /// Every delivery up to here is in the inbox.
     pub(super) acknowledged: u64,
-    /// A subscriber that came later has missed nothing by lacking an earlier event.
+    /// The subscribers at the time. One that was added later has lost nothing if it lacks an earlier event.
     pub(super) subscribers: Vec<String>,
     /// Where the consumer's unfinished work begins, if it has any.
     #[serde(default)]
     pub(super) backlog_from: Option<u64>,
-    /// Deliveries up to here were left to the consumer after a failover, and may hide one that is acknowledged and lost.
+    /// Deliveries up to here were left to the consumer after a failover, and may include one that was acknowledged and then lost.
     #[serde(default)]
     pub(super) unconfirmed: Option<u64>,
 }
@@ -42,13 +42,13 @@ impl Checkpoint {
             consumer_created: look.consumer.map(|consumer| consumer.created),
             acknowledged: look.consumer.map_or(look.last_sequence, |consumer| consumer.acknowledged),
             subscribers: registry.iter().map(|subscriber| subscriber.name().to_owned()).collect(),
-            // The floor of a consumer of rare events may be older than the stream, and then tells nothing.
+            // The floor of a consumer of rare events may precede the stream's first message, and is then meaningless.
             backlog_from: unfinished.map(|it| it.acknowledged + 1).filter(|from| *from >= look.first_sequence),
             unconfirmed: None,
         }
     }
 
-    /// Whether its sequences are valid in this stream.
+    /// Whether the checkpoint's sequences are valid in this stream.
     pub(super) fn is_in(&self, look: &Look) -> bool {
         look.created == self.stream_created && look.last_sequence >= self.last_sequence
     }
@@ -58,7 +58,7 @@ impl Checkpoint {
         look.consumer.filter(|consumer| self.consumer_created == Some(consumer.created))
     }
 
-    /// Takes the consumer's floor from here while the server reports none. It has not moved then.
+    /// Fills in the consumer's floor from the checkpoint while the server reports none, in which case it has not moved.
     pub(super) fn fill_floor(&self, mut look: Look) -> Look {
         if let Some(consumer) = self.same_consumer(&look).filter(|consumer| !consumer.is_floor_known) {
             look.consumer = Some(Position { acknowledged: self.acknowledged.min(consumer.delivered), ..consumer });
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn first_deliveries_of_a_consumer_that_began_late_are_not_taken_for_acknowledged() {
+    fn first_deliveries_of_a_late_consumer_do_not_count_as_acknowledged() {
         let idle = Position {
             created: at(0),
             acknowledged: 10,
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_is_what_followed_the_checkpoint_and_has_left_the_stream() {
+    fn events_after_the_checkpoint_that_left_the_stream_are_a_gap() {
         let (checkpoint, now) = (Checkpoint::of(&look(1, 10), &Registry::default()), at(99));
         let gap = |look| checkpoint.gap_until(&look, true, now);
         assert_eq!([look(1, 20), look(11, 20), look(11, 10)].map(gap), [None; 3]);

@@ -1,4 +1,4 @@
-//! One comparison of a new incarnation of the database with the stream, from the survey to the verdict.
+//! Compares a new incarnation of the database with the stream, redoes what it lost, and marks it as verified.
 
 use std::collections::HashMap;
 
@@ -29,7 +29,8 @@ impl Recovery {
         }
         let surveyor = self.surveyor();
         let survey = match surveyor.survey(checkpoint, record.is_restart).await {
-            // Earlier releases did not give this permission to a service that publishes nothing. It must not stop for good.
+            // Earlier releases did not grant this permission to a service that publishes nothing. Such a service must not stall
+            // forever.
             Err(RecoveryError::Stream(refused @ StreamError::Refused(_))) if !record.is_recovering() => {
                 tracing::error!(%refused, "the database cannot be compared with the stream; a rollback would go unnoticed");
                 return Ok(record::verify(&self.pool, incarnation).await?);
@@ -45,11 +46,11 @@ impl Recovery {
             self.notice(incarnation, survey.lost.len(), survey.missed.len()).await?;
             self.report(&record::load(&self.pool).await?).await?;
         }
-        // A failover may have lost deliveries that nothing tells from those in flight. A mere restart has lost none.
+        // A failover may have lost deliveries that are indistinguishable from those in flight. A plain restart has lost none.
         if is_rollback || !record.is_restart {
             let fence = Fence { lease, incarnation: incarnation.to_owned(), stream_created: survey.look.created };
             let next = self.redo(survey, is_rollback, fence).await?;
-            // A replica that had not noticed yet may have published more of what is lost.
+            // A replica that had not yet noticed the rollback may have published more of the lost events.
             if surveyor.has_lost_after(next.last_sequence).await? {
                 return Ok(());
             }
@@ -59,7 +60,7 @@ impl Recovery {
         let verified = record::load(&self.pool).await?;
         match (verified.rollback.filter(|_| is_rollback), verified.unchecked) {
             (Some(rollback), Some(unchecked)) => {
-                tracing::error!(%rollback, %unchecked, "the database is recovered in part")
+                tracing::error!(%rollback, %unchecked, "the database is recovered in part");
             }
             (Some(rollback), None) => tracing::warn!(%rollback, "the database is recovered"),
             (None, _) => tracing::info!(is_failover = !record.is_restart, "the database has all that the stream shows"),
@@ -81,7 +82,7 @@ impl Recovery {
         record::mark_unchecked(&self.pool, incarnation, until).await
     }
 
-    /// Redoes what is lost, and returns the checkpoint that then holds.
+    /// Redoes the lost work, and returns the new checkpoint.
     async fn redo(&self, survey: Survey, is_rollback: bool, fence: Fence) -> Result<Checkpoint, RecoveryError> {
         let Survey { lost, missed, is_rest_in_flight, look, .. } = survey;
         let redoer = self.redoer(Worker::Recovery, fence);
@@ -89,7 +90,7 @@ impl Recovery {
         let mut next = Checkpoint::of(&look, &self.registry);
         let unconfirmed = look.consumer.map(|consumer| consumer.delivered).filter(|_| !missed.is_empty());
         if self.stream.is_consumed_externally() {
-            // Only the program can repeat its transactions, so their events are held until it does.
+            // Only the external program can redo its transactions, so their events are held until it does.
             order::redo(lost, Vec::new(), true, &redoer).await?;
             return match missed.first().filter(|_| is_rollback) {
                 Some(first) => self.rewind(&redoer.fence.incarnation, &look, first).await,
@@ -98,14 +99,14 @@ impl Recovery {
         }
         let mut acknowledged = order::redo(lost, missed, is_rest_in_flight, &redoer).await?;
         let open = acknowledged.split_off(acknowledged.partition_point(|missed| missed.sequence <= floor));
-        // The rest may publish, so it has to know the keys that are held.
+        // The remaining deliveries may publish, so load the held keys first.
         self.report(&record::load(&self.pool).await?).await?;
         deliver_in_order(&redoer, acknowledged).await?;
         if is_rest_in_flight {
             record::presume_called(&self.pool, &open).await?;
             next.unconfirmed = unconfirmed;
         } else {
-            // Some were acknowledged, and nothing tells which. They must come before later events of their keys.
+            // Some were acknowledged, but it is unknown which. Deliver them all now, ahead of later events of their keys.
             let lanes: Vec<_> =
                 lanes(open, self.concurrency).into_iter().map(|lane| deliver_in_order(&redoer, lane)).collect();
             try_join_all(lanes).await?;
@@ -113,7 +114,7 @@ impl Recovery {
         Ok(next)
     }
 
-    /// Has an external program consume again from its first lost delivery on. Returns the checkpoint that then holds.
+    /// Rewinds an external program's consumer to its first lost delivery. Returns the new checkpoint.
     pub(super) async fn rewind(
         &self,
         incarnation: &str,
@@ -121,7 +122,7 @@ impl Recovery {
         first: &Missed,
     ) -> Result<Checkpoint, RecoveryError> {
         let next = Checkpoint::of(look, &self.registry);
-        // A rewind forgets what is in flight, so it must not go past the floor.
+        // A rewind discards the messages in flight, so it must not start beyond the acknowledgement floor.
         let sequence = first.sequence.min(next.acknowledged + 1);
         match self.stream.rewind(sequence).await {
             Ok(()) => {

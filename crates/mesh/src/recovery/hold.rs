@@ -1,4 +1,5 @@
-//! Leaves a lost transaction to a person. Its events stand, and a dead letter says what is missing.
+//! Holds a lost transaction that cannot be redone, for an operator. Its events stay published, and a dead letter explains the
+//! divergence.
 
 use std::sync::Arc;
 
@@ -14,11 +15,11 @@ use crate::handler::tx::{Database, Tx};
 use crate::outbox::held::{self, Diverged};
 use crate::store::postgres::dead_letter;
 
-/// The delivery that the transaction was.
+/// The delivery that the lost transaction handled.
 pub(super) struct Cause {
     pub(super) subscriber: Arc<dyn ErasedSubscriber>,
     pub(super) incoming: Arc<Incoming>,
-    /// The dead letter that the database has of it: what is lost is its redrive.
+    /// The delivery's existing dead letter, if the lost transaction was its redrive.
     pub(super) letter: Option<i64>,
 }
 
@@ -42,7 +43,7 @@ pub(super) async fn hold(
     for event in &events {
         sent::record(&mut tx, &fence, event).await?;
     }
-    let letter = keep(&mut tx, &context, first, cause.as_ref(), &detail).await?;
+    let letter = store_dead_letter(&mut tx, &context, first, cause.as_ref(), &detail).await?;
     held::insert(&mut tx, letter, &published).await?;
     sent::restore_key(&mut tx, first).await?;
     tx.commit().await?;
@@ -50,8 +51,8 @@ pub(super) async fn hold(
     Ok(())
 }
 
-/// Returns the event and the subscriber of the letter. Where there is no delivery to keep, it is the first event itself.
-async fn keep<'a>(
+/// Stores the dead letter, and returns its event id and subscriber. Without a delivery, the first event itself is dead-lettered.
+async fn store_dead_letter<'a>(
     tx: &mut Tx,
     context: &ServiceContext,
     first: &'a StoredEvent,

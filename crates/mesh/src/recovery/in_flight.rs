@@ -1,8 +1,8 @@
 //! Follows up on the deliveries that a comparison left to the consumer.
 //!
-//! JetStream tells how many messages above a consumer's floor are in flight, but not which. One that is committed and not yet
-//! acknowledged can therefore hide, in that count, one that was acknowledged and then lost. The floor settles it: whatever is
-//! below it and not in the inbox is lost. Until then the checkpoint names the range, so a crash does not forget it.
+//! JetStream reports how many messages above a consumer's floor are in flight, but not which. In that count, a delivery that is
+//! committed but not yet acknowledged can mask one that was acknowledged and then lost. The floor decides: a delivery below it
+//! that is not in the inbox is lost. Until then the checkpoint records the range, so that it survives a crash.
 
 use super::checkpoint::Checkpoint;
 use super::compare::deliver_in_order;
@@ -14,7 +14,8 @@ use crate::handler::tx::Worker;
 use crate::postgres::task_lease::{self, Task};
 
 impl Recovery {
-    /// Delivers what the floor has shown to be lost, and returns the next checkpoint. None while another replica is at it.
+    /// Redoes the deliveries that the floor has shown to be lost, and returns the next checkpoint. `None` while another replica
+    /// does so.
     pub(super) async fn confirm(&self, record: &Record, look: &Look) -> Result<Option<Checkpoint>, RecoveryError> {
         let mut next = Checkpoint::of(look, &self.registry);
         let last = record.checkpoint.as_ref().filter(|last| last.same_consumer(look).is_some());
@@ -29,8 +30,11 @@ impl Recovery {
         };
         let incarnation = &record.incarnation;
         if record.checkpoint.as_ref().is_some_and(|last| missed.iter().any(|missed| missed.shows_loss(last))) {
-            tracing::warn!(deliveries = missed.len(), "deliveries that seemed in flight were lost; they are made now");
-            // The service goes on meanwhile, so the rollback is recorded as recovered. One that is known keeps its numbers.
+            tracing::warn!(
+                deliveries = missed.len(),
+                "deliveries that seemed in flight were lost; they are redone now"
+            );
+            // The service keeps running, so the rollback is recorded as recovered. An already recorded one keeps its counts.
             if record.rollback.is_none() || !record.is_recent {
                 self.notice(incarnation, 0, missed.len()).await?;
             }

@@ -1,8 +1,9 @@
-//! Notices that the database has gone back in time, and redoes from the stream what it has lost.
+//! Detects that the database was rolled back, by a failover or a restore, and redoes the lost work from the stream.
 //!
-//! Every few seconds the service writes a checkpoint: where the stream and its consumer stand. Whatever is before those positions
-//! was committed before the checkpoint, so every copy of the database that has the one has the other. A connection to a new
-//! incarnation of the database stops all work, until one replica has compared the stream behind the checkpoint with it.
+//! Every few seconds the service writes a checkpoint with the positions of the stream and its consumer. Everything before those
+//! positions was committed before the checkpoint, so any copy of the database that has the checkpoint has that work too. A
+//! connection to a new incarnation of the database stops all work until one replica has compared it with the stream after the
+//! checkpoint.
 
 mod checkpoint;
 mod compare;
@@ -43,26 +44,26 @@ use sent::Fence;
 use stream::{Consumption, Stream, StreamError};
 use survey::Surveyor;
 
-/// Between checkpoints. A restart of the database costs a look at each event since the last one.
+/// The interval between checkpoints. A database restart costs one lookup for each event since the last checkpoint.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
 
-/// Between looks at whether another replica has finished.
+/// How often to check whether another replica has finished.
 const FOLLOW_EVERY: Duration = Duration::from_millis(200);
 
 /// How often the lease is renewed during the work.
 const RENEW_EVERY: Duration = Duration::from_secs(3);
 
-/// Pauses after a turn that failed.
+/// The back-off after a failed iteration.
 const FAILED: Backoff = Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(2) };
 
-/// Why a turn ended early. The next one begins anew, and finds done what is done.
+/// Why an iteration failed. The next one starts over, and skips the work that is already done.
 #[derive(Debug, thiserror::Error)]
 enum RecoveryError {
     #[error("the database did not answer ({0})")]
     Database(#[from] sqlx::Error),
     #[error(transparent)]
     Stream(#[from] StreamError),
-    #[error("what a handler needs did not answer ({0})")]
+    #[error("a dependency of a handler is unavailable ({0})")]
     Outage(String),
     #[error("another replica has taken over, or the database was replaced again")]
     NotOurs,
@@ -70,7 +71,7 @@ enum RecoveryError {
     Restoring(String),
 }
 
-/// The task of one process.
+/// The recovery task of one process.
 pub(crate) struct Recovery {
     pool: PgPool,
     context: Arc<ServiceContext>,
@@ -79,7 +80,7 @@ pub(crate) struct Recovery {
     registry: Registry,
     replay: Option<Arc<dyn ErasedReplay>>,
     newer_version_wait: Duration,
-    /// How long the service remembers what it has published.
+    /// The retention of `outbox_sent`.
     sent_kept: Duration,
     /// How many keys the service handles at a time.
     concurrency: usize,
@@ -116,7 +117,7 @@ impl Recovery {
         self
     }
 
-    /// Runs until the process stops. Its transactions have tasks of their own, so it may be ended anywhere.
+    /// Runs until the process stops. It may be cancelled at any point, because its transactions run in their own tasks.
     pub(crate) async fn run(self) {
         let turns = async {
             let mut failures = 0;
@@ -182,7 +183,7 @@ impl Recovery {
         Ok(loaded?)
     }
 
-    /// Tells the rest of the process what the database says of its last rollback.
+    /// Passes the recorded state of the last rollback to the metrics, the readiness check and the set of held keys.
     async fn report(&self, record: &Record) -> sqlx::Result<()> {
         let events = if record.rollback.is_some() { held::all(&self.pool).await? } else { Vec::new() };
         let rollback =
@@ -199,7 +200,7 @@ impl Recovery {
         Ok(())
     }
 
-    /// Writes a checkpoint and waits for the time of the next. Without the stream the last one stays true.
+    /// Writes a checkpoint and waits until the next is due. If the stream is unavailable, the last one remains valid.
     async fn checkpoint(&self, record: &Record) -> Result<(), RecoveryError> {
         let look = self.stream.look().await;
         let look = look.map(|look| record.checkpoint.as_ref().map_or(look, |last| last.fill_floor(look)));
@@ -214,7 +215,7 @@ impl Recovery {
         Ok(())
     }
 
-    /// Returns only when the lease is lost.
+    /// Renews the lease periodically. Returns only when it is lost.
     async fn renew(&self, lease: TaskLease) -> RecoveryError {
         loop {
             sleep(RENEW_EVERY).await;

@@ -1,9 +1,9 @@
-//! The order in which lost work is redone. No I/O of its own.
+//! Decides the order in which lost work is redone. No I/O of its own.
 //!
-//! A lost transaction that published is a *step*, and the stream shows the order of the steps. A missed delivery that nothing was
-//! published for is *quiet*: it published nothing, or was never handled. It runs when the steps have passed it, in the order of its
-//! key, and counts only if it publishes nothing. The order of the stream is not exactly that of the commits, so a step that decides
-//! otherwise is tried again after later ones before it is held.
+//! A lost transaction that published is a *step*, and the stream shows the order of the steps. A missed delivery without events
+//! in the stream is *quiet*: it published nothing, or was never handled. It runs when the steps have passed it, in the order of
+//! its key, and commits only if it publishes nothing. Stream order is not exactly commit order, so a step that diverges is
+//! retried after later ones before it is held.
 //!
 //! Outside calls that the consumer may still have in flight are slow, and most were never made. They are set aside as *backlog*.
 
@@ -14,38 +14,39 @@ use uuid::Uuid;
 use super::RecoveryError;
 use super::survey::{Lost, Missed};
 
-/// How many later steps may overtake one, and how many may wait at a time.
-const PATIENCE: usize = 256;
+/// The maximum number of later steps that may overtake a diverged one, and of chains that may wait at a time.
+const DEFERRED_MAX: usize = 256;
 
-/// A sequence of the stream, and a turn among its deliveries. The event itself has turn 0.
+/// A stream sequence, and an index among its deliveries. The event itself has index 0.
 type Place = (u64, usize);
 
 /// One lost transaction that published.
 #[derive(Debug)]
 pub(super) struct Step {
-    /// Its events, in order.
+    /// The stream sequences of its events, in order.
     pub(super) sequences: Vec<u64>,
     /// None for a request, a timer tick and a redrive.
     pub(super) cause: Option<Missed>,
-    /// Of its events and its cause.
+    /// The keys of its events and its cause.
     keys: Vec<String>,
 }
 
-/// What is done with steps and deliveries.
+/// The operations that redo steps and deliveries.
 pub(super) trait Work: Sync {
-    /// Commits a step if it publishes the same again. The inner error continues the words "now it".
+    /// Commits a step if it publishes the same events again. The inner error completes the phrase "now it".
     fn repeat(&self, step: &Step) -> impl Future<Output = Result<Result<(), String>, RecoveryError>> + Send;
 
-    /// Commits a delivery if it publishes nothing, and tells whether it is settled.
+    /// Commits a delivery if it publishes nothing. Returns whether it is settled.
     fn handle_quietly(&self, missed: &Missed) -> impl Future<Output = Result<bool, RecoveryError>> + Send;
 
-    /// Leaves a step to a person.
+    /// Holds a step for an operator.
     fn hold(&self, step: &Step, now: &str) -> impl Future<Output = Result<(), RecoveryError>> + Send;
 }
 
-/// Repeats or holds every step. Returns the deliveries that are left, in order; the stream holds nothing that they published.
+/// Redoes or holds every step. Returns the remaining deliveries in order; the stream holds no event that they published.
 ///
-/// Unless the backlog `is_in_flight` for sure, a step may have depended on it, and so it is run before a step is held.
+/// Unless the backlog is known to be in flight (`is_in_flight`), a step may have depended on it, so it runs before a step is
+/// held.
 pub(super) async fn redo(
     lost: Vec<Lost>,
     missed: Vec<Missed>,
@@ -123,22 +124,22 @@ fn place(missed: &Missed) -> Place {
 }
 
 impl Step {
-    /// The place of its first event. Whatever it depended on is before that.
+    /// The position of the step's first event. Everything that it depended on precedes that.
     fn published_at(&self) -> Place {
         (self.sequences.first().copied().unwrap_or_default(), 0)
     }
 
-    /// Its place among the deliveries of its key.
+    /// The step's position among the deliveries of its key.
     fn place(&self) -> Place {
         self.cause.as_ref().map_or(self.published_at(), place)
     }
 }
 
-/// Steps of one key that wait, because the first has decided otherwise.
+/// Steps of one key that wait because the first has diverged.
 struct Chain {
     steps: VecDeque<Step>,
     now: String,
-    /// How many steps had been repeated when the first was put off.
+    /// The number of steps that had been redone when the first was deferred.
     since: usize,
 }
 
@@ -146,12 +147,12 @@ struct Order<'a, W> {
     work: &'a W,
     /// Quiet deliveries that are not settled, by key.
     quiet: HashMap<String, VecDeque<Missed>>,
-    /// Those that no step has passed yet.
+    /// Quiet deliveries that no step has passed yet.
     ahead: VecDeque<(Place, String)>,
     /// Deliveries that are run only when a step would be held otherwise.
     backlog: VecDeque<Missed>,
     reached: Place,
-    /// The places of the steps that are not repeated, by key.
+    /// The positions of the steps that are not redone yet, by key.
     open: HashMap<String, BTreeSet<Place>>,
     chains: VecDeque<Chain>,
     held: HashSet<String>,
@@ -181,7 +182,7 @@ impl<'a, W: Work> Order<'a, W> {
     }
 
     async fn take(&mut self, step: Step) -> Result<(), RecoveryError> {
-        // A consumer may lag far behind, so only the cause of a step shows how far it had come.
+        // A consumer may lag far behind, so only a step's cause shows how far it had got.
         if step.cause.is_some() {
             self.advance(step.place()).await?;
         }
@@ -198,9 +199,10 @@ impl<'a, W: Work> Order<'a, W> {
             self.retry(|chain| (now - chain.since).is_power_of_two()).await?;
         }
         self.chains.extend(Some(chain).filter(|chain| !chain.steps.is_empty()));
-        while self.chains.len() > PATIENCE || self.chains.front().is_some_and(|it| self.repeated - it.since > PATIENCE)
+        while self.chains.len() > DEFERRED_MAX
+            || self.chains.front().is_some_and(|it| self.repeated - it.since > DEFERRED_MAX)
         {
-            self.give_up_oldest().await?;
+            self.resolve_oldest().await?;
         }
         Ok(())
     }
@@ -209,7 +211,7 @@ impl<'a, W: Work> Order<'a, W> {
         let mut retried_at = None;
         while !self.chains.is_empty() {
             if retried_at.replace(self.repeated) == Some(self.repeated) {
-                self.give_up_oldest().await?;
+                self.resolve_oldest().await?;
             } else {
                 self.retry(|_| true).await?;
             }
@@ -227,7 +229,7 @@ impl<'a, W: Work> Order<'a, W> {
         Ok(())
     }
 
-    /// Repeats the steps of a chain, up to one that decides otherwise.
+    /// Redoes the steps of a chain until one diverges.
     async fn run(&mut self, chain: &mut Chain) -> Result<(), RecoveryError> {
         while let Some(step) = chain.steps.front() {
             if step.keys.iter().any(|key| self.held.contains(key)) {
@@ -247,8 +249,8 @@ impl<'a, W: Work> Order<'a, W> {
         Ok(())
     }
 
-    /// Tries what else may have come before the first step of the oldest chain, and holds the chain when nothing helps.
-    async fn give_up_oldest(&mut self) -> Result<(), RecoveryError> {
+    /// Runs other work that may have preceded the oldest chain's first step, and holds the chain if that does not help.
+    async fn resolve_oldest(&mut self) -> Result<(), RecoveryError> {
         let Some(mut chain) = self.chains.pop_front() else { return Ok(()) };
         if let Some(step) = chain.steps.front().filter(|step| step.cause.is_none()) {
             self.advance(step.place()).await?;
@@ -256,7 +258,7 @@ impl<'a, W: Work> Order<'a, W> {
         loop {
             self.run(&mut chain).await?;
             let Some(step) = chain.steps.front() else { return Ok(()) };
-            if !self.handle_out_of_turn(step).await? && !self.handle_backlog(step.published_at()).await? {
+            if !self.handle_out_of_order(step).await? && !self.handle_backlog(step.published_at()).await? {
                 self.hold(step, &chain.now).await?;
                 chain.steps.pop_front();
             }
@@ -268,8 +270,8 @@ impl<'a, W: Work> Order<'a, W> {
         self.work.hold(step, now).await
     }
 
-    /// Replicas may handle the events of a key in another order than the stream's. True when a quiet delivery was settled.
-    async fn handle_out_of_turn(&mut self, step: &Step) -> Result<bool, RecoveryError> {
+    /// Tries quiet deliveries out of order, since replicas may reorder the events of a key. Returns true if one was settled.
+    async fn handle_out_of_order(&mut self, step: &Step) -> Result<bool, RecoveryError> {
         for key in &step.keys {
             let Some(quiet) = self.quiet.get_mut(key) else { continue };
             for index in 0..quiet.partition_point(|missed| place(missed) < step.published_at()) {
@@ -282,7 +284,7 @@ impl<'a, W: Work> Order<'a, W> {
         Ok(false)
     }
 
-    /// Runs the backlog before `before` as quiet deliveries. True when there was any.
+    /// Runs the backlog that precedes `before` as quiet deliveries. Returns true if there was any.
     async fn handle_backlog(&mut self, before: Place) -> Result<bool, RecoveryError> {
         let mut is_any = false;
         while let Some(missed) = self.backlog.pop_front_if(|missed| place(missed) < before) {
@@ -311,7 +313,7 @@ impl<'a, W: Work> Order<'a, W> {
         Ok(())
     }
 
-    /// Runs the quiet deliveries of a key in their order, up to `before`, to an open step, or to one that would publish.
+    /// Runs a key's quiet deliveries in order, stopping at `before`, at an open step, or at a delivery that would publish.
     async fn drain(&mut self, key: &str, before: Place) -> Result<(), RecoveryError> {
         let before = self.open.get(key).and_then(BTreeSet::first).map_or(before, |open| before.min(*open));
         let Some(quiet) = self.quiet.get_mut(key) else { return Ok(()) };

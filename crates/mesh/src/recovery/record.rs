@@ -1,4 +1,4 @@
-//! The row of `mesh.history`. Every write names the incarnation that it is about, and does nothing to another.
+//! Reads and writes the row of `mesh.history`. Every write names an incarnation, and has no effect on any other.
 
 use control::status::Rollback;
 use envelope::Timestamp;
@@ -10,22 +10,22 @@ use super::checkpoint::Checkpoint;
 use super::survey::Missed;
 use crate::base::history::Unchecked;
 
-/// What the database says of itself.
+/// The database's recovery state.
 #[derive(Debug)]
 pub(super) struct Record {
-    /// The incarnation that it is now.
+    /// The current incarnation.
     pub(super) incarnation: String,
-    /// Whether that was compared with the stream.
+    /// Whether this incarnation has been compared with the stream.
     pub(super) is_verified: bool,
-    /// Whether it looks like a restart of the same server, with commits that survive one.
+    /// Whether this looks like a restart of the same server, with durable commits.
     pub(super) is_restart: bool,
     /// None before the service has first seen the stream.
     pub(super) checkpoint: Option<Checkpoint>,
-    /// The last one.
+    /// The last rollback.
     pub(super) rollback: Option<Rollback>,
-    /// Whether that was recovered less than an hour ago, or not yet.
+    /// Whether that rollback is unrecovered, or was recovered less than an hour ago.
     pub(super) is_recent: bool,
-    /// Stays until a person clears it.
+    /// The period that could not be recovered. It stays until an operator clears it.
     pub(super) unchecked: Option<Unchecked>,
 }
 
@@ -75,7 +75,7 @@ pub(super) async fn load(pool: &PgPool) -> sqlx::Result<Record> {
     })
 }
 
-/// While deliveries are unconfirmed, the time stays: a loss among them dates from before the failover.
+/// Writes the checkpoint. Its time is not advanced while deliveries are unconfirmed: a loss among them predates the failover.
 pub(super) async fn write_checkpoint(pool: &PgPool, incarnation: &str, checkpoint: &Checkpoint) -> sqlx::Result<()> {
     let json = serde_json::to_string(checkpoint).map_err(|error| sqlx::Error::Encode(error.into()))?;
     sqlx::query!(
@@ -110,7 +110,7 @@ pub(super) async fn notice(pool: &PgPool, incarnation: &str, events: usize, deli
     Ok(())
 }
 
-/// Records that changes from the checkpoint up to `until` cannot be recovered. Widens a span that nobody has cleared.
+/// Records that changes from the checkpoint up to `until` cannot be recovered. Widens an earlier period that was not cleared.
 pub(super) async fn mark_unchecked(pool: &PgPool, incarnation: &str, until: OffsetDateTime) -> sqlx::Result<()> {
     sqlx::query!(
         r#"
@@ -126,8 +126,8 @@ pub(super) async fn mark_unchecked(pool: &PgPool, incarnation: &str, until: Offs
     Ok(())
 }
 
-/// Counts one attempt for the outside calls among `missed` that have none, since the database may have lost the count of a
-/// call that was made. The consumer's next call then does not take itself for the first.
+/// Counts one attempt for the outside calls among `missed` that have none, since the database may have lost the count of a call
+/// that was made. The consumer's next call is then not treated as the first.
 pub(super) async fn presume_called(pool: &PgPool, missed: &[Missed]) -> sqlx::Result<()> {
     let calls = missed.iter().filter_map(|missed| Some((missed.open_call?, missed.subscriber.to_owned())));
     let (ids, subscribers): (Vec<Uuid>, Vec<String>) = calls.unzip();

@@ -1,4 +1,4 @@
-//! Runs lost deliveries, requests and timer ticks again, by the code that ran them first.
+//! Reruns lost deliveries, requests and timer ticks through the service's own handlers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,7 +72,7 @@ impl Work for Redoer<'_> {
 }
 
 impl Redoer<'_> {
-    /// Delivers as the consumer does, but parks what it would try again: the broker may not deliver it any more.
+    /// Delivers as the consumer does, but parks a delivery that needs a retry, because the broker may not redeliver it.
     pub(super) async fn deliver(&self, missed: &Missed) -> Result<(), RecoveryError> {
         let Some(Cause { subscriber, incoming, .. }) = self.delivery_of(missed).await? else { return Ok(()) };
         let delivered = self.delivery.deliver(&subscriber, &incoming, &mut Next::on_arrival(&incoming)).await;
@@ -120,7 +120,8 @@ impl Redoer<'_> {
         }
     }
 
-    /// A letter is kept under the id of its occurrence, and a later major version has another.
+    /// Finds the subscriber's dead letter for an event. Headers are searched too, because dead letters are stored by occurrence
+    /// id, which differs from the id of a later major version.
     async fn letter(&self, subscriber: Arc<dyn ErasedSubscriber>, event_id: Uuid) -> sqlx::Result<Option<Cause>> {
         let letters = sqlx::query!(
             r#"
@@ -201,7 +202,7 @@ async fn redo_in(
     if root.metadata().event_type.name == ROUTE_PROBED {
         return record(tx, fence, events).await;
     }
-    // Publishing a scheduled event has no other effect than that it no longer waits.
+    // The only effect of publishing a scheduled event is its removal from the schedule.
     if root.is_scheduled() {
         schedule::remove(tx, &root.metadata().key, root.id()).await?;
         return record(tx, fence, events).await;
@@ -218,7 +219,7 @@ async fn redo_in(
     Ok(sent::restore_key(tx, root).await?)
 }
 
-/// Why a step is not even tried.
+/// Why a step cannot be attempted.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot be repeated: {0}")]
 struct Unrepeatable(&'static str);
@@ -264,7 +265,7 @@ async fn record(tx: &mut Tx, fence: &Fence, events: &[StoredEvent]) -> Result<()
     Ok(())
 }
 
-/// An outage ends the turn. The inner error is about the work, and continues the words "now it".
+/// Classifies an execution. An outage is the outer error and ends the iteration. The inner error completes the phrase "now it".
 fn outcome(ended: Ended) -> Result<Result<Verdict, String>, RecoveryError> {
     Ok(Err(match ended {
         Ended::Settled(verdict) => return Ok(Ok(verdict)),

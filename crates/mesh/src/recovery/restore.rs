@@ -1,24 +1,24 @@
-//! Tells whether a dump is still being loaded. Transactions that are redone on half of the tables would decide wrongly.
+//! Detects a dump that is still being loaded. Transactions redone on partly restored tables would decide wrongly.
 
 use std::time::Duration;
 
 use sqlx::PgPool;
 use tokio::time::sleep;
 
-/// A restore shows nothing between two statements, so it counts as finished only after this many looks in a row.
-const QUIET_LOOKS: u32 = 10;
+/// A restore is invisible between two statements, so it counts as finished only after this many consecutive idle checks.
+const IDLE_CHECKS: u32 = 10;
 
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_EVERY: Duration = Duration::from_millis(100);
 
-/// Whether the tables were created anew since they were last compared, or their record is not loaded yet. A restart and a
-/// promotion keep the cluster, the database and the table's file, and must not wait for somebody's bulk load.
+/// Whether the tables were recreated since they were last compared, or their record is not loaded yet. A restart or a promotion
+/// keeps the cluster, the database and the table's file, and must not wait for an unrelated bulk load.
 const IS_RELOADED: &str = "
     select coalesce((select ((string_to_array(incarnation, '/'))[2:] <> (string_to_array(mesh.incarnation(), '/'))[2:]
                              or split_part(lineage, '/', 1) <> split_part(mesh.lineage(), '/', 1)) is true
                      from mesh.history limit 1), true)";
 
-/// Uses only what PostgreSQL shows any role of the sessions of others. A serial restore adds keys after all rows. The lock
-/// tells a `COPY` that loads from that of a backup.
+/// Finds signs of a restore, using only what PostgreSQL shows every role about other sessions. A serial restore adds keys after
+/// all rows. The lock mode distinguishes a loading `COPY` from a backup's.
 const SIGN: &str = "
     with session as (
         select pid, application_name, pid in (select pid from pg_locks where mode in ('RowExclusiveLock', 'AccessExclusiveLock')) as writes
@@ -34,16 +34,16 @@ const SIGN: &str = "
             then 'the tables of the schema mesh have no primary keys yet'
     end";
 
-/// What shows that a restore is at work, if anything does.
+/// Returns a sign that a restore is in progress, if there is one.
 pub(super) async fn in_progress(pool: &PgPool) -> sqlx::Result<Option<String>> {
     if !sqlx::query_scalar::<_, bool>(IS_RELOADED).fetch_one(pool).await? {
         return Ok(None);
     }
-    for _ in 0..QUIET_LOOKS {
+    for _ in 0..IDLE_CHECKS {
         if let Some(sign) = sqlx::query_scalar::<_, Option<String>>(SIGN).fetch_one(pool).await? {
             return Ok(Some(sign));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_EVERY).await;
     }
     Ok(None)
 }

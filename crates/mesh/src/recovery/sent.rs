@@ -1,4 +1,4 @@
-//! Makes the database know events that the stream holds, as if its relay had published them.
+//! Records events from the stream in the database, as if its relay had published them.
 
 use envelope::{Subject, headers};
 use replay::StoredEvent;
@@ -11,7 +11,7 @@ use crate::nats::STREAM;
 use crate::outbox::{self, held::Published};
 use crate::postgres::task_lease::{Task, TaskLease};
 
-/// What a recovery's writes are valid under.
+/// The lease and incarnation under which a recovery may write.
 #[derive(Debug)]
 pub(super) struct Fence {
     pub(super) lease: TaskLease,
@@ -20,7 +20,7 @@ pub(super) struct Fence {
 }
 
 impl Fence {
-    /// Whether it still holds. It then does until the transaction ends, so no two replicas redo one request.
+    /// Checks the fence and locks the lease until the transaction ends, so that no two replicas redo the same request.
     pub(super) async fn holds(&self, connection: &mut PgConnection) -> sqlx::Result<bool> {
         let found = sqlx::query!(
             "select task from mesh.task_lease where task = $1 and owner = $2 and epoch = $3 and mesh.incarnation() = $4 for share",

@@ -1,4 +1,4 @@
-//! Reads the stream as a service may: its state, its own consumer, and one message at a time from the leader.
+//! Reads the stream as far as a service is permitted to: its state, the service's consumer, and single messages from the leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +14,7 @@ use time::serde::rfc3339;
 
 use crate::nats::{Broker, STREAM};
 
-/// JetStream's codes for a consumer and a message that are not there.
+/// JetStream's error codes for a missing consumer and a missing message.
 const NOT_FOUND: [u64; 2] = [10_014, 10_037];
 
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +27,7 @@ pub(super) enum StreamError {
     Invalid(String),
 }
 
-/// Who pulls from the service's durable consumer.
+/// The party that pulls from the service's durable consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Consumption {
     Nobody,
@@ -36,7 +36,7 @@ pub(super) enum Consumption {
     External,
 }
 
-/// The stream and the service's consumer at one moment.
+/// A snapshot of the stream and the service's consumer.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Look {
     pub(super) created: OffsetDateTime,
@@ -48,16 +48,16 @@ pub(super) struct Look {
     pub(super) consumer: Option<Position>,
 }
 
-/// Where a consumer stands, in sequences of the stream.
+/// A consumer's position, in stream sequences.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Position {
     pub(super) created: OffsetDateTime,
-    /// Everything up to here is acknowledged, or was before its start.
+    /// Everything up to here is acknowledged, or precedes the consumer's start.
     pub(super) acknowledged: u64,
     /// False while the server reports no floor. `acknowledged` is then only an upper bound.
     pub(super) is_floor_known: bool,
     pub(super) delivered: u64,
-    /// How many messages between the two are not acknowledged.
+    /// The number of unacknowledged messages between `acknowledged` and `delivered`.
     pub(super) in_flight: u64,
     /// How many messages have not been delivered yet.
     pub(super) waiting: u64,
@@ -75,7 +75,8 @@ pub(super) struct Stream {
     broker: Arc<Broker>,
     service: &'static str,
     pub(super) consumption: Consumption,
-    /// The user of an external program that only publishes may not ask for a consumer. The server logs each refusal.
+    /// Set after a refusal, since the server logs each one: the NATS user of a publish-only external program may not look up a
+    /// consumer.
     is_consumer_refused: AtomicBool,
 }
 
@@ -119,7 +120,7 @@ impl Stream {
     ///
     /// JetStream answers "no message found" to any failure to load one, so the end has to be confirmed.
     pub(super) async fn next(&self, filter: &str, from: u64) -> Result<Option<Message>, StreamError> {
-        // The second try finds a message that was stored between the two questions.
+        // The second try finds a message that was stored between the two requests.
         for _ in 0..2 {
             let found = self.message(json!({ "seq": from.max(1), "next_by_subj": filter })).await?;
             if found.is_some() || self.ends_before(filter, from).await? {
@@ -138,7 +139,7 @@ impl Stream {
         Ok(self.message(json!({ "last_by_subj": filter })).await?.is_some_and(|last| last.sequence < from))
     }
 
-    /// A message that was seen a moment ago.
+    /// Reads a message that is known to have existed a moment ago.
     pub(super) async fn at(&self, sequence: u64) -> Result<Message, StreamError> {
         let found = self.message(json!({ "seq": sequence })).await?;
         found.ok_or_else(|| StreamError::Away(format!("message {sequence} is gone")))
@@ -190,28 +191,28 @@ impl Stream {
     }
 
     async fn ask<T: DeserializeOwned>(&self, verb: String, request: Value) -> Result<Option<T>, StreamError> {
-        let away = |why: &dyn std::fmt::Display| StreamError::Away(why.to_string());
+        let unavailable = |why: &dyn std::fmt::Display| StreamError::Away(why.to_string());
         let (events, connection) = (self.broker.events(), self.broker.connection());
         if !events.is_connected() {
-            return Err(away(&"not connected"));
+            return Err(unavailable(&"not connected"));
         }
         let (subject, refusals) = (connection.api.route(format!("$JS.API.{verb}")), events.refusals());
         let answer = tokio::select! {
             answer = connection.client.request(subject.clone(), request.to_string().into()) => answer,
             words = events.refused(refusals, &subject) => return Err(StreamError::Refused(words)),
         };
-        let mut answer: Value =
-            serde_json::from_slice(&answer.map_err(|error| away(&error))?.payload).map_err(|error| away(&error))?;
+        let mut answer: Value = serde_json::from_slice(&answer.map_err(|error| unavailable(&error))?.payload)
+            .map_err(|error| unavailable(&error))?;
         match answer.get_mut("error").map(Value::take) {
-            None => serde_json::from_value(answer).map(Some).map_err(|error| away(&error)),
+            None => serde_json::from_value(answer).map(Some).map_err(|error| unavailable(&error)),
             Some(error) if error["err_code"].as_u64().is_some_and(|code| NOT_FOUND.contains(&code)) => Ok(None),
             Some(error) if error["code"] == 400 => Err(StreamError::Invalid(error["description"].to_string())),
-            Some(error) => Err(away(&error["description"])),
+            Some(error) => Err(unavailable(&error["description"])),
         }
     }
 }
 
-/// Read by hand: the client's parser is made for blocks that its server checked.
+/// Parses a header block by hand: the client's parser expects blocks that the server has validated.
 fn headers(block: &[u8]) -> Vec<(String, String)> {
     let block = String::from_utf8_lossy(block);
     let pairs = block.lines().skip(1).filter_map(|line| line.split_once(':'));

@@ -1,4 +1,4 @@
-//! Compares the stream behind a checkpoint with the database.
+//! Finds the events and deliveries after a checkpoint that the stream holds and the database lacks.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -39,25 +39,25 @@ pub(super) struct Lost {
 pub(super) struct Missed {
     pub(super) sequence: u64,
     pub(super) subscriber: &'static str,
-    /// The place of the subscriber among those that consume the event.
+    /// The subscriber's index among those that consume the event.
     pub(super) turn: usize,
     /// None for a message that cannot be decoded.
     pub(super) id: Option<Uuid>,
     pub(super) key: String,
-    /// The event's id in `mesh.call`, if this is an outside call that the consumer may still have before it.
+    /// The event's id in `mesh.call`, if this is an outside call that the consumer may still have to make.
     pub(super) open_call: Option<Uuid>,
 }
 
-/// What a database lacks, in the order of the stream.
+/// The events and deliveries that the database lacks, in stream order.
 #[derive(Debug)]
 pub(super) struct Survey {
     pub(super) lost: Vec<Lost>,
     pub(super) missed: Vec<Missed>,
-    /// Whether something of it had been committed. Deliveries in flight are missed by any database.
+    /// Whether any of them had been committed. Deliveries in flight are missing from a healthy database too.
     pub(super) shows_loss: bool,
     /// Whether the consumer's count accounts for all missed deliveries above its floor, other than the causes of lost events.
     pub(super) is_rest_in_flight: bool,
-    /// Up to when the stream cannot tell what the database has lost.
+    /// The time up to which the stream cannot show what the database has lost.
     pub(super) unchecked_until: Option<OffsetDateTime>,
     pub(super) look: Look,
 }
@@ -76,7 +76,7 @@ pub(super) struct Surveyor<'a> {
 #[derive(Default)]
 struct Unknown {
     lost: Vec<Lost>,
-    /// When the last one was stored that may as well have been removed for its age.
+    /// When the latest event was stored that may have been removed by retention instead of being lost.
     unchecked_until: Option<OffsetDateTime>,
 }
 
@@ -99,8 +99,8 @@ impl Surveyor<'_> {
         let is_subscriber = |name: &str| self.registry.iter().any(|subscriber| subscriber.name() == name);
         let found: HashSet<(Uuid, &str)> = missed.iter().filter_map(|it| Some((it.id?, it.subscriber))).collect();
         let lacks_causes = causes.iter().any(|cause| is_subscriber(cause.1) && !found.contains(cause));
-        // A consumer that was recreated or rewound has not come to the causes of the lost events yet. Any other has only its
-        // backlog there.
+        // A recreated or rewound consumer has not reached the causes of the lost events yet, so search ahead of it. For any
+        // other consumer, that range is only its backlog.
         if let Some(last) = lost.last().filter(|_| same_consumer.is_none() || lacks_causes) {
             let mut ahead = self.missed(&look, from.max(delivered + 1), last.sequence).await?;
             if same_consumer.is_some() {
@@ -144,7 +144,7 @@ impl Surveyor<'_> {
         Ok(missed)
     }
 
-    /// The first sequence behind the checkpoint. Another stream, such as a mirror that has taken over, is searched by time.
+    /// The first sequence after the checkpoint. Another stream, such as a mirror that has taken over, is searched by time.
     async fn start(&self, checkpoint: &Checkpoint, look: &Look) -> Result<u64, RecoveryError> {
         if checkpoint.is_in(look) {
             return Ok(checkpoint.last_sequence + 1);
@@ -237,10 +237,10 @@ impl Surveyor<'_> {
     /// The subscribers of a message, and whether each makes an outside call.
     fn subscribers(&self, message: &Incoming) -> Vec<(&'static str, bool)> {
         if self.stream.is_consumed_externally() {
-            // There is no telling under which id the program records a message that is no valid event.
+            // The id under which the program records an invalid event is unknown.
             return message.metadata().ok().map(|_| (EXTERNAL, false)).into_iter().collect();
         }
-        let subscribers = message.subject_type().map(|read| self.registry.hearing(&read)).unwrap_or_default();
+        let subscribers = message.subject_type().map(|read| self.registry.subscribed(&read)).unwrap_or_default();
         subscribers.iter().map(|subscriber| (subscriber.name(), subscriber.call_permits().is_some())).collect()
     }
 }
@@ -253,7 +253,7 @@ fn parts(from: u64, until: u64) -> impl Iterator<Item = (u64, u64)> {
 }
 
 impl Missed {
-    /// Whether the inbox would have it once it is acknowledged.
+    /// Whether this delivery would be in the inbox once acknowledged, so that its absence shows a loss.
     pub(super) fn shows_loss(&self, checkpoint: &Checkpoint) -> bool {
         let was_subscribed = checkpoint.subscribers.iter().any(|name| name == self.subscriber);
         self.id.is_some() && (was_subscribed || self.subscriber == EXTERNAL)
@@ -274,7 +274,7 @@ impl Lost {
     }
 }
 
-/// Whether the consumer has acknowledged any of them, which it does only after their commit.
+/// Whether the consumer has acknowledged any of the missed deliveries, which it does only after their commit.
 fn were_acknowledged(missed: &[Missed], checkpoint: &Checkpoint, now: Position) -> bool {
     if checkpoint.consumer_created != Some(now.created) {
         return false;
@@ -285,7 +285,7 @@ fn were_acknowledged(missed: &[Missed], checkpoint: &Checkpoint, now: Position) 
     sequences.first().is_some_and(|first| *first <= now.acknowledged) || sequences.len() as u64 > now.in_flight
 }
 
-/// Those of the events that the database knows, with their bodies where they are still to be published.
+/// The given events that the database knows, with the bodies of those that are still unpublished.
 async fn known(pool: &PgPool, events: &[StoredEvent]) -> sqlx::Result<HashMap<Uuid, Option<Vec<u8>>>> {
     let ids: Vec<Uuid> = events.iter().map(StoredEvent::id).collect();
     let rows = sqlx::query!(
@@ -299,7 +299,7 @@ async fn known(pool: &PgPool, events: &[StoredEvent]) -> sqlx::Result<HashMap<Uu
     Ok(rows.fetch_all(pool).await?.into_iter().map(|row| (row.event_id, row.payload)).collect())
 }
 
-/// Whether the database never gave out the event's sequence number. That outlives the event's row in `outbox_sent`.
+/// Whether the database never assigned the event's sequence number. The key's version outlives the event's row in `outbox_sent`.
 async fn is_ahead_of_its_key(pool: &PgPool, event: &StoredEvent) -> sqlx::Result<bool> {
     let version =
         sqlx::query_scalar!("select version from mesh.key_version where partition_key = $1", event.metadata().key);
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_cannot_be_in_flight_shows_a_loss() {
+    fn only_deliveries_that_cannot_be_in_flight_show_a_loss() {
         let created = OffsetDateTime::UNIX_EPOCH;
         let checkpoint = Checkpoint {
             stream_created: created,

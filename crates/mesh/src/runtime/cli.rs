@@ -15,9 +15,9 @@ use crate::postgres::schema::SchemaError;
 /// How a process ends. The numbers are part of the interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// Did what it was told, a drain after a signal included.
+    /// Success, including a drain after a signal.
     Done = 0,
-    /// Failed at run time, or a drain was cut off.
+    /// A run-time failure, or an interrupted drain.
     Failed = 1,
     /// The command line or the configuration cannot be used. Trying again gives the same.
     Usage = 2,
@@ -25,19 +25,19 @@ pub(crate) enum Exit {
     Refused = 3,
 }
 
-/// What the process was told to do.
+/// The parsed subcommand and its configuration.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "a process makes one")]
 pub(crate) enum Invocation<C> {
     /// Run everything.
     Serve(C),
-    /// Publish committed facts, nothing else.
+    /// Only publish committed events.
     Relay(C),
     /// Bring the tables up to date.
     Migrate(DatabaseUrl),
-    /// Look whether it could run.
+    /// Check that the service could run.
     Check(C),
-    /// Print what the service is.
+    /// Print the service's description.
     Describe,
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn parse_process(name: &'static str, build: &'static str) -> Result<I
     parse_arguments(name, build, std::env::args_os())
 }
 
-/// The same with another command line.
+/// Like [`parse_process`], with the given arguments.
 pub(super) fn parse_arguments(
     name: &'static str,
     build: &'static str,
@@ -119,7 +119,7 @@ pub(super) fn parse_arguments(
     Ok(invocation)
 }
 
-/// The same for a service without a database.
+/// Like [`parse_process`], for a service without a database.
 ///
 /// # Errors
 /// The code to end with, after the reason (or the help) was printed.
@@ -144,7 +144,7 @@ pub(super) fn parse_environment() -> anyhow::Result<Config> {
     Ok(config)
 }
 
-/// On standard error, since `check` and `migrate` have no log.
+/// Prints the URLs' warnings to standard error, since `check` and `migrate` have no log.
 fn warn_about<'a>(name: &str, urls: impl IntoIterator<Item = &'a DatabaseUrl>) {
     for url in urls {
         url.warnings().iter().for_each(|warning| eprintln!("{name}: warning: {url:?}: {warning}"));
@@ -218,7 +218,7 @@ impl ParseError {
     fn report(self, name: &str) -> ExitCode {
         match self {
             Self::CommandLine(error) => {
-                // Help goes to standard output and is no failure; a closed pipe leaves nothing to tell.
+                // Help goes to standard output and is not a failure. A closed pipe cannot be reported anywhere.
                 let _ = error.print();
                 if error.use_stderr() { Exit::Usage.into() } else { Exit::Done.into() }
             }

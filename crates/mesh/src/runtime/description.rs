@@ -1,4 +1,4 @@
-//! What `<service> describe` prints: everything that `meshctl sync` derives a project's files from.
+//! Builds the output of `<service> describe`, from which `meshctl sync` derives a project's files.
 
 use contracts::catalogue::Action;
 use contracts::description::{ServiceDescription, SubscriberDescription};
@@ -6,7 +6,7 @@ use contracts::{Flow, Publishes};
 
 use crate::delivery::Registry;
 
-/// What a service declares beside its subscribers.
+/// A service's declarations other than its subscribers.
 #[derive(Debug, Default)]
 pub(crate) struct Declarations {
     /// Operations and timers, by name.
@@ -16,7 +16,7 @@ pub(crate) struct Declarations {
     pub(crate) flows: Vec<Flow>,
 }
 
-/// A service of either kind. The caller adds where it keeps its state.
+/// Describes a service with or without a database. The caller adds where it stores its state.
 pub(crate) fn describe<Context>(
     name: &str,
     build: &str,

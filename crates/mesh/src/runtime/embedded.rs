@@ -23,7 +23,7 @@ use crate::handler::tx::publisher::Publisher;
 use crate::http;
 use crate::postgres::schema;
 
-/// What `meshctl` and the chart ask of a service's program, other than to serve.
+/// The subcommands that `meshctl` and the chart run, other than `serve`.
 const SUBCOMMANDS: [&str; 4] = ["describe", "migrate", "check", "relay"];
 
 /// The relay, the subscribers and the timers of a [`Service`], running as tasks of an application.
@@ -111,7 +111,7 @@ impl Service {
             let registry = self.registry.clone();
             let parts = startup::Backend::spawn(self, &config, pools, &process, &broker);
             let readiness = process.lifecycle.readiness();
-            // The fallback has the runtime's layers around it, and would take the place of the application's.
+            // Reset the fallback: it is wrapped in the runtime's layers, and would replace the application's.
             let routes =
                 http::router(readiness, parts.routes.clone(), parts.openapi.clone(), exposition).reset_fallback();
             startup::spawn(parts, registry, &config.process, &process, &broker);
@@ -131,7 +131,7 @@ impl Service {
     ) -> BoxFuture<'static, ExitCode> {
         Box::pin(async move {
             let mut migrations = Migrator::DEFAULT;
-            // The program's own history, if it has one under the default name, is none of the relay's business.
+            // The relay must ignore the program's own migration history, which may have the default name.
             migrations.dangerous_set_table_name("mesh.no_migrations");
             match cli::parse_arguments(name, build, [name.into()].into_iter().chain(arguments)) {
                 Ok(invocation) => {

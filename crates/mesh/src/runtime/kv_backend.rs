@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::cli::{self, Invocation};
 use super::kv_service::KvService;
-use super::startup::{BROKER_PATIENCE, Backend, Parts, Process, Role};
+use super::startup::{BROKER_TIMEOUT, Backend, Parts, Process, Role};
 use crate::admin::replay::Replayer;
 use crate::base::config::ProcessConfig;
 use crate::base::context::ServiceContext;
@@ -62,7 +62,7 @@ impl Backend for KvService {
         if strict {
             return buckets.check(broker).await.map_err(|error| Refused(error.to_string()).into());
         }
-        match tokio::time::timeout(BROKER_PATIENCE, buckets.check(broker)).await {
+        match tokio::time::timeout(BROKER_TIMEOUT, buckets.check(broker)).await {
             Ok(Ok(())) => process.lifecycle.readiness().holds(Check::Buckets),
             Ok(Err(error @ (DeclaredError::Missing { .. } | DeclaredError::Drifted { .. }))) => {
                 return Err(Refused(error.to_string()).into());
@@ -76,7 +76,7 @@ impl Backend for KvService {
     fn spawn(self, _: &ProcessConfig, (): (), process: &Process, broker: &Arc<Broker>) -> Parts<KvRedriver> {
         let Process { role, context, lifecycle } = process;
         let in_sandbox = *role == Role::Sandbox;
-        // A sandbox has no replicas, so a claim of another process is that of one that was killed.
+        // A sandbox has no replicas, so another process's claim can only be left over from a kill.
         let claims_last = if in_sandbox { Duration::ZERO } else { self.execution_max() };
         let inbox = KvInbox::new(Arc::clone(broker), Arc::clone(context), claims_last);
         let buckets = Buckets::of(self.name, &self.buckets);

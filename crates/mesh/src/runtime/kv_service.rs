@@ -1,4 +1,4 @@
-//! A service without a database, from its parts.
+//! The builder of a service without a database.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -75,7 +75,7 @@ impl KvService {
         serde_json::json!(description)
     }
 
-    /// How long an execution may take, of whatever subscriber.
+    /// The longest timeout of any subscriber.
     pub(super) fn execution_max(&self) -> Duration {
         self.registry.iter().map(|subscriber| subscriber.policy().timeout).max().unwrap_or_default()
     }

@@ -80,7 +80,7 @@ impl Backend for Service {
 
     async fn connect(&self, config: &Config, Process { role, context, lifecycle }: &Process) -> anyhow::Result<Pools> {
         let pools = Pools::connect(config, context, *role != Role::Sandbox).await?;
-        pools::patiently(context, || pools.check_schema(self.name, &self.migrations, lifecycle)).await?;
+        pools::retry_during_outage(context, || pools.check_schema(self.name, &self.migrations, lifecycle)).await?;
         if relays(*role, config) {
             pools.check_relay(context).await?;
         }
@@ -152,8 +152,8 @@ fn relays(role: Role, config: &Config) -> bool {
     role != Role::Serve || config.relay == RelayMode::Inside
 }
 
-/// Starts the reconciler and the janitor, which one replica runs for all. Also starts the watches for what keeps PostgreSQL from
-/// removing dead rows, and for transactions that a step of its clock has stranded.
+/// Starts the reconciler and the janitor, which one replica runs for all, and the watchers for blocked vacuum and for
+/// transactions stranded by a clock step.
 fn spawn_maintenance(config: &Config, mesh: &Mesh, broker: &Arc<Broker>) {
     let (lifecycle, retention) = (mesh.lifecycle(), config.retention);
     let parts = || (mesh.pool().clone(), Arc::clone(mesh.context()), Arc::clone(broker), lifecycle.soft().clone());

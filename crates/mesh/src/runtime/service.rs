@@ -1,5 +1,4 @@
-//! A service from its parts: what it hears, what it serves, what time makes due. `main` of a service is this and nothing
-//! else.
+//! The service builder: subscribers, HTTP operations and timers. A service's `main` consists only of this.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -190,7 +189,7 @@ impl Service {
         self
     }
 
-    /// What answers `meshctl capture` and `meshctl replay` for it.
+    /// Creates the replayer that serves `meshctl capture` and `meshctl replay`.
     pub(crate) fn replayer(&self, mesh: &Mesh, in_sandbox: bool) -> Replayer<SqlInbox> {
         let inbox = SqlInbox::new(mesh.pool().clone(), Arc::clone(mesh.context())).replaying(true);
         Replayer::new(inbox, mesh.context(), self.registry.clone(), in_sandbox)

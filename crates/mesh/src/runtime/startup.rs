@@ -29,32 +29,32 @@ use crate::nats::{Broker, BrokerOptions};
 use crate::store::DeadLetterStore;
 
 /// How long a start waits for NATS before it continues without. Events wait in the outbox meanwhile.
-pub(super) const BROKER_PATIENCE: Duration = Duration::from_secs(4);
+pub(super) const BROKER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How long `check` waits for a database that cannot be reached. A start waits for as long as it takes.
-const CHECK_PATIENCE: Duration = Duration::from_secs(30);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a process is for.
+/// The role of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     Serve,
     /// Only publishes from the outbox.
     Relay,
-    /// Serves, but consumes nothing and runs no timer or maintenance: a replay tells it each step.
+    /// Serves, but consumes nothing and runs no timer or maintenance: a replay drives each step.
     Sandbox,
 }
 
-/// What the handlers of a store's service work in.
+/// The context that handlers receive with store `S`.
 type HandlerContext<S> = <<S as DeadLetterStore>::Inbox as Inbox>::Context;
 
 /// The steps of a start that depend on where a service keeps its inbox.
 pub(crate) trait Backend: Sized {
     type Config;
     type Store: DeadLetterStore;
-    /// What [`Backend::connect`] opens.
+    /// The connections that [`Backend::connect`] opens.
     type Connections;
 
-    /// What `check` has verified, for its message.
+    /// The dependencies that `check` verifies, for its message.
     const CHECKED: &'static str;
 
     /// Reads the command line and the environment. The error is the exit code; its reason has been printed.
@@ -80,7 +80,7 @@ pub(crate) trait Backend: Sized {
         Ok(())
     }
 
-    /// Connects to what it needs beside NATS, and checks it.
+    /// Connects to the backend's dependencies other than NATS, and checks them.
     async fn connect(&self, config: &Self::Config, process: &Process) -> anyhow::Result<Self::Connections>;
 
     /// Checks the privileges of its database roles. Only `check` does: a running service may never need some of them.
@@ -88,7 +88,7 @@ pub(crate) trait Backend: Sized {
         Ok(())
     }
 
-    /// Checks what it needs from NATS. A start continues when NATS does not answer; a `strict` check does not.
+    /// Checks the backend's NATS resources. Start-up continues if NATS is unreachable; a `strict` check fails.
     async fn verify(
         &self,
         config: &Self::Config,
@@ -179,11 +179,11 @@ async fn until_stopped<B: Backend>(service: B, config: &B::Config, process: &Pro
     stop(lifecycle, B::process_config(config).drain).await
 }
 
-/// Finishes what is in flight, and fails if a task had ended by itself.
+/// Drains in-flight work, and fails if an essential task ended unexpectedly.
 pub(super) async fn stop(lifecycle: &Lifecycle, drain: Duration) -> anyhow::Result<()> {
     lifecycle.drain(drain).await?;
     if let Some(task) = lifecycle.failed() {
-        anyhow::bail!("`{task}` ended by itself");
+        anyhow::bail!("`{task}` ended unexpectedly");
     }
     tracing::info!("stopped");
     Ok(())
@@ -267,9 +267,9 @@ pub(super) fn spawn<S: DeadLetterStore>(
     }
 }
 
-/// A durable consumer that is missing or has drifted ends the start at once. A broker that does not answer does not.
+/// Fails start-up if the durable consumer is missing or has drifted. An unreachable broker does not fail it.
 async fn check_consumer<C>(process: &Process, registry: &Registry<C>, broker: &Broker) -> anyhow::Result<()> {
-    if tokio::time::timeout(BROKER_PATIENCE, broker.events().connected()).await.is_err() {
+    if tokio::time::timeout(BROKER_TIMEOUT, broker.events().connected()).await.is_err() {
         tracing::warn!("NATS cannot be reached yet; going on without it");
         return Ok(());
     }
@@ -291,7 +291,7 @@ async fn check_consumer<C>(process: &Process, registry: &Registry<C>, broker: &B
 /// The subcommand `check`: verifies what `serve` needs and changes nothing. Unlike a start, it fails without NATS.
 pub(crate) async fn check<B: Backend>(service: &B, config: &B::Config) -> anyhow::Result<()> {
     let process = Process::new(service, Role::Serve);
-    let connected = tokio::time::timeout(CHECK_PATIENCE, service.connect(config, &process)).await;
+    let connected = tokio::time::timeout(CHECK_TIMEOUT, service.connect(config, &process)).await;
     let connections = connected.context("the database cannot be reached")??;
     service.check_privileges(config, &connections).await?;
     let options = BrokerOptions::of(B::process_config(config));
@@ -305,7 +305,7 @@ pub(crate) async fn check<B: Backend>(service: &B, config: &B::Config) -> anyhow
     Ok(())
 }
 
-/// What can be wrong with a service before it starts.
+/// An error in a service's definition, found before it starts.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DefinitionError {
     #[error("two subscribers are named `{0}`; the inbox could not tell them apart")]

@@ -1,4 +1,4 @@
-//! What the control endpoints and the start-up need from a store, whichever backend it has.
+//! The store interface for control endpoints and start-up, which both backends implement.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A capture file as a test of one service.
+//! Replays a capture file as a test of one service.
 
 use std::path::Path;
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl TestBed {
         let capture = replay::file::read(file).with_context(|| file.display().to_string())?;
         let services = Services::from([(self.mesh.context().name.to_owned(), Some(self.replayer.description()))]);
         let mut sandbox = OneService { bed: self, services, injected: Vec::new(), read: Vec::new(), stored: 0 };
-        // What the test has published before is no part of the replay.
+        // Events that the test published earlier are not part of the replay.
         sandbox.collect(false).await?;
         for flow in &capture.flows {
             let replayed = replay::run(&mut sandbox, flow, &Options::default()).await;

@@ -1,4 +1,4 @@
-//! One key, one effect, one reply.
+//! Requests with the same idempotency key have one effect and get the same reply.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ async fn the_same_request_gets_the_same_reply_and_is_done_once() {
 }
 
 #[tokio::test]
-async fn spelling_makes_no_other_request() {
+async fn an_equivalent_encoding_counts_as_the_same_request() {
     let shop = Shop::open().await;
     shop.add("/tallies/a", "k-1").send().await.unwrap();
     let respelt = shop.post("/tallies/%61").header("Idempotency-Key", "\"k-1\"");
@@ -53,13 +53,13 @@ async fn a_key_cannot_be_used_for_two_requests() {
         assert_eq!(problem["errors"][0]["field"], "Idempotency-Key");
     }
     assert_eq!((shop.value("a").await, shop.value("b").await), (1, 0));
-    // Keys belong to an operation: another one may use the same.
+    // Keys are scoped to an operation, so another operation may use the same key.
     shop.gate.open.add_permits(1);
     assert_eq!(shop.add("/slow/a", "k-1").send().await.unwrap().status(), StatusCode::CREATED);
 }
 
 #[tokio::test]
-async fn while_the_first_request_runs_the_second_is_told_to_wait() {
+async fn a_concurrent_repeat_gets_409_with_retry_after() {
     let shop = Shop::open().await;
     let first = tokio::spawn(shop.add("/slow/a", "k-1").send());
     shop.gate.entered.notified().await;
@@ -75,7 +75,7 @@ async fn while_the_first_request_runs_the_second_is_told_to_wait() {
 }
 
 #[tokio::test]
-async fn many_at_once_are_one_effect() {
+async fn concurrent_requests_with_one_key_have_one_effect() {
     let shop = Shop::open().await;
     for round in 0..10 {
         let key = format!("k-{round}");
@@ -86,7 +86,7 @@ async fn many_at_once_are_one_effect() {
             let replayed = response.headers().contains_key(REPLAYED);
             *outcomes.entry((response.status().as_u16(), replayed)).or_insert(0) += 1;
         }
-        assert_eq!(outcomes.remove(&(201, false)), Some(1), "one did it: {outcomes:?}");
+        assert_eq!(outcomes.remove(&(201, false)), Some(1), "exactly one request executes: {outcomes:?}");
         outcomes.retain(|outcome, _| *outcome != (201, true) && *outcome != (409, false));
         assert_eq!(outcomes, BTreeMap::new());
     }
@@ -94,7 +94,7 @@ async fn many_at_once_are_one_effect() {
 }
 
 #[tokio::test]
-async fn without_a_key_every_request_counts() {
+async fn without_a_key_every_request_has_an_effect() {
     let shop = Shop::open().await;
     for _ in 0..2 {
         let response = shop.post("/tallies/a").json(&json!({ "amount": 1 })).send().await.unwrap();

@@ -1,7 +1,7 @@
-//! The HTTP surface of a service against a real database: keys, replies, races, disconnects.
+//! Tests a service's HTTP layer against a real database: idempotency keys, replies, races and disconnects.
 
-#![expect(clippy::unwrap_used, reason = "steps that several tests share fail a test as the tests themselves do")]
-#![expect(clippy::panic, reason = "handlers that panic are among what is tested")]
+#![expect(clippy::unwrap_used, reason = "shared helpers fail a test by panicking, as tests do")]
+#![expect(clippy::panic, reason = "some tests need a handler that panics")]
 
 mod idempotency;
 mod races;

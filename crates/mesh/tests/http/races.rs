@@ -1,4 +1,4 @@
-//! Lost races, lost connections, lost clients.
+//! Requests survive transaction conflicts, lost database connections and client disconnects.
 
 use std::sync::atomic::Ordering;
 
@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 
 use crate::shop::{PATIENCE, Shop, database, problem};
 
-/// Waits until so many transactions of the test are open and doing nothing.
+/// Waits until exactly `expected` of the test's transactions are open and idle.
 async fn until_open(pool: &PgPool, expected: i64) {
     wait::until(&format!("{expected} open transactions"), PATIENCE, || async {
         let open: i64 = sqlx::query_scalar(
@@ -29,7 +29,7 @@ async fn until_open(pool: &PgPool, expected: i64) {
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_does_not_undo_what_it_asked_for() {
+async fn a_client_disconnect_does_not_cancel_the_request() {
     let shop = Shop::open().await;
     let mut connection = TcpStream::connect(shop.address()).await.unwrap();
     let request = "POST /slow/a HTTP/1.1\r\nhost: shop\r\nidempotency-key: k-1\r\ncontent-type: application/json\r\n\
@@ -47,15 +47,15 @@ async fn a_client_that_leaves_does_not_undo_what_it_asked_for() {
     assert_eq!(shop.add("/slow/a", "k-1").send().await.unwrap().headers()["idempotency-replayed"], "true");
 }
 
-/// Dropped while it waits for the answer to BEGIN, the transaction would stay open on a connection that goes back to its pool,
-/// and the next request would be a part of it.
+/// If the future were dropped while it waits for the reply to BEGIN, its connection would return to the pool with an open
+/// transaction, and the next request would run inside it.
 #[tokio::test]
-async fn a_client_that_leaves_while_its_transaction_begins_leaves_none_open() {
+async fn a_disconnect_during_begin_leaves_no_open_transaction() {
     let database = database().await;
     let beside = database.pool().clone();
     let (_, place) = database.url().split_once('@').unwrap();
     let proxy = Proxy::start(place.split('/').next().unwrap().parse().unwrap()).await.unwrap();
-    // One connection, which every request gets, and which nobody tests before BEGIN.
+    // A single connection, shared by all requests and not pinged before BEGIN.
     let options = PgPoolOptions::new().max_connections(1).test_before_acquire(false);
     let pool = options.connect(&proxy.through(database.url())).await.unwrap();
     let shop = Shop::reaching(database, pool).await;
@@ -77,11 +77,11 @@ async fn a_client_that_leaves_while_its_transaction_begins_leaves_none_open() {
     assert_eq!(shop.add("/tallies/a", "k-1").send().await.unwrap().headers()["idempotency-replayed"], "true");
     assert_eq!(shop.add("/tallies/a", "k-2").send().await.unwrap().status(), StatusCode::CREATED);
     until_open(&beside, 0).await;
-    assert_eq!(proxy.accepted(), 1, "all of it by one connection");
+    assert_eq!(proxy.accepted(), 1, "all requests used one connection");
 }
 
 #[tokio::test]
-async fn a_lost_race_is_run_again_from_the_start() {
+async fn a_conflicting_transaction_is_retried_from_the_start() {
     let shop = Shop::open().await;
     for code in ["40001", "40P01", "23505"] {
         shop.runs.store(0, Ordering::Relaxed);
@@ -93,19 +93,19 @@ async fn a_lost_race_is_run_again_from_the_start() {
 }
 
 #[tokio::test]
-async fn a_race_that_is_always_lost_is_the_clients_to_repeat() {
+async fn a_persistent_conflict_is_returned_to_the_client() {
     let shop = Shop::open().await;
     let response = shop.post("/stumble/40001").json(&json!({ "amount": 9 })).send().await.unwrap();
     assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(response.headers()["retry-after"], "1");
     assert_eq!(shop.runs.load(Ordering::Relaxed), 3);
     let (status, _) = problem(shop.post("/stumble/23505").json(&json!({ "amount": 99 }))).await;
-    assert_eq!(status, StatusCode::CONFLICT, "a unique key that stays taken is no race");
+    assert_eq!(status, StatusCode::CONFLICT, "a persistent unique violation is not a race");
     assert_eq!(shop.value("stumbled").await, 0);
 }
 
 #[tokio::test]
-async fn a_commit_without_an_answer_is_settled_by_the_key() {
+async fn an_ambiguous_commit_is_resolved_by_the_idempotency_key() {
     let shop = Shop::open().await;
     let response = shop.add("/tallies/doomed", "k-1").send().await.unwrap();
     assert_eq!(response.status(), StatusCode::CREATED);
@@ -113,7 +113,7 @@ async fn a_commit_without_an_answer_is_settled_by_the_key() {
 }
 
 #[tokio::test]
-async fn a_commit_without_an_answer_and_without_a_key_is_told_as_unknown() {
+async fn an_ambiguous_commit_without_a_key_is_reported_as_unknown() {
     let shop = Shop::open().await;
     let (status, problem) = problem(shop.post("/tallies/doomed").json(&json!({ "amount": 1 }))).await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
@@ -121,7 +121,7 @@ async fn a_commit_without_an_answer_and_without_a_key_is_told_as_unknown() {
 }
 
 #[tokio::test]
-async fn without_a_database_the_client_is_asked_to_come_back() {
+async fn a_database_outage_returns_503_with_retry_after() {
     let shop = Shop::open().await;
     shop.bed.pool().close().await;
     for request in [shop.add("/tallies/a", "k-1"), shop.get("/tallies/a")] {
@@ -132,7 +132,7 @@ async fn without_a_database_the_client_is_asked_to_come_back() {
 }
 
 #[tokio::test]
-async fn a_panic_undoes_the_request_and_harms_no_other() {
+async fn a_panic_rolls_back_only_its_own_request() {
     let shop = Shop::open().await;
     for _ in 0..20 {
         let (status, problem) = problem(shop.post("/refuse/panic").header("idempotency-key", "k-1")).await;

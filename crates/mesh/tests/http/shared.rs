@@ -1,4 +1,4 @@
-//! Requests that share a transaction get the answers that they would get alone, and too many are refused.
+//! Requests that share a transaction get the same replies as they would alone, and overload is refused.
 
 use std::collections::HashSet;
 
@@ -9,7 +9,7 @@ use testkit::wait;
 
 use crate::shop::{PATIENCE, Shop};
 
-/// Sends all at once. Returns each status and body.
+/// Sends all requests concurrently. Returns each status and body.
 async fn at_once(requests: impl Iterator<Item = RequestBuilder>) -> Vec<(StatusCode, Value)> {
     let answer = async |request: RequestBuilder| {
         let response = request.send().await.unwrap();
@@ -59,7 +59,7 @@ async fn one_key_has_one_effect_within_a_shared_transaction() {
 }
 
 #[tokio::test]
-async fn a_refused_request_leaves_nothing_and_its_company_is_done_once() {
+async fn a_refused_request_rolls_back_and_the_rest_of_its_batch_commits_once() {
     let shop = Shop::open().await;
     let name = |n| if n % 8 == 7 { "closed" } else { "a" };
     let request = |n| shop.post(&format!("/together/{}", name(n))).json(&json!({ "amount": 1 }));
@@ -70,7 +70,7 @@ async fn a_refused_request_leaves_nothing_and_its_company_is_done_once() {
 }
 
 #[tokio::test]
-async fn a_standing_queue_is_refused_with_retry_after_and_other_operations_go_on() {
+async fn an_overloaded_operation_returns_503_and_others_continue() {
     let shop = Shop::open().await;
     let slow = |_| tokio::spawn(shop.post("/slow/a").json(&json!({ "amount": 1 })).send());
     let sent: Vec<_> = (0..260).map(slow).collect();

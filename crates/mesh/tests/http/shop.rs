@@ -1,4 +1,4 @@
-//! A service of one table: tallies that requests add to.
+//! The test service: one table of tallies that requests add to.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -74,7 +74,7 @@ async fn add(tx: &mut Tx, name: &str, amount: i64) -> Result<Reply, Problem> {
     Ok(Reply::created(format!("/tallies/{name}"), &json!({ "value": value, "change_id": change_id })))
 }
 
-/// Adds at once.
+/// Adds to a tally without delay.
 struct Add;
 
 impl Operation for Add {
@@ -102,10 +102,10 @@ impl Operation for AddTogether {
     }
 }
 
-/// Adds, and then holds its transaction open until it is let go.
+/// Adds, and then holds its transaction open until the test releases it.
 struct AddSlowly(Arc<Gate>);
 
-/// Where [`AddSlowly`] stands.
+/// Signals that [`AddSlowly`] was entered, and lets the test release it.
 #[derive(Debug)]
 pub(crate) struct Gate {
     pub(crate) entered: Notify,
@@ -125,7 +125,7 @@ impl Operation for AddSlowly {
     }
 }
 
-/// Adds, then fails with the error code in its path as often as the amount says.
+/// Adds, then fails the first `amount` runs with the SQLSTATE in its path.
 struct Stumble(Arc<AtomicU32>);
 
 impl Operation for Stumble {
@@ -198,7 +198,7 @@ impl Shop {
         Self::reaching(database, pool).await
     }
 
-    /// A shop that reaches its database by these connections.
+    /// Starts a shop that uses this connection pool.
     pub(crate) async fn reaching(database: TestDatabase, pool: PgPool) -> Self {
         let gate = Arc::new(Gate { entered: Notify::new(), open: Semaphore::new(0) });
         let runs = Arc::new(AtomicU32::new(0));
@@ -234,7 +234,7 @@ impl Shop {
         self.post(path).header("idempotency-key", key).json(&json!({ "amount": 1 }))
     }
 
-    /// What is committed: the tally, 0 when it does not exist.
+    /// The committed value of a tally; 0 when it does not exist.
     pub(crate) async fn value(&self, name: &str) -> i64 {
         sqlx::query_scalar("select coalesce((select value from tally where name = $1), 0)")
             .bind(name)

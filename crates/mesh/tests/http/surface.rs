@@ -1,4 +1,4 @@
-//! What a client sees besides the work: errors as problems, limits, metrics.
+//! Tests error responses (problem details), request limits and HTTP metrics.
 
 use reqwest::StatusCode;
 use serde_json::json;
@@ -7,7 +7,7 @@ use testkit::wait;
 use crate::shop::{PATIENCE, Shop, problem};
 
 #[tokio::test]
-async fn every_error_is_a_problem() {
+async fn every_error_is_returned_as_problem_details() {
     let shop = Shop::open().await;
     let (status, unknown) = problem(shop.get("/nowhere")).await;
     assert_eq!((status, &unknown["instance"]), (StatusCode::NOT_FOUND, &json!("/nowhere")));
@@ -24,7 +24,7 @@ async fn every_error_is_a_problem() {
 }
 
 #[tokio::test]
-async fn a_wrong_method_names_the_right_ones() {
+async fn a_wrong_method_gets_405_with_the_allowed_methods() {
     let shop = Shop::open().await;
     let response = shop.get("/slow/a").send().await.unwrap();
     assert_eq!(response.status(), StatusCode::METHOD_NOT_ALLOWED);
@@ -34,7 +34,7 @@ async fn a_wrong_method_names_the_right_ones() {
 }
 
 #[tokio::test]
-async fn bodies_are_limited_in_form_and_size() {
+async fn malformed_and_oversized_bodies_are_rejected() {
     let shop = Shop::open().await;
     let with =
         |content_type: &str, body: String| shop.post("/tallies/a").header("content-type", content_type).body(body);
@@ -74,5 +74,5 @@ async fn requests_are_measured_by_route_and_status() {
         }
     });
     let text = measured.await.unwrap();
-    assert!(!text.contains("measured"), "a path with a name is no label");
+    assert!(!text.contains("measured"), "path parameters must not appear in labels");
 }

@@ -1,4 +1,4 @@
-//! Buckets are declared elsewhere: a service verifies them and refuses drift. What they hold expires as it should.
+//! A service verifies its declared buckets and refuses drift, and bucket entries expire as configured.
 
 use std::sync::{Arc, Mutex};
 
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testkit::{NatsOptions, wait};
 use uuid::Uuid;
 
-use crate::probe::{Happened, SERVICE, SendNote, fact, service};
+use crate::probe::{Happened, SERVICE, SendNote, happened, service};
 use crate::world::{PATIENCE, World, bucket, dead, inbox};
 
 const SECOND: u64 = 1_000_000_000;
@@ -16,7 +16,7 @@ const SECOND: u64 = 1_000_000_000;
 async fn refusal(buckets: &[Value]) -> String {
     let world = World::declared(buckets).await;
     let refused = RunningKv::start(service(SendNote::always()), world.config()).await.unwrap_err();
-    // `check` finds the same without a start.
+    // `check` reports the same error without starting the service.
     let found = RunningKv::check(&service(SendNote::always()), &world.config()).await.unwrap_err();
     assert_eq!(found.to_string(), refused.to_string());
     format!("{refused:#}")
@@ -29,19 +29,19 @@ async fn a_service_that_has_all_its_buckets_passes_its_check() {
 }
 
 #[tokio::test]
-async fn a_missing_or_forgetful_bucket_is_refused_by_name_and_with_the_remedy() {
+async fn a_missing_or_short_lived_bucket_is_refused_with_name_and_remedy() {
     let missing = refusal(&[inbox()]).await;
     assert!(missing.contains("`dead_probe` does not exist") && missing.contains("meshctl streams apply"), "{missing}");
     let missing = refusal(&[dead()]).await;
     assert!(missing.contains("`inbox_probe` does not exist"), "{missing}");
-    // The stream keeps facts for an hour.
+    // The stream retains events for an hour.
     let short = refusal(&[bucket("inbox", 7_199 * SECOND), dead()]).await;
     assert!(short.contains("max_age is 7199 s, but an event may come again for 7200 s"), "{short}");
     let forgets = refusal(&[inbox(), bucket("dead", 86_400 * SECOND)]).await;
     assert!(forgets.contains("`dead_probe` has drifted: max_age is set, which drops dead letters"), "{forgets}");
 }
 
-/// Hands out the service's own bucket.
+/// Exposes the service's own bucket to the test.
 #[derive(Clone, Default)]
 struct ShowBucket(Arc<Mutex<Option<Bucket>>>);
 
@@ -56,12 +56,12 @@ impl Subscriber<Kv> for ShowBucket {
 }
 
 #[tokio::test]
-async fn entries_are_replaced_at_their_revision_only_and_live_as_long_as_they_are_told_to() {
+async fn updates_are_compare_and_set_and_entries_honour_their_lifetime() {
     let world = World::declared(&[inbox(), dead(), bucket("own", SECOND)]).await;
     let subscriber = ShowBucket::default();
     let service = Service::without_database(SERVICE, "test").bucket("own").subscribe(subscriber.clone());
     let running = world.run(service).await;
-    world.publish(&fact(1, 0), Uuid::from_u128(0xF1), "1").await;
+    world.publish(&happened(1, 0), Uuid::from_u128(0xF1), "1").await;
     world.until_acknowledged().await;
     let own = subscriber.0.lock().unwrap().clone().unwrap();
     let first = own.create("short", &"one", Lifetime::Unlimited).await.unwrap();
@@ -71,7 +71,7 @@ async fn entries_are_replaced_at_their_revision_only_and_live_as_long_as_they_ar
     let found = own.get::<String>("short").await.unwrap().unwrap();
     assert_eq!((found.value.as_str(), found.revision), ("two", second));
     own.create("long", &"three", Lifetime::Unlimited).await.unwrap();
-    wait::until("the end of the entry that has one", PATIENCE, || async {
+    wait::until("the short-lived entry to expire", PATIENCE, || async {
         match own.get::<String>("short").await.unwrap() {
             None => Ok(()),
             Some(found) => Err(found.value),
@@ -83,20 +83,20 @@ async fn entries_are_replaced_at_their_revision_only_and_live_as_long_as_they_ar
     assert_eq!(own.get::<String>("long").await.unwrap().unwrap().value, "three", "older, and still there");
     own.create("short", &"four", Lifetime::OfBucket).await.unwrap();
     own.create("timed", &"five", Lifetime::For(std::time::Duration::from_millis(1_500))).await.unwrap();
-    assert_eq!(world.time_to_live("own_probe", "timed").await.as_deref(), Some("2s"), "never less than was asked for");
+    assert_eq!(world.time_to_live("own_probe", "timed").await.as_deref(), Some("2s"), "the TTL is rounded up");
     running.stop().await.unwrap();
     world.nats.restart().await.unwrap();
     assert_eq!(world.time_to_live("own_probe", "long").await.as_deref(), Some("never"), "it outlives a restart too");
 }
 
-/// As a hosted NATS has it: JetStream behind a leaf node, and few messages to a request.
+/// A typical hosted NATS: JetStream behind a leaf node, and a small limit on the batch size of a pull.
 #[tokio::test]
 async fn a_service_works_in_a_jetstream_domain_and_within_the_limits_of_its_server() {
     let options = NatsOptions::new().hub().jetstream("limits", json!({ "max_request_batch": 3 }));
     let world = World::on(options, &[inbox(), dead()]).await;
     let leaf = world.nats.start_leaf(NatsOptions::new()).await.unwrap();
     for key in 1..=20 {
-        world.publish(&fact(key, 0), Uuid::from_u128(key), &key.to_string()).await;
+        world.publish(&happened(key, 0), Uuid::from_u128(key), &key.to_string()).await;
     }
     let mut config = world.config();
     config.nats_url = format!("{}?domain=hub", leaf.url());

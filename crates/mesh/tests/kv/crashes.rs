@@ -1,4 +1,4 @@
-//! A process ends in the middle of a delivery: what it was doing is counted and done again, under the same id.
+//! When a process crashes during a delivery, the attempt is counted and the delivery is repeated under the same id.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
-use crate::probe::{Act, SendNote, fact, service};
+use crate::probe::{Act, SendNote, happened, service};
 use crate::world::{World, elapse};
 
 const FIRST: Uuid = Uuid::from_u128(0xF1);
 
-/// A service in a runtime of its own. When that goes, its tasks end wherever they are.
+/// A service in its own Tokio runtime. Dropping it aborts all its tasks, like a crash.
 pub(crate) struct Replica {
     runtime: Option<Runtime>,
     _running: RunningKv,
@@ -44,23 +44,23 @@ async fn a_crash_between_the_effect_and_its_record_repeats_the_effect_under_the_
     let world = World::start().await;
     let subscriber = SendNote::script(|_| Act::Hang);
     let replica = Replica::start(&world, subscriber.clone()).await;
-    world.publish(&fact(1, 0), FIRST, "1").await;
+    world.publish(&happened(1, 0), FIRST, "1").await;
     subscriber.until(1).await;
     assert_eq!(world.entry(FIRST).await["state"], json!("claimed"));
     drop(replica);
     let running = world.run(service(subscriber.then(|_| Act::Done))).await;
     world.until_acknowledged().await;
     let notes: Vec<_> = subscriber.notes().iter().map(|note| (note.event_id, note.attempt)).collect();
-    assert_eq!(notes, [(FIRST, 1), (FIRST, 2)], "once more, counted, and recognisable");
+    assert_eq!(notes, [(FIRST, 1), (FIRST, 2)], "repeated with the same id and the next attempt number");
     assert_eq!(world.entry(FIRST).await["state"], json!("settled"));
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fact_that_ends_the_process_each_time_is_given_up_after_the_attempts() {
+async fn an_event_that_always_crashes_the_process_exhausts_its_retries() {
     let world = World::start().await;
     let subscriber = SendNote::script(|_| Act::Hang);
-    world.publish(&fact(1, 0), FIRST, "1").await;
+    world.publish(&happened(1, 0), FIRST, "1").await;
     for executions in 1..=3 {
         let replica = Replica::start(&world, subscriber.clone()).await;
         subscriber.until(executions).await;
@@ -73,20 +73,20 @@ async fn a_fact_that_ends_the_process_each_time_is_given_up_after_the_attempts()
     running.stop().await.unwrap();
 }
 
-/// Nobody can tell which of the two has ended the process twice. Only the one that has the turn is counted a third time.
+/// After two crashes, either event could be the cause. The third attempt runs alone, so only that event is charged for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_waits_for_its_turn_behind_a_fact_that_ends_the_process_keeps_its_attempts() {
+async fn an_event_waiting_behind_a_crashing_one_keeps_its_attempts() {
     let world = World::start().await;
     let subscriber = SendNote::script(|_| Act::Hang);
-    world.publish(&fact(1, 0), FIRST, "1").await;
-    world.publish(&fact(2, 0), Uuid::from_u128(0xF2), "2").await;
+    world.publish(&happened(1, 0), FIRST, "1").await;
+    world.publish(&happened(2, 0), Uuid::from_u128(0xF2), "2").await;
     for notes in [2, 4] {
         let _doomed = Replica::start(&world, subscriber.clone()).await;
         subscriber.until(notes).await;
     }
     let doomed = Replica::start(&world, subscriber.clone()).await;
     subscriber.until(5).await;
-    // Long enough for another look.
+    // Long enough for another poll.
     elapse(Duration::from_secs(2)).await;
     drop(doomed);
 
@@ -94,7 +94,7 @@ async fn what_waits_for_its_turn_behind_a_fact_that_ends_the_process_keeps_its_a
     world.until_acknowledged().await;
     let attempts: Vec<u32> = subscriber.notes().iter().map(|note| note.attempt).collect();
     assert_eq!(attempts, [1, 1, 2, 2, 3, 3]);
-    let given_up: Vec<_> = world.letters().await.iter().map(|letter| letter["event_id"].clone()).collect();
-    assert_eq!(given_up, [json!(subscriber.notes()[4].event_id)]);
+    let exhausted: Vec<_> = world.letters().await.iter().map(|letter| letter["event_id"].clone()).collect();
+    assert_eq!(exhausted, [json!(subscriber.notes()[4].event_id)]);
     running.stop().await.unwrap();
 }

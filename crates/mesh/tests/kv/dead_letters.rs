@@ -1,4 +1,4 @@
-//! What becomes of deliveries that were given up: asked for over NATS as an operator does, done by running replicas.
+//! Tests dead-letter operations, requested over NATS as an operator would and run by live replicas.
 
 #[path = "../runtime/dead_letters/asking.rs"]
 mod asking;
@@ -18,10 +18,10 @@ use serde_json::{Value, json};
 use testkit::wait;
 use uuid::Uuid;
 
-use crate::probe::{Act, Note, SendNote, fact, service};
+use crate::probe::{Act, Note, SendNote, happened, service};
 use crate::world::{PATIENCE, World};
 
-/// Something that is broken until it is mended.
+/// A fault that lasts until the test fixes it.
 #[derive(Debug, Clone)]
 struct Fault(Arc<AtomicBool>);
 
@@ -30,11 +30,11 @@ impl Fault {
         Self(Arc::new(AtomicBool::new(true)))
     }
 
-    fn mend(&self) {
+    fn fix(&self) {
         self.0.store(false, Ordering::SeqCst);
     }
 
-    /// A subscriber that rejects the first fact of each key while the fault is there.
+    /// A subscriber that rejects the first event of each key until the fault is fixed.
     fn rejecting(&self) -> SendNote {
         let fault = Arc::clone(&self.0);
         SendNote::script(move |received| match received.event.n {
@@ -44,35 +44,35 @@ impl Fault {
     }
 }
 
-/// The id of fact `n` of a key.
+/// The id of event `n` of a key.
 fn id(key: u128, n: u32) -> Uuid {
     Uuid::from_u128(key << 32 | u128::from(n))
 }
 
-/// Publishes fact `n` of each key, for each of these.
-async fn publish(world: &World, facts: &[(u128, u32)]) {
-    for &(key, n) in facts {
-        world.publish(&fact(key, n), id(key, n), &format!("{key}-{n}")).await;
+/// Publishes one event for each `(key, n)`.
+async fn publish(world: &World, events: &[(u128, u32)]) {
+    for &(key, n) in events {
+        world.publish(&happened(key, n), id(key, n), &format!("{key}-{n}")).await;
     }
 }
 
-/// Runs the service until these facts are handled or kept.
-async fn run_until_kept(world: &World, subscriber: &SendNote, facts: &[(u128, u32)], kept: usize) -> RunningKv {
+/// Runs the service until these events are handled or dead-lettered.
+async fn run_until_kept(world: &World, subscriber: &SendNote, events: &[(u128, u32)], kept: usize) -> RunningKv {
     let running = world.run(service(subscriber.clone())).await;
-    publish(world, facts).await;
+    publish(world, events).await;
     world.until_acknowledged().await;
     assert_eq!(world.letters().await.len(), kept);
     running
 }
 
-/// The keys, the numbers and the attempts of the notes since `from`.
+/// The event number and attempt of each note from index `from` on.
 fn since(subscriber: &SendNote, from: usize) -> Vec<(u32, u32)> {
     subscriber.notes()[from..].iter().map(|Note { n, attempt, .. }| (*n, *attempt)).collect()
 }
 
-/// Waits until so many letters are left.
+/// Waits until exactly `expected` dead letters remain.
 async fn until_left(world: &World, expected: usize) {
-    let left = wait::until("the letters", PATIENCE, || async {
+    let left = wait::until("the dead letters", PATIENCE, || async {
         let letters = world.letters().await;
         if letters.len() == expected { Ok(()) } else { Err(json!(letters).to_string()) }
     });

@@ -1,26 +1,26 @@
-//! One effect for each fact, whoever delivers it how often.
+//! Each event has one effect, however often and to whichever replica it is delivered.
 
 use std::time::Duration;
 
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::probe::{Act, SendNote, fact, service};
+use crate::probe::{Act, SendNote, happened, service};
 use crate::world::World;
 
-fn ids(facts: u128) -> impl Iterator<Item = Uuid> {
-    (1..=facts).map(|n| Uuid::from_u128(0xF000 + n))
+fn ids(events: u128) -> impl Iterator<Item = Uuid> {
+    (1..=events).map(|n| Uuid::from_u128(0xF000 + n))
 }
 
 #[tokio::test]
-async fn a_fact_that_comes_again_has_one_effect_and_its_settlement_is_on_record() {
+async fn a_duplicate_event_has_one_effect_and_is_recorded_as_settled() {
     let world = World::start().await;
     let subscriber = SendNote::script(|received| if received.event.n == 0 { Act::Done } else { Act::Nothing });
     let running = world.run(service(subscriber.clone())).await;
     let [first, second] = [Uuid::from_u128(0xF1), Uuid::from_u128(0xF2)];
     for copy in ["a", "b", "c"] {
-        world.publish(&fact(1, 0), first, &format!("first-{copy}")).await;
-        world.publish(&fact(1, 1), second, &format!("second-{copy}")).await;
+        world.publish(&happened(1, 0), first, &format!("first-{copy}")).await;
+        world.publish(&happened(1, 1), second, &format!("second-{copy}")).await;
     }
     world.until_acknowledged().await;
     let notes: Vec<_> = subscriber.notes().into_iter().map(|note| (note.event_id, note.attempt)).collect();
@@ -29,38 +29,38 @@ async fn a_fact_that_comes_again_has_one_effect_and_its_settlement_is_on_record(
     assert_eq!(world.entry(second).await["no_effect"], json!("no_need"));
     assert_eq!(world.letters().await, [] as [serde_json::Value; 0]);
     running.stop().await.unwrap();
-    // Nor is it news to the next process.
+    // The next process also recognizes it as a duplicate.
     let running = world.run(service(subscriber.clone())).await;
-    world.publish(&fact(1, 0), first, "first-d").await;
+    world.publish(&happened(1, 0), first, "first-d").await;
     world.until_acknowledged().await;
     assert_eq!(subscriber.notes().len(), 2);
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_replicas_share_the_work_and_never_do_the_same_at_once() {
+async fn two_replicas_share_the_work_and_handle_each_event_once() {
     let world = World::start().await;
     let subscriber = SendNote::script(|_| Act::Linger(Duration::from_millis(5)));
     let replicas = [world.run(service(subscriber.clone())).await, world.run(service(subscriber.clone())).await];
     for (n, id) in ids(60).enumerate() {
-        let fact = fact(n as u128 + 1, 0);
-        world.publish(&fact, id, &format!("{n}-a")).await;
-        world.publish(&fact, id, &format!("{n}-b")).await;
+        let happened = happened(n as u128 + 1, 0);
+        world.publish(&happened, id, &format!("{n}-a")).await;
+        world.publish(&happened, id, &format!("{n}-b")).await;
     }
     world.until_acknowledged().await;
     let mut notes: Vec<_> = subscriber.notes().into_iter().map(|note| note.event_id).collect();
     notes.sort_unstable();
-    assert_eq!(notes, ids(60).collect::<Vec<_>>(), "each fact has one effect");
+    assert_eq!(notes, ids(60).collect::<Vec<_>>(), "each event has one effect");
     for replica in replicas {
         replica.stop().await.unwrap();
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_written_about_a_backlog_is_stored_together() {
+async fn inbox_writes_for_a_backlog_are_batched() {
     let world = World::start().await;
     for (n, id) in ids(300).enumerate() {
-        world.publish(&fact(n as u128 + 1, 0), id, &n.to_string()).await;
+        world.publish(&happened(n as u128 + 1, 0), id, &n.to_string()).await;
     }
     let subscriber = SendNote::always();
     let running = world.run(service(subscriber.clone())).await;
@@ -73,17 +73,17 @@ async fn what_is_written_about_a_backlog_is_stored_together() {
     for (key, _) in &entries {
         in_batches += u32::from(world.header("inbox_probe", key, "Nats-Batch-Id").await.is_some());
     }
-    assert!(in_batches > 20, "{in_batches} of 300 settlements were one of many");
+    assert!(in_batches > 20, "{in_batches} of 300 settlements were batched");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fact_that_two_replicas_receive_at_once_enters_the_handler_once() {
+async fn an_event_received_by_several_replicas_at_once_is_handled_once() {
     let world = World::start().await;
     let subscriber = SendNote::script(|_| Act::Linger(Duration::from_secs(1)));
     let replicas = [world.run(service(subscriber.clone())).await, world.run(service(subscriber.clone())).await];
-    // Of so many copies each replica receives some.
+    // With this many copies, each replica receives some.
     for copy in 0..40 {
-        world.publish(&fact(1, 0), Uuid::from_u128(0xF1), &copy.to_string()).await;
+        world.publish(&happened(1, 0), Uuid::from_u128(0xF1), &copy.to_string()).await;
     }
     world.until_acknowledged().await;
     assert_eq!((subscriber.notes().len(), subscriber.most_at_once()), (1, 1));
@@ -93,10 +93,10 @@ async fn a_fact_that_two_replicas_receive_at_once_enters_the_handler_once() {
 }
 
 #[tokio::test]
-async fn a_process_without_a_database_is_ready_tells_its_status_and_counts() {
+async fn a_service_without_a_database_reports_readiness_status_and_metrics() {
     let world = World::start().await;
     let running = world.run(service(SendNote::always())).await;
-    world.publish(&fact(1, 0), Uuid::from_u128(0xF1), "1").await;
+    world.publish(&happened(1, 0), Uuid::from_u128(0xF1), "1").await;
     world.until_acknowledged().await;
     let url = format!("http://{}", running.address());
     testkit::wait::until("readiness", crate::world::PATIENCE, || async {
@@ -119,12 +119,12 @@ async fn a_process_without_a_database_is_ready_tells_its_status_and_counts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_id_that_comes_again_with_other_content_is_counted_apart() {
+async fn a_reused_id_with_different_content_is_counted_as_a_conflict() {
     let world = World::start().await;
     let subscriber = SendNote::always();
     let running = world.run(service(subscriber.clone())).await;
     for (n, copy) in [(1, "first"), (1, "duplicate"), (2, "conflict")] {
-        world.publish(&fact(1, n), Uuid::from_u128(1), copy).await;
+        world.publish(&happened(1, n), Uuid::from_u128(1), copy).await;
     }
     world.until_acknowledged().await;
     let metrics = reqwest::get(format!("http://{}/metrics", running.address())).await.unwrap().text().await.unwrap();

@@ -1,4 +1,4 @@
-//! What is given up is kept, with all that is known about it, and later facts of its key queue up behind it.
+//! A failed delivery is dead-lettered with its full message and history, and later events of its key are parked behind it.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use mesh::testing::message;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::probe::{Act, SendNote, fact, service};
+use crate::probe::{Act, SendNote, happened, service};
 use crate::world::World;
 
 const FIRST: Uuid = Uuid::from_u128(0xF1);
@@ -16,10 +16,10 @@ fn of(letters: &[Value], id: Uuid) -> &Value {
 }
 
 #[tokio::test]
-async fn attempts_are_counted_across_processes_and_end_in_a_letter_with_all_that_was_received() {
+async fn attempts_count_across_processes_and_end_in_a_complete_dead_letter() {
     let world = World::start().await;
     let subscriber = SendNote::script(|_| Act::Fail("no paper"));
-    let raw = message(&fact(1, 0), FIRST).unwrap();
+    let raw = message(&happened(1, 0), FIRST).unwrap();
     world.publish_raw(&raw, "first").await;
     let running = world.run(service(subscriber.clone())).await;
     subscriber.until(1).await;
@@ -44,7 +44,7 @@ async fn attempts_are_counted_across_processes_and_end_in_a_letter_with_all_that
     running.stop().await.unwrap();
 }
 
-/// The alphabet of RFC 4648, without a library.
+/// Encodes Base64 (RFC 4648) without a library.
 fn base64(bytes: &[u8]) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut text = String::new();
@@ -60,7 +60,7 @@ fn base64(bytes: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn later_facts_of_a_key_queue_up_behind_and_other_keys_go_on() {
+async fn later_events_of_a_key_are_parked_and_other_keys_continue() {
     let world = World::start().await;
     let subscriber = SendNote::script(|received| match received.event.n {
         0 => Act::Reject,
@@ -68,35 +68,35 @@ async fn later_facts_of_a_key_queue_up_behind_and_other_keys_go_on() {
     });
     let running = world.run(service(subscriber.clone())).await;
     let [second, third, other] = [0xF2, 0xF3, 0xF4].map(Uuid::from_u128);
-    world.publish(&fact(1, 0), FIRST, "1").await;
-    world.publish(&fact(1, 1), second, "2").await;
-    world.publish(&fact(1, 2), third, "3").await;
-    world.publish(&fact(2, 9), other, "4").await;
+    world.publish(&happened(1, 0), FIRST, "1").await;
+    world.publish(&happened(1, 1), second, "2").await;
+    world.publish(&happened(1, 2), third, "3").await;
+    world.publish(&happened(2, 9), other, "4").await;
     world.until_acknowledged().await;
     let mut entered: Vec<_> = subscriber.notes().iter().map(|note| note.event_id).collect();
     entered.sort_unstable();
-    assert_eq!(entered, [FIRST, other], "the handler is not entered for what waits");
+    assert_eq!(entered, [FIRST, other], "the handler does not run for parked events");
     let letters = world.letters().await;
     assert_eq!(letters.len(), 3);
     assert_eq!(of(&letters, FIRST)["reason"], json!("rejected"));
     assert_eq!(of(&letters, second)["behind_event"], json!(FIRST));
     assert!([FIRST, second].map(|id| json!(id)).contains(&of(&letters, third)["behind_event"]));
     assert!(letters.iter().skip(1).all(|letter| letter["state"] == json!("parked")));
-    // A repeat of what is kept is no news.
-    world.publish(&fact(1, 0), FIRST, "5").await;
-    world.publish(&fact(1, 1), second, "6").await;
+    // A duplicate of a dead letter adds no second one.
+    world.publish(&happened(1, 0), FIRST, "5").await;
+    world.publish(&happened(1, 1), second, "6").await;
     world.until_acknowledged().await;
     assert_eq!(world.letters().await.len(), 3);
     running.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_is_kept_whole_however_large_it_is() {
+async fn an_undecodable_message_of_any_size_is_parked_intact() {
     let world = World::start().await;
     let running = world.run(service(SendNote::always())).await;
-    let mut small = message(&fact(1, 0), FIRST).unwrap();
+    let mut small = message(&happened(1, 0), FIRST).unwrap();
     small.body = b"not json".to_vec();
-    let mut large = message(&fact(2, 0), Uuid::from_u128(0xF2)).unwrap();
+    let mut large = message(&happened(2, 0), Uuid::from_u128(0xF2)).unwrap();
     large.body = vec![b'x'; 1_000_000];
     world.publish_raw(&small, "small").await;
     world.publish_raw(&large, "large").await;
@@ -116,11 +116,11 @@ async fn what_cannot_be_read_is_kept_whole_however_large_it_is() {
 }
 
 #[tokio::test]
-async fn a_handler_that_panics_is_tried_again_and_given_up() {
+async fn a_panicking_handler_is_retried_and_then_dead_lettered() {
     let world = World::start().await;
     let subscriber = SendNote::script(|_| Act::Panic);
     let running = world.run(service(subscriber.clone())).await;
-    world.publish(&fact(1, 0), FIRST, "1").await;
+    world.publish(&happened(1, 0), FIRST, "1").await;
     world.until_acknowledged().await;
     assert_eq!(subscriber.notes().len(), 3);
     let letters = world.letters().await;
@@ -128,13 +128,13 @@ async fn a_handler_that_panics_is_tried_again_and_given_up() {
     running.stop().await.unwrap();
 }
 
-/// Its effect would happen once more when the letter is redriven.
+/// If it were dead-lettered, a redrive would repeat its effect.
 #[tokio::test]
-async fn what_its_last_attempt_did_too_late_is_not_kept() {
+async fn a_last_attempt_that_succeeds_after_its_timeout_is_not_dead_lettered() {
     let world = World::start().await;
     let subscriber = SendNote::script(|_| Act::Linger(Duration::from_secs(1))).once_within(Duration::from_millis(200));
     let running = world.run(service(subscriber.clone())).await;
-    world.publish(&fact(1, 1), FIRST, "first").await;
+    world.publish(&happened(1, 1), FIRST, "first").await;
     world.until_acknowledged().await;
     assert_eq!((subscriber.notes().len(), world.letters().await), (1, Vec::<Value>::new()));
     assert_eq!(world.entry(FIRST).await["state"], json!("settled"));

@@ -1,4 +1,4 @@
-//! The broker comes back without what a handler wrote to a bucket, before that handler's end is recorded: it runs again.
+//! A handler runs again if the broker loses its bucket writes before its delivery is settled.
 
 use mesh::testing::RunningKv;
 use mesh::{Failure, Handled, Kv, Lifetime, Received, Service, Subscriber};
@@ -7,13 +7,13 @@ use testkit::StoreCopy;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::probe::{Happened, SERVICE, fact};
+use crate::probe::{Happened, SERVICE, happened};
 use crate::world::{World, bucket, dead, inbox};
 
-/// The number of a fact whose handler writes once more before it returns.
+/// The event number for which the handler writes a second time before it returns.
 const TWICE: u32 = 2;
 
-/// Remembers each fact in a bucket, and returns when the test says so.
+/// Writes each event to a bucket, and returns when the test releases it.
 struct Remember {
     written: watch::Sender<u32>,
     go_on: watch::Receiver<bool>,
@@ -28,7 +28,7 @@ impl Subscriber<Kv> for Remember {
         let known = memory.get::<u32>(&key).await?.map_or(0, |found| found.revision);
         let revision = memory.update(&key, &received.event.n, known, Lifetime::OfBucket).await?;
         self.written.send_modify(|written| *written += 1);
-        drop(self.go_on.clone().wait_for(|told| *told).await);
+        drop(self.go_on.clone().wait_for(|released| *released).await);
         if received.event.n == TWICE {
             memory.update(&key, &0, revision, Lifetime::OfBucket).await?;
         }
@@ -36,29 +36,29 @@ impl Subscriber<Kv> for Remember {
     }
 }
 
-/// With the subscriber's bucket, and one fact of this number for the key 1.
-async fn world_with_fact(n: u32) -> World {
+/// A world with the subscriber's bucket, and one published event with number `n` and key 1.
+async fn world_with_event(n: u32) -> World {
     let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
-    world.publish(&fact(1, n), Uuid::from_u128(0xF1), "0").await;
+    world.publish(&happened(1, n), Uuid::from_u128(0xF1), "0").await;
     world
 }
 
-/// A service with that subscriber; how often it has written; and what lets it return.
+/// Starts a service with `Remember`. Also returns its write count, and a sender that lets the handler return.
 pub(crate) async fn remember(world: &World) -> (RunningKv, watch::Receiver<u32>, watch::Sender<bool>) {
-    let ((written, writes), (go_on, told)) = (watch::channel(0), watch::channel(false));
-    let subscriber = Remember { written, go_on: told };
+    let ((written, writes), (go_on, released)) = (watch::channel(0), watch::channel(false));
+    let subscriber = Remember { written, go_on: released };
     let running = world.run(Service::without_database(SERVICE, "test").bucket("memory").subscribe(subscriber)).await;
     (running, writes, go_on)
 }
 
-/// The same when it has written once and waits.
+/// Like `remember`, and waits until the handler has written once.
 async fn remembering(world: &World) -> (RunningKv, watch::Receiver<u32>, watch::Sender<bool>) {
     let (running, mut writes, go_on) = remember(world).await;
     writes.wait_for(|written| *written == 1).await.unwrap();
     (running, writes, go_on)
 }
 
-/// Each bucket is a stream of its own: one may be lost, and the inbox not.
+/// Deletes the handler's bucket. Each bucket is its own stream, so one can be lost while the inbox survives.
 pub(crate) async fn lose_memory(world: &World) {
     world.jetstream().await.delete_stream("KV_memory_probe").await.unwrap();
 }
@@ -68,10 +68,10 @@ pub(crate) async fn declare_memory(world: &World) {
         world.jetstream().await.request("STREAM.CREATE.KV_memory_probe", &bucket("memory", 0)).await.unwrap();
 }
 
-/// Its record cannot be written; when the server is back, it has forgotten what the handler wrote.
+/// The settlement cannot be written, and the server comes back without the handler's write.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_whose_writes_were_lost_runs_again() {
-    let world = world_with_fact(7).await;
+    let world = world_with_event(7).await;
     let before = StoreCopy::take(&world.nats).await.unwrap();
     world.nats.restart().await.unwrap();
     let (running, writes, go_on) = remembering(&world).await;
@@ -85,10 +85,10 @@ async fn a_handler_whose_writes_were_lost_runs_again() {
     running.stop().await.unwrap();
 }
 
-/// Revisions are given out anew after a loss: a later one does not say that the handler's was ever there.
+/// Revisions are reused after a loss, so a higher revision does not prove that the handler's write survived.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_whose_writes_were_lost_runs_again_although_another_has_written_the_key_since() {
-    let world = world_with_fact(7).await;
+async fn a_lost_write_is_detected_although_the_key_was_written_since() {
+    let world = world_with_event(7).await;
     let before = StoreCopy::take(&world.nats).await.unwrap();
     world.nats.restart().await.unwrap();
     let (running, _, go_on) = remembering(&world).await;
@@ -103,10 +103,10 @@ async fn a_handler_whose_writes_were_lost_runs_again_although_another_has_writte
     running.stop().await.unwrap();
 }
 
-/// The claim is there, and the key has a revision like the handler's, with the same value: all but the write itself says that it is held.
+/// The claim survives, and the key has the same revision and value as the handler wrote. Only the write's identity differs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_whose_writes_were_lost_runs_again_although_its_claim_is_kept_and_another_has_written_the_same() {
-    let world = world_with_fact(7).await;
+async fn a_lost_write_is_detected_despite_an_identical_value_and_revision() {
+    let world = world_with_event(7).await;
     let (running, writes, go_on) = remembering(&world).await;
     lose_memory(&world).await;
     declare_memory(&world).await;
@@ -119,10 +119,10 @@ async fn a_handler_whose_writes_were_lost_runs_again_although_its_claim_is_kept_
     running.stop().await.unwrap();
 }
 
-/// The price of the tests above is not paid for a mere restart.
+/// A plain restart does not cause the rerun that the tests above require.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_whose_writes_have_outlived_a_restart_does_not_run_again() {
-    let world = world_with_fact(7).await;
+    let world = world_with_event(7).await;
     let (running, writes, go_on) = remembering(&world).await;
     world.nats.kill9().await;
     go_on.send_replace(true);
@@ -132,10 +132,10 @@ async fn a_handler_whose_writes_have_outlived_a_restart_does_not_run_again() {
     running.stop().await.unwrap();
 }
 
-/// The revision that the handler knows is that of somebody else's write by now, which it has never read.
+/// The revision that the handler holds now belongs to another writer's value, which the handler has never read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_whose_write_was_lost_does_not_go_on_over_what_has_its_revision() {
-    let world = world_with_fact(TWICE).await;
+async fn a_handler_does_not_overwrite_a_value_that_reused_its_revision() {
+    let world = world_with_event(TWICE).await;
     let (running, writes, go_on) = remembering(&world).await;
     lose_memory(&world).await;
     declare_memory(&world).await;

@@ -1,7 +1,7 @@
-//! Services without a database on a real nats-server: what is delivered to them, and what becomes of it when things end.
+//! Tests services without a database against a real nats-server: deliveries, dead letters, crashes and outages.
 
-#![expect(clippy::unwrap_used, reason = "steps that several tests share fail a test as the tests themselves do")]
-#![expect(clippy::panic, reason = "handlers that panic are among what is tested")]
+#![expect(clippy::unwrap_used, reason = "shared helpers fail a test by panicking, as tests do")]
+#![expect(clippy::panic, reason = "some tests need a handler that panics")]
 
 mod buckets;
 mod crashes;

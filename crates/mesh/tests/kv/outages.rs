@@ -1,22 +1,22 @@
-//! The broker goes away, and with it the bucket; or what a handler needs: deliveries wait, no attempt is used up, no effect is repeated.
+//! While the broker or a handler's dependency is unavailable, deliveries wait, use no attempts, and repeat no effect.
 
 use serde_json::json;
 use testkit::{StoreCopy, wait};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::probe::{Act, SERVICE, SendNote, fact, service};
+use crate::probe::{Act, SERVICE, SendNote, happened, service};
 use crate::world::{PATIENCE, World};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_effect_whose_record_could_not_be_written_is_recorded_later_and_not_repeated() {
+async fn an_effect_during_a_broker_outage_is_recorded_later_and_not_repeated() {
     let world = World::start().await;
-    let (go_on, told) = watch::channel(false);
-    let subscriber = SendNote::script(move |_| Act::Wait(told.clone()));
+    let (go_on, released) = watch::channel(false);
+    let subscriber = SendNote::script(move |_| Act::Wait(released.clone()));
     let running = world.run(service(subscriber.clone())).await;
     let ids = [0xF1, 0xF2, 0xF3].map(Uuid::from_u128);
     for (n, id) in ids.into_iter().enumerate() {
-        world.publish(&fact(n as u128 + 1, 0), id, &n.to_string()).await;
+        world.publish(&happened(n as u128 + 1, 0), id, &n.to_string()).await;
     }
     subscriber.until(3).await;
     world.nats.kill9().await;
@@ -34,20 +34,20 @@ async fn an_effect_whose_record_could_not_be_written_is_recorded_later_and_not_r
     running.stop().await.unwrap();
 }
 
-/// The other replica has a copy of the fact in hand all the while. Were it to take the claim for one that was left behind, both
-/// would be in the handler when the outage ends.
+/// The other replica has a copy of the event in flight throughout. If it treated the claim as abandoned, both replicas would
+/// run the handler when the outage ends.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_claim_is_not_taken_over_from_a_replica_that_waits_out_an_outage() {
     let world = World::start().await;
     let (is_back, seen) = watch::channel(false);
-    let subscriber = SendNote::script(move |_| if *seen.borrow() { Act::Done } else { Act::Away });
+    let subscriber = SendNote::script(move |_| if *seen.borrow() { Act::Done } else { Act::Outage });
     let replicas = [world.run(service(subscriber.clone())).await, world.run(service(subscriber.clone())).await];
     let id = Uuid::from_u128(0xF1);
-    // Of so many copies each replica receives some.
+    // With this many copies, each replica receives some.
     for copy in 0..40 {
-        world.publish(&fact(1, 0), id, &copy.to_string()).await;
+        world.publish(&happened(1, 0), id, &copy.to_string()).await;
     }
-    // Half a second at least is between two tries: twice as long as an execution may take.
+    // Tries are at least half a second apart, so 20 of them last twice the handler's timeout.
     subscriber.until(20).await;
     is_back.send_replace(true);
     world.until_acknowledged().await;
@@ -57,9 +57,9 @@ async fn a_claim_is_not_taken_over_from_a_replica_that_waits_out_an_outage() {
     }
 }
 
-/// Acknowledged in its place, the second would be lost with a process that dies before it has handled it.
+/// If the first event's ack settled the second, which reuses its sequence, a crash before handling it would lose it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_of_a_fact_that_the_stream_has_lost_does_not_acknowledge_the_one_in_its_place() {
+async fn settling_a_lost_event_does_not_ack_the_one_that_reuses_its_sequence() {
     let world = World::start().await;
     let empty = StoreCopy::take(&world.nats).await.unwrap();
     world.nats.restart().await.unwrap();
@@ -67,16 +67,16 @@ async fn the_end_of_a_fact_that_the_stream_has_lost_does_not_acknowledge_the_one
     let ends = [first_ends, second_ends];
     let subscriber = SendNote::script(move |received| Act::Wait(ends[received.event.n as usize].clone())).patient();
     let running = world.run(service(subscriber.clone())).await;
-    world.publish(&fact(1, 0), Uuid::from_u128(0xF1), "1").await;
+    world.publish(&happened(1, 0), Uuid::from_u128(0xF1), "1").await;
     subscriber.until(1).await;
     empty.put_back(&world.nats).await.unwrap();
     world.nats.restart().await.unwrap();
-    world.publish(&fact(2, 1), Uuid::from_u128(0xF2), "2").await;
+    world.publish(&happened(2, 1), Uuid::from_u128(0xF2), "2").await;
     subscriber.until(2).await;
 
     first.send_replace(true);
     let stream = world.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
-    let open = wait::until("an answer about the first place", PATIENCE, || async {
+    let open = wait::until("the outcome of the first sequence", PATIENCE, || async {
         let durable = stream.consumer_info(SERVICE).await.unwrap();
         match (durable.num_ack_pending, durable.delivered.consumer_sequence) {
             (1, 1) => Err("none"),

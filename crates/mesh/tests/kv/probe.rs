@@ -1,4 +1,4 @@
-//! A sample domain: something happened, and a note of it goes outside, where nothing can be taken back.
+//! The test domain: an event, and a subscriber that sends a note, an external effect that cannot be rolled back.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-/// Service and durable.
+/// The name of the service and of its durable consumer.
 pub(crate) const SERVICE: &str = "probe";
 
 /// Something happened.
@@ -30,26 +30,26 @@ impl Event for Happened {
     }
 }
 
-/// What the handler does with a fact, after its note went out.
+/// The handler's behaviour after it has sent its note.
 #[derive(Debug, Clone)]
 pub(crate) enum Act {
     Done,
-    /// Does nothing for a reason.
+    /// Returns `Handled::NoEffect`.
     Nothing,
     Fail(&'static str),
     Reject,
-    /// Something that it needs is away.
-    Away,
+    /// Fails with an outage: a dependency is unavailable.
+    Outage,
     /// Never returns.
     Hang,
-    /// Returns when the test says so.
+    /// Returns when the test releases it.
     Wait(watch::Receiver<bool>),
     Linger(Duration),
     /// Panics.
     Panic,
 }
 
-/// One entry into the handler.
+/// One run of the handler.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Note {
     pub(crate) event_id: Uuid,
@@ -59,7 +59,7 @@ pub(crate) struct Note {
 
 type Script = dyn Fn(&Received<Happened>) -> Act + Send + Sync;
 
-/// Sends a note of each fact, and goes on as its script says. Clones share the notes, as replicas share the world.
+/// Sends a note for each event, then follows its script. Clones share the notes, as replicas share an external system.
 #[derive(Clone)]
 pub(crate) struct SendNote {
     script: Arc<Script>,
@@ -79,22 +79,22 @@ impl SendNote {
         Self { script: Arc::new(script), policy, notes: watch::Sender::default(), inside: Arc::default() }
     }
 
-    /// The same world, another script.
+    /// A subscriber with another script that shares these notes.
     pub(crate) fn then(&self, script: impl Fn(&Received<Happened>) -> Act + Send + Sync + 'static) -> Self {
         Self { script: Arc::new(script), ..self.clone() }
     }
 
-    /// The same, with all the time that a test may take.
+    /// Raises the handler's timeout to the test's own limit.
     pub(crate) fn patient(self) -> Self {
         Self { policy: Policy { timeout: crate::world::PATIENCE, ..self.policy }, ..self }
     }
 
-    /// The same, with this wait before each further attempt.
+    /// Sets a fixed back-off between attempts.
     pub(crate) fn waiting(self, wait: Duration) -> Self {
         Self { policy: Policy { backoff: Backoff { first: wait, longest: wait }, ..self.policy }, ..self }
     }
 
-    /// The same, with one attempt that may take so long.
+    /// Allows a single attempt, with this timeout.
     pub(crate) fn once_within(self, timeout: Duration) -> Self {
         Self { policy: Policy { attempts_max: 1, timeout, ..self.policy }, ..self }
     }
@@ -104,12 +104,12 @@ impl SendNote {
         self.notes.borrow().clone()
     }
 
-    /// Waits for so many notes.
+    /// Waits until at least this many notes were sent.
     pub(crate) async fn until(&self, notes: usize) {
         self.notes.subscribe().wait_for(|sent| sent.len() >= notes).await.unwrap();
     }
 
-    /// The most executions that there ever were at one time.
+    /// The highest number of concurrent handler runs so far.
     pub(crate) fn most_at_once(&self) -> u32 {
         self.inside.lock().unwrap().1
     }
@@ -133,17 +133,17 @@ impl Subscriber<Kv> for SendNote {
         self.notes.send_modify(|notes| notes.push(note));
         let act = (self.script)(&received);
         match act {
-            Act::Wait(mut told) => drop(told.wait_for(|told| *told).await),
+            Act::Wait(mut released) => drop(released.wait_for(|released| *released).await),
             Act::Linger(time) => crate::world::elapse(time).await,
             Act::Hang => std::future::pending().await,
             Act::Panic => panic!("as scripted"),
-            Act::Done | Act::Nothing | Act::Fail(_) | Act::Reject | Act::Away => {}
+            Act::Done | Act::Nothing | Act::Fail(_) | Act::Reject | Act::Outage => {}
         }
         self.inside.lock().unwrap().0 -= 1;
         match (self.script)(&received) {
             Act::Fail(why) => Err(anyhow::anyhow!(why).into()),
             Act::Reject => Err(Failure::Reject(anyhow::anyhow!("not now, not ever"))),
-            Act::Away => Err(Failure::Outage(anyhow::anyhow!("nobody is there"))),
+            Act::Outage => Err(Failure::Outage(anyhow::anyhow!("the dependency is unavailable"))),
             Act::Nothing => Ok(Handled::NoEffect("no_need")),
             _ => Ok(Handled::Effect),
         }
@@ -155,7 +155,7 @@ pub(crate) fn service(subscriber: SendNote) -> KvService {
     Service::without_database(SERVICE, "test").subscribe(subscriber)
 }
 
-/// The `n`th fact of the key `key`.
-pub(crate) fn fact(key: u128, n: u32) -> Happened {
+/// The `n`th event of the key `key`.
+pub(crate) fn happened(key: u128, n: u32) -> Happened {
     Happened { id: Uuid::from_u128(key), n }
 }

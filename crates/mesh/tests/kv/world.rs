@@ -1,4 +1,4 @@
-//! The server of one test and what can be seen in it.
+//! The NATS server of one test, with helpers to publish to it and inspect it.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -16,12 +16,12 @@ use uuid::Uuid;
 
 use crate::probe::{Happened, SERVICE};
 
-/// A patient limit: a test that needs it has failed.
+/// A generous timeout, which only a failing test reaches.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
 
 const HOUR: u64 = 3_600_000_000_000;
 
-/// A nats-server with stream, durable and buckets.
+/// A nats-server with the stream, the durable consumer and the buckets.
 pub(crate) struct World {
     pub(crate) nats: Nats,
 }
@@ -65,9 +65,9 @@ impl World {
         jetstream::new(self.nats.admin().await.unwrap())
     }
 
-    /// Puts a fact on the stream; the server tells copies apart by `copy`.
-    pub(crate) async fn publish(&self, fact: &Happened, id: Uuid, copy: &str) {
-        self.publish_raw(&message(fact, id).unwrap(), copy).await;
+    /// Publishes an event. `copy` is its `Nats-Msg-Id`, so the server does not deduplicate different copies.
+    pub(crate) async fn publish(&self, event: &Happened, id: Uuid, copy: &str) {
+        self.publish_raw(&message(event, id).unwrap(), copy).await;
     }
 
     pub(crate) async fn publish_raw(&self, raw: &RawMessage, copy: &str) {
@@ -86,7 +86,7 @@ impl World {
         self.until_open(0).await;
     }
 
-    /// Waits until everything on the stream is delivered, and no more than this is not acknowledged.
+    /// Waits until everything on the stream is delivered, and at most `most` messages are unacknowledged.
     pub(crate) async fn until_open(&self, most: usize) {
         let stream = self.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
         wait::until("acknowledgements", PATIENCE, || async {
@@ -108,7 +108,7 @@ impl World {
         keys.sort();
         let mut entries = Vec::new();
         for key in keys {
-            // What a service took away since the keys were listed is no entry any more.
+            // The service may have deleted the entry since the keys were listed.
             if let Some(value) = store.get(&key).await.unwrap() {
                 entries.push((key, serde_json::from_slice(&value).unwrap()));
             }
@@ -116,32 +116,32 @@ impl World {
         entries
     }
 
-    /// The entry of the inbox about a fact.
+    /// An event's inbox entry.
     pub(crate) async fn entry(&self, id: Uuid) -> Value {
         let key = format!("send-note.{id}");
         let entries = self.entries("inbox_probe").await;
         entries.into_iter().find(|(entry, _)| *entry == key).map(|(_, value)| value).unwrap_or_default()
     }
 
-    /// The dead letters that wait.
+    /// The dead letters that are parked or dead, not discarded.
     pub(crate) async fn letters(&self) -> Vec<Value> {
         let entries = self.entries("dead_probe").await;
         let waits = |key: &str| key.starts_with("parked.") || key.starts_with("dead.");
         entries.into_iter().filter(|(key, _)| waits(key)).map(|(_, letter)| letter).collect()
     }
 
-    /// Writes an entry behind the service's back.
+    /// Writes an entry directly, bypassing the service.
     pub(crate) async fn put(&self, bucket: &str, key: &str, value: &Value) {
         let store = self.jetstream().await.get_key_value(bucket).await.unwrap();
         store.put(key, value.to_string().into()).await.unwrap();
     }
 
-    /// Takes one away.
+    /// Removes an entry.
     pub(crate) async fn purge(&self, bucket: &str, key: &str) {
         self.jetstream().await.get_key_value(bucket).await.unwrap().purge(key).await.unwrap();
     }
 
-    /// What the server was told about how long an entry lives.
+    /// An entry's TTL header.
     pub(crate) async fn time_to_live(&self, bucket: &str, key: &str) -> Option<String> {
         self.header(bucket, key, "Nats-TTL").await
     }
@@ -154,7 +154,7 @@ impl World {
     }
 }
 
-/// Lets time pass in which something must not happen.
+/// Waits for `time`, so that a test can assert that something did not happen.
 pub(crate) async fn elapse(time: Duration) {
     let begun = tokio::time::Instant::now();
     wait::until("time to pass", time + PATIENCE, || async {
@@ -178,7 +178,7 @@ fn durable() -> Value {
     })
 }
 
-/// A bucket as a service needs it.
+/// A bucket configuration that meets a service's requirements.
 pub(crate) fn bucket(name: &str, max_age: u64) -> Value {
     json!({
         "name": format!("KV_{name}_{SERVICE}"), "subjects": [format!("$KV.{name}_{SERVICE}.>")], "storage": "file",

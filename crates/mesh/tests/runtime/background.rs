@@ -1,4 +1,4 @@
-//! Work that nobody waits for does not fail in silence, and takes nothing else with it.
+//! A failing background task is reported, and does not affect other work.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,14 +14,14 @@ use crate::janitor::sent;
 use crate::probe::service;
 use crate::world::{PATIENCE, World, execute};
 
-/// The checks that do not hold, as `meshctl doctor` is told of them.
-async fn troubles(operator: &Operator) -> Vec<Value> {
+/// The failing checks in the status that `meshctl doctor` reads.
+async fn failing_checks(operator: &Operator) -> Vec<Value> {
     let status = operator.ask("status", json!({})).await;
     status["checks"].as_array().unwrap().iter().filter(|check| check["ok"] == false).cloned().collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_that_refuses_the_janitor_is_reported_and_the_others_are_cleaned() {
+async fn a_cleanup_failure_is_reported_and_other_tables_are_still_cleaned() {
     let world = World::start().await;
     let pool = world.pool();
     execute(pool, sent(30)).await;
@@ -39,7 +39,7 @@ async fn a_table_that_refuses_the_janitor_is_reported_and_the_others_are_cleaned
 
     let operator = Operator::of(&world).await;
     let trouble = wait::until("the janitor's trouble", PATIENCE, || async {
-        troubles(&operator).await.into_iter().find(|check| check["name"] == "janitor").ok_or("none")
+        failing_checks(&operator).await.into_iter().find(|check| check["name"] == "janitor").ok_or("none")
     });
     let detail = trouble.await.unwrap()["detail"].to_string();
     assert!(detail.contains("mesh.outbox_sent") && detail.contains("kept for the audit"), "{detail}");
@@ -48,7 +48,7 @@ async fn a_table_that_refuses_the_janitor_is_reported_and_the_others_are_cleaned
     execute(pool, "drop trigger audit on mesh.outbox_sent").await;
     world.until_count("select count(*) from mesh.outbox_sent", 0).await;
     wait::until("its end", PATIENCE, || async {
-        let left = troubles(&operator).await;
+        let left = failing_checks(&operator).await;
         if left.is_empty() { Ok(()) } else { Err(json!(left)) }
     })
     .await
@@ -57,22 +57,22 @@ async fn a_table_that_refuses_the_janitor_is_reported_and_the_others_are_cleaned
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_comparison_that_the_database_refuses_is_reported_with_its_cause() {
+async fn a_database_error_in_reconcile_is_reported_with_its_cause() {
     let world = World::start().await;
-    // The stream never had it, so it has to go back into the outbox.
+    // The stream never held this event, so reconcile must return it to the outbox.
     execute(world.pool(), sent(0)).await;
     execute(world.pool(), "alter table mesh.outbox add constraint closed check (false)").await;
     let running = world.run(service()).await;
     let operator = Operator::of(&world).await;
     let trouble = wait::until("the trouble of reconcile", PATIENCE, || async {
-        troubles(&operator).await.into_iter().find(|check| check["name"] == "reconcile").ok_or("none")
+        failing_checks(&operator).await.into_iter().find(|check| check["name"] == "reconcile").ok_or("none")
     });
     assert!(trouble.await.unwrap()["detail"].to_string().contains("closed"));
     world.until_count("select count(*) from mesh.reconcile_state where error like '%closed%'", 1).await;
     running.stop().await.unwrap();
 }
 
-/// Once armed, it makes the next task panic that draws the length of a pause.
+/// A clock that, once armed, panics in the next task that draws a random delay.
 #[derive(Debug, Default)]
 struct Trap(AtomicBool);
 
@@ -91,7 +91,7 @@ impl Clock for Trap {
     }
 }
 
-/// Without a relay and a consumer, whose ends are noticed by those who wait for events.
+/// Runs without a relay or consumer, whose failures would be noticed anyway because events stop.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_background_task_that_panics_stops_the_process() {
     let (world, trap) = (World::start().await, Arc::new(Trap::default()));

@@ -1,4 +1,4 @@
-//! Subscribers that call another system: outside transactions, counted, limited, and not again once there is a result.
+//! Calls to external systems run outside transactions, are counted and limited, and are not repeated once they have a result.
 
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -14,13 +14,13 @@ use uuid::Uuid;
 use crate::probe::{Act, AnswerOpened, Answered, Opened, service};
 use crate::world::{PATIENCE, World, database, durable, execute, stream};
 
-/// By the event's `n`: the first call fails, the second takes too long, and then the first record fails.
+/// For events with this `n`, the first call fails, the second times out, and then the first `record` fails.
 const TROUBLED: u32 = 1;
-/// The call waits for a permit of the test.
+/// For events with this `n`, the call waits for a permit from the test.
 const HELD: u32 = 2;
 const REJECTED: u32 = 3;
 
-/// Its result is the number of the call, or an `n` above those.
+/// A call subscriber whose result is the attempt number, or the event's `n` if that is above `REJECTED`.
 #[derive(Clone)]
 pub(crate) struct Ask {
     calls: Arc<Mutex<Vec<(Uuid, u32)>>>,
@@ -88,10 +88,10 @@ async fn results(bed: &TestBed) -> Vec<u32> {
 }
 
 #[tokio::test]
-async fn attempts_are_counted_under_one_key_and_a_stored_result_is_not_asked_for_again() {
+async fn attempts_share_one_key_and_a_stored_result_is_reused() {
     let (database, ask) = (database().await, Ask::new(Duration::from_millis(100)));
     let raw = message(&opened(1, TROUBLED), Uuid::from_u128(7)).unwrap();
-    // Each time another process, and a redelivery that the broker reports though no call was made.
+    // Each delivery uses a new process, and is flagged as a redelivery even if no call was made.
     let bed = || TestBed::new(service().subscribe_call(ask.clone()), database.pool().clone());
     let mut verdicts = Vec::new();
     for _ in 0..5 {
@@ -129,7 +129,7 @@ async fn the_janitor_removes_old_calls_but_not_one_that_a_redrive_may_repeat() {
 }
 
 #[tokio::test]
-async fn the_result_of_a_first_attempt_is_void_once_a_second_has_begun() {
+async fn a_late_result_is_ignored_once_the_next_attempt_has_begun() {
     let (database, ask) = (database().await, Ask::new(PATIENCE));
     let raw = message(&opened(1, HELD), Uuid::from_u128(7)).unwrap();
     let beds = [(); 2].map(|()| TestBed::new(service().subscribe_call(ask.clone()), database.pool().clone()));
@@ -152,11 +152,11 @@ async fn the_result_of_a_first_attempt_is_void_once_a_second_has_begun() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slow_calls_keep_to_their_limit_hold_no_transaction_and_take_no_worker() {
+async fn slow_calls_are_limited_and_hold_no_transaction_or_worker() {
     let (world, ask) = (World::start().await, Ask::new(PATIENCE));
     let running = world.run(service().subscribe_call(ask.clone()).subscribe(AnswerOpened::always())).await;
     running.publish(&(1..=40).map(|key| opened(key, HELD)).collect::<Vec<_>>()).await.unwrap();
-    // More than there are workers.
+    // There are more slow calls than workers, yet the other subscriber makes progress.
     world.until_count("select count(*) from effect", 40).await;
     ask.until_calls(3).await;
     let open =
@@ -164,7 +164,7 @@ async fn slow_calls_keep_to_their_limit_hold_no_transaction_and_take_no_worker()
     world.until_count(open, 0).await;
     assert_eq!((ask.calls().len(), world.count("select count(*) from mesh.call").await), (3, 3));
 
-    // A shutdown finishes the calls in flight, and makes no other.
+    // A shutdown finishes the calls in flight, and starts no new ones.
     let stopped = tokio::spawn(running.stop());
     world.until_count("select count(owner) from mesh.outbox_lease where expires_at > now()", 0).await;
     ask.gate.add_permits(40);

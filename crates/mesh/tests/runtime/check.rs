@@ -1,4 +1,4 @@
-//! `check` says whether a service could run, and if not, why not. It is what `helm test` asks.
+//! `check`, which `helm test` runs, reports whether a service could start, and if not, why.
 
 use mesh::Service;
 use mesh::config::Config;
@@ -12,14 +12,14 @@ fn answering() -> Service {
     service().subscribe(AnswerOpened::always())
 }
 
-/// What `check` has against it.
+/// The error that `check` returns for this configuration.
 async fn refusal(config: &Config) -> String {
     let refused = Running::check(&answering(), config).await.unwrap_err();
     format!("{refused:#}")
 }
 
 #[tokio::test]
-async fn a_service_that_has_all_it_needs_passes_and_one_without_tables_or_consumer_does_not() {
+async fn check_fails_without_tables_or_a_consumer() {
     let world = World::start().await;
     Running::check(&answering(), &world.config()).await.unwrap();
 
@@ -35,19 +35,19 @@ async fn a_service_that_has_all_it_needs_passes_and_one_without_tables_or_consum
     assert!(consumer.contains("durable consumer `probe` on stream EVT does not exist"), "{consumer}");
 }
 
-/// A start goes on without a broker, since facts wait in the outbox; whoever asks has to be told.
+/// A service starts without a broker, since events wait in the outbox, but `check` must report the failure.
 #[tokio::test]
-async fn a_server_that_does_not_take_the_service_is_told_of_with_its_reason() {
+async fn check_reports_why_the_nats_connection_failed() {
     let probe =
         NatsUser::new(SERVICE).publish(["$JS.API.>"]).subscribe(["_INBOX_probe.>"]).inbox_prefix("_INBOX_probe");
     let world = World::with(NatsOptions::new().users([probe])).await;
     Running::check(&answering(), &world.config()).await.unwrap();
 
-    let mut nobody = world.config();
-    nobody.process.nats_creds = None;
-    let nobody = refusal(&nobody).await;
-    assert!(nobody.contains("connect to NATS at") && nobody.contains("authorization violation"), "{nobody}");
+    let mut anonymous = world.config();
+    anonymous.process.nats_creds = None;
+    let anonymous = refusal(&anonymous).await;
+    assert!(anonymous.contains("connect to NATS at") && anonymous.contains("authorization violation"), "{anonymous}");
     world.nats.kill9().await;
-    let away = refusal(&world.config()).await;
-    assert!(away.contains("connect to NATS at"), "{away}");
+    let unavailable = refusal(&world.config()).await;
+    assert!(unavailable.contains("connect to NATS at"), "{unavailable}");
 }

@@ -1,4 +1,4 @@
-//! The conformance suite lets through what keeps its promises, and names the promise that is broken.
+//! The conformance suite passes a correct subscriber, and names the rule that a faulty one breaks.
 
 mod broken;
 
@@ -18,7 +18,7 @@ const DECLARED: Declared = Declared {
     durable: "tests/runtime/conformance/durable.json",
 };
 
-/// Two keys, and a second fact of the first.
+/// Events for two keys, with a second event for the first key.
 fn samples() -> [Opened; 3] {
     [(1, 10), (2, 20), (1, 11)].map(|(key, n)| Opened { id: Uuid::from_u128(key), n })
 }
@@ -32,14 +32,14 @@ async fn check(name: &str, with: impl Fn(Service, &TestDatabase) -> Service) -> 
     conformance(name, &DECLARED, bed, &samples()).await
 }
 
-/// The rule that a subscriber breaks, and what the suite says.
+/// Runs the suite on a faulty subscriber. Returns the broken rule and the error message.
 async fn broken(fault: impl Fn(&TestDatabase) -> Fault) -> (Option<Rule>, String) {
     let error = check("broken", |service, database| service.subscribe(Broken(fault(database)))).await.unwrap_err();
     (error.rule(), error.to_string())
 }
 
 #[tokio::test]
-async fn a_subscriber_that_keeps_its_promises_conforms() {
+async fn a_correct_subscriber_conforms() {
     check(AnswerOpened::NAME, |service, _| service.subscribe(AnswerOpened::always())).await.unwrap();
     check(CountOpened::NAME, |service, _| service.subscribe_batch(CountOpened { derives: true })).await.unwrap();
     let once = AnswerOpened::always().policy(|policy| policy.attempts_max = 1);
@@ -47,7 +47,7 @@ async fn a_subscriber_that_keeps_its_promises_conforms() {
 }
 
 #[tokio::test]
-async fn an_id_that_is_drawn_is_caught() {
+async fn a_random_id_is_caught() {
     let (rule, text) = broken(|_| Fault::DrawnId).await;
     assert_eq!(rule, Some(Rule::Derived), "{text}");
 }
@@ -67,21 +67,21 @@ async fn a_write_outside_the_transaction_is_caught() {
 }
 
 #[tokio::test]
-async fn an_effect_that_is_committed_ahead_is_caught() {
+async fn an_early_commit_is_caught() {
     let (rule, text) = broken(|_| Fault::EarlyCommit).await;
     assert_eq!(rule, Some(Rule::OneTransaction), "{text}");
     assert!(text.contains("commit; begin"), "{text}");
 }
 
 #[tokio::test]
-async fn an_error_that_is_taken_for_success_is_caught() {
+async fn a_swallowed_error_is_caught() {
     let (rule, text) = broken(|_| Fault::SwallowedError).await;
     assert_eq!(rule, Some(Rule::Whole), "{text}");
     assert!(text.contains("insert into effect"), "{text}");
 }
 
 #[tokio::test]
-async fn an_error_that_is_taken_for_a_reason_to_give_up_is_caught() {
+async fn a_transient_error_turned_into_a_rejection_is_caught() {
     let (rule, text) = broken(|_| Fault::RejectedError).await;
     assert_eq!(rule, Some(Rule::Whole), "{text}");
     assert!(text.contains("Dead(Rejected)"), "{text}");
@@ -94,7 +94,7 @@ async fn samples_that_change_nothing_are_not_enough() {
 }
 
 #[tokio::test]
-async fn ids_that_a_batch_has_in_common_are_caught() {
+async fn ids_shared_across_a_batch_are_caught() {
     let error = check(CountOpened::NAME, |service, _| service.subscribe_batch(CountOpened { derives: false }));
     let error = error.await.unwrap_err();
     assert_eq!(error.rule(), Some(Rule::Shared), "{error}");
@@ -108,7 +108,11 @@ async fn a_name_or_a_declaration_that_is_wrong_is_caught() {
     assert_eq!(rule(BrokenName::NAME, |service| service.subscribe(BrokenName)).await, Some(Rule::Name));
     let twice = |service: Service| service.subscribe(Silent).subscribe(Silent);
     assert_eq!(rule(Silent::NAME, twice).await, Some(Rule::Name));
-    assert_eq!(rule(Silent::NAME, |service| service.subscribe(Silent)).await, Some(Rule::Declared), "it says a fact");
+    assert_eq!(
+        rule(Silent::NAME, |service| service.subscribe(Silent)).await,
+        Some(Rule::Declared),
+        "it is declared to publish an event"
+    );
     assert_eq!(rule(Unfiltered::NAME, |service| service.subscribe(Unfiltered)).await, Some(Rule::Declared), "v2");
     assert_eq!(rule(Undeclared::NAME, |service| service.subscribe(Undeclared)).await, Some(Rule::Declared));
     assert_eq!(rule("nobody", |service| service).await, None, "there is no such subscriber");

@@ -1,4 +1,4 @@
-//! From the stream to the handlers: every fact once, in the order of its key, whatever goes away meanwhile.
+//! The consumer delivers every event once, in key order, through crashes and outages.
 
 mod durable;
 mod effects;

@@ -1,4 +1,4 @@
-//! A replica that can end in the middle of anything, as a process does on SIGKILL.
+//! A replica that can crash at any point, like a process on SIGKILL.
 
 use mesh::Service;
 use mesh::config::Config;
@@ -6,7 +6,7 @@ use mesh::testing::Running;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::spawn_blocking;
 
-/// A service in a runtime of its own. When that goes, its tasks end wherever they are and its connections are closed.
+/// A service in its own Tokio runtime. Dropping it aborts all its tasks and closes its connections.
 pub(crate) struct Replica {
     runtime: Option<Runtime>,
     _running: Running,
@@ -32,7 +32,7 @@ impl Replica {
         started.await.unwrap()
     }
 
-    /// Ends it without a word.
+    /// Stops the replica without a graceful shutdown.
     pub(crate) fn crash(self) {
         drop(self);
     }

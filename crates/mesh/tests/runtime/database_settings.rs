@@ -1,4 +1,4 @@
-//! What others have set up in the database changes nothing for a service, or refuses its start.
+//! Database settings made by others either do not affect a service, or make it refuse to start.
 
 use mesh::testing::Running;
 use mesh::{Failure, Progress, Timer, Tx};
@@ -8,7 +8,7 @@ use crate::janitor::sent;
 use crate::probe::{AnswerOpened, Opened, SERVICE, service};
 use crate::world::{World, database, execute};
 
-/// Begins as a request does.
+/// A timer that asserts its isolation level. Its transaction begins like a request's.
 struct Isolation;
 
 impl Timer for Isolation {
@@ -22,7 +22,7 @@ impl Timer for Isolation {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_serializable_default_reaches_neither_a_transaction_nor_a_single_statement() {
+async fn a_serializable_default_affects_no_transaction_or_statement() {
     let options = PostgresOptions::new().without_fsync().setting("default_transaction_isolation", "serializable");
     let postgres = Postgres::start(options).await.unwrap();
     let world = World::on(&postgres).await;
@@ -35,7 +35,7 @@ async fn a_serializable_default_reaches_neither_a_transaction_nor_a_single_state
     world.until_count("select count(*) from mesh.outbox_sent", 2).await;
     running.stop().await.unwrap();
 
-    // These connections have no settings of ours, as behind a pooler.
+    // These connections lack the runtime's session settings, as they would behind a pooler.
     let bed = mesh::testing::TestBed::new(service().subscribe(AnswerOpened::always()), world.pool().clone());
     bed.tick(&Isolation.into()).await.unwrap();
     bed.deliver(&Opened { id: uuid::Uuid::from_u128(2), n: 1 }).await.unwrap();
@@ -43,7 +43,7 @@ async fn a_serializable_default_reaches_neither_a_transaction_nor_a_single_state
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn under_a_publication_lost_events_come_back_and_old_ones_are_removed() {
+async fn reconcile_and_cleanup_work_under_a_logical_publication() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     let world = World::on(&postgres).await;
     let superuser = sqlx::PgPool::connect(&postgres.url(SERVICE)).await.unwrap();
@@ -56,7 +56,7 @@ async fn under_a_publication_lost_events_come_back_and_old_ones_are_removed() {
 }
 
 #[tokio::test]
-async fn an_address_of_the_relay_that_leads_to_another_database_refuses_the_start() {
+async fn a_relay_url_of_another_database_is_refused_at_startup() {
     let (world, other) = (World::start().await, database().await);
     // Both are copies of one template.
     execute(other.pool(), "update mesh.service set database_id = gen_random_uuid()").await;

@@ -1,4 +1,4 @@
-//! What becomes of deliveries that were given up: asked for over NATS as an operator does, done by running replicas.
+//! Tests dead-letter operations, requested over NATS as an operator would and run by live replicas.
 
 pub(crate) mod asking;
 mod discard;
@@ -17,12 +17,12 @@ use uuid::Uuid;
 use crate::probe::{Act, AnswerOpened, Opened, service};
 use crate::world::World;
 
-/// Fact `n` of a key.
+/// Event `n` of a key.
 fn opened(key: u128, n: u32) -> Opened {
     Opened { id: Uuid::from_u128(key), n }
 }
 
-/// Something that is broken until it is mended.
+/// A fault that lasts until the test fixes it.
 #[derive(Debug, Clone)]
 struct Fault(Arc<AtomicBool>);
 
@@ -31,7 +31,7 @@ impl Fault {
         Self(Arc::new(AtomicBool::new(true)))
     }
 
-    fn mend(&self) {
+    fn fix(&self) {
         self.0.store(false, Ordering::SeqCst);
     }
 
@@ -39,7 +39,7 @@ impl Fault {
         self.0.load(Ordering::SeqCst)
     }
 
-    /// A subscriber that rejects the first fact of each key while the fault is there.
+    /// A subscriber that rejects the first event of each key until the fault is fixed.
     fn rejecting(&self) -> AnswerOpened {
         let fault = self.clone();
         AnswerOpened::script(
@@ -50,17 +50,17 @@ impl Fault {
     }
 }
 
-/// Runs the service until these facts are handled or kept.
-async fn run_until_kept(world: &World, subscriber: &AnswerOpened, facts: &[Opened], kept: i64) -> Running {
+/// Runs the service until these events are handled or dead-lettered.
+async fn run_until_kept(world: &World, subscriber: &AnswerOpened, events: &[Opened], kept: i64) -> Running {
     let running = world.run(service().subscribe(subscriber.clone())).await;
-    running.publish(facts).await.unwrap();
+    running.publish(events).await.unwrap();
     world.until_count("select count(*) from mesh.dead_letter", kept).await;
-    let handled = i64::try_from(facts.len()).unwrap() - kept;
+    let handled = i64::try_from(events.len()).unwrap() - kept;
     world.until_count("select count(*) from effect", handled).await;
     running
 }
 
-/// What the handlers of a key have done, in the order of the commits.
+/// The effects recorded for a key, in commit order.
 async fn effects(world: &World, key: u128) -> Vec<i64> {
     sqlx::query_scalar("select n from effect where key = $1 order by position")
         .bind(Uuid::from_u128(key))

@@ -1,4 +1,4 @@
-//! One message, one subscriber, one verdict, against a real database and without a broker.
+//! Tests the verdict of one message for one subscriber, against a real database and without a broker.
 
 mod attempts;
 mod corpus;
@@ -18,8 +18,8 @@ fn bed(database: &TestDatabase, subscriber: &AnswerOpened) -> TestBed {
     TestBed::new(service().subscribe(subscriber.clone()), database.pool().clone())
 }
 
-/// Fact `n` of a key, under an id of its own.
-fn fact(key: u128, n: u32) -> envelope::RawMessage {
+/// Event `n` of a key, with a distinct id.
+fn raw_event(key: u128, n: u32) -> envelope::RawMessage {
     let id = Uuid::from_u128(key << 32 | u128::from(n));
     message(&Opened { id: Uuid::from_u128(key), n }, id).unwrap()
 }

@@ -1,4 +1,4 @@
-//! A service inside an application, which publishes in its own transactions.
+//! Tests a service embedded in an application, which publishes in its own transactions.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ async fn numbers(world: &World) -> Vec<u32> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_what_the_application_commits_is_published_however_late() {
+async fn only_committed_events_are_published_however_late_the_commit() {
     let world = World::start().await;
     let mesh = service().start(world.config(), world.pool()).await.unwrap();
     let events = mesh.publisher("api");
@@ -44,7 +44,7 @@ async fn only_what_the_application_commits_is_published_however_late() {
     tx.commit().await.unwrap();
     world.until_count("select count(*) from mesh.outbox_sent", 2).await;
 
-    // Long enough for the relay's floor to pass the open transaction, if that were overlooked.
+    // Long enough for the relay's floor to pass the open transaction, if the relay ignored it.
     elapse(Duration::from_secs(2)).await;
     late.commit().await.unwrap();
     world.until_count("select count(*) from mesh.outbox_sent", 3).await;
@@ -62,7 +62,7 @@ async fn the_events_of_a_key_are_in_the_order_of_their_commits() {
         for n in writer * 20..(writer + 1) * 20 {
             let mut tx = world.pool().begin().await.unwrap();
             events.publish(&mut tx, &opened(1, n)).await.unwrap();
-            // Under the key's lock, so its position is the transaction's in the order of commits.
+            // This insert runs under the key's lock, so its position reflects the commit order.
             let effect = sqlx::query("insert into effect (event_id, key, n) values ($1, $1, $2)");
             effect.bind(Uuid::nil()).bind(i64::from(n)).execute(&mut *tx).await.unwrap();
             tx.commit().await.unwrap();
@@ -84,7 +84,7 @@ async fn subscribers_run_until_the_shutdown_which_leaves_the_pool_open() {
     service.apply_migrations(world.pool()).await.unwrap();
     let mesh = service.start(world.config(), world.pool()).await.unwrap();
     let (events, stopping) = (mesh.publisher("api"), mesh.stopping());
-    // A router with its own fallback takes the runtime's routes.
+    // The runtime's routes can be merged into a router that has its own fallback.
     let _router = axum::Router::new().fallback(async || "mine").merge(mesh.routes());
     let publish = async |n| {
         let mut tx = world.pool().begin().await.unwrap();

@@ -1,4 +1,4 @@
-//! One fact all the way: transaction, outbox, relay, stream, consumer, inbox, handler, and its answer back on the stream.
+//! Follows one event through transaction, outbox, relay, stream, consumer, inbox and handler, and its reaction to the stream.
 
 use mesh::testing::Running;
 use uuid::Uuid;
@@ -7,7 +7,7 @@ use crate::probe::{AnswerOpened, Opened, service};
 use crate::world::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_committed_fact_is_published_delivered_and_answered() {
+async fn a_committed_event_is_published_delivered_and_answered() {
     let world = World::start().await;
     let running: Running = world.run(service().subscribe(AnswerOpened::always())).await;
     let id = Uuid::from_u128(7);

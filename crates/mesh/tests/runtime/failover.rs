@@ -1,4 +1,4 @@
-//! The database falls silent, turns read-only, or goes back in time.
+//! Tests database failovers: the database stops responding, becomes read-only, or loses committed transactions.
 
 mod held;
 mod rollback;
@@ -11,7 +11,7 @@ use testkit::wait;
 
 use crate::world::PATIENCE;
 
-/// Waits until a path is answered with this status.
+/// Waits until a GET of `path` returns this status.
 async fn until_status(address: SocketAddr, path: &str, status: u16) {
     wait::until(path, PATIENCE, || async {
         let answer = reqwest::get(format!("http://{address}{path}")).await.map_err(|error| error.to_string())?;

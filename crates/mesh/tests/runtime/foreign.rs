@@ -1,4 +1,4 @@
-//! CloudEvents of producers outside the mesh.
+//! Tests consuming CloudEvents from producers outside the mesh.
 
 use envelope::{RawMessage, bucket, ids};
 use mesh::testing::{Running, TestBed};
@@ -12,7 +12,7 @@ use crate::world::{World, execute};
 
 const REQUIREMENTS: &str = "cloudevents==2.2.0\ndeprecation==2.1.0\npackaging==26.4\npython-dateutil==4.0.0\n";
 
-/// Prints the headers and the body of two events with one id from two sources, each in every mode.
+/// Prints the headers and body of two events with the same id and different sources, each in every content mode.
 const PRODUCER: &str = r#"
 import json, sys
 from cloudevents.core.bindings import http
@@ -31,7 +31,7 @@ print(json.dumps(messages))
 "#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_event_of_the_sdk_has_one_effect_in_whichever_modes_it_comes() {
+async fn a_cloudevents_sdk_event_has_one_effect_across_content_modes() {
     let key = Uuid::from_u128(1).to_string();
     let packages = testkit::install::python_packages(REQUIREMENTS).await.unwrap();
     let mut python = tokio::process::Command::new("python3");
@@ -87,7 +87,7 @@ async fn one_uuid_from_two_sources_is_two_events_with_two_reactions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_recorded_under_an_unscoped_uuid_has_no_second_effect_and_keeps_its_ids() {
+async fn an_event_recorded_under_an_unscoped_uuid_stays_deduplicated() {
     let world = World::start().await;
     // The rows of an earlier release: events 1 to 8 are handled, 2 without a digest, and 9 is a dead letter.
     let earlier = AnswerOpened::script(|received| if received.event.n == 9 { Act::Reject } else { Act::Answer });

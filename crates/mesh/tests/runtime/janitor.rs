@@ -1,4 +1,4 @@
-//! What is no longer needed goes, what waits for somebody stays, and nobody waits for it.
+//! The janitor removes expired rows, keeps those that wait for an operator, and blocks no writer.
 
 use std::time::Duration;
 
@@ -15,29 +15,29 @@ use crate::world::{World, durable, elapse, execute, stream};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// With a stream that keeps a fact for 14 days.
+/// A world whose stream retains events for 14 days.
 async fn world() -> World {
     let mut aging = stream();
     aging["max_age"] = json!(u64::try_from((14 * DAY).as_nanos()).unwrap());
     let world = World::declared(&aging, &durable()).await;
-    // What these tests write down as published was never on the stream, and nobody is to find that out.
+    // These tests record events as published that were never on the stream, so reconcile must not run.
     execute(world.pool(), "delete from mesh.task_lease where task = 'reconcile'").await;
     world
 }
 
-/// Published facts for 14 days, settled deliveries for 28, replies for 7.
+/// Retains published events for 14 days, settled deliveries for 28, and stored replies for 7.
 fn config(world: &World) -> Config {
     let mut config = world.config();
     config.retention.redrive_horizon = 14 * DAY;
     config
 }
 
-/// The partitions of a day in the past, as they would have been made on that day.
+/// Creates the partitions of a past day, as they would have been created on that day.
 async fn partitions_of(pool: &PgPool, days_ago: i32) {
     sqlx::query("select mesh.ensure_partitions($1)").bind(-days_ago).execute(pool).await.unwrap();
 }
 
-/// A published fact, sent so long ago.
+/// SQL that inserts an event published `days_ago` days ago.
 pub(crate) fn sent(days_ago: i32) -> String {
     format!(
         "insert into mesh.outbox_sent (bucket_group, seq, event_id, subject, event_type, partition_key, key_version, headers,
@@ -48,7 +48,7 @@ pub(crate) fn sent(days_ago: i32) -> String {
     )
 }
 
-/// An id of a flow that began so long ago, with `low` in its last place.
+/// A UUIDv7 of a flow that began `days_ago` days ago, with `low` in its low bits.
 fn id_of(days_ago: u64, low: u128) -> Uuid {
     let begun = System.now().as_offset() - u32::try_from(days_ago).unwrap() * DAY;
     let millis = u128::try_from(begun.unix_timestamp_nanos()).unwrap() / 1_000_000;
@@ -62,7 +62,7 @@ fn settled(id: Uuid, days_ago: i32) -> String {
     )
 }
 
-fn kept(id: u32, state: &str) -> String {
+fn dead_letter_row(id: u32, state: &str) -> String {
     format!(
         "insert into mesh.dead_letter (subscriber, event_id, event_type, partition_key, state, reason, detail, attempts,
                                        subject, headers, payload, stream_sequence, build, parked_at)
@@ -72,7 +72,7 @@ fn kept(id: u32, state: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_old_is_removed_and_what_waits_stays() {
+async fn expired_rows_are_removed_and_waiting_dead_letters_stay() {
     let world = world().await;
     let pool = world.pool();
     for days_ago in [10, 20, 21, 40, 50] {
@@ -80,9 +80,9 @@ async fn what_is_old_is_removed_and_what_waits_stays() {
     }
     let mut rows = vec![sent(20), sent(21), sent(10), sent(30), sent(0)];
     rows.extend([settled(id_of(40, 1), 40), settled(id_of(33, 2), 33), settled(id_of(20, 3), 20)]);
-    // A flow of long ago that said something yesterday.
+    // An old flow that had an event yesterday.
     rows.extend([settled(id_of(50, 4), 49), settled(id_of(50, 5), 1)]);
-    rows.extend([kept(1, "parked"), kept(2, "dead")]);
+    rows.extend([dead_letter_row(1, "parked"), dead_letter_row(2, "dead")]);
     rows.extend([8, 6].map(|days| {
         format!(
             "insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body, created_at)
@@ -95,7 +95,7 @@ async fn what_is_old_is_removed_and_what_waits_stays() {
              values (gen_random_uuid(), 's', 1, now() - interval '{days} days');"
         )
     }));
-    rows.extend([kept(3, "dead"), kept(4, "dead")]);
+    rows.extend([dead_letter_row(3, "dead"), dead_letter_row(4, "dead")]);
     rows.extend([(3, 91), (4, 89)].map(|(id, days)| {
         format!(
             "update mesh.dead_letter set state = 'discarded', discarded_at = now() - interval '{days} days'
@@ -109,8 +109,8 @@ async fn what_is_old_is_removed_and_what_waits_stays() {
     let old_partitions = "select count(*) from pg_inherits i join pg_class c on c.oid = i.inhrelid
                           where i.inhparent in ('mesh.outbox_sent'::regclass, 'mesh.inbox'::regclass)
                             and c.relname ~ '_[0-9]{8}$' and right(c.relname, 8) < to_char(now(), 'YYYYMMDD')";
-    // Of the published facts day 10 stays; of the settled ones the 28 days that are remembered, and day 50, which holds
-    // yesterday's.
+    // Remaining partitions: day 10 of the published events; the inbox's 28 retained days; and its day 50, which holds
+    // yesterday's delivery.
     world.until_count(old_partitions, 1 + 28 + 1).await;
     world.until_count("select count(*) from mesh.outbox_sent", 2).await;
     world.until_count("select count(*) from mesh.inbox", 3).await;
@@ -127,12 +127,12 @@ async fn what_is_old_is_removed_and_what_waits_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn attempts_at_what_another_process_has_handled_are_forgotten() {
+async fn attempt_counts_of_handled_deliveries_are_removed() {
     let world = world().await;
     let counted = "insert into mesh.inbox (event_id, subscriber) select event_id, subscriber from mesh.dead_letter;
                    insert into mesh.delivery_attempt (event_id, subscriber, attempts)
                    select event_id, unnest(array[subscriber, 'still-at-it']), 2 from mesh.inbox;";
-    execute(world.pool(), settled(id_of(0, 1), 0) + &kept(2, "dead") + counted).await;
+    execute(world.pool(), settled(id_of(0, 1), 0) + &dead_letter_row(2, "dead") + counted).await;
     let running = Running::start(service(), config(&world)).await.unwrap();
     world.until_count("select count(*) from mesh.delivery_attempt where subscriber = 'answer-opened'", 0).await;
     assert_eq!(world.count("select count(*) from mesh.delivery_attempt").await, 3);
@@ -143,13 +143,13 @@ async fn attempts_at_what_another_process_has_handled_are_forgotten() {
 async fn a_late_duplicate_inside_the_horizon_is_still_a_duplicate() {
     let world = world().await;
     let id = id_of(28, 1);
-    // One row that the janitor takes, to know that it was there.
+    // The second row is expired, and its removal shows that the janitor has run.
     execute(world.pool(), [settled(id, 27), settled(id_of(40, 2), 29)].concat()).await;
     let subscriber = AnswerOpened::always();
     let running = Running::start(service().subscribe(subscriber.clone()), config(&world)).await.unwrap();
     world.until_count("select count(*) from mesh.inbox", 1).await;
-    let fact = message(&Opened { id: Uuid::from_u128(1), n: 1 }, id).unwrap();
-    world.publish(&fact, "late").await;
+    let event = message(&Opened { id: Uuid::from_u128(1), n: 1 }, id).unwrap();
+    world.publish(&event, "late").await;
     world.until_acknowledged(1).await;
     assert!(subscriber.entries().is_empty(), "it was settled 27 days ago");
     assert_eq!(world.count("select count(*) from effect").await, 0);
@@ -157,11 +157,11 @@ async fn a_late_duplicate_inside_the_horizon_is_still_a_duplicate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_partition_in_use_is_tried_again_later_and_no_writer_waits_for_it() {
+async fn dropping_a_busy_partition_is_retried_and_blocks_no_writer() {
     let world = world().await;
     partitions_of(world.pool(), 20).await;
     execute(world.pool(), sent(20)).await;
-    // A reader that has not come to the partitions yet: only the parent is in its way.
+    // A reader that has locked only the parent table, not yet the partitions.
     let mut reader = world.pool().begin().await.unwrap();
     sqlx::query("lock table only mesh.outbox_sent in access share mode").execute(&mut *reader).await.unwrap();
     let running = Running::start(service(), config(&world)).await.unwrap();
@@ -173,7 +173,7 @@ async fn a_partition_in_use_is_tried_again_later_and_no_writer_waits_for_it() {
         longest = longest.max(asked.elapsed());
         elapse(Duration::from_millis(5)).await;
     }
-    // A lock time-out of 50 ms, and a slow machine. Without it the writer would wait for the reader.
+    // The lock timeout is 50 ms, plus slack for a slow machine. Without it the writer would wait for the reader.
     assert!(longest < Duration::from_millis(1_000), "{longest:?}");
     let old = "select count(*) from mesh.outbox_sent where sent_at < now() - interval '14 days'";
     assert_eq!(world.count(old).await, 1, "the reader is still there");
@@ -187,7 +187,7 @@ async fn a_partition_in_use_is_tried_again_later_and_no_writer_waits_for_it() {
 }
 
 #[tokio::test]
-async fn an_inbox_that_would_forget_too_soon_is_refused_at_the_start() {
+async fn too_short_an_inbox_retention_is_refused_at_startup() {
     let world = world().await;
     let mut config = config(&world);
     config.retention.inbox = Some(27 * DAY);

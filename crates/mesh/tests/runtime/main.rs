@@ -1,7 +1,7 @@
-//! The guarantees of the runtime, against a real PostgreSQL and a real nats-server. Each test is named after what it holds.
+//! Tests the runtime's guarantees against a real PostgreSQL and nats-server. Each test is named after its guarantee.
 
-#![expect(clippy::unwrap_used, reason = "steps that several tests share fail a test as the tests themselves do")]
-#![expect(clippy::panic, reason = "handlers that panic are among what is tested")]
+#![expect(clippy::unwrap_used, reason = "shared helpers fail a test by panicking, as tests do")]
+#![expect(clippy::panic, reason = "some tests need a handler that panics")]
 
 mod background;
 mod calls;

@@ -1,4 +1,4 @@
-//! What outsiders hear of a running service.
+//! Tests the heartbeats and operational events that a running service publishes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,13 +19,13 @@ fn opened(key: u128, n: u32) -> Opened {
     Opened { id: Uuid::from_u128(key), n }
 }
 
-/// Reads until a message satisfies; the last ones are told when none does.
-async fn hear(heard: &mut Subscriber, what: &str, is_it: impl Fn(&Value) -> bool) -> Value {
+/// Reads until a message matches. On a timeout, the failure shows the last message.
+async fn next_matching(messages: &mut Subscriber, what: &str, matches_message: impl Fn(&Value) -> bool) -> Value {
     let mut last = Value::Null;
     let found = tokio::time::timeout(PATIENCE, async {
-        while let Some(message) = heard.next().await {
+        while let Some(message) = messages.next().await {
             last = serde_json::from_slice(&message.payload).unwrap();
-            if is_it(&last) {
+            if matches_message(&last) {
                 return;
             }
         }
@@ -35,7 +35,7 @@ async fn hear(heard: &mut Subscriber, what: &str, is_it: impl Fn(&Value) -> bool
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_service_tells_each_second_how_it_is_and_at_once_what_it_gave_up() {
+async fn a_service_sends_heartbeats_and_reports_dead_letters_at_once() {
     let world = World::start().await;
     let admin = world.nats.admin().await.unwrap();
     let mut beats = admin.subscribe("mesh.ops.probe").await.unwrap();
@@ -55,19 +55,19 @@ async fn a_service_tells_each_second_how_it_is_and_at_once_what_it_gave_up() {
     let running = world.run(service().subscribe(subscriber)).await;
     running.publish(&[opened(1, 1), opened(2, 2), opened(3, 3), opened(3, 4)]).await.unwrap();
 
-    let dead = hear(&mut events, "a dead letter", |event| event["event"] == "DeadLettered").await;
+    let dead = next_matching(&mut events, "a dead letter", |event| event["event"] == "DeadLettered").await;
     assert_eq!(
         (&dead["kind"], &dead["service"], &dead["subscriber"]),
         (&json!("event"), &json!("probe"), &json!("answer-opened"))
     );
     assert_eq!((&dead["state"], &dead["reason"], &dead["attempts"]), (&json!("dead"), &json!("rejected"), &json!(1)));
     assert_eq!(dead["key"], Uuid::from_u128(3).to_string());
-    let behind = hear(&mut events, "what queues up", |event| event["event"] == "ParkedOutOfOrder").await;
+    let behind = next_matching(&mut events, "a parked delivery", |event| event["event"] == "ParkedOutOfOrder").await;
     assert_eq!(behind["behind"], dead["event_id"]);
 
-    // All but the failing one are settled or kept; what was kept is counted every few seconds.
+    // All but the failing delivery are settled or dead-lettered. Dead letters are counted every few seconds.
     let handler = |beat: &Value| beat["handlers"][0].clone();
-    let beat = hear(&mut beats, "the failing delivery", |beat| {
+    let beat = next_matching(&mut beats, "the failing delivery", |beat| {
         handler(beat)["dead"] == 1 && handler(beat)["retrying_count"] == 1 && handler(beat)["watermark"].is_u64()
     })
     .await;
@@ -82,21 +82,21 @@ async fn a_service_tells_each_second_how_it_is_and_at_once_what_it_gave_up() {
         (&beat["database"]["ok"], &beat["nats"]["ok"], &beat["outbox"]["unsent"]),
         (&json!(true), &json!(true), &json!(0))
     );
-    // Both are on this machine.
+    // The service and the server it compares with share this machine's clock.
     assert!(beat["clock_offset_ms"].as_i64().unwrap().abs() < 2_000, "{beat}");
-    let next = hear(&mut beats, "the next one", |_| true).await;
+    let next = next_matching(&mut beats, "the next one", |_| true).await;
     assert_eq!(next["number"].as_u64().unwrap(), beat["number"].as_u64().unwrap() + 1);
     assert_eq!((&next["instance"], &next["contract"]), (&beat["instance"], &beat["contract"]));
 
     locked.store(false, Ordering::Relaxed);
-    // Four were opened, and two are answered by then.
+    // By then the stream holds four `Opened` events and two answers.
     let settled = |beat: &Value| handler(beat)["watermark"] == 6 && handler(beat)["retrying_count"] == 0;
-    hear(&mut beats, "everything settled", settled).await;
+    next_matching(&mut beats, "everything settled", settled).await;
     running.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn an_event_that_cannot_be_told_is_counted_and_holds_nothing_up() {
+async fn a_dropped_ops_event_is_counted_and_blocks_nothing() {
     let world = World::start().await;
     let running = world.run(service().subscribe(AnswerOpened::always())).await;
     running.publish(&[opened(1, 1)]).await.unwrap();
@@ -106,16 +106,16 @@ async fn an_event_that_cannot_be_told_is_counted_and_holds_nothing_up() {
     wait::until("the loss of an event", PATIENCE, || async {
         let event = OpsEvent::DuplicateIgnored { subscriber: "answer-opened".to_owned(), count: 1 };
         context.ops.emit(context.clock.now(), event);
-        if context.ops.events_dropped() > 0 { Ok(()) } else { Err("all were told") }
+        if context.ops.events_dropped() > 0 { Ok(()) } else { Err("none was dropped") }
     })
     .await
     .unwrap();
-    // Requests go on: their facts wait in the outbox.
+    // Requests still succeed: their events wait in the outbox.
     running.publish(&[opened(2, 1)]).await.unwrap();
     running.stop().await.unwrap();
 }
 
-/// Two replicas share the durable: what one has in hand keeps the watermark of both.
+/// Two replicas share the consumer, so a delivery in flight in one holds back the watermark of both.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watermark_holds_for_all_replicas() {
     let world = World::start().await;
@@ -129,14 +129,15 @@ async fn a_watermark_holds_for_all_replicas() {
     };
     let one = world.run(service().subscribe(failing())).await;
     let other: Running = world.run(service().subscribe(failing())).await;
-    running_publishes(&one).await;
+    publish_one_failing_and_twenty_good(&one).await;
     world.until_count("select count(*) from effect", 20).await;
     let mut seen = std::collections::BTreeSet::new();
     while seen.len() < 2 {
-        // One of the two has the failing delivery, and says so; both say the same watermark, which is below it.
-        let beat =
-            hear(&mut beats, "a watermark", |beat| beat["handlers"][0]["watermark"].is_u64() && beat["pending"] == 0)
-                .await;
+        // One replica has the failing delivery. Both report a watermark below it.
+        let beat = next_matching(&mut beats, "a watermark", |beat| {
+            beat["handlers"][0]["watermark"].is_u64() && beat["pending"] == 0
+        })
+        .await;
         assert!(beat["handlers"][0]["watermark"].as_u64().unwrap() < 1, "the first message is not settled: {beat}");
         seen.insert(beat["instance"].as_str().unwrap().to_owned());
     }
@@ -144,8 +145,8 @@ async fn a_watermark_holds_for_all_replicas() {
     other.stop().await.unwrap();
 }
 
-/// The first one fails, twenty behind it do not.
-async fn running_publishes(running: &Running) {
+/// Publishes one event that fails, then twenty that succeed.
+async fn publish_one_failing_and_twenty_good(running: &Running) {
     running.publish(&[opened(1, 2)]).await.unwrap();
     for key in 2..22 {
         running.publish(&[opened(key, 1)]).await.unwrap();

@@ -1,4 +1,4 @@
-//! What stands in the outbox: all or nothing of a transaction, in commit order per key, under ids that do not change.
+//! The outbox holds all or none of a transaction's events, in commit order per key, under stable ids.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use uuid::Uuid;
 use crate::probe::{Act, AnswerOpened, Answered, Opened, SERVICE, service};
 use crate::world::{World, count, database};
 
-/// Sixteen writers, three keys per transaction out of six, each commit some time after its sequences were drawn, one in
-/// five rolled back at that point.
+/// Sixteen writers each use three of six keys per transaction. Each commit is delayed after its sequences are assigned, and
+/// about one in five is then rolled back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sequences_follow_the_commits_of_a_key_and_its_versions_have_no_gap() {
+async fn sequences_follow_commit_order_and_key_versions_have_no_gaps() {
     let postgres =
         Postgres::start(PostgresOptions::new().without_fsync().setting("track_commit_timestamp", "on")).await.unwrap();
     let world = World::on(&postgres).await;
@@ -37,10 +37,10 @@ async fn sequences_follow_the_commits_of_a_key_and_its_versions_have_no_gap() {
         tokio::spawn(async move {
             let mut committed = 0;
             for round in 0..10 {
-                // The keys of a transaction in an order of its own: writers that lock in that order would deadlock.
+                // Each transaction uses its keys in a different order, so locking them in that order would deadlock.
                 let keys = [task, task * 5 + round, task + 3].map(|key| Uuid::from_u128(u128::from(key % 6) + 1));
-                let facts: Vec<Opened> = (0..6).map(|n| Opened { id: keys[n as usize % 3], n }).collect();
-                committed += if writer.publish(&facts).await.is_ok() { 6 } else { 0 };
+                let events: Vec<Opened> = (0..6).map(|n| Opened { id: keys[n as usize % 3], n }).collect();
+                committed += if writer.publish(&events).await.is_ok() { 6 } else { 0 };
             }
             committed
         })
@@ -55,7 +55,7 @@ async fn sequences_follow_the_commits_of_a_key_and_its_versions_have_no_gap() {
     .fetch_all(world.pool())
     .await
     .unwrap();
-    assert_eq!(rows.len() as i64, committed, "what was committed, and nothing of what was rolled back");
+    assert_eq!(rows.len() as i64, committed, "only committed events");
     assert!((1..960).contains(&committed), "{committed} of 960: some, not all");
     for pair in rows.windows(2) {
         let [(key, version, at, transaction, n), (next_key, next_version, next_at, next_transaction, next_n)] = pair
@@ -74,17 +74,17 @@ async fn sequences_follow_the_commits_of_a_key_and_its_versions_have_no_gap() {
 }
 
 #[tokio::test]
-async fn a_handling_that_was_rolled_back_publishes_under_the_same_id_when_it_runs_again() {
+async fn a_retried_handler_publishes_under_the_same_id() {
     let database = database().await;
-    let fact = message(&Opened { id: Uuid::from_u128(1), n: 1 }, Uuid::from_u128(9 << 80)).unwrap();
+    let event = message(&Opened { id: Uuid::from_u128(1), n: 1 }, Uuid::from_u128(9 << 80)).unwrap();
     let subscriber =
         AnswerOpened::script(|received| if received.attempt == 1 { Act::Fail("at first") } else { Act::Answer });
     let bed = TestBed::new(service().subscribe(subscriber.clone()), database.pool().clone());
-    assert!(matches!(bed.deliver_message(fact.clone(), false).await[0].1, Verdict::Retry(_)));
+    assert!(matches!(bed.deliver_message(event.clone(), false).await[0].1, Verdict::Retry(_)));
 
-    // The process is another one when it runs again.
+    // The retry runs in a new process.
     let bed = TestBed::new(service().subscribe(subscriber.clone()), database.pool().clone());
-    assert_eq!(bed.deliver_message(fact.clone(), true).await[0].1, Verdict::Handled);
+    assert_eq!(bed.deliver_message(event.clone(), true).await[0].1, Verdict::Handled);
     let entries = subscriber.entries();
     assert_eq!(entries.len(), 2);
     assert_eq!(entries[0].answer, entries[1].answer);
@@ -93,7 +93,7 @@ async fn a_handling_that_was_rolled_back_publishes_under_the_same_id_when_it_run
     assert_eq!(published, [entries[0].answer]);
 }
 
-/// Says its cause with the one fact and leaves it out with the other.
+/// Publishes one event with an implicit cause and one with an explicit cause.
 struct AnswerTwice;
 
 impl Subscriber for AnswerTwice {
@@ -109,7 +109,7 @@ impl Subscriber for AnswerTwice {
 }
 
 #[tokio::test]
-async fn facts_of_one_cause_have_ids_of_their_own_however_they_are_published() {
+async fn events_with_one_cause_get_distinct_ids() {
     let database = database().await;
     let bed = TestBed::new(service().subscribe(AnswerTwice), database.pool().clone());
     bed.deliver(&Opened { id: Uuid::from_u128(1), n: 1 }).await.unwrap();
@@ -131,17 +131,17 @@ async fn nothing_of_a_transaction_that_was_rolled_back_is_published() {
 }
 
 #[tokio::test]
-async fn a_fact_that_cannot_travel_is_refused_before_the_database_hears_of_it() {
+async fn an_invalid_event_is_refused_before_it_reaches_the_database() {
     let database = database().await;
     let bed = TestBed::new(service(), database.pool().clone());
     bed.tick(&Arc::new(Refusals)).await.unwrap();
-    // The transaction went on: a statement that had failed in the database would have poisoned it.
+    // The transaction committed, so no statement failed in the database; that would have aborted it.
     let rows: Vec<(i64, String)> =
         sqlx::query_as("select key_version, partition_key from mesh.outbox").fetch_all(database.pool()).await.unwrap();
     assert_eq!(rows, [(1, "fine".to_owned())]);
 }
 
-/// Publishes what must be refused, then one fact that is fine.
+/// Tries to publish invalid events, then publishes a valid one.
 struct Refusals;
 
 impl Timer for Refusals {

@@ -1,4 +1,4 @@
-//! A service behind PgBouncer, which hands its sessions to many and drops what one of them asks of its own.
+//! Tests a service behind PgBouncer, which shares server sessions among clients and drops their session settings.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use uuid::Uuid;
 use crate::probe::{Act, AnswerOpened, LOCK, Opened, SERVICE, service};
 use crate::world::{World, config, elapse};
 
-/// Without its settings the relay reads a whole backlog for each row: it would run, and stand still when it matters.
+/// Without its session settings, the relay would scan the whole backlog for each row, and stall under load.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn behind_a_pooler_the_relay_asks_for_an_address_of_its_own_and_works_with_it() {
+async fn behind_a_pooler_the_relay_requires_a_direct_database_url() {
     let postgres = Postgres::start(PostgresOptions::new()).await.unwrap();
     let mut world = World::on(&postgres).await;
     let pooler = Pooler::start(&postgres, SERVICE).await.unwrap();
@@ -38,7 +38,7 @@ struct Pooled {
     world: World,
     running: Running,
     pooler: Pooler,
-    /// Between the service and the pooler.
+    /// The proxy between the service and the pooler.
     proxy: Proxy,
     _postgres: Postgres,
 }
@@ -73,7 +73,7 @@ impl Pooled {
     }
 }
 
-/// A handler and another replica use up the pooler's connections for longer than the service waits for a silent server.
+/// A handler and another replica occupy the pooler's connections for longer than the service waits for a silent server.
 async fn stays_busy(settings: &str) {
     let subscriber = AnswerOpened::script(|_| Act::Lock).policy(|policy| policy.timeout = Duration::from_secs(30));
     let pooled = Pooled::start(settings, subscriber.clone()).await;
@@ -94,17 +94,17 @@ async fn stays_busy(settings: &str) {
 }
 
 #[tokio::test]
-async fn a_long_queue_in_the_pooler_ends_no_transaction() {
+async fn a_long_queue_in_the_pooler_aborts_no_transaction() {
     stays_busy("").await;
 }
 
 #[tokio::test]
-async fn a_pooler_that_turns_waiting_clients_away_ends_no_transaction() {
+async fn a_pooler_wait_timeout_aborts_no_transaction() {
     stays_busy("query_wait_timeout = 2").await;
 }
 
 #[tokio::test]
-async fn silent_connections_to_the_pooler_are_replaced_and_the_transactions_of_others_go_on() {
+async fn silent_pooler_connections_are_replaced_without_aborting_others() {
     let pooled = Pooled::start("", AnswerOpened::always()).await;
     let other = pooled.other_replica().await;
 

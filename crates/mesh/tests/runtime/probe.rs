@@ -1,4 +1,4 @@
-//! A sample domain: a thing is opened, somebody answers. The answering subscriber does what its script says.
+//! The test domain: the event `Opened`, and a scripted subscriber that reacts by publishing `Answered`.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use sqlx::SqlSafeStr;
 use sqlx::migrate::{Migration, MigrationType, Migrator};
 use uuid::Uuid;
 
-/// Service, domain and durable.
+/// The name of the service, its event domain and its durable consumer.
 pub(crate) const SERVICE: &str = "probe";
 
 /// Something was opened.
@@ -31,7 +31,7 @@ impl Event for Opened {
     }
 }
 
-/// Somebody answered.
+/// The reaction to `Opened`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Answered {
     pub(crate) id: Uuid,
@@ -49,34 +49,34 @@ impl Event for Answered {
     }
 }
 
-/// What the handler does with a fact, after its effect is written and its answer is published.
+/// The handler's behaviour after it has written its effect and published its answer.
 #[derive(Debug, Clone)]
 pub(crate) enum Act {
-    /// Nothing else.
+    /// Succeeds.
     Answer,
-    /// Fails for a reason that may pass.
+    /// Fails with a transient error.
     Fail(&'static str),
-    /// Says that trying again cannot help.
+    /// Fails permanently, without retries.
     Reject,
     Panic,
-    /// Something that it needs does not answer.
+    /// Fails with an outage: a dependency is unavailable.
     Outage,
     /// Never returns.
     Hang,
     /// Holds the transaction open for a while.
     Linger(Duration),
-    /// The same, and fails then.
+    /// Holds the transaction open for a while, then fails.
     FailAfter(Duration),
-    /// Takes a failed statement for success.
+    /// Ignores a failed statement and returns success.
     SwallowError,
-    /// Needs what [`LOCK`] stands for until the transaction ends.
+    /// Takes [`LOCK`], which is held until the transaction ends.
     Lock,
 }
 
-/// An advisory lock of a transaction, as a row is that everybody wants.
+/// A transaction-level advisory lock, which stands in for a contended row.
 pub(crate) const LOCK: &str = "select pg_advisory_xact_lock(7)";
 
-/// One entry into the body of the handler, whether or not it was committed.
+/// One run of the handler, whether or not it was committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) event_id: Uuid,
@@ -89,7 +89,7 @@ pub(crate) struct Entry {
 
 type Script = dyn Fn(&Received<Opened>) -> Act + Send + Sync;
 
-/// Answers what was opened, as its script says.
+/// Answers each `Opened`, then follows its script.
 #[derive(Clone)]
 pub(crate) struct AnswerOpened {
     script: Arc<Script>,
@@ -114,12 +114,12 @@ impl AnswerOpened {
         self
     }
 
-    /// The same, with this wait before each further attempt. The first one alone would be cut to the longest.
+    /// Sets a fixed back-off between attempts. Both bounds are set, because `first` is capped at `longest`.
     pub(crate) fn waiting(self, wait: Duration) -> Self {
         self.policy(|policy| policy.backoff = Backoff { first: wait, longest: wait })
     }
 
-    /// Every entry into the body so far, in order.
+    /// Every run of the handler so far, in order.
     pub(crate) fn entries(&self) -> Vec<Entry> {
         self.entries.lock().unwrap().clone()
     }
@@ -173,7 +173,7 @@ async fn hold_open(tx: &mut Tx, time: Duration) -> sqlx::Result<()> {
 
 /// The service without subscribers.
 pub(crate) fn service() -> Service {
-    // No key on the event: an effect that happens twice is to be seen.
+    // No unique key on the event id, so that a duplicate effect is visible.
     let sql = "create table effect (
                    position bigint generated always as identity primary key,
                    event_id uuid not null,

@@ -1,4 +1,4 @@
-//! The stream loses what it acknowledged; the outbox has it, and publishes it again.
+//! When the stream loses acknowledged events, reconcile republishes them from the outbox.
 
 mod losses;
 mod sites;
@@ -16,23 +16,23 @@ use uuid::Uuid;
 use crate::probe::{Opened, SERVICE};
 use crate::world::{PATIENCE, Stored, World};
 
-/// How soon after its loss a fact is to be back.
+/// The time within which a lost event must be republished.
 const SOON: Duration = Duration::from_secs(30);
 
-/// One fact for each of these rounds, of twenty keys.
+/// One event for each round, spread over twenty keys.
 fn facts(rounds: std::ops::Range<u32>) -> Vec<Opened> {
     rounds.map(|n| Opened { id: Uuid::from_u128(u128::from(n % 20) + 1), n }).collect()
 }
 
-/// Waits until so many facts have had their effect and everything that was said is on the stream.
+/// Waits until there are this many effects and the outbox is empty.
 async fn until_settled(world: &World, effects: i64) {
     world.until_count("select count(*) from effect", effects).await;
     world.until_published().await;
 }
 
-/// Waits until the stream holds every one of these ids; returns what it holds then.
+/// Waits until the stream holds all of these ids, and returns its messages.
 async fn until_stored(world: &World, ids: &HashSet<Uuid>) -> Vec<Stored> {
-    wait::until("all facts on the stream", SOON, || async {
+    wait::until("all events on the stream", SOON, || async {
         let stored = world.stored().await;
         let there: HashSet<Uuid> = stored.iter().map(Stored::id).collect();
         let missing = ids.difference(&there).count();
@@ -46,13 +46,13 @@ fn ids(stored: &[Stored]) -> HashSet<Uuid> {
     stored.iter().map(Stored::id).collect()
 }
 
-/// No fact had its effect twice.
+/// Asserts that no event had its effect twice.
 async fn assert_effects_once(world: &World, effects: i64) {
     assert_eq!(world.count("select count(*) from effect").await, effects);
     assert_eq!(world.count("select count(distinct event_id) from effect").await, effects);
 }
 
-/// Asks a service for a comparison, or for word of the last one.
+/// Requests a comparison if `run` is set, else the status of the last one.
 async fn ask(world: &World, run: bool) -> Result<Value, String> {
     let client = world.nats.admin().await.unwrap();
     let body = json!({ "run": run }).to_string();
@@ -60,7 +60,7 @@ async fn ask(world: &World, run: bool) -> Result<Value, String> {
     serde_json::from_slice(&answer.map_err(|error| error.to_string())?.payload).map_err(|error| error.to_string())
 }
 
-/// Has the outbox compared with the stream, and returns the answer.
+/// Runs a comparison of the outbox with the stream, and returns its result.
 async fn compare(world: &World) -> Value {
     wait::until("an answer", PATIENCE, || ask(world, true)).await.unwrap();
     wait::until("the end of the comparison", PATIENCE, || async {

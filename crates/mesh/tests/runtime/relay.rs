@@ -1,4 +1,4 @@
-//! From the outbox to the stream: everything that is committed, once, in the order of its key.
+//! The relay publishes every committed event to the stream, once, in key order.
 
 mod broker_faults;
 pub(crate) mod burst;

@@ -1,4 +1,4 @@
-//! What travels with an event, and what comes again under its id.
+//! Tests events that reuse an id with different content, and the trace headers on the wire.
 
 use mesh::testing::message;
 use uuid::Uuid;
@@ -6,12 +6,12 @@ use uuid::Uuid;
 use crate::probe::{Act, AnswerOpened, Opened, service};
 use crate::world::{World, execute, metrics};
 
-/// The other tests of this process repeat nothing with other content, so the count is this test's.
+/// No other test in this process reuses an id with different content, so the metric counts only this test.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_id_that_comes_again_with_other_content_is_counted_apart_and_has_no_effect() {
+async fn a_reused_id_with_different_content_is_counted_and_has_no_effect() {
     let world = World::start().await;
     let opened = |id: u128, n| message(&Opened { id: Uuid::from_u128(id), n }, Uuid::from_u128(id)).unwrap();
-    // These wait for the service, and so share a transaction; the third is rejected alone.
+    // These form a backlog, and so share a transaction; the third is rejected on its own.
     for id in 1..=3 {
         world.publish(&opened(id, 1), &format!("first {id}")).await;
     }
@@ -24,7 +24,7 @@ async fn an_id_that_comes_again_with_other_content_is_counted_apart_and_has_no_e
 
     let mut respelt = opened(1, 1);
     respelt.body = format!(r#"{{ "n": 1, "id": "{}" }}"#, Uuid::from_u128(1)).into_bytes();
-    // A duplicate, a conflict, one that an older build settled, a conflict with a dead letter.
+    // A duplicate, a conflict, an event settled by an older build without a digest, and a conflict with a dead letter.
     for (copy, raw) in [respelt, opened(1, 2), opened(2, 2), opened(3, 2)].iter().enumerate() {
         world.publish(raw, &format!("again {copy}")).await;
     }
@@ -36,7 +36,7 @@ async fn an_id_that_comes_again_with_other_content_is_counted_apart_and_has_no_e
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_trace_state_is_on_the_wire_beside_the_trace_parent() {
+async fn tracestate_is_published_with_traceparent() {
     let world = World::start().await;
     let parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
     let row = format!(

@@ -1,4 +1,4 @@
-//! A service under a role that owns nothing, given what `docs/security.md` says and no more.
+//! Runs a service under a database role that owns nothing and has only the grants in `docs/security.md`.
 
 use mesh::testing::Running;
 use sqlx::error::DatabaseError;
@@ -9,23 +9,23 @@ use uuid::Uuid;
 use crate::probe::{AnswerOpened, Opened, SERVICE, service};
 use crate::world::{World, execute};
 
-/// What an operator of the service `orders` is told to run.
+/// The page with the grants that an operator runs for the service `orders`.
 const PAGE: &str = include_str!("../../../../docs/security.md");
 
-/// What people choose, and how an address spells it.
+/// A password with special characters, and its percent-encoded form in a URL.
 const PASSWORD: (&str, &str) = ("p@:/?#%& ]", "p%40%3A%2F%3F%23%25%26%20%5D");
 
-/// The role of the running service; the owner of the database is called like the service.
+/// The role of the running service. The database's owner has the service's name.
 const ROLE: &str = "probe_service";
 
-/// The statements of the page, for the service of these tests.
+/// The page's SQL statements, adapted to the test service.
 fn statements() -> String {
     let (_, block) = PAGE.split_once("```sql\n").unwrap();
     let (block, _) = block.split_once("```").unwrap();
     block.replace("orders", SERVICE)
 }
 
-/// PostgreSQL's "insufficient privilege".
+/// Whether the statement fails with PostgreSQL's "insufficient privilege".
 async fn is_forbidden(connection: &mut PgConnection, sql: &str) -> bool {
     let error = sqlx::raw_sql(AssertSqlSafe(sql.to_owned())).execute(connection).await.unwrap_err();
     error.as_database_error().and_then(DatabaseError::code).as_deref() == Some("42501")

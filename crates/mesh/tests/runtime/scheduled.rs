@@ -1,4 +1,4 @@
-//! Events that are published later: once, on time, in their flow, unless they are cancelled.
+//! A scheduled event is published once, on time and in its flow, unless it is cancelled.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const SENT: &str = "select count(*) from mesh.outbox_sent";
 const WAITING: &str = "select count(*) from mesh.scheduled";
 const MAKE_DUE: &str = "update mesh.scheduled set due_at = now()";
 
-/// In milliseconds. Such an event waits until the test makes it due.
+/// An hour in milliseconds. An event with this delay waits until the test makes it due.
 const HOUR: u32 = 3_600_000;
 
 /// Answers after `n` milliseconds. 0 cancels the answers of the key instead.
@@ -63,7 +63,7 @@ async fn a_scheduled_event_survives_a_restart_and_stays_in_its_flow() {
     running.publish(&[opened(2, HOUR), opened(2, 0)]).await.unwrap();
     world.until_count("select count(*) from mesh.inbox", 3).await;
     running.stop().await.unwrap();
-    assert_eq!(world.count(WAITING).await, 1, "that of key 2 is cancelled");
+    assert_eq!(world.count(WAITING).await, 1, "the event of key 2 is cancelled");
 
     execute(world.pool(), MAKE_DUE).await;
     let running = world.run(service()).await;
@@ -78,11 +78,11 @@ async fn a_scheduled_event_survives_a_restart_and_stays_in_its_flow() {
     running.stop().await.unwrap();
 }
 
-/// Lets 100 events become due within a second, and returns how many seconds the latest of them was late.
+/// Makes 100 events due within a second, and returns their maximum delay in seconds.
 async fn lateness(world: &World, mesh: &Embedded, round: u32) -> f64 {
     let numbers = round * 100..(round + 1) * 100;
     schedule(world, mesh, numbers.map(|n| answered(u128::from(n % 10) + 1, HOUR + n * 10))).await;
-    // Their time begins only now, however long it took to schedule them.
+    // Set the due times only now, so that the time spent scheduling does not count.
     let soon = "truncate due;
                 with moved as (
                     update mesh.scheduled
@@ -101,19 +101,19 @@ async fn lateness(world: &World, mesh: &Embedded, round: u32) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn among_replicas_each_is_published_once_in_order_and_within_a_second_of_its_time() {
+async fn replicas_publish_each_event_once_in_order_and_within_a_second() {
     let world = World::start().await;
     let replicas = [start(&world).await, start(&world).await, start(&world).await];
     world.until_count("select count(distinct owner) from mesh.outbox_lease", 3).await;
     execute(world.pool(), "create table due (event_id uuid, due_at timestamptz)").await;
-    // Other tests can take the cores for a second. A slow scheduler is late every time.
+    // Retry, because other tests can occupy the cores for a second. A slow scheduler would be late every time.
     let mut rounds = Vec::new();
     while rounds.last().is_none_or(|late| *late >= 1.0) {
         assert!(rounds.len() < 5, "late by {rounds:?} s");
         rounds.push(lateness(&world, &replicas[0], u32::try_from(rounds.len()).unwrap()).await);
     }
 
-    // The broker would hide a second copy, and the outbox does not.
+    // Count in the outbox, because the broker would deduplicate a second copy.
     assert_eq!(usize::try_from(world.count(SENT).await), Ok(100 * rounds.len()));
     let stored = world.stored().await;
     assert_ordered(&stored);
@@ -151,7 +151,7 @@ async fn an_event_is_either_cancelled_or_published() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_that_is_locked_or_fails_holds_back_no_other() {
+async fn a_locked_or_failing_key_blocks_no_other_key() {
     let world = World::start().await;
     let refuse =
         format!("alter table mesh.outbox add constraint refuse check (partition_key <> '{}')", Uuid::from_u128(2));
@@ -170,7 +170,7 @@ async fn a_key_that_is_locked_or_fails_holds_back_no_other() {
 }
 
 #[tokio::test]
-async fn a_replay_publishes_a_scheduled_event_without_waiting_and_misses_one_that_is_not_scheduled() {
+async fn a_replay_publishes_scheduled_events_at_once_and_reports_missing_ones() {
     let (id, cause) = (Uuid::from_u128(1), Uuid::from_u128(7));
     let line = |event_id: Uuid, name: &str, n: u32, more: serde_json::Value| {
         let mut line = json!({

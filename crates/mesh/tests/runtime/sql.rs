@@ -1,4 +1,4 @@
-//! `mesh.publish` against `Tx::publish`: the same rows, and the same refusals.
+//! The SQL function `mesh.publish` writes the same rows, and refuses the same input, as `Tx::publish`.
 
 use envelope::{Event, Metadata, RawMessage, bucket, ids, peek};
 use mesh::testing::{TestBed, message};
@@ -12,7 +12,7 @@ use crate::world::{World, database, execute};
 
 const TYPE: &str = "probe.answered.v1";
 
-/// The id of the event, or the message of a refusal.
+/// Calls `mesh.publish`. Returns the event's id, or the error message.
 async fn publish(db: &mut PgConnection, event: [&str; 3], cause: Option<Value>) -> Result<Uuid, String> {
     let [event_type, key, body] = event;
     let call = sqlx::query_scalar("select mesh.publish($1, $2, $3::json, $4, 'answer-opened@test', revision => 0)");
@@ -34,7 +34,7 @@ fn with(mut headers: Value, name: &str, value: &str) -> Option<Value> {
 }
 
 #[tokio::test]
-async fn a_reaction_is_the_row_that_the_runtime_writes() {
+async fn mesh_publish_writes_the_same_row_as_the_runtime() {
     let (ours, theirs) = (database().await, database().await);
     let opened = Opened { id: Uuid::from_u128(1), n: 1 };
     let bed = TestBed::new(service().subscribe(AnswerOpened::always()), ours.pool().clone());
@@ -70,16 +70,16 @@ async fn ids_and_order_follow_the_transaction_with_its_savepoints() {
 }
 
 #[tokio::test]
-async fn every_key_gets_the_flow_and_the_subject_that_the_runtime_gives_it() {
+async fn every_key_gets_the_same_flow_and_subject_as_in_the_runtime() {
     let database = database().await;
     let mut db = database.pool().acquire().await.unwrap();
     let uuid = Uuid::from_u128(0xabc_def << 100 | 17);
     let spellings =
         [uuid.to_string().to_uppercase(), uuid.simple().to_string(), uuid.braced().to_string(), uuid.urn().to_string()];
-    // PostgreSQL would take these two for UUIDs.
+    // PostgreSQL would parse these two as UUIDs.
     let lookalikes =
         [format!("{{{}}}", uuid.simple()), uuid.simple().to_string().replacen("def", "def00-", 1)[2..].to_owned()];
-    // Every length, for each way in which SHA-1 pads its last block.
+    // Keys of every length, to cover each way in which SHA-1 pads its last block.
     let names = (1..=128).map(|length| "BK-7Q2X/~!\\'".repeat(11)[..length].to_owned());
     for key in names.chain(spellings).chain(lookalikes) {
         let id = publish(&mut db, [TYPE, &key, "{}"], None).await.unwrap();
@@ -193,7 +193,7 @@ fn binary(event: &Value, encode: fn(&str) -> String) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn any_cloud_event_is_a_cause_with_the_ids_and_the_flow_that_the_runtime_gives_it() {
+async fn a_cloud_event_as_cause_gives_the_same_ids_and_flow_as_the_runtime() {
     let database = database().await;
     let mut db = database.pool().acquire().await.unwrap();
     for event in cloud_events() {
@@ -220,7 +220,7 @@ async fn any_cloud_event_is_a_cause_with_the_ids_and_the_flow_that_the_runtime_g
 }
 
 #[tokio::test]
-async fn a_claim_goes_by_source_and_id_and_respects_one_that_the_program_inserted() {
+async fn a_claim_is_keyed_by_source_and_id_and_honours_existing_inbox_rows() {
     let database = database().await;
     let (old, new) = (Uuid::from_u128(1).to_string(), Uuid::from_u128(2).to_string());
     execute(database.pool(), format!("insert into mesh.inbox (event_id, subscriber) values ('{old}', 's')")).await;
@@ -240,12 +240,12 @@ async fn a_claim_goes_by_source_and_id_and_respects_one_that_the_program_inserte
 }
 
 #[tokio::test]
-async fn the_usual_types_are_taken_and_a_body_without_a_type_is_still_json() {
+async fn common_argument_types_are_accepted_and_an_untyped_body_is_json() {
     let database = database().await;
     let mut db = database.pool().acquire().await.unwrap();
     let uuid = Uuid::from_u128(0xab).to_string();
     let keys = ["", "::text", "::varchar", "::integer", "::bigint"].map(|cast| ("17", cast));
-    // `json` keeps the spelling.
+    // `json` preserves the text as written; `jsonb` normalizes it.
     let bodies = [("", r#"{"b":1,"a":2}"#), ("::json", r#"{"b":1,"a":2}"#), ("::jsonb", r#"{"a": 2, "b": 1}"#)];
     for type_cast in ["", "::text", "::varchar"] {
         for (key, key_cast) in keys.into_iter().chain([(uuid.as_str(), "::uuid")]) {
@@ -282,9 +282,9 @@ async fn migrations_and_functions_do_not_depend_on_standard_conforming_strings()
     assert!(publish(&mut db, [TYPE, "k", r#"{"a":"\ud83e"}"#], None).await.unwrap_err().contains("lone surrogate"));
 }
 
-/// Measures bytes, since time says little on a busy machine: a call copies the one setting that holds its counter.
+/// A call copies only the setting that holds its counter. Measures bytes, because timings are unreliable on a busy machine.
 #[tokio::test]
-async fn many_causes_in_one_transaction_are_counted_apart_and_a_call_copies_few_of_their_counters() {
+async fn each_cause_has_its_own_counter_and_a_call_copies_few_counters() {
     let database = database().await;
     let mut tx = database.pool().begin().await.unwrap();
     let causes: Vec<_> = (1..=500).map(Uuid::from_u128).collect();

@@ -1,4 +1,4 @@
-//! The clock of the database is put back under open transactions, whose time-outs are far away then.
+//! Tests a database clock that steps back during open transactions, which moves their timeouts far into the future.
 
 use std::str::FromStr;
 
@@ -11,7 +11,7 @@ use uuid::Uuid;
 use crate::probe::{AnswerOpened, Opened, service};
 use crate::world::{PATIENCE, World};
 
-/// What the sessions of the service's handlers are called.
+/// The `application_name` of the handlers' sessions.
 const WORK: &str = "probe work";
 
 async fn run(session: &mut PgConnection, sql: impl Into<String>) -> sqlx::Result<()> {
@@ -25,20 +25,20 @@ async fn in_transaction(world: &World, name: &str) -> PgConnection {
     session
 }
 
-/// The server's own clock takes libfaketime, as in the chaos suite. Here a function of that name comes first on the path.
+/// Shadows `clock_timestamp()` on the search path. Changing the server's real clock needs libfaketime, as in the chaos suite.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn transactions_of_the_service_that_are_left_in_the_future_are_ended_and_no_others() {
+async fn a_clock_step_back_ends_only_the_services_stranded_transactions() {
     let world = World::start().await;
     let mut operator = world.pool().acquire().await.unwrap();
     let path = "execute format('alter database %I set search_path = public, pg_catalog', current_database())";
     run(&mut operator, format!("do $$ begin {path}; end $$")).await.unwrap();
     let mut config = world.config();
-    // The delivery that waits has the only one.
+    // The waiting delivery holds the only connection.
     config.database_connections_max = 1;
     let running = Running::start(service().subscribe(AnswerOpened::always()), config).await.unwrap();
 
     let mut near = in_transaction(&world, WORK).await;
-    // A step that leaves this one less than five seconds ahead, and the next ones more.
+    // After the step, `near` began less than five seconds in the future, and the following sessions more.
     let before = "select (clock_timestamp() - interval '5 seconds')::text";
     let put_back: String = sqlx::query_scalar(before).fetch_one(world.pool()).await.unwrap();
     let mut silent = in_transaction(&world, WORK).await;

@@ -1,4 +1,4 @@
-//! What time makes due: a tick that fails or panics is not the last one.
+//! A timer keeps ticking after a tick fails or panics.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::probe::{Answered, service};
 use crate::world::World;
 
-/// Panics, then fails, then publishes three facts at once, one per tick.
+/// Panics, then fails, then publishes three events in consecutive ticks.
 struct Troubled(AtomicU32);
 
 impl Timer for Troubled {
@@ -34,7 +34,7 @@ impl Timer for Troubled {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_timer_goes_on_after_a_tick_that_failed_or_panicked() {
+async fn a_timer_continues_after_a_tick_fails_or_panics() {
     let world = World::start().await;
     let running = world.run(service().every(Duration::from_millis(50), Troubled(AtomicU32::new(0)))).await;
     world.until_count("select count(*) from mesh.outbox_sent", 3).await;

@@ -1,4 +1,4 @@
-//! A fact of which two majors are published: said together, handled once, whichever a build knows.
+//! A dual-published event has both major versions published together, and is handled once in whichever version a build knows.
 
 mod heard;
 mod kept;
@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::probe::{Answered, Opened, SERVICE, service};
 
-/// Something was closed. The first major counted minutes.
+/// Something was closed. Major version 1 counted minutes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Closed {
     id: Uuid,
@@ -40,7 +40,7 @@ fn in_seconds(mut body: Value) -> Result<Value, String> {
     Ok(body)
 }
 
-/// The body of the first major.
+/// The body of major version 1.
 #[derive(Debug, Serialize)]
 struct ClosedInMinutes {
     id: Uuid,
@@ -59,7 +59,7 @@ impl Older for ClosedInMinutes {
     const REVISION: u16 = 0;
 }
 
-/// The fact as builds knew it before there was a second major.
+/// The event as builds knew it before major version 2.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct ClosedBefore {
     id: Uuid,
@@ -77,7 +77,7 @@ impl Event for ClosedBefore {
     }
 }
 
-/// Answers what was closed, and has an effect that shows when it happens twice.
+/// Answers `Closed`, with an effect that makes a duplicate visible.
 struct AnswerClosed;
 
 impl Subscriber for AnswerClosed {
@@ -89,7 +89,7 @@ impl Subscriber for AnswerClosed {
     }
 }
 
-/// The same subscriber in an earlier build. What it cannot bear, it gives up.
+/// The same subscriber in an earlier build, which rejects one particular value.
 struct AnswerClosedBefore;
 
 impl Subscriber for AnswerClosedBefore {
@@ -98,19 +98,19 @@ impl Subscriber for AnswerClosedBefore {
 
     async fn handle(&self, tx: &mut Tx, received: Received<ClosedBefore>) -> Result<Handled, Failure> {
         let ClosedBefore { id, minutes } = received.event;
-        if minutes == UNBEARABLE {
+        if minutes == REJECTED_MINUTES {
             return Err(Failure::Reject(anyhow::anyhow!("not in this build")));
         }
         answer(tx, &received.metadata, id, minutes * 60).await
     }
 }
 
-const UNBEARABLE: u32 = 13;
+const REJECTED_MINUTES: u32 = 13;
 
-async fn answer(tx: &mut Tx, heard: &Metadata, id: Uuid, n: u32) -> Result<Handled, Failure> {
+async fn answer(tx: &mut Tx, cause: &Metadata, id: Uuid, n: u32) -> Result<Handled, Failure> {
     tx.publish(&Answered { id, n })?;
     sqlx::query("insert into effect (event_id, key, n) values ($1, $2, $3)")
-        .bind(heard.id)
+        .bind(cause.id)
         .bind(id)
         .bind(i64::from(n))
         .execute(&mut **tx)
@@ -118,7 +118,7 @@ async fn answer(tx: &mut Tx, heard: &Metadata, id: Uuid, n: u32) -> Result<Handl
     Ok(Handled::Effect)
 }
 
-/// Closes what was opened, twice, and answers: three things are told in one handling.
+/// Publishes three events in one handler: `Closed` twice, then `Answered`.
 struct CloseOpened;
 
 impl Subscriber for CloseOpened {
@@ -134,20 +134,20 @@ impl Subscriber for CloseOpened {
     }
 }
 
-/// What was closed after so many minutes, in the first major and in the second, as one build publishes them.
-fn twins(key: u128, minutes: u32) -> [RawMessage; 2] {
+/// The messages of one dual-published `Closed`, in major versions 1 and 2.
+fn both_versions(key: u128, minutes: u32) -> [RawMessage; 2] {
     let (id, occurrence) = (Uuid::from_u128(key), occurrence(key));
     let older = in_major(&message(&ClosedBefore { id, minutes }, occurrence).unwrap(), occurrence);
     let newer = message(&Closed { id, seconds: minutes * 60 }, ids::of_major(occurrence, 2)).unwrap();
     [older, in_major(&newer, occurrence)]
 }
 
-/// As a build published it that knew one major only.
+/// The event as published by a build that knew only major version 1.
 fn alone(key: u128, minutes: u32) -> RawMessage {
     message(&ClosedBefore { id: Uuid::from_u128(key), minutes }, occurrence(key)).unwrap()
 }
 
-/// Another fact about the key, as a build published it that knew one major only.
+/// A later event of the same key, from a build that knew only major version 1.
 fn next(key: u128, minutes: u32) -> RawMessage {
     message(&ClosedBefore { id: Uuid::from_u128(key), minutes }, Uuid::from_u128(key << 64 | 0x0d)).unwrap()
 }
@@ -156,30 +156,30 @@ fn occurrence(key: u128) -> Uuid {
     Uuid::from_u128(key << 64 | 0x0c)
 }
 
-/// The message with the mark that ties the majors together.
+/// Adds the occurrence id that links the major versions of one event.
 fn in_major(raw: &RawMessage, occurrence: Uuid) -> RawMessage {
     let metadata = Metadata { occurrence_id: Some(occurrence), ..envelope::peek(raw).unwrap() };
     let subject = Subject::new(&metadata.event_type, &metadata.key).unwrap();
     RawMessage { subject: subject.as_str().to_owned(), headers: metadata.to_headers().unwrap(), body: raw.body.clone() }
 }
 
-/// A replica of the build that knows both majors.
+/// A replica of the build that knows both major versions.
 fn today(database: &TestDatabase) -> TestBed {
     TestBed::new(service().subscribe(AnswerClosed), database.pool().clone())
 }
 
-/// A replica of the build before.
+/// A replica of the previous build.
 fn before(database: &TestDatabase) -> TestBed {
     TestBed::new(service().subscribe(AnswerClosedBefore), database.pool().clone())
 }
 
-async fn hear(bed: &TestBed, raw: &RawMessage) -> Verdict {
+async fn deliver_one(bed: &TestBed, raw: &RawMessage) -> Verdict {
     let verdicts = bed.deliver_message(raw.clone(), false).await;
     let [(_, verdict)] = &verdicts[..] else { panic!("not one subscriber: {verdicts:?}") };
     verdict.clone()
 }
 
-/// The numbers of the effects so far.
+/// The `n` of each effect so far, in order.
 async fn effects(pool: &sqlx::PgPool) -> Vec<i64> {
     sqlx::query_scalar("select n from effect order by position").fetch_all(pool).await.unwrap()
 }

@@ -1,4 +1,4 @@
-//! The servers of one test and what can be seen in them.
+//! The servers of one test, with helpers to publish to them and inspect them.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -17,19 +17,19 @@ use uuid::Uuid;
 
 use crate::probe::{SERVICE, service};
 
-/// A patient limit: a test that needs it has failed.
+/// A generous timeout, which only a failing test reaches.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
-/// A nats-server with stream and durable, and an empty migrated database.
+/// A nats-server with the stream and the durable consumer, and an empty migrated database.
 pub(crate) struct World {
     pub(crate) nats: Nats,
     pub(crate) pool: PgPool,
     pub(crate) database_url: String,
-    /// Ends with the test.
+    /// Keeps the database alive until the test ends.
     _database: Database,
 }
 
-/// Where the database is.
+/// The server that hosts the database.
 enum Database {
     /// On the server that the tests share.
     Clone { _database: TestDatabase },
@@ -55,7 +55,7 @@ impl World {
         Self::around(nats(options).await).await
     }
 
-    /// With another stream or durable than the usual ones.
+    /// Starts with a custom stream and durable consumer.
     pub(crate) async fn declared(stream: &Value, durable: &Value) -> Self {
         let nats = Nats::start(NatsOptions::new()).await.unwrap();
         declare_stream(&nats, stream, durable).await;
@@ -72,7 +72,7 @@ impl World {
         }
     }
 
-    /// With a database on a server of the test's own.
+    /// Starts with a database on the test's own PostgreSQL server.
     pub(crate) async fn on(postgres: &Postgres) -> Self {
         postgres.create_role_database(SERVICE, SERVICE).await.unwrap();
         let database_url = postgres.url_for(SERVICE, SERVICE);
@@ -85,7 +85,7 @@ impl World {
         &self.pool
     }
 
-    /// Both servers, a free port, the relay inside.
+    /// A configuration with both servers, a free port and the in-process relay.
     pub(crate) fn config(&self) -> Config {
         let mut config = config(&self.database_url, &self.nats.url());
         // A server without users has no such file.
@@ -93,12 +93,12 @@ impl World {
         config
     }
 
-    /// Runs a service with its relay inside.
+    /// Runs a service with its in-process relay.
     pub(crate) async fn run(&self, service: Service) -> Running {
         Running::start(service, self.config()).await.unwrap()
     }
 
-    /// A service that only writes: its facts stay in the outbox.
+    /// Runs a service without a relay, so its events stay in the outbox.
     pub(crate) async fn writer(&self) -> Running {
         let mut config = self.config();
         config.relay = RelayMode::Off;
@@ -135,7 +135,7 @@ impl World {
         stored
     }
 
-    /// Puts a message on the stream as it is; the server tells copies apart by `id`.
+    /// Publishes a message unchanged. `id` is its `Nats-Msg-Id`, so the server does not deduplicate different copies.
     pub(crate) async fn publish(&self, raw: &RawMessage, id: &str) {
         let mut headers = HeaderMap::new();
         for (name, value) in &raw.headers {
@@ -148,7 +148,7 @@ impl World {
         assert!(!ack.await.unwrap().duplicate);
     }
 
-    /// Waits until the durable has seen so many messages and none of them is left open.
+    /// Waits until the consumer has acknowledged exactly this many messages, and none is pending.
     pub(crate) async fn until_acknowledged(&self, messages: u64) {
         let stream = self.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
         wait::until("acknowledgements", PATIENCE, || async {
@@ -161,12 +161,12 @@ impl World {
         .unwrap();
     }
 
-    /// A number from the database.
+    /// Runs a query that returns one number.
     pub(crate) async fn count(&self, sql: &'static str) -> i64 {
         count(self.pool(), sql).await
     }
 
-    /// Waits until the number is what is expected.
+    /// Waits until the query returns `expected`.
     pub(crate) async fn until_count(&self, sql: &'static str, expected: i64) {
         wait::until(sql, PATIENCE, || async move {
             match self.count(sql).await {
@@ -195,12 +195,12 @@ impl Stored {
     }
 }
 
-/// Runs statements that a test has made up.
+/// Runs a test's ad hoc SQL statements.
 pub(crate) async fn execute(pool: &PgPool, sql: impl Into<String>) {
     sqlx::raw_sql(sqlx::AssertSqlSafe(sql.into())).execute(pool).await.unwrap();
 }
 
-/// What a process shows at `/metrics`.
+/// Fetches a process's `/metrics`.
 pub(crate) async fn metrics(running: &Running) -> String {
     reqwest::get(format!("http://{}/metrics", running.address())).await.unwrap().text().await.unwrap()
 }
@@ -209,7 +209,7 @@ pub(crate) async fn count(pool: &PgPool, sql: &'static str) -> i64 {
     sqlx::query_scalar(sql).fetch_one(pool).await.unwrap()
 }
 
-/// Lets time pass in which something must not happen.
+/// Waits for `time`, so that a test can assert that something did not happen.
 pub(crate) async fn elapse(time: Duration) {
     let begun = tokio::time::Instant::now();
     wait::until("time to pass", time + PATIENCE, || async {
@@ -236,7 +236,7 @@ pub(crate) fn config(database_url: &str, nats_url: &str) -> Config {
     config
 }
 
-/// The durable as a service needs it.
+/// A durable consumer configuration that meets a service's requirements.
 pub(crate) fn durable() -> Value {
     json!({
         "name": SERVICE, "durable_name": SERVICE, "ack_policy": "explicit", "deliver_policy": "all",
@@ -244,7 +244,7 @@ pub(crate) fn durable() -> Value {
     })
 }
 
-/// The stream as a mesh needs it.
+/// A stream configuration that meets a mesh's requirements.
 pub(crate) fn stream() -> Value {
     json!({
         "name": mesh::STREAM, "subjects": ["evt.>"], "retention": "limits", "storage": "file", "discard": "new",
@@ -252,7 +252,7 @@ pub(crate) fn stream() -> Value {
     })
 }
 
-/// Creates a stream and a durable.
+/// Creates a stream and a durable consumer.
 pub(crate) async fn declare_stream(nats: &Nats, stream: &Value, durable: &Value) {
     let declared = testkit::scratch::dir("declared").unwrap();
     std::fs::write(declared.path().join("stream.json"), stream.to_string()).unwrap();

@@ -23,7 +23,7 @@ use crate::store::DeadLetterStore;
 /// The size of a page of dead letters, unless the request gives one.
 const LIMIT: u16 = 50;
 
-/// What replies are made from.
+/// The service state that control requests read and act on.
 pub(crate) struct Control<S: DeadLetterStore> {
     pub(crate) context: Arc<ServiceContext>,
     pub(crate) lifecycle: Lifecycle,

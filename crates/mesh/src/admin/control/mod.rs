@@ -44,14 +44,14 @@ async fn serve<S: DeadLetterStore>(client: Client, control: Arc<Control<S>>) {
     let (service, endpoints) = match subscribe(&client, &control).await {
         Ok(subscribed) => subscribed,
         Err(error) => {
-            tracing::error!(error, "control requests are not answered");
+            tracing::error!(error, "the control endpoints could not be started");
             return;
         }
     };
     let answering = endpoints.into_iter().map(|(endpoint, requests)| answer_all(endpoint, requests, &control, &client));
     futures_util::future::join_all(answering).await;
     if let Err(error) = service.stop().await {
-        tracing::debug!(error, "the control endpoints go with the connection");
+        tracing::debug!(error, "the control endpoints could not be stopped; they end with the connection");
     }
 }
 
@@ -78,7 +78,7 @@ async fn subscribe<S: DeadLetterStore>(
     Ok((service, endpoints))
 }
 
-/// The framework takes semantic versions only; the real build is in the metadata.
+/// Reduces a build to the semantic version that the NATS service API requires. The full build is in the metadata.
 fn semantic(build: &str) -> String {
     let core = build.split(['-', '+']).next().unwrap_or_default();
     let numbers: Vec<Option<u64>> = core.split('.').map(|number| number.parse().ok()).collect();
@@ -106,7 +106,7 @@ async fn answer_all<S: DeadLetterStore>(
     }
 }
 
-/// A reply for people may be shortened to fit a message. One for a replay has to be exact.
+/// Truncates a reply to fit `max_payload`. Capture and replay replies must be exact, so they fail instead.
 fn bounded(endpoint: Endpoint, answer: Bytes, client: &Client) -> Result<Bytes, Refused> {
     if matches!(endpoint, Endpoint::Capture | Endpoint::Replay) && answer.len() > client.max_payload() {
         return Err(Refused::too_large(client.max_payload()));

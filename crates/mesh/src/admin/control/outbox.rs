@@ -13,7 +13,7 @@ use crate::store::postgres::dead_letter::{insert_preview, submit};
 
 pub(super) async fn why(pool: &PgPool, request: WhyRequest) -> Result<Explanation, Refused> {
     if request.event_id.is_none() && request.key.is_none() {
-        return Err(Refused::Bad("`event_id` or `key` says what to look for".to_owned()));
+        return Err(Refused::Bad("`event_id` or `key` is required".to_owned()));
     }
     Ok(why::explain(pool, &request).await?)
 }
@@ -41,7 +41,7 @@ pub(super) async fn retry(mesh: &Mesh, request: StartRequest) -> Result<Progress
     if is_new {
         metrics::outbox_retried(progress.total.unsigned_abs());
     }
-    mesh.context().wake.facts_committed();
+    mesh.context().wake.events_committed();
     Ok(progress)
 }
 
@@ -53,7 +53,7 @@ pub(super) async fn reconcile(pool: &PgPool, request: ReconcileRequest) -> sqlx:
     state::load(pool).await
 }
 
-/// Commits an event that nobody subscribes to. The caller looks for it in the stream.
+/// Commits a probe event that has no subscribers. The caller looks for it in the stream.
 pub(super) async fn probe(mesh: &Mesh) -> Result<Probed, Refused> {
     let event_id = mesh.context().clock.draw_id();
     let mut tx = mesh.begin("doctor", event_id).await?;

@@ -1,4 +1,4 @@
-//! Requests and why they are refused, in the codes that people know from HTTP.
+//! Parses control requests, and maps their errors to HTTP-style status codes.
 
 use serde::de::DeserializeOwned;
 
@@ -6,19 +6,19 @@ use crate::store::operation::OperationError;
 
 const LINE_CHARS_MAX: usize = 1_000;
 
-/// Why a request has no answer.
+/// The reason why a control request failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refused {
-    /// It cannot be understood.
+    /// The request is malformed.
     #[error("{0}")]
     Bad(String),
-    /// What it is about does not exist.
+    /// The requested resource does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// It is not what was agreed to, or not any more.
+    /// The request does not match its preview, or the preview is out of date.
     #[error("{0}")]
     Conflict(String),
-    /// It could not be done; asking again may help.
+    /// An internal error; a retry may succeed.
     #[error("{0}")]
     Failed(String),
 }
@@ -33,7 +33,7 @@ impl Refused {
         }
     }
 
-    /// The answer exceeds what the server passes on.
+    /// The reply exceeds the server's `max_payload`.
     pub(super) fn too_large(limit: usize) -> Self {
         Self::Bad(format!("the answer is larger than the server's max_payload of {limit} bytes: ask for less"))
     }
@@ -65,13 +65,13 @@ impl From<OperationError> for Refused {
     }
 }
 
-/// The request; an empty one asks for nothing in particular.
+/// Parses a request body. An empty body is read as `{}`.
 pub(super) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
     let body = if body.is_empty() { b"{}" } else { body };
     serde_json::from_slice(body).map_err(|error| Refused::Bad(line(&format!("the request cannot be read: {error}"))))
 }
 
-/// A header takes one line, and an error may quote a request of any size.
+/// Fits an error into a header: one line, of bounded length, because an error may quote a request of any size.
 fn line(text: &str) -> String {
     text.replace(['\r', '\n'], " ").chars().take(LINE_CHARS_MAX).collect()
 }

@@ -22,7 +22,7 @@ use crate::store::postgres::SqlInbox;
 use crate::store::postgres::dead_letter::Redriver;
 
 #[test]
-fn builds_that_are_no_versions_get_one() {
+fn every_build_maps_to_a_semantic_version() {
     assert_eq!(semantic("1.2.3"), "1.2.3");
     assert_eq!(semantic("1.2.3-rc.1+abc"), "1.2.3");
     for other in ["abcdef0", "1.2", "", "1.2.3.4", "v1.2.3"] {
@@ -31,7 +31,7 @@ fn builds_that_are_no_versions_get_one() {
 }
 
 #[test]
-fn every_replica_hears_a_status_request_and_one_an_outbox_request() {
+fn status_has_a_queue_group_per_replica_and_outbox_shares_one() {
     let (one, other) = (Uuid::from_u128(1), Uuid::from_u128(2));
     assert_ne!(Endpoint::Status.queue_group(one), Endpoint::Status.queue_group(other));
     assert_eq!(Endpoint::Outbox.queue_group(one), Endpoint::Outbox.queue_group(other));
@@ -62,7 +62,7 @@ async fn shop() -> (TestDatabase, Nats) {
     (database, Nats::start(NatsOptions::new()).await.unwrap())
 }
 
-/// The answers of everybody who hears the question, `expected` of them.
+/// Sends a request and collects the replies of all responders, until there are `expected` of them.
 async fn ask(client: &Client, subject: &str, expected: usize) -> Vec<Value> {
     wait::until(&format!("{expected} answers"), Duration::from_secs(20), || async {
         let inbox = client.new_inbox();
@@ -101,7 +101,7 @@ async fn status_is_answered_by_every_replica_and_outbox_by_one() {
 }
 
 #[tokio::test]
-async fn the_outbox_tells_what_waits_behind_what() {
+async fn the_outbox_endpoint_reports_pending_failing_and_dead_rows() {
     let (database, nats) = shop().await;
     let client = nats.admin().await.unwrap();
     let (_lifecycle, instance, _) = replica(&client, database.pool()).await;
@@ -140,7 +140,7 @@ async fn the_outbox_tells_what_waits_behind_what() {
 }
 
 #[tokio::test]
-async fn a_request_that_cannot_be_answered_says_why() {
+async fn a_failed_request_gets_an_error_code() {
     let (database, nats) = shop().await;
     let client = nats.admin().await.unwrap();
     database.pool().close().await;
@@ -155,7 +155,7 @@ async fn a_request_that_cannot_be_answered_says_why() {
 }
 
 #[tokio::test]
-async fn a_question_about_facts_and_keys_is_answered_by_what_is_durable() {
+async fn explain_reports_the_stored_state_of_events_and_keys() {
     let (database, nats) = shop().await;
     let client = nats.admin().await.unwrap();
     let _replica = replica(&client, database.pool()).await;
@@ -193,7 +193,7 @@ async fn a_question_about_facts_and_keys_is_answered_by_what_is_durable() {
     .unwrap();
     let deliveries = answer["deliveries"].as_array().unwrap();
     let states: Vec<_> = deliveries.iter().map(|delivery| delivery["state"].as_str().unwrap()).collect();
-    // Nothing is said about what was not begun; an attempt that is left over says nothing about what is settled.
+    // A delivery that never began is omitted, and a leftover attempt row does not affect a settled delivery.
     assert_eq!(states, ["handled", "no_effect", "dead", "parked", "retrying"], "{answer}");
     assert_eq!(deliveries[1]["reason"], "already_paid");
     assert_eq!((&deliveries[2]["reason"], &deliveries[2]["error"]), (&json!("rejected"), &json!("no such account")));

@@ -8,7 +8,7 @@ use super::position::Position;
 use crate::base::context::ServiceContext;
 use crate::delivery::Registry;
 
-/// What does not change in the life of a process.
+/// The heartbeat fields that are constant for the life of a process.
 #[derive(Debug, Clone)]
 pub(super) struct Identity {
     pub(super) contract: String,
@@ -17,12 +17,12 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// Of a process that hears what is in `registry`.
+    /// Creates the identity of a process that runs the subscribers in `registry`.
     pub(super) fn new<C>(registry: &Registry<C>, started_at: Timestamp) -> Self {
-        let mut heard: Vec<String> =
+        let mut subscriptions: Vec<String> =
             registry.iter().map(|subscriber| format!("{} {}\n", subscriber.name(), subscriber.event_type())).collect();
-        heard.sort();
-        let hash = Sha256::digest(heard.concat());
+        subscriptions.sort();
+        let hash = Sha256::digest(subscriptions.concat());
         Self {
             contract: hash.iter().take(8).map(|byte| format!("{byte:02x}")).collect(),
             subscribers: registry.iter().map(|subscriber| subscriber.name()).collect(),

@@ -1,4 +1,4 @@
-//! The task that tells: a heartbeat each second, and events as they come.
+//! Publishes a heartbeat each second, and operational events as they occur.
 
 mod message;
 mod position;
@@ -23,16 +23,16 @@ use crate::nats::{Broker, fit};
 use crate::store::postgres::dead_letter::counts;
 use message::Identity;
 
-/// Between heartbeats.
+/// The interval between heartbeats.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// How often kept deliveries are counted.
-const KEPT_EVERY: Duration = Duration::from_secs(5);
+/// How often dead letters are counted.
+const COUNT_DEAD_LETTERS_EVERY: Duration = Duration::from_secs(5);
 
-/// How long a message may wait for room in the client.
-const ROOM_WITHIN: Duration = Duration::from_millis(200);
+/// How long a publish may wait for space in the client's buffer.
+const PUBLISH_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Facts that wait longer than this are not merely a burst.
+/// The age of the oldest pending event at which the relay counts as stalled, not merely busy with a burst.
 const STALLED_AFTER_SECONDS: f64 = 30.0;
 
 /// The subject of a service's heartbeats; its events are one token below.
@@ -40,7 +40,7 @@ fn subject(service: &str) -> String {
     format!("mesh.ops.{service}")
 }
 
-/// What the task works with.
+/// The state of the heartbeat task.
 pub(crate) struct Beat {
     broker: Arc<Broker>,
     context: Arc<ServiceContext>,
@@ -50,9 +50,9 @@ pub(crate) struct Beat {
     identity: Identity,
 }
 
-/// An event and who tells it.
+/// An operational event with the identity of the process that reports it.
 #[derive(Serialize)]
-struct Told<'a> {
+struct EventMessage<'a> {
     kind: &'static str,
     service: &'static str,
     build: &'static str,
@@ -62,7 +62,7 @@ struct Told<'a> {
     event: &'a OpsEvent,
 }
 
-/// Tells until the process stops.
+/// Publishes heartbeats and operational events until the process stops.
 pub(crate) async fn run(beat: Beat) {
     let mut tick = interval(EVERY);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -73,8 +73,8 @@ pub(crate) async fn run(beat: Beat) {
         tokio::select! {
             _ = tick.tick() => {
                 number += 1;
-                counting.go_on(&beat);
-                beat.tell_heartbeat(number, &mut stalled).await;
+                counting.start_if_due(&beat);
+                beat.publish_heartbeat(number, &mut stalled).await;
                 let now = beat.context.clock.now();
                 for event in ops.take_counted() {
                     ops.emit(now, event);
@@ -83,30 +83,30 @@ pub(crate) async fn run(beat: Beat) {
             () = ops.news() => {}
             () = beat.lifecycle.soft().cancelled() => {}
         }
-        beat.tell_events().await;
+        beat.publish_events().await;
     }
 }
 
 impl Beat {
-    /// Of a process that hears what is in `heard`, and counts dead letters in `pool` if it has one.
+    /// Creates the task for a process with the subscribers in `registry`. Dead letters are counted in `pool`, if there is one.
     pub(crate) fn new<C>(
         context: &Arc<ServiceContext>,
         lifecycle: &Lifecycle,
         broker: &Arc<Broker>,
         pool: Option<PgPool>,
-        heard: &Registry<C>,
+        registry: &Registry<C>,
     ) -> Self {
         let (context, broker) = (Arc::clone(context), Arc::clone(broker));
-        let identity = Identity::new(heard, context.clock.now());
+        let identity = Identity::new(registry, context.clock.now());
         Self { broker, context, lifecycle: lifecycle.clone(), pool, identity }
     }
 
-    async fn tell_heartbeat(&self, number: u64, stalled: &mut bool) {
+    async fn publish_heartbeat(&self, number: u64, stalled: &mut bool) {
         let ops = &self.context.ops;
         let client = self.broker.connection().client;
         let connected = self.broker.events().is_connected();
-        let hears = !self.identity.subscribers.is_empty();
-        let position = if connected && hears {
+        let has_subscribers = !self.identity.subscribers.is_empty();
+        let position = if connected && has_subscribers {
             position::look(&self.broker.connection(), self.context.name, &*self.context.clock).await
         } else {
             None
@@ -115,16 +115,16 @@ impl Beat {
         if let Some(event) = heartbeat.outbox.as_ref().and_then(|outbox| stall(outbox, stalled)) {
             ops.emit(heartbeat.at, event);
         }
-        // Nobody misses one heartbeat: the next one says everything again.
+        // A lost heartbeat is harmless: the next one carries the full state again.
         self.publish(&client, subject(self.context.name), &heartbeat).await;
     }
 
-    async fn tell_events(&self) {
+    async fn publish_events(&self) {
         let events = self.context.ops.take_events();
         let client = self.broker.connection().client;
         let mut lost = 0;
         for (at, event) in &events {
-            let told = Told {
+            let event_message = EventMessage {
                 kind: "event",
                 service: self.context.name,
                 build: self.context.build,
@@ -132,29 +132,29 @@ impl Beat {
                 at: *at,
                 event,
             };
-            if !self.publish(&client, format!("{}.events", subject(self.context.name)), &told).await {
+            if !self.publish(&client, format!("{}.events", subject(self.context.name)), &event_message).await {
                 lost += 1;
             }
         }
         if lost > 0 {
-            tracing::debug!(lost, "operational events were not told");
+            tracing::debug!(lost, "operational events were dropped");
             self.context.ops.dropped(lost);
         }
     }
 
-    /// Plain NATS, without an acknowledgement. Returns whether the client took it.
+    /// Publishes over core NATS, without an acknowledgement. Returns whether the client accepted the message.
     async fn publish(&self, client: &Client, subject: String, content: &(impl Serialize + Sync)) -> bool {
-        // While disconnected nothing takes it, and waiting for room would hold up everything behind.
+        // While disconnected the client's buffer does not drain, and waiting for space would delay all later messages.
         if !self.broker.events().is_connected() {
             return false;
         }
         let Some(body) = serde_json::to_vec(content).ok().and_then(|body| fit(body.into(), client).ok()) else {
             return false;
         };
-        matches!(tokio::time::timeout(ROOM_WITHIN, client.publish(subject, body)).await, Ok(Ok(())))
+        matches!(tokio::time::timeout(PUBLISH_TIMEOUT, client.publish(subject, body)).await, Ok(Ok(())))
     }
 
-    /// The database, if there is one, and the broker.
+    /// Returns the reachability of the database, if there is one, and of the broker.
     fn reach(&self) -> (Option<Reach>, Reach) {
         let report = self.lifecycle.readiness().report();
         let of = |name: &str| {
@@ -166,7 +166,7 @@ impl Beat {
     }
 }
 
-/// Counts kept deliveries beside the heartbeats, so that a slow database makes none of them late.
+/// Counts dead letters in a separate task, so that a slow database does not delay heartbeats.
 #[derive(Default)]
 struct Counting {
     running: Option<JoinHandle<()>>,
@@ -174,8 +174,8 @@ struct Counting {
 }
 
 impl Counting {
-    fn go_on(&mut self, beat: &Beat) {
-        let due = self.begun.is_none_or(|begun| begun.elapsed() >= KEPT_EVERY);
+    fn start_if_due(&mut self, beat: &Beat) {
+        let due = self.begun.is_none_or(|begun| begun.elapsed() >= COUNT_DEAD_LETTERS_EVERY);
         let busy = self.running.as_ref().is_some_and(|running| !running.is_finished());
         let Some(pool) = beat.pool.clone().filter(|_| due && !busy) else { return };
         let context = Arc::clone(&beat.context);
@@ -190,7 +190,7 @@ impl Counting {
     }
 }
 
-/// The event that facts wait too long, when that begins.
+/// Returns a `RelayStalled` event at the start of each stall.
 fn stall(outbox: &Outbox, stalled: &mut bool) -> Option<OpsEvent> {
     let now = outbox.oldest_seconds >= STALLED_AFTER_SECONDS;
     let begins = now && !*stalled;

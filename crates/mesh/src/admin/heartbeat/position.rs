@@ -1,9 +1,9 @@
-//! How far the service has come in the stream, in the words of the server: shared by all replicas, whoever pulled what.
+//! Reads the service's position in the stream from the server. The position covers all replicas.
 //!
-//! The acknowledgement floor of the durable is the one watermark that stays honest under lanes, redeliveries and several
-//! replicas: the server moves it over a message only when that and everything before it is acknowledged, which a service
-//! does only after the delivery is settled or kept. `max_deliver` is unlimited, which the start verifies, so no message is
-//! ever dropped below it. One request a second for it is cheap; a watermark of our own would need every replica's view.
+//! The acknowledgement floor of the durable consumer is the only watermark that stays correct with lanes, redeliveries and
+//! several replicas. The server advances it past a message only when that message and all earlier ones are acknowledged, and a
+//! service acknowledges only settled or dead-lettered deliveries. `max_deliver` is unlimited, which start-up verifies, so no
+//! message below the floor was dropped. One request a second is cheap; a watermark of our own would need every replica's view.
 
 use std::time::Duration;
 
@@ -14,19 +14,19 @@ use time::format_description::well_known::Rfc3339;
 use crate::base::clock::Clock;
 use crate::nats::{Connection, STREAM};
 
-/// A heartbeat waits no longer than this for it.
+/// How long a heartbeat waits for the consumer info.
 const ANSWER_WITHIN: Duration = Duration::from_millis(600);
 
-/// The durable as the server sees it.
+/// The state of the durable consumer on the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Position {
-    /// Every message of the durable's filters up to this stream sequence is acknowledged.
+    /// Every message that matches the consumer's filters is acknowledged up to this stream sequence.
     pub(super) watermark: u64,
     /// Messages that were not delivered yet.
     pub(super) pending: u64,
     /// Messages that were delivered and are not acknowledged, to any replica.
     pub(super) unacknowledged: u64,
-    /// Clock of this process minus that of the server, to half of a round trip; nothing when the server does not say.
+    /// This process's clock minus the server's, accurate to half a round trip; `None` if the server sends no timestamp.
     pub(super) clock_offset_ms: Option<i64>,
 }
 
@@ -43,7 +43,7 @@ struct Floor {
     stream_seq: u64,
 }
 
-/// Asks for the durable `name`; nothing when there is no answer.
+/// Fetches the position of the durable consumer `name`; `None` if the request fails.
 pub(super) async fn look(connection: &Connection, name: &str, clock: &dyn Clock) -> Option<Position> {
     let asked_at = clock.now().unix_millis();
     let subject = connection.api.route(format!("$JS.API.CONSUMER.INFO.{STREAM}.{name}"));

@@ -33,19 +33,19 @@ fn reach() -> (Option<Reach>, Reach) {
 }
 
 #[test]
-fn more_events_than_can_wait_are_dropped_and_counted() {
+fn events_beyond_the_queue_limit_are_dropped_and_counted() {
     let ops = Ops::default();
     for count in 0..=EVENTS_MAX as u64 + 4 {
         ops.emit(System.now(), OpsEvent::DuplicateIgnored { subscriber: "s".to_owned(), count });
     }
     let kept = ops.take_events();
     assert_eq!((kept.len(), ops.events_dropped()), (EVENTS_MAX, 5));
-    // What came first is told: the beginning of trouble says more than its hundredth repetition.
+    // The oldest events are retained: the start of a problem is more informative than its hundredth repetition.
     assert_eq!(kept[0].1, OpsEvent::DuplicateIgnored { subscriber: "s".to_owned(), count: 0 });
 }
 
 #[test]
-fn duplicates_and_skips_are_told_as_counts_and_then_forgotten() {
+fn duplicates_and_skips_are_reported_as_counts_and_reset() {
     let ops = Ops::default();
     for _ in 0..3 {
         ops.duplicate("charge");
@@ -63,7 +63,7 @@ fn duplicates_and_skips_are_told_as_counts_and_then_forgotten() {
 }
 
 #[test]
-fn a_heartbeat_lists_what_waits_and_counts_the_rest() {
+fn a_heartbeat_lists_the_first_retries_and_counts_all() {
     let context = context();
     let ops = &context.ops;
     for at in (1..=25).rev() {
@@ -75,7 +75,7 @@ fn a_heartbeat_lists_what_waits_and_counts_the_rest() {
     let gauges =
         Gauges { pending: 4, oldest: Duration::from_millis(1_500), failed: 1, parked: 2, going_on: 0, dead: 1 };
     ops.outbox(gauges);
-    ops.relay_trouble(System.now(), "no stream");
+    ops.relay_error(System.now(), "no stream");
     ops.in_flight(3);
     let subscribers = vec!["charge", "note", "quiet"];
     let identity = Identity { contract: "0011223344556677".to_owned(), subscribers, started_at: System.now() };
@@ -93,7 +93,10 @@ fn a_heartbeat_lists_what_waits_and_counts_the_rest() {
     assert_eq!((&note["parked"], &note["dead"], &note["retrying_count"]), (&2.into(), &1.into(), &1.into()));
     assert_eq!((&quiet["watermark"], &quiet["dead"]), (&31.into(), &0.into()));
     let blind = serde_json::to_value(heartbeat(&context, &identity, 9, None, reach())).unwrap();
-    assert!(blind["handlers"][0]["watermark"].is_null() && blind["pending"].is_null(), "not known is not zero");
+    assert!(
+        blind["handlers"][0]["watermark"].is_null() && blind["pending"].is_null(),
+        "unknown values are null, not zero"
+    );
 }
 
 #[test]
@@ -142,14 +145,14 @@ fn events_are_named_in_json_as_in_the_documents() {
 }
 
 #[test]
-fn a_stall_is_told_once_for_each_time_that_it_begins() {
+fn each_stall_is_reported_once() {
     let mut stalled = false;
-    let mut told = |oldest_seconds: f64| {
+    let mut reported = |oldest_seconds: f64| {
         let outbox = Outbox { unsent: 3, oldest_seconds, failed: 0, taken_seconds_ago: 0.0, last_error: None };
         stall(&outbox, &mut stalled).is_some()
     };
     let expected = [(29.9, false), (30.0, true), (31.0, false), (0.0, false), (45.0, true), (46.0, false)];
-    for (oldest, is_told) in expected {
-        assert_eq!(told(oldest), is_told, "{oldest}");
+    for (oldest, is_reported) in expected {
+        assert_eq!(reported(oldest), is_reported, "{oldest}");
     }
 }

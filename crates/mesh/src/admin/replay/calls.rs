@@ -8,12 +8,12 @@ use serde_json::Value;
 use sqlx::PgPool;
 use uuid::Uuid;
 
-/// Every name has a prefix, so that none is taken for a personal field of some event.
+/// The captured state. Field names are prefixed, so that none is mistaken for a personal field of an event.
 #[derive(Serialize, Deserialize)]
 struct State {
     #[serde(rename = "mesh.calls")]
     calls: Vec<CapturedCall>,
-    /// What the service's [`Replay`](crate::Replay) exported.
+    /// The state that the service's [`Replay`](crate::Replay) exported.
     #[serde(rename = "mesh.state", default, skip_serializing_if = "Option::is_none")]
     own: Option<Value>,
 }

@@ -27,10 +27,10 @@ use crate::store::Records;
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long a capture waits for the outbox to list an event that the stream has just stored.
 const RECORDED_WITHIN: Duration = Duration::from_millis(500);
-/// What a handler needs and a sandbox does not have will not come.
-const OUTAGE_PATIENCE: Duration = Duration::from_secs(1);
+/// How long an outage is retried. Short, because a dependency that the sandbox lacks will not appear.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(1);
 /// An execution that outlasted its time-out may still commit.
-const RUNNING_PATIENCE: Duration = Duration::from_secs(60);
+const RUNNING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Answers the endpoints `capture` and `replay`.
 pub(crate) struct Replayer<I: Records> {
@@ -38,7 +38,7 @@ pub(crate) struct Replayer<I: Records> {
     delivery: Delivery<I>,
     state: Option<Arc<dyn ErasedReplay>>,
     timers: Vec<String>,
-    /// Only then may it be told to take a step.
+    /// Replay steps are accepted only in a sandbox.
     pub(crate) in_sandbox: bool,
 }
 
@@ -55,18 +55,18 @@ impl<I: Records> Replayer<I> {
         registry: Registry<I::Context>,
         in_sandbox: bool,
     ) -> Self {
-        // No later build will come, and no retry is put off.
+        // A sandbox neither waits for a newer build nor parks retries.
         let mut delivery = Delivery::new(inbox, Arc::clone(context), Duration::ZERO);
         delivery.held = Held::unlimited();
         Self { registry, delivery, state: None, timers: Vec::new(), in_sandbox }
     }
 
-    /// Adds what only a service with a database has.
+    /// Adds the replay state and timers of a service with a database.
     pub(crate) fn with_state(self, state: Option<Arc<dyn ErasedReplay>>, timers: &[&str]) -> Self {
         Self { state, timers: timers.iter().map(|name| (*name).to_owned()).collect(), ..self }
     }
 
-    /// The service's part in each flow. It changes nothing.
+    /// Returns the service's part in each flow. Read-only.
     pub(crate) async fn capture(&self, request: CaptureRequest) -> anyhow::Result<CaptureReply> {
         let wanted: Vec<Vec<(Uuid, &'static str)>> =
             request.flows.iter().map(|flow| self.deliveries_of(flow)).collect();
@@ -92,7 +92,7 @@ impl<I: Records> Replayer<I> {
         Ok(CaptureReply { build: self.delivery.context.build.to_owned(), subscribers, flows })
     }
 
-    /// The relay records what it has published with a delay, so the service's newest events are waited for.
+    /// Lists the events that the service published in each flow. Waits for the newest, because the relay records them late.
     async fn published(&self, flows: &[Vec<StoredEvent>]) -> sqlx::Result<HashMap<usize, Vec<Published>>> {
         let context = &self.delivery.context;
         let recently = context.clock.now().as_offset() - RECORDED_WITHIN;
@@ -111,7 +111,7 @@ impl<I: Records> Replayer<I> {
         }
     }
 
-    /// Each occurrence of a flow with each subscriber that reads it.
+    /// Pairs each occurrence in a flow with each subscriber that consumes it.
     fn deliveries_of(&self, flow: &[StoredEvent]) -> Vec<(Uuid, &'static str)> {
         let mut deliveries = Vec::new();
         for event in flow {
@@ -163,7 +163,7 @@ impl<I: Records> Replayer<I> {
         reply.unwrap_or_else(|error| Reply::Failed(records::shortened(&format!("{error:#}"))))
     }
 
-    /// The same, and waits until the relay has published what the step committed.
+    /// Takes one step, then waits until the relay has published the events that it committed.
     pub(crate) async fn step_and_publish(&self, request: Request) -> Reply {
         let reply = self.step(request).await;
         let Some(pool) = self.delivery.inbox.pool() else { return reply };
@@ -207,7 +207,7 @@ impl<I: Records> Replayer<I> {
         redone.map(|_| Reply::Unknown)
     }
 
-    /// Publishes a scheduled event now. That of a request which was not redone comes from the capture instead.
+    /// Publishes a scheduled event now. An event scheduled by a request that was not redone comes from the capture instead.
     async fn fire(&self, pool: &PgPool, event: &StoredEvent) -> anyhow::Result<Reply> {
         if firing::fire_now(pool, &event.metadata().key, event.id()).await? {
             return Ok(Reply::Done);
@@ -226,8 +226,8 @@ impl<I: Records> Replayer<I> {
             match retry.cause {
                 RetryCause::Failure if once => break,
                 RetryCause::Failure => since = Instant::now(),
-                RetryCause::Running if since.elapsed() < RUNNING_PATIENCE => tokio::time::sleep(PAUSE).await,
-                _ if since.elapsed() < OUTAGE_PATIENCE => tokio::time::sleep(PAUSE).await,
+                RetryCause::Running if since.elapsed() < RUNNING_TIMEOUT => tokio::time::sleep(PAUSE).await,
+                _ if since.elapsed() < OUTAGE_TIMEOUT => tokio::time::sleep(PAUSE).await,
                 _ => break,
             }
         }

@@ -1,4 +1,4 @@
-//! What inbox and outbox remember of a flow.
+//! Reads a flow's deliveries and published events from the inbox and the outbox.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -10,16 +10,16 @@ use uuid::Uuid;
 
 use crate::store::Records;
 
-/// So much of an error goes into a reply, which has to hold those of many flows.
+/// Errors are truncated to this length, because one reply holds the errors of many flows.
 const ERROR_CHARS_MAX: usize = 1_000;
-/// The bits of an id behind the millisecond that all events from one root share.
-const BEHIND_THE_MILLISECOND: u128 = u128::MAX >> 48;
+/// Masks the bits of an id after its millisecond timestamp, which all events from one root share.
+const NON_TIMESTAMP_BITS: u128 = u128::MAX >> 48;
 
 pub(super) fn shortened(error: &str) -> String {
     error.chars().take(ERROR_CHARS_MAX).collect()
 }
 
-/// How each of these deliveries ended and when, in their order.
+/// Returns the outcome and settlement time of each delivery in `wanted`, in the same order.
 pub(super) async fn deliveries(
     inbox: &impl Records,
     service: &str,
@@ -48,7 +48,7 @@ fn ending(known: &Delivered) -> Ending {
     match (known.state.as_str(), known.reason.as_deref()) {
         ("handled", _) => Ending::Handled,
         ("no_effect", _) => Ending::NoEffect,
-        // Where a retry waits, in memory or parked, depends on the load.
+        // Whether a retry waits in memory or is parked depends on the load, so both count as retrying.
         ("retrying", _) | ("parked", Some("retrying")) => Ending::Retrying,
         ("parked", _) => Ending::Parked,
         ("discarded", _) => Ending::Discarded,
@@ -69,18 +69,18 @@ async fn settled_at(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<HashMap<(Uui
     Ok(rows.into_iter().map(|row| ((row.event_id, row.subscriber), row.at)).collect())
 }
 
-/// What the service published in each flow, by the flow's index. Derived ids begin with the millisecond of their root, so
-/// the index on ids finds them, whatever their keys.
+/// Returns the events that the service published in each flow, by flow index. Derived ids begin with the millisecond of their
+/// root, so the index on ids finds them regardless of their keys.
 pub(super) async fn published(
     pool: Option<&PgPool>,
     flows: &[Vec<StoredEvent>],
 ) -> sqlx::Result<HashMap<usize, Vec<Published>>> {
     let mut found: HashMap<usize, Vec<Published>> = HashMap::new();
     let Some(pool) = pool else { return Ok(found) };
-    let range = |event: &StoredEvent| (event.id().as_u128() & !BEHIND_THE_MILLISECOND, event.metadata().correlation_id);
+    let range = |event: &StoredEvent| (event.id().as_u128() & !NON_TIMESTAMP_BITS, event.metadata().correlation_id);
     let ranges: BTreeSet<(u128, Uuid)> = flows.iter().flatten().map(range).collect();
     let lows: Vec<Uuid> = ranges.iter().map(|(low, _)| Uuid::from_u128(*low)).collect();
-    let highs: Vec<Uuid> = ranges.iter().map(|(low, _)| Uuid::from_u128(low | BEHIND_THE_MILLISECOND)).collect();
+    let highs: Vec<Uuid> = ranges.iter().map(|(low, _)| Uuid::from_u128(low | NON_TIMESTAMP_BITS)).collect();
     let ids: Vec<Uuid> = ranges.iter().map(|(_, flow)| *flow).collect();
     let rows = sqlx::query!(
         r#"

@@ -1,4 +1,4 @@
-//! A process in the sandbox of `meshctl replay`. It consumes nothing and runs no timer; it does what it is told.
+//! Sandbox mode for `meshctl replay`: the process consumes nothing, runs no timers and only executes replay steps.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::base::config::ProcessConfig;
 use crate::base::errors::Refused;
 
-/// How long the relay may take for what one step committed.
+/// How long the relay may take to publish the events of one step.
 const PUBLISHED_WITHIN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(2);
 
@@ -25,7 +25,7 @@ pub(crate) fn is_asked_for(config: &ProcessConfig) -> Result<bool, Refused> {
     }
 }
 
-/// Frees the leases of a process that was killed here. It had no replicas, so nobody has to wait for them to run out.
+/// Frees the leases of a killed sandbox process. It had no replicas, so there is no need to wait for them to expire.
 pub(crate) async fn free_leases(pool: &PgPool) -> sqlx::Result<()> {
     let free = "delete from mesh.outbox_relay; update mesh.outbox_lease set owner = null, expires_at = '-infinity'";
     sqlx::raw_sql(free).execute(pool).await.map(drop)

@@ -1,11 +1,11 @@
-//! Secrets in addresses. Decided on the text, before any parser: one that misreads a password takes it for a host or a path, and
-//! those are printed.
+//! Redacts secrets in URLs. This works on the raw text, because a parser that misreads a password takes it for a host or a
+//! path, and those are printed.
 
 use clap::error::{ContextKind, ContextValue};
 
-/// Whether an address has a place for a user, a password or a token: before an `@`, or in a query.
+/// Whether a URL may contain a user, a password or a token: before an `@`, or in a query.
 pub(crate) fn may_hold_secret(address: &str) -> bool {
-    // A JetStream domain is no secret.
+    // A JetStream domain is not a secret.
     let lower = address.to_ascii_lowercase().replace("?domain=", "");
     lower.contains(['@', '?', '&', '#']) || lower.contains("%40") || lower.contains("password=")
 }
@@ -19,7 +19,7 @@ pub(crate) fn without_secret(address: &str) -> String {
     let scheme = address.split_once("://").map(|(scheme, _)| scheme).filter(is_scheme);
     let scheme = scheme.map(|scheme| format!("{scheme}://")).unwrap_or_default();
     match address.rsplit_once('@') {
-        // Behind a `?`, the `@` may be in the middle of a token.
+        // After a `?`, the `@` may be in the middle of a token.
         Some((before, place)) if !before.contains(['?', '#', '=']) && !may_hold_secret(place) => {
             format!("{scheme}***@{place}")
         }
@@ -27,7 +27,7 @@ pub(crate) fn without_secret(address: &str) -> String {
     }
 }
 
-/// The same error of a command line. It quotes what it does not understand, such as an address whose flag was forgotten.
+/// Redacts a command-line error. clap quotes arguments that it does not understand, such as a URL whose flag was forgotten.
 pub(crate) fn usage_without_secret(mut error: clap::Error) -> clap::Error {
     for kind in [ContextKind::InvalidArg, ContextKind::InvalidSubcommand, ContextKind::InvalidValue] {
         if let Some(ContextValue::String(given)) = error.get(kind).filter(|given| may_hold_secret(&given.to_string())) {
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_place_is_kept_and_the_secret_is_not() {
+    fn the_secret_is_redacted_and_the_host_remains() {
         for (address, printed) in [
             ("nats://a:4222", "nats://a:4222"),
             ("nats://a?domain=hub", "nats://a?domain=hub"),
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_line_that_is_not_understood_is_quoted_without_its_secret() {
+    fn a_usage_error_redacts_secrets() {
         let plain = clap::Command::new("orders");
         for command in [plain.clone(), plain.subcommand(clap::Command::new("serve"))] {
             let error = command.try_get_matches_from(["orders", "postgres://kim:hunter2@db/orders"]).unwrap_err();

@@ -1,4 +1,4 @@
-//! From text to meaning, collecting every mistake.
+//! Parses and validates the configuration, collecting all errors.
 
 use std::fmt;
 use std::str::FromStr;
@@ -91,7 +91,7 @@ impl KvArguments {
 }
 
 impl ProcessArguments {
-    /// None only when there is a finding.
+    /// Returns `None` only if an error was recorded in `found`.
     fn read(&self, found: &mut Findings, concurrency: u32) -> Option<ProcessConfig> {
         let nats_url = self.nats_url(found);
         let nats_creds = found.file("MESH_NATS_CREDS", self.nats_creds.as_deref());
@@ -132,7 +132,7 @@ impl ProcessArguments {
             },
             Err(_) => "expected nats://host:port, several separated by commas",
         };
-        // Without its value, which may hold what must not be printed.
+        // The value is omitted, because it may contain a secret.
         found.add("MESH_NATS_URL", None, problem);
         None
     }
@@ -146,7 +146,7 @@ impl ProcessArguments {
         let format = found.parsed("MESH_LOG_FORMAT", format, "expected `text` or `json`", LogFormat::Text);
         let otlp_endpoint = given(self.otlp_endpoint.as_deref());
         if let Some(endpoint) = otlp_endpoint.filter(|endpoint| !is_plain_http(endpoint)) {
-            let problem = "expected http://host:port of a collector near the service; TLS is not spoken here";
+            let problem = "expected http://host:port of a collector near the service; TLS is not supported";
             found.add("MESH_OTLP_ENDPOINT", Some(endpoint), problem);
         }
         TelemetryConfig { filter: filter.to_owned(), format, otlp_endpoint: otlp_endpoint.map(ToOwned::to_owned) }

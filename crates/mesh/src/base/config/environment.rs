@@ -1,4 +1,4 @@
-//! Variables with our prefix that nobody reads: almost always a typing mistake, and a silent one.
+//! Detects unknown variables with our prefix. They are almost always typos, which would otherwise go unnoticed.
 
 use clap::{Args, Command};
 
@@ -6,9 +6,8 @@ use super::ConfigError;
 
 const PREFIX: &str = "MESH_";
 
-/// Variables of the command line, `meshctl`, which may be set in a shell that starts a service as well, and the one that it
-/// sets in a sandbox.
-const OF_THE_COMMAND_LINE: [&str; 4] =
+/// Variables of `meshctl`, which may also be set in a shell that starts a service, and the one that it sets in a sandbox.
+const MESHCTL_VARIABLES: [&str; 4] =
     [replay::protocol::SANDBOX_VARIABLE, "MESH_STATE_DIR", "MESH_NATS_MONITOR_URL", "MESH_ORDERS_URL"];
 
 /// One error for each variable with the prefix `MESH_` that no flag among `A` reads, naming the nearest one that exists.
@@ -17,7 +16,7 @@ const OF_THE_COMMAND_LINE: [&str; 4] =
 pub fn unknown_variables<A: Args>(variables: impl IntoIterator<Item = (String, String)>) -> Vec<ConfigError> {
     let names = variables.into_iter().map(|(name, _)| name);
     let mut unknown = unread(PREFIX, &known_variables::<A>(), names, "--help lists those that exist");
-    unknown.retain(|error| !OF_THE_COMMAND_LINE.contains(&error.variable.as_str()));
+    unknown.retain(|error| !MESHCTL_VARIABLES.contains(&error.variable.as_str()));
     unknown
 }
 

@@ -1,4 +1,4 @@
-//! Values out of text, with every mistake on the way.
+//! Parsers for configuration values that record errors instead of stopping at the first.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -9,20 +9,20 @@ use std::time::Duration;
 use super::database_url::of_the_process;
 use super::{DatabaseUrl, without_secret};
 
-/// The mistakes so far. Each reader answers a usable value, so that the search goes on.
+/// The errors so far. Each parser returns a usable value, so that validation continues.
 pub(super) struct Findings(pub(super) Vec<ConfigError>);
 
 impl Findings {
     pub(super) fn add(&mut self, variable: &str, value: Option<&str>, problem: impl Into<String>) {
         self.0.push(ConfigError {
             variable: variable.to_owned(),
-            // An address may have been put into any variable.
+            // Any variable may have been given a URL with a secret.
             value: value.map(without_secret),
             problem: problem.into(),
         });
     }
 
-    /// A required address of a database, which is never repeated in an error.
+    /// Parses a required database URL. Errors never quote it.
     pub(super) fn database(&mut self, variable: &str, value: Option<&str>) -> Option<DatabaseUrl> {
         match given(value).map(|text| DatabaseUrl::read(text, &of_the_process)) {
             Some(Ok(url)) => return Some(url),
@@ -32,11 +32,11 @@ impl Findings {
         None
     }
 
-    /// A file that can be opened.
+    /// Checks that a file can be opened.
     pub(super) fn file(&mut self, variable: &str, value: Option<&str>) -> Option<PathBuf> {
         let given = given(value)?;
         if let Err(error) = std::fs::File::open(given) {
-            // Whoever gives the content in place of the path must not find the key in a log.
+            // If the file's content was given instead of its path, the key must not reach the log.
             let is_content = given.contains("-----") || nkeys::KeyPair::from_seed(given.trim()).is_ok();
             self.add(variable, (!is_content).then_some(given), format!("the file cannot be read: {error}"));
         }
@@ -76,7 +76,7 @@ impl Findings {
         range: RangeInclusive<u32>,
         default: Duration,
     ) -> Duration {
-        // No default in seconds is beyond a u32.
+        // Every default fits a u32.
         let default = u32::try_from(default.as_secs()).unwrap_or(u32::MAX);
         Duration::from_secs(self.count(variable, value, range, default).into())
     }
@@ -103,7 +103,7 @@ impl fmt::Display for ConfigError {
     }
 }
 
-/// What was given, with an empty variable meaning "not given".
+/// Treats an empty variable as unset.
 pub(super) fn given(value: Option<&str>) -> Option<&str> {
     value.filter(|value| !value.is_empty())
 }

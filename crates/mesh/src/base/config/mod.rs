@@ -190,14 +190,14 @@ const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Ad
 const DRAIN: Duration = Duration::from_secs(20);
 const DATABASE_CONNECTIONS_MAX: u32 = 16;
 const CONCURRENCY: u32 = 16;
-/// Without a database: those that wait for the same disk are written down together, and more of them cost little.
+/// The default without a database. Concurrent deliveries share disk writes, so more of them cost little.
 const KV_CONCURRENCY: u32 = 64;
-/// Without a database nothing else bounds it.
+/// The limit without a database, where no pool size bounds the concurrency.
 const CONCURRENCY_MAX: u32 = 1_000;
-/// Connections that handlers of facts never take, so that requests are answered under any backlog.
+/// Connections that event handlers never take, so that requests are served under any backlog.
 const CONNECTIONS_RESERVED: u32 = 2;
 const NEWER_VERSION_WAIT: Duration = Duration::from_secs(600);
-/// The client of NATS says at level info again what we log ourselves.
+/// At level info the NATS client repeats what this crate already logs.
 const LOG_FILTER: &str = "info,async_nats=warn";
 
 impl Config {

@@ -1,4 +1,4 @@
-//! The files of TLS with NATS.
+//! The TLS settings for NATS.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! How long what is done is kept, and how often it is compared with the stream.
+//! Retention periods for finished work, and the reconciliation interval.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -84,7 +84,7 @@ impl RetentionArguments {
         days("MESH_REDRIVE_HORIZON_DAYS", &self.redrive_horizon_days, 0, &mut retention.redrive_horizon);
         days("MESH_IDEMPOTENCY_RETENTION_DAYS", &self.idempotency_retention_days, 1, &mut retention.idempotency);
         days("MESH_DISCARDED_RETENTION_DAYS", &self.discarded_retention_days, 1, &mut retention.discarded);
-        // An empty variable is one that is not set.
+        // An empty variable counts as unset.
         let inbox = self.inbox_retention_days.as_deref().filter(|given| !given.is_empty());
         retention.inbox = inbox.map(|given| in_days(found, "MESH_INBOX_RETENTION_DAYS", Some(given), 1..=3_650, DAY));
         retention
@@ -98,7 +98,7 @@ fn in_days(
     range: RangeInclusive<u32>,
     default: Duration,
 ) -> Duration {
-    // No default in days is beyond a u32.
+    // Every default fits a u32.
     let default = u32::try_from(default.as_secs() / DAY.as_secs()).unwrap_or(u32::MAX);
     DAY * found.count(variable, value, range, default)
 }
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_kept_for_days() {
+    fn retention_is_read_in_days() {
         let given = |days: &str| Some(days.to_owned());
         assert_eq!(read(&RetentionArguments::default()), (Retention::default(), Vec::new()));
         let arguments = RetentionArguments {
@@ -133,11 +133,11 @@ mod tests {
         };
         assert_eq!(read(&arguments), (expected, Vec::new()));
         let unset = RetentionArguments { inbox_retention_days: given(""), ..RetentionArguments::default() };
-        assert_eq!(read(&unset).0.inbox, None, "as long as the stream asks for");
+        assert_eq!(read(&unset).0.inbox, None, "derived from the stream's retention");
     }
 
     #[test]
-    fn what_is_out_of_range_is_named() {
+    fn values_out_of_range_are_reported_by_variable() {
         let arguments = RetentionArguments {
             reconcile_seconds: Some("9".to_owned()),
             inbox_retention_days: Some("0".to_owned()),

@@ -34,7 +34,7 @@ fn the_two_addresses_are_enough() {
     assert_eq!(config.process.telemetry, TelemetryConfig::default());
 }
 
-/// All that is wrong at once with what every process is told.
+/// Process arguments with an error in each setting.
 fn mistaken() -> ProcessArguments {
     ProcessArguments {
         nats_creds: Some("/does/not/exist.creds".to_owned()),
@@ -49,7 +49,7 @@ fn mistaken() -> ProcessArguments {
 }
 
 #[test]
-fn a_service_without_a_database_knows_nothing_of_one() {
+fn a_service_without_a_database_rejects_database_settings() {
     let arguments = KvArguments { process: complete().process, concurrency: Some("200".to_owned()) };
     assert_eq!(arguments.check(Vec::new()).unwrap().concurrency, 200);
     assert_eq!(KvArguments { concurrency: None, ..arguments }.check(Vec::new()).unwrap().concurrency, 64);
@@ -133,7 +133,7 @@ fn passwords_do_not_print() {
 }
 
 #[test]
-fn secrets_do_not_go_into_addresses() {
+fn a_nats_url_with_a_secret_is_rejected() {
     for nats_url in [
         "nats://orders:hunter2@a:4222",
         "nats://a:4222,nats://hunter2@b:4222",
@@ -187,7 +187,7 @@ fn unknown_variables_name_the_nearest() {
         Some("MESH_QQQQQQQQQQ: unknown variable; --help lists those that exist")
     );
     assert_eq!(unknown("MESH_LISTEN"), None);
-    assert_eq!(unknown("MESH_STATE_DIR"), None, "the command line of the mesh reads it");
+    assert_eq!(unknown("MESH_STATE_DIR"), None, "meshctl reads it");
     assert_eq!(unknown("PATH"), None);
 }
 
@@ -220,7 +220,7 @@ fn every_flag_has_its_variable_and_its_help() {
 }
 
 #[test]
-fn a_certificate_comes_with_its_key_and_files_of_tls_exist() {
+fn tls_files_must_exist_and_a_certificate_needs_its_key() {
     let check = |nats_tls: NatsTlsArguments| {
         let process = ProcessArguments { nats_tls, ..complete().process };
         Arguments { process, ..complete() }.check(Vec::new()).map(|config| config.process.nats_tls)

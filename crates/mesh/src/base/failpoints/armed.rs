@@ -1,4 +1,4 @@
-//! The points in a build that has them.
+//! The fail-point implementation, for builds with the feature `failpoints`.
 
 use std::collections::HashMap;
 use std::str::FromStr;
@@ -10,10 +10,10 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::NAMES;
 
-/// How long it may take until the last thread of a stopping process stands still.
+/// How long SIGSTOP may take to suspend the last thread of the process.
 const STOPS_WITHIN: Duration = Duration::from_millis(200);
 
-/// Passes a point: does what was armed for it, or nothing.
+/// Hits a fail-point, and injects the fault that is armed for it, if any.
 pub(crate) fn hit(name: &'static str) {
     debug_assert!(NAMES.contains(&name), "{name} is not a listed fail-point");
     fail::fail_point!(name);
@@ -28,12 +28,12 @@ pub(crate) struct Fault {
     action: Action,
 }
 
-/// What happens at the hit.
+/// The effect of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Action {
     /// The process dies without a chance to clean up.
     Kill,
-    /// The process stands still until somebody continues it.
+    /// The process is suspended until it receives SIGCONT.
     Stop,
     /// The task waits.
     Sleep(Duration),
@@ -128,7 +128,7 @@ fn act(name: &str, action: Action) {
         Action::Kill => signal(Signal::KILL),
         Action::Stop => {
             signal(Signal::STOP);
-            // Any thread may be the first to hear it; this one has to go no further meanwhile.
+            // Another thread may receive the signal first; this one must not proceed in the meantime.
             park(STOPS_WITHIN);
         }
         Action::Sleep(duration) => sleep(duration),

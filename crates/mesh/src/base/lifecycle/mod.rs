@@ -1,8 +1,8 @@
-//! The life of a process: what is running, whether it should stop, whether it may receive traffic.
+//! The process lifecycle: running tasks, shutdown and readiness.
 //!
-//! The first signal is *soft*: readiness goes off, nothing new is claimed, fetched or accepted, what is in flight ends.
-//! The second, or the end of the drain time, is *hard*: the process ends as it is. Both are safe, since nothing is
-//! acknowledged before it is committed; soft only wastes less.
+//! The first signal starts a *soft* shutdown: readiness goes off, nothing new is claimed, fetched or accepted, and in-flight
+//! work finishes. The second signal, or the end of the drain time, is *hard*: the process exits at once. Both are safe, since
+//! nothing is acknowledged before it is committed; a soft shutdown only wastes less work.
 
 mod readiness;
 
@@ -34,7 +34,7 @@ pub(crate) struct Lifecycle {
 #[derive(Debug, Default)]
 struct Names(Mutex<BTreeMap<&'static str, usize>>);
 
-/// What was still running when the drain ended.
+/// The tasks that were still running when the drain ended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) struct Unfinished {
     /// Named tasks and how many of each.
@@ -53,7 +53,7 @@ impl Lifecycle {
         &self.soft
     }
 
-    /// Cancelled when the process ends without what is still running.
+    /// Cancelled when the process exits without waiting for running tasks.
     pub(crate) fn hard(&self) -> &CancellationToken {
         &self.hard
     }
@@ -80,8 +80,8 @@ impl Lifecycle {
         })
     }
 
-    /// As [`Lifecycle::spawn`], for a task that runs as long as the process: when it ends before it was told to, by a
-    /// panic or otherwise, the process stops and fails, so that its supervisor starts it anew.
+    /// Like [`Lifecycle::spawn`], for a task that runs as long as the process. If the task panics or returns before shutdown,
+    /// the process stops with a failure, so that its supervisor restarts it.
     pub(crate) fn spawn_essential<F>(&self, name: &'static str, task: F)
     where
         F: Future<Output: Send> + Send + 'static,
@@ -93,25 +93,25 @@ impl Lifecycle {
             if lifecycle.soft.is_cancelled() && ended.is_ok() {
                 return;
             }
-            tracing::error!(task = name, panicked = ended.is_err(), "an essential task ended by itself");
-            // The first one is the one to name.
+            tracing::error!(task = name, panicked = ended.is_err(), "an essential task ended unexpectedly");
+            // Only the first failed task is reported.
             let _ = lifecycle.failed.set(name);
             lifecycle.stop();
         });
     }
 
-    /// The essential task that ended by itself, if one did.
+    /// The essential task that ended unexpectedly, if any.
     pub(crate) fn failed(&self) -> Option<&'static str> {
         self.failed.get().copied()
     }
 
-    /// Takes no new work from here on.
+    /// Starts a soft shutdown: no new work is accepted.
     pub(crate) fn stop(&self) {
         self.readiness.drain();
         self.soft.cancel();
     }
 
-    /// Ends without what is still running.
+    /// Starts a hard shutdown: running tasks are not awaited.
     pub(crate) fn kill(&self) {
         self.stop();
         self.hard.cancel();
@@ -128,10 +128,10 @@ impl Lifecycle {
         // Not tracked: it ends with the process, and a drain must not wait for it.
         Ok(tokio::spawn(async move {
             let name = next_signal(&mut terminate, &mut interrupt).await;
-            tracing::info!(signal = name, "stopping: what is in flight is finished, a second signal ends it");
+            tracing::info!(signal = name, "stopping: draining in-flight work; a second signal exits at once");
             lifecycle.stop();
             let name = next_signal(&mut terminate, &mut interrupt).await;
-            tracing::warn!(signal = name, "ending without what is in flight");
+            tracing::warn!(signal = name, "exiting without waiting for in-flight work");
             lifecycle.kill();
         }))
     }
@@ -139,7 +139,7 @@ impl Lifecycle {
     /// Waits for every tracked task, at most `drain` long or until the hard token; then cancels the hard token.
     ///
     /// # Errors
-    /// [`Unfinished`] with what was cut off. Its work is repeated elsewhere.
+    /// [`Unfinished`] with the tasks that were interrupted. Their work is repeated elsewhere.
     pub(crate) async fn drain(&self, drain: Duration) -> Result<(), Unfinished> {
         super::failpoints::hit("shutdown.drain");
         self.stop();
@@ -167,7 +167,7 @@ async fn next_signal(terminate: &mut Signal, interrupt: &mut Signal) -> &'static
 
 impl Names {
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, usize>> {
-        // The map is whole between any two statements, so a panic elsewhere does not spoil it.
+        // The map is consistent between any two statements, so a poisoned lock is safe to use.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -199,7 +199,7 @@ impl Drop for Running {
 
 impl fmt::Display for Unfinished {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} tasks were cut off", self.total)?;
+        write!(f, "{} tasks were interrupted", self.total)?;
         self.named.iter().try_for_each(|(name, count)| write!(f, ", {count} of them {name}"))
     }
 }

@@ -1,4 +1,4 @@
-//! Whether a process may receive traffic, and if not, why not.
+//! Readiness checks: whether a process may receive traffic, and if not, why.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -17,9 +17,9 @@ pub(crate) enum Check {
     Database,
     /// NATS answers.
     Broker,
-    /// The buckets of a service without a database exist and are what `nats/` declares.
+    /// The buckets of a service without a database exist and match `nats/`.
     Buckets,
-    /// The durable consumer exists and is what `nats/` declares; holds by itself for a service that hears nothing.
+    /// The durable consumer exists and matches `nats/`. Always passes for a service without subscribers.
     Consumer,
 }
 
@@ -36,9 +36,9 @@ impl Check {
         }
     }
 
-    /// How long a check that held before may fail until traffic is sent elsewhere. Without the broker a process still does
-    /// what traffic asks of it: the outbox takes facts as ever. Every replica is in the same position, so turning away
-    /// would only add an outage of HTTP to that of the broker.
+    /// How long a check that passed before may fail until the process becomes unready. Without the broker, a process can still
+    /// serve requests, because events go to the outbox. All replicas are affected alike, so refusing traffic would only add an
+    /// HTTP outage to the broker's.
     const fn grace(self) -> Duration {
         match self {
             Self::Schema | Self::Database => Duration::ZERO,
@@ -46,8 +46,8 @@ impl Check {
         }
     }
 
-    /// How long "holds" is believed. Who asks the database and the broker every few seconds may itself hang on them.
-    const fn believed(self) -> Option<Duration> {
+    /// How long a pass stays valid. The task that probes the database and the broker every few seconds may itself hang on them.
+    const fn valid_for(self) -> Option<Duration> {
         match self {
             Self::Database => Some(Duration::from_secs(30)),
             Self::Schema | Self::Broker | Self::Buckets | Self::Consumer => None,
@@ -62,39 +62,39 @@ pub(crate) struct Readiness(Arc<Mutex<State>>);
 #[derive(Debug)]
 struct State {
     draining: bool,
-    /// The database has gone back in time, and has not been recovered yet.
+    /// The database was rolled back and has not been recovered yet.
     recovering: bool,
     /// In the order of [`Check::ALL`].
-    checks: [Standing; Check::ALL.len()],
+    checks: [CheckState; Check::ALL.len()],
 }
 
 impl Default for State {
-    /// Of a service with a database.
+    /// The checks of a service with a database.
     fn default() -> Self {
-        let checks = Check::ALL.map(|check| Standing { applies: check != Check::Buckets, ..Standing::default() });
+        let checks = Check::ALL.map(|check| CheckState { applies: check != Check::Buckets, ..CheckState::default() });
         Self { draining: false, recovering: false, checks }
     }
 }
 
-/// How a check stands.
+/// The state of one check.
 #[derive(Debug, Clone, Default)]
-struct Standing {
-    /// Whether the process has something that the check is about.
+struct CheckState {
+    /// Whether the check applies to this process.
     applies: bool,
-    /// When it was last said to hold.
-    held_at: Option<Instant>,
-    /// Since when and why it does not.
+    /// When the check last passed.
+    passed_at: Option<Instant>,
+    /// Since when and why the check is failing.
     failing: Option<(Instant, String)>,
 }
 
 impl Readiness {
-    /// The check holds as of now.
+    /// Records that the check passes.
     pub(crate) fn holds(&self, check: Check) {
-        let standing = &mut self.lock().checks[check as usize];
-        standing.held_at = Some(Instant::now());
+        let check_state = &mut self.lock().checks[check as usize];
+        check_state.passed_at = Some(Instant::now());
         metrics::check(check.name(), true);
-        if standing.failing.take().is_some() {
-            tracing::info!(check = check.name(), "holds again");
+        if check_state.failing.take().is_some() {
+            tracing::info!(check = check.name(), "a readiness check passes again");
         }
     }
 
@@ -106,21 +106,21 @@ impl Readiness {
         }
     }
 
-    /// The check does not hold.
+    /// Records that the check fails.
     pub(crate) fn fails(&self, check: Check, reason: impl Into<String>) {
         let reason = reason.into();
         metrics::check(check.name(), false);
-        let standing = &mut self.lock().checks[check as usize];
-        match &mut standing.failing {
+        let check_state = &mut self.lock().checks[check as usize];
+        match &mut check_state.failing {
             Some((_, known)) => *known = reason,
             None => {
-                tracing::warn!(check = check.name(), reason, "does not hold");
-                standing.failing = Some((Instant::now(), reason));
+                tracing::warn!(check = check.name(), reason, "a readiness check fails");
+                check_state.failing = Some((Instant::now(), reason));
             }
         }
     }
 
-    /// The process does not want traffic any more, whatever the checks say.
+    /// Marks the process unready, regardless of the checks.
     pub(crate) fn drain(&self) {
         self.lock().draining = true;
     }
@@ -129,17 +129,17 @@ impl Readiness {
         self.lock().recovering = recovering;
     }
 
-    /// Every check as of now.
+    /// Reports the current state of every check.
     pub(crate) fn report(&self) -> Report {
         let now = Instant::now();
         let state = self.lock();
         let draining = state.draining.then(|| "the process is stopping".to_owned());
         let mut ready = draining.is_none();
         let mut checks = vec![CheckReport { name: "lifecycle".to_owned(), ok: ready, detail: draining }];
-        let applying = |(_, standing): &(Check, &Standing)| standing.applies;
-        for (check, standing) in Check::ALL.into_iter().zip(&state.checks).filter(applying) {
-            let failure = standing.failure(check, now);
-            ready &= failure.as_ref().is_none_or(|failure| failure.excused);
+        let applying = |(_, check_state): &(Check, &CheckState)| check_state.applies;
+        for (check, check_state) in Check::ALL.into_iter().zip(&state.checks).filter(applying) {
+            let failure = check_state.failure(check, now);
+            ready &= failure.as_ref().is_none_or(|failure| failure.within_grace);
             checks.push(CheckReport {
                 name: check.name().to_owned(),
                 ok: failure.is_none(),
@@ -154,31 +154,31 @@ impl Readiness {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // The state is whole between any two statements, so a panic elsewhere does not spoil it.
+        // The state is consistent between any two statements, so a poisoned lock is safe to use.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A check that does not hold.
+/// A failing check.
 struct Failure {
     reason: String,
-    /// Whether it has failed too short a time to matter.
-    excused: bool,
+    /// Whether the failure is still within its grace period.
+    within_grace: bool,
 }
 
-impl Standing {
+impl CheckState {
     fn failure(&self, check: Check, now: Instant) -> Option<Failure> {
-        let Some(held_at) = self.held_at else {
+        let Some(passed_at) = self.passed_at else {
             let reason = self.failing.as_ref().map_or("not checked yet", |(_, reason)| reason.as_str());
-            return Some(Failure { reason: reason.to_owned(), excused: false });
+            return Some(Failure { reason: reason.to_owned(), within_grace: false });
         };
         if let Some((since, reason)) = &self.failing {
-            return Some(Failure { reason: reason.clone(), excused: now - *since < check.grace() });
+            return Some(Failure { reason: reason.clone(), within_grace: now - *since < check.grace() });
         }
-        let age = now - held_at;
+        let age = now - passed_at;
         check
-            .believed()
-            .filter(|believed| age > *believed)
-            .map(|_| Failure { reason: format!("no answer for {} s", age.as_secs()), excused: false })
+            .valid_for()
+            .filter(|valid_for| age > *valid_for)
+            .map(|_| Failure { reason: format!("no answer for {} s", age.as_secs()), within_grace: false })
     }
 }

@@ -23,7 +23,7 @@ async fn a_drain_waits_for_what_is_in_flight() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drain_ends_in_time_and_names_what_it_cut_off() {
+async fn a_drain_times_out_and_names_the_interrupted_tasks() {
     let lifecycle = Lifecycle::new();
     lifecycle.spawn("delivery", std::future::pending::<()>());
     lifecycle.spawn("delivery", std::future::pending::<()>());
@@ -32,7 +32,7 @@ async fn a_drain_ends_in_time_and_names_what_it_cut_off() {
     let before = tokio::time::Instant::now();
     let unfinished = lifecycle.drain(Duration::from_secs(20)).await.unwrap_err();
     assert_eq!(before.elapsed().as_secs(), 20);
-    assert_eq!(unfinished.to_string(), "3 tasks were cut off, 2 of them delivery");
+    assert_eq!(unfinished.to_string(), "3 tasks were interrupted, 2 of them delivery");
 }
 
 #[tokio::test(start_paused = true)]
@@ -87,7 +87,7 @@ async fn readiness_needs_every_check_and_says_which_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_was_there_once_may_be_away_and_the_process_still_takes_work() {
+async fn a_broker_outage_after_the_first_connect_leaves_the_process_ready() {
     let never_seen = Readiness::default();
     never_seen.fails(Check::Broker, "refused");
     assert!(!never_seen.report().ready);
@@ -99,7 +99,7 @@ async fn a_broker_that_was_there_once_may_be_away_and_the_process_still_takes_wo
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_nobody_confirms_any_more_is_not_believed() {
+async fn a_stale_database_check_fails() {
     let readiness = all_hold();
     tokio::time::advance(Duration::from_secs(30)).await;
     assert_eq!(failing(&readiness), (String::new(), true));

@@ -1,4 +1,4 @@
-//! What is measured of the work that nobody waits for.
+//! Records the metrics of background tasks.
 
 use ::metrics::{counter, gauge};
 
@@ -10,19 +10,19 @@ pub(crate) fn background_failing(task: &'static str, is_failing: bool) {
     gauge!(BACKGROUND_FAILING.name, "task" => task).set(f64::from(u8::from(is_failing)));
 }
 
-/// Sets whether there is a rollback of the database to report, by the dead letters that it has left.
+/// Sets whether there is a database rollback to report, and how many dead letters it left.
 pub(crate) fn rolled_back(held: Option<u64>) {
     gauge!(ROLLED_BACK.name).set(f64::from(u8::from(held.is_some())));
     gauge!(ROLLBACK_HELD.name).set(exact(held.unwrap_or_default()));
 }
 
-/// Sets how much the last comparison of the outbox with the stream looked at, and how old its word is.
+/// Sets how many events the last reconciliation checked, and the age of its result.
 pub(crate) fn reconciled(checked: u64, seconds_ago: f64) {
     set(Metric::ReconcileChecked, exact(checked));
     set(Metric::ReconcileVerifiedAge, seconds_ago);
 }
 
-/// Counts a comparison of the outbox with the stream that could not be finished.
+/// Counts a reconciliation that did not finish.
 pub(crate) fn reconcile_failed() {
     add(Metric::ReconcileFailures, 1);
 }
@@ -37,7 +37,7 @@ pub(crate) fn janitor_dropped(table: &'static str) {
     counter!(Metric::JanitorPartitions.definition().name, "table" => table).increment(1);
 }
 
-/// Counts something that could not be removed this time.
+/// Counts a removal that had to be postponed.
 pub(crate) fn janitor_failed(reason: &'static str) {
     debug_assert!(JANITOR_FAILURES.contains(&reason), "{reason} is not declared");
     counter!(Metric::JanitorFailures.definition().name, "reason" => reason).increment(1);

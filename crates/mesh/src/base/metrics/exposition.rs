@@ -1,4 +1,4 @@
-//! The recorder of the process and its text form.
+//! Installs the process's metrics recorder and renders the Prometheus text format.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::{Definition, Kind, definitions, usage};
 const BUCKETS: [f64; 16] =
     [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0];
 
-/// How often samples of histograms are folded into buckets when nobody scrapes.
+/// How often histogram samples are folded into buckets between scrapes.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Renders the metrics of the process.
@@ -38,7 +38,7 @@ pub fn install() -> Result<Exposition, InstallError> {
             let exposition = Exposition(recorder.handle());
             ::metrics::set_global_recorder(recorder).map_err(|error| InstallError(error.to_string()))?;
             describe();
-            keep_up(exposition.0.clone()).map_err(|error| InstallError(error.to_string()))?;
+            spawn_upkeep(exposition.0.clone()).map_err(|error| InstallError(error.to_string()))?;
             Ok(exposition)
         })
         .clone()
@@ -49,7 +49,7 @@ fn recorder() -> Result<PrometheusRecorder, BuildError> {
 }
 
 /// Keeps the memory of unscraped histograms bounded, on a thread that lives as long as the process.
-fn keep_up(handle: PrometheusHandle) -> io::Result<()> {
+fn spawn_upkeep(handle: PrometheusHandle) -> io::Result<()> {
     let upkeep = move || {
         loop {
             thread::park_timeout(UPKEEP_INTERVAL);
@@ -59,8 +59,8 @@ fn keep_up(handle: PrometheusHandle) -> io::Result<()> {
     thread::Builder::new().name("metrics-upkeep".to_owned()).spawn(upkeep).map(drop)
 }
 
-/// Registers the help texts, and every series without labels and every failure at 0: an alarm must tell "nothing happened"
-/// from "nobody measures".
+/// Registers the help texts, and initializes unlabelled series and failure counters to 0: an alert must be able to distinguish
+/// "nothing happened" from "not measured".
 fn describe() {
     for Definition { name, kind, labels, help } in definitions() {
         match kind {

@@ -48,10 +48,10 @@ impl RelayState {
 
 /// Why a publish may end without a recorded acknowledgement.
 const RELAY_FAILURES: [&str; 5] = ["lease_lost", "not_moved", "refused", "remembered", "unknown"];
-/// Why something may stay that is no longer needed.
+/// The reasons why the janitor may fail to remove expired data.
 const JANITOR_FAILURES: [&str; 4] = ["database", "held", "retention", "stream"];
 
-/// Makes failures visible at 0. A series that begins with its first failure has not grown, and no alarm sees it.
+/// Initializes the failure counters to 0. A series that starts with its first failure shows no increase, so no alert fires.
 fn failures_declared() {
     let reasons: [(Metric, &[&str]); 2] =
         [(Metric::RelayFailures, &RELAY_FAILURES), (Metric::JanitorFailures, &JANITOR_FAILURES)];
@@ -74,34 +74,34 @@ fn observe(metric: Metric, elapsed: Duration) {
     histogram!(metric.definition().name).record(elapsed.as_secs_f64());
 }
 
-/// A count as the number of a gauge. Exact below 2^53.
+/// Converts a count to a gauge value. Exact below 2^53.
 fn exact(count: u64) -> f64 {
     count as f64
 }
 
-/// Sets how many facts wait in the outbox and how long the oldest of them has.
+/// Sets the number of pending events in the outbox, and the age of the oldest.
 pub(crate) fn outbox_pending(count: u64, oldest: Duration) {
     set(Metric::OutboxPending, exact(count));
     set(Metric::OutboxOldestPending, oldest.as_secs_f64());
 }
 
-/// Sets how many facts the relay has given up.
+/// Sets the number of events whose publish retries are exhausted.
 pub(crate) fn outbox_failed(count: u64) {
     set(Metric::OutboxFailed, exact(count));
 }
 
-/// Records how long a fact took from its insert to its acknowledgement.
+/// Records how long an event took from its insert to its acknowledgement.
 pub(crate) fn publish_latency(elapsed: Duration) {
     observe(Metric::PublishLatency, elapsed);
 }
 
-/// Counts acknowledged facts.
-pub(crate) fn relay_published(method: PublishMethod, facts: u64) {
+/// Counts acknowledged events.
+pub(crate) fn relay_published(method: PublishMethod, events: u64) {
     let method = match method {
         PublishMethod::Batch => "batch",
         PublishMethod::Single => "single",
     };
-    counter!(Metric::RelayPublished.definition().name, "method" => method).increment(facts);
+    counter!(Metric::RelayPublished.definition().name, "method" => method).increment(events);
 }
 
 /// Counts a publish that did not end in a recorded acknowledgement.
@@ -110,7 +110,7 @@ pub(crate) fn relay_failed(reason: &'static str) {
     counter!(Metric::RelayFailures.definition().name, "reason" => reason).increment(1);
 }
 
-/// Counts operational events that nobody was told.
+/// Counts operational events that could not be published.
 pub(crate) fn ops_events_dropped(events: u64) {
     counter!(Metric::OpsEventsDropped.definition().name).increment(events);
 }
@@ -138,7 +138,7 @@ pub fn stuck_flows(count: u64) {
     set(Metric::StuckFlows, exact(count));
 }
 
-/// Makes the series of a subscriber visible before it has heard anything.
+/// Initializes a subscriber's series before its first delivery.
 pub(crate) fn subscriber_declared(subscriber: &'static str, verdicts: &[&'static str]) {
     counter!(Metric::Duplicates.definition().name, "subscriber" => subscriber).increment(0);
     counter!(name::ID_CONFLICTS.name, "subscriber" => subscriber).increment(0);
@@ -151,7 +151,7 @@ pub(crate) fn subscriber_declared(subscriber: &'static str, verdicts: &[&'static
     }
 }
 
-/// Counts a delivery of a fact that was settled before.
+/// Counts a delivery of an event that was already settled.
 pub(crate) fn duplicate(subscriber: &'static str) {
     counter!(Metric::Duplicates.definition().name, "subscriber" => subscriber).increment(1);
 }
@@ -161,7 +161,7 @@ pub(crate) fn id_conflict(subscriber: &'static str) {
     counter!(name::ID_CONFLICTS.name, "subscriber" => subscriber).increment(1);
 }
 
-/// Records how long after it happened a fact was settled.
+/// Records the time from an event's occurrence to its settlement.
 pub(crate) fn inbox_lag(subscriber: &'static str, lag: Duration) {
     histogram!(Metric::InboxLag.definition().name, "subscriber" => subscriber).record(lag.as_secs_f64());
 }
@@ -171,12 +171,12 @@ pub fn verdict(verdict: &'static str, subscriber: &'static str) {
     counter!(Metric::Verdicts.definition().name, "verdict" => verdict, "subscriber" => subscriber).increment(1);
 }
 
-/// Counts a fact that was settled behind a later fact of its key.
+/// Counts an event that was settled after a later event of its key.
 pub(crate) fn sequence_gap(subscriber: &'static str) {
     counter!(Metric::SequenceGaps.definition().name, "subscriber" => subscriber).increment(1);
 }
 
-/// Sets how many facts wait in the stream for this service.
+/// Sets how many events are pending in the stream for this service.
 pub(crate) fn consumer_pending(count: u64) {
     set(Metric::ConsumerPending, exact(count));
 }
@@ -191,14 +191,14 @@ pub(crate) fn consumer_rebuilt(reason: &'static str) {
     counter!(Metric::ConsumerRebuilds.definition().name, "reason" => reason).increment(1);
 }
 
-/// Sets how many deliveries are kept: parked for a person, parked and going on by themselves, given up.
+/// Sets the dead-letter counts: parked for an operator, parked for an automatic retry, and dead.
 pub(crate) fn dead_letters(parked: u64, going_on: u64, dead: u64) {
     for (state, needs, n) in [("parked", "person", parked), ("parked", "nobody", going_on), ("dead", "person", dead)] {
         gauge!(Metric::DeadLetters.definition().name, "state" => state, "needs" => needs).set(exact(n));
     }
 }
 
-/// Counts a dead letter that is settled after all.
+/// Counts a dead letter that was redriven and settled.
 pub(crate) fn redriven(subscriber: &'static str) {
     counter!(Metric::Redriven.definition().name, "subscriber" => subscriber).increment(1);
 }
@@ -208,22 +208,22 @@ pub(crate) fn redrive_failed(subscriber: &'static str) {
     counter!(Metric::RedriveFailures.definition().name, "subscriber" => subscriber).increment(1);
 }
 
-/// Counts dead letters that an operator gave up for good.
+/// Counts dead letters that an operator discarded.
 pub(crate) fn discarded(letters: u64) {
     add(Metric::Discarded, letters);
 }
 
-/// Counts facts that went back into the outbox.
-pub(crate) fn outbox_retried(facts: u64) {
-    add(Metric::OutboxRetried, facts);
+/// Counts events that were returned to the outbox.
+pub(crate) fn outbox_retried(events: u64) {
+    add(Metric::OutboxRetried, events);
 }
 
-/// Counts facts that the stream had lost and that were published again.
-pub(crate) fn republished(facts: u64) {
-    add(Metric::Republished, facts);
+/// Counts events that the stream had lost and that were republished.
+pub(crate) fn republished(events: u64) {
+    add(Metric::Republished, events);
 }
 
-/// Sets whether something holds that the process needs.
+/// Sets whether a readiness check passes.
 pub(crate) fn check(name: &'static str, holds: bool) {
     gauge!(Metric::ReadinessCheck.definition().name, "check" => name).set(f64::from(u8::from(holds)));
 }
@@ -239,7 +239,7 @@ pub(crate) fn certificate_expiry(certificate: &'static str, at: time::OffsetDate
     gauge!(name::CERTIFICATE_EXPIRY.name, "certificate" => certificate).set(seconds);
 }
 
-/// Counts a connection to the broker that was made again.
+/// Counts a reconnection to the broker.
 pub(crate) fn broker_reconnected() {
     add(Metric::BrokerReconnects, 1);
 }
@@ -273,13 +273,13 @@ pub(crate) fn outbox_dead_tuples(count: u64, oldest_transaction: Duration) {
     set(Metric::OldestTransaction, oldest_transaction.as_secs_f64());
 }
 
-/// Says what is running.
+/// Sets the `build_info` labels.
 pub(crate) fn build_info(service: &'static str, build: &'static str, instance: String) {
     let name = Metric::BuildInfo.definition().name;
     gauge!(name, "service" => service, "build" => build, "instance" => instance).set(1.0);
 }
 
-/// Sets what the process uses of its machine.
+/// Sets the resource usage of the process.
 fn process(usage: usage::Usage) {
     counter!(Metric::ProcessCpu.definition().name).absolute(usage.cpu_seconds);
     set(Metric::ProcessMemory, exact(usage.resident_bytes));

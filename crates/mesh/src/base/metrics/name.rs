@@ -1,4 +1,4 @@
-//! The names, once: what `/metrics` shows, in which unit, with which labels.
+//! Defines the name, type, labels and help text of every metric at `/metrics`.
 
 /// The Prometheus type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

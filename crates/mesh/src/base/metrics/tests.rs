@@ -2,8 +2,8 @@ use std::collections::HashSet;
 
 use super::*;
 
-/// The names that DESIGN promises to dashboards, whatever else there is.
-const PROMISED: [&str; 13] = [
+/// The metric names that dashboards are guaranteed to find.
+const GUARANTEED: [&str; 13] = [
     "outbox_pending_count",
     "outbox_oldest_pending_seconds",
     "outbox_publish_latency_seconds",
@@ -20,10 +20,10 @@ const PROMISED: [&str; 13] = [
 ];
 
 #[test]
-fn the_promised_names_exist_once_and_fit_prometheus() {
+fn the_guaranteed_names_exist_once_and_fit_prometheus() {
     let names: Vec<_> = definitions().map(|metric| metric.name).collect();
-    for promised in PROMISED {
-        assert!(names.contains(&promised), "{promised}");
+    for guaranteed in GUARANTEED {
+        assert!(names.contains(&guaranteed), "{guaranteed}");
     }
     assert_eq!(names.iter().collect::<HashSet<_>>().len(), names.len(), "a name is there twice");
     for name in names {
@@ -32,7 +32,7 @@ fn the_promised_names_exist_once_and_fit_prometheus() {
 }
 
 #[test]
-fn counters_say_total_and_others_do_not() {
+fn only_counters_end_in_total() {
     for Definition { name, kind, help, .. } in definitions() {
         assert_eq!(name.ends_with("_total"), kind == Kind::Counter, "{name}");
         assert!(!help.is_empty(), "{name}");
@@ -131,7 +131,7 @@ fn labels_of(line: &str) -> Vec<&str> {
 }
 
 #[test]
-fn what_an_alarm_waits_for_is_visible_before_anything_happens() {
+fn series_that_alerts_use_start_at_zero() {
     let text = Exposition::of(|| {});
     for expected in [
         "outbox_pending_count 0",
@@ -146,7 +146,7 @@ fn what_an_alarm_waits_for_is_visible_before_anything_happens() {
 }
 
 #[test]
-fn a_process_has_one_recorder_however_often_it_asks() {
+fn installing_twice_returns_the_same_recorder() {
     let first = install().unwrap();
     let second = install().unwrap();
     republished(7);

@@ -1,4 +1,4 @@
-//! What the process uses of its machine, from `/proc`.
+//! Reads the process's CPU, memory and file descriptor usage from `/proc`.
 
 use std::fs;
 
@@ -22,7 +22,7 @@ pub(super) fn usage() -> Option<Usage> {
     Some(Usage {
         cpu_seconds: cpu_seconds(&fs::read_to_string("/proc/self/stat").ok()?)?,
         resident_bytes: resident_bytes(&fs::read_to_string("/proc/self/status").ok()?)?,
-        // The directory handle of this very count is among them.
+        // Exclude the directory handle that this count opened.
         open_files: u64::try_from(open_files).ok()?.saturating_sub(1),
     })
 }

@@ -1,4 +1,4 @@
-//! What is worth telling when it happens.
+//! The operational events that a service reports.
 
 use serde::Serialize;
 use uuid::Uuid;

@@ -1,8 +1,7 @@
-//! What an outsider can see of a running service without looking into its database: a heartbeat each second and
-//! operational events, over plain NATS.
+//! Collects the data for heartbeats and operational events, which show a service's state without access to its database.
 //!
-//! It is off the critical path. Nothing here waits for a broker or a database: parts of the process leave what they know on
-//! the [`Ops`] board, a task of its own tells it. What cannot be told is dropped and counted.
+//! This is off the critical path, and never waits for a broker or a database. Other modules record their state in [`Ops`], and
+//! a separate task publishes it over core NATS. Events that cannot be published are dropped and counted.
 
 mod event;
 
@@ -21,8 +20,8 @@ use super::metrics;
 
 pub use event::OpsEvent;
 
-/// Events that wait to be told. One more is dropped: by then the broker has been away for long, or there are so many that
-/// none is news.
+/// The capacity of the event queue. Further events are dropped: by then the broker has long been unavailable, or there are so
+/// many that more add no information.
 pub(crate) const EVENTS_MAX: usize = 256;
 
 /// How many waiting retries a heartbeat lists for one subscriber.
@@ -36,14 +35,14 @@ pub struct Ops {
     board: Mutex<Board>,
     dropped: AtomicU64,
     pub(crate) in_flight: AtomicU64,
-    /// Raised when there is an event to tell.
+    /// Notified when an event is queued.
     news: Notify,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Board {
     events: VecDeque<(Timestamp, OpsEvent)>,
-    /// Deliveries that wait for another try, by fact and subscriber.
+    /// Deliveries that wait for a retry, by event and subscriber.
     pub(crate) retrying: BTreeMap<(Uuid, &'static str), Retrying>,
     /// Duplicates since the last heartbeat, by subscriber.
     duplicates: BTreeMap<&'static str, u64>,
@@ -51,7 +50,7 @@ pub(crate) struct Board {
     skipped: BTreeMap<(&'static str, &'static str), u64>,
     pub(crate) outbox: Option<(Instant, Gauges)>,
     pub(crate) kept: Vec<Kept>,
-    pub(crate) relay_trouble: Option<(Timestamp, String)>,
+    pub(crate) relay_error: Option<(Timestamp, String)>,
 }
 
 impl Ops {
@@ -78,51 +77,51 @@ impl Ops {
         metrics::ops_events_dropped(events);
     }
 
-    /// A delivery waits for another try.
+    /// Records that a delivery waits for a retry.
     pub(crate) fn retrying(&self, subscriber: &'static str, retrying: Retrying) {
         self.lock().retrying.insert((retrying.event_id, subscriber), retrying);
     }
 
-    /// A delivery needs no further try.
+    /// Records that a delivery needs no further retry.
     pub(crate) fn settled(&self, event_id: Uuid, subscriber: &'static str) {
         self.lock().retrying.remove(&(event_id, subscriber));
     }
 
-    /// A fact came again to a subscriber that had settled it.
+    /// Counts a redelivery to a subscriber that had already settled the event.
     pub(crate) fn duplicate(&self, subscriber: &'static str) {
         *self.lock().duplicates.entry(subscriber).or_default() += 1;
     }
 
-    /// A handler decided to change nothing.
+    /// Counts a delivery whose handler decided to change nothing.
     pub(crate) fn skipped(&self, subscriber: &'static str, reason: &'static str) {
         *self.lock().skipped.entry((subscriber, reason)).or_default() += 1;
     }
 
-    /// Keys that are being handled.
+    /// Sets the number of keys being handled.
     pub(crate) fn in_flight(&self, deliveries: u64) {
         self.in_flight.store(deliveries, Ordering::Relaxed);
     }
 
-    /// The numbers of the outbox as of now.
+    /// Records the current outbox gauges.
     pub(crate) fn outbox(&self, gauges: Gauges) {
         self.lock().outbox = Some((Instant::now(), gauges));
     }
 
-    /// How many deliveries are kept as dead letters, by subscriber.
+    /// Sets the dead-letter counts by subscriber.
     pub(crate) fn kept(&self, kept: Vec<Kept>) {
         self.lock().kept = kept;
     }
 
-    /// A publish failed.
-    pub(crate) fn relay_trouble(&self, at: Timestamp, why: &str) {
-        self.lock().relay_trouble = Some((at, why.to_owned()));
+    /// Records the relay's last publish error.
+    pub(crate) fn relay_error(&self, at: Timestamp, why: &str) {
+        self.lock().relay_error = Some((at, why.to_owned()));
     }
 
     /// The outbox as it was last measured, for a heartbeat.
     pub(crate) fn outbox_now(&self) -> Option<Outbox> {
         let board = self.lock();
         let (taken, gauges) = board.outbox?;
-        let last_error = board.relay_trouble.as_ref();
+        let last_error = board.relay_error.as_ref();
         Some(Outbox {
             unsent: gauges.pending,
             oldest_seconds: gauges.oldest.as_secs_f64(),
@@ -159,7 +158,7 @@ impl Ops {
         self.in_flight.load(Ordering::Relaxed)
     }
 
-    /// Waits until there is an event to tell.
+    /// Waits until an event is queued.
     pub(crate) async fn news(&self) {
         self.news.notified().await;
     }
@@ -168,7 +167,7 @@ impl Ops {
         std::mem::take(&mut self.lock().events)
     }
 
-    /// What was counted since it was last taken, as events.
+    /// Returns the duplicates and skips since the last call as events, and resets the counts.
     pub(crate) fn take_counted(&self) -> Vec<OpsEvent> {
         let mut board = self.lock();
         let duplicates = std::mem::take(&mut board.duplicates);
@@ -187,29 +186,29 @@ impl Ops {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Board> {
-        // The board is whole between any two statements, so a panic elsewhere does not spoil it.
+        // The board is consistent between any two statements, so a poisoned lock is safe to use.
         self.board.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The numbers of one moment.
+/// A snapshot of the outbox and dead-letter gauges.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Gauges {
     /// Rows not yet acknowledged; an estimate from about 100,000 on.
     pub(crate) pending: u64,
     /// Age of the oldest of them.
     pub(crate) oldest: Duration,
-    /// Rows that the relay gave up.
+    /// Rows whose publish retries are exhausted.
     pub(crate) failed: u64,
-    /// Deliveries that were parked and need a person.
+    /// Parked deliveries that need an operator.
     pub(crate) parked: u64,
-    /// Deliveries that were parked and go on by themselves, at most 100,000.
+    /// Parked deliveries that are retried automatically, capped at 100,000.
     pub(crate) going_on: u64,
-    /// Deliveries that were given up, at most 100,000.
+    /// Dead deliveries, capped at 100,000.
     pub(crate) dead: u64,
 }
 
-/// The numbers of one subscriber.
+/// The dead-letter counts of one subscriber.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Kept {
     pub(crate) subscriber: String,

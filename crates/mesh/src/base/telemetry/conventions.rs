@@ -1,6 +1,6 @@
 //! OpenTelemetry's semantic conventions for messaging and HTTP, by which backends recognise a consumer and a server.
 //!
-//! They are attributes of the exported span and no fields of the log, and cost nothing while no span is exported.
+//! They are attributes of the exported span, not log fields, and cost nothing while no span is exported.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,7 +12,7 @@ use opentelemetry::trace::{Status, TraceContextExt};
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
-/// Of the process, as its subscriber is.
+/// Process-wide, like the `tracing` subscriber.
 static IS_EXPORTED: AtomicBool = AtomicBool::new(false);
 
 pub(super) fn spans_are_exported() {
@@ -63,7 +63,7 @@ pub(crate) fn request(span: &Span, request: &Request) {
     span.set_attributes(agent.map(|agent| KeyValue::new("user_agent.original", agent.to_owned())));
 }
 
-/// Marks the span of a request that the server failed; a client's mistake is no error of it.
+/// Marks a request's span as failed on a 5xx status. A 4xx status is not a server error.
 pub(crate) fn responded(span: &Span, status: StatusCode) {
     if status.is_server_error() {
         failed(span, status.as_str());

@@ -1,6 +1,6 @@
-//! OpenTelemetry's own variables. The SDK reads those of sampling, batching and headers by itself.
+//! Reads the standard `OTEL_*` variables. The SDK itself reads those for sampling, batching and headers.
 //!
-//! A platform may set them for every pod, so one that cannot be followed is a warning and never ends a start.
+//! A platform may set them for every pod, so an unsupported value is a warning and never prevents start-up.
 
 use opentelemetry::KeyValue;
 use opentelemetry_sdk::Resource;
@@ -15,7 +15,7 @@ pub(crate) fn of_the_process(name: &str) -> Option<String> {
     std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
 }
 
-/// Where spans are posted, if anywhere. `own` is `MESH_OTLP_ENDPOINT`, which counts more than the endpoints of OpenTelemetry.
+/// Returns the endpoint for spans, if any. `own` is `MESH_OTLP_ENDPOINT`, which overrides the `OTEL_*` endpoints.
 ///
 /// # Errors
 /// Why nothing is exported although the variables ask for it.
@@ -31,7 +31,7 @@ pub(crate) fn traces_endpoint(own: Option<&str>, variable: Environment<'_>) -> R
     let Some(endpoint) = variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").or_else(general) else { return Ok(None) };
     let protocol = variable("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL").or_else(|| variable("OTEL_EXPORTER_OTLP_PROTOCOL"));
     if protocol.is_some_and(|protocol| protocol.eq_ignore_ascii_case("grpc")) {
-        return Err("OTEL_EXPORTER_OTLP_PROTOCOL is grpc, and only http/protobuf is spoken");
+        return Err("OTEL_EXPORTER_OTLP_PROTOCOL is grpc, and only http/protobuf is supported");
     }
     if !crate::base::config::is_plain_http(&endpoint) {
         return Err("OTEL_EXPORTER_OTLP_ENDPOINT is not http://host:port; TLS is left to a collector near the service");
@@ -39,7 +39,7 @@ pub(crate) fn traces_endpoint(own: Option<&str>, variable: Environment<'_>) -> R
     Ok(Some(endpoint))
 }
 
-/// What every span of the process says about its origin. Of two values for a key the later counts.
+/// Builds the resource attributes of every span. A later value for a key overrides an earlier one.
 pub(crate) fn resource(context: &ServiceContext, variable: Environment<'_>) -> Resource {
     let listed = variable("OTEL_RESOURCE_ATTRIBUTES").unwrap_or_default();
     let decoded = |text: &str| percent_decode_str(text.trim()).decode_utf8_lossy().into_owned();

@@ -1,4 +1,4 @@
-//! The subscriber of the process: where log lines and spans go.
+//! Installs the process's `tracing` subscriber for log lines and spans.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use super::otlp::{self, OtlpError};
 use crate::base::config::log_format::LogFormat;
 use crate::base::context::ServiceContext;
 
-/// How long the last spans may take to leave at the end of the process.
+/// How long the last spans may take to flush at exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why telemetry cannot start.
@@ -66,7 +66,7 @@ impl Telemetry {
 
     /// Flushes pending spans and stops the export.
     pub fn shut_down(&self) {
-        // A second call has nothing to do, and there is nobody left to tell about an unreachable collector but the log.
+        // A second call has nothing to do, and an unreachable collector can only be logged at this point.
         if let Err(error) = self.provider.shutdown_with_timeout(FLUSH_TIMEOUT) {
             tracing::debug!(%error, "the last spans were not exported");
         }

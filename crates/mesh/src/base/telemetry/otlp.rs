@@ -25,8 +25,8 @@ pub enum OtlpError {
     Runtime(#[from] std::io::Error),
 }
 
-/// A source of spans. With the full address of an endpoint they are exported in batches; without one they only have ids, which is what the
-/// propagation of contexts needs.
+/// Creates the tracer provider. With an endpoint's full URL, spans are exported in batches. Without one they only get ids,
+/// which is enough for context propagation.
 pub(super) fn provider(endpoint: Option<&str>, resource: Resource) -> Result<SdkTracerProvider, OtlpError> {
     let builder = SdkTracerProvider::builder().with_resource(resource);
     Ok(match endpoint {
@@ -52,7 +52,7 @@ struct OwnRuntime {
 impl OwnRuntime {
     fn new(endpoint: &str) -> Result<Self, OtlpError> {
         let builder = OtlpExporter::builder().with_http().with_protocol(Protocol::HttpBinary).with_endpoint(endpoint);
-        // The exporter reads these itself, unless it is told a time.
+        // The exporter reads these variables itself, unless it is given a timeout.
         let is_set = ["OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_EXPORTER_OTLP_TIMEOUT"].map(of_the_process);
         let exporter = if is_set == [None, None] { builder.with_timeout(EXPORT_TIMEOUT) } else { builder }.build()?;
         Ok(Self { exporter, runtime: Builder::new_current_thread().enable_all().build()? })

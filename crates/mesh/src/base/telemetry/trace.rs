@@ -35,7 +35,7 @@ pub fn set_parent(span: &Span, parent: &TraceContext) {
         return;
     }
     let carrier = Carrier { traceparent: Some(parent.traceparent.clone()), tracestate: parent.tracestate.clone() };
-    // On an empty base: the context of the thread may be one in which spans are suppressed, and would suppress this one.
+    // Start from an empty context: the thread's context may suppress spans, including this one.
     let context = TraceContextPropagator::new().extract_with_context(&Context::new(), &carrier);
     if let Err(error) = span.set_parent(context) {
         tracing::trace!(%error, "the span keeps its local parent");

@@ -9,10 +9,10 @@ pub(crate) mod plan;
 pub(crate) mod refusal;
 pub(crate) mod signature;
 
-/// The reason of what a person has to settle after a rollback of the database.
+/// The reason of a dead letter that an operator must resolve after a database rollback.
 pub(crate) const DIVERGED: &str = "diverged";
 
-/// Everything about a delivery that is kept.
+/// The stored fields of a dead letter.
 #[derive(Debug, Clone)]
 pub(crate) struct DeadLetter<'a> {
     pub(crate) subscriber: &'a str,
@@ -25,14 +25,14 @@ pub(crate) struct DeadLetter<'a> {
     pub(crate) detail: &'a str,
     pub(crate) attempts: u32,
     pub(crate) behind: Option<Uuid>,
-    /// The wait before it is tried again by itself.
+    /// The delay before the automatic retry.
     pub(crate) retry_after: Option<Duration>,
     pub(crate) raw: &'a RawMessage,
     pub(crate) stream_sequence: u64,
     pub(crate) build: &'a str,
 }
 
-/// Whether the delivery waits for something to change, or was given up.
+/// Whether the delivery waits for something to change, or has failed permanently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
     Parked,

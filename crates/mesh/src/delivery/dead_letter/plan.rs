@@ -1,4 +1,4 @@
-//! Which letters an operation takes, and why not the others. Pure.
+//! Plans which dead letters an operation includes, and counts the excluded ones by reason. No I/O.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::DIVERGED;
 
-/// What the plan rests on, per letter.
+/// The plan's input for one dead letter.
 #[derive(Debug, Clone)]
 pub(crate) struct Known {
     pub(crate) id: i64,
@@ -17,18 +17,18 @@ pub(crate) struct Known {
     pub(crate) state: String,
     pub(crate) reason: String,
     pub(crate) attempts: i32,
-    /// It agrees with what was asked for.
+    /// It matches the operator's filter.
     pub(crate) picked: bool,
     /// The inbox has a row for it.
     pub(crate) remembered: bool,
-    /// That row says that the delivery was settled, not kept.
+    /// The inbox row shows the delivery as settled, not as dead-lettered.
     pub(crate) settled: bool,
 }
 
-/// The set and what is not in it.
+/// The dead letters to act on, with counts of those added and excluded.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// By id, in the order of the work.
+    /// The dead letters' ids, in processing order.
     pub(crate) members: Vec<i64>,
     pub(crate) included: usize,
     pub(crate) discarded: usize,
@@ -38,12 +38,12 @@ pub(crate) struct Plan {
     pub(crate) blocked: usize,
 }
 
-/// How far the walk along a key is.
+/// The state of the scan over one key's dead letters.
 #[derive(Debug, Clone, Copy, Default)]
 struct Walk {
-    /// A letter of the key was asked for.
+    /// An earlier dead letter of the key was selected.
     is_touched: bool,
-    /// A letter of the key stays where it is.
+    /// An earlier dead letter of the key is excluded, and blocks the later ones.
     is_blocked: bool,
 }
 
@@ -52,7 +52,7 @@ impl Known {
         self.state == "discarded"
     }
 
-    /// The subscriber and key within which it keeps its order. The deliveries of a held key keep theirs across subscribers.
+    /// The subscriber and key within which order is preserved. Deliveries of a held key are ordered across subscribers.
     fn queue(&self) -> (&str, &str) {
         (if self.reason == DIVERGED { "" } else { &self.subscriber }, &self.key)
     }
@@ -76,7 +76,7 @@ impl Plan {
         }
     }
 
-    /// What the action takes.
+    /// Plans the action.
     pub(crate) fn of(action: Action, rows: &[Known], subscribers: &HashSet<&str>) -> Self {
         match action {
             Action::Redrive => Self::redrive(rows, subscribers),
@@ -84,8 +84,7 @@ impl Plan {
         }
     }
 
-    /// Everything that was asked for, with what is before it in its key and what waits behind it. `rows` are in the order of
-    /// the stream.
+    /// Includes each selected dead letter, the earlier ones of its key, and those parked behind it. `rows` are in stream order.
     fn redrive(rows: &[Known], subscribers: &HashSet<&str>) -> Self {
         let mut last_picked: HashMap<(&str, &str), usize> = HashMap::new();
         for (index, row) in rows.iter().enumerate().filter(|(_, row)| row.picked) {
@@ -101,7 +100,7 @@ impl Plan {
                 !row.is_discarded() && ["behind", DIVERGED].contains(&row.reason.as_str()) && walk.is_touched;
             walk.is_touched |= row.picked;
             if row.picked || is_before || is_behind {
-                plan.weigh(row, walk, subscribers);
+                plan.include_or_count(row, walk, subscribers);
             } else {
                 walk.is_blocked |= !row.is_discarded();
             }
@@ -109,7 +108,7 @@ impl Plan {
         plan
     }
 
-    fn weigh(&mut self, row: &Known, walk: &mut Walk, subscribers: &HashSet<&str>) {
+    fn include_or_count(&mut self, row: &Known, walk: &mut Walk, subscribers: &HashSet<&str>) {
         if walk.is_blocked {
             self.blocked += 1;
         } else if !subscribers.contains(row.subscriber.as_str()) {
@@ -126,7 +125,7 @@ impl Plan {
         }
     }
 
-    /// What was asked for and is not discarded yet, and nothing else.
+    /// Includes only the selected dead letters that are not discarded yet.
     fn discard(rows: &[Known]) -> Self {
         let mut plan = Self::default();
         for row in rows.iter().filter(|row| row.picked) {
@@ -168,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_behind_goes_with_its_head_and_the_head_with_what_waits_behind() {
+    fn a_redrive_includes_predecessors_and_parked_successors() {
         let rows = [picked(letter(1, "a", "rejected")), letter(2, "b", "rejected"), letter(3, "a", "behind")];
         assert_eq!(redrive(&rows), Plan { members: vec![1, 3], included: 1, ..Plan::default() });
         let rows = [letter(1, "a", "rejected"), picked(letter(3, "a", "behind")), letter(4, "a", "behind")];
@@ -176,13 +175,13 @@ mod tests {
     }
 
     #[test]
-    fn a_later_letter_that_failed_by_itself_is_not_taken_unasked_and_blocks_what_is_behind_it() {
+    fn an_unselected_later_failure_is_excluded_and_blocks_its_successors() {
         let rows = [picked(letter(1, "a", "rejected")), letter(2, "a", "rejected"), letter(3, "a", "behind")];
         assert_eq!(redrive(&rows), Plan { members: vec![1], blocked: 1, ..Plan::default() });
     }
 
     #[test]
-    fn what_is_refused_blocks_its_key_and_no_other() {
+    fn an_excluded_dead_letter_blocks_only_its_key() {
         let old = Known { remembered: false, ..picked(letter(1, "a", "rejected")) };
         let renamed = Known { subscriber: "bill".to_owned(), ..picked(letter(2, "a", "rejected")) };
         let rows = [old, renamed, letter(3, "a", "behind"), picked(letter(4, "b", "rejected"))];
@@ -192,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_discarded_letter_is_redriven_when_it_is_named_and_blocks_nobody() {
+    fn a_discarded_dead_letter_is_redriven_if_selected_and_never_blocks() {
         let discarded = |row: Known| Known { state: "discarded".to_owned(), ..row };
         let rows = [picked(discarded(letter(1, "a", "rejected"))), picked(letter(2, "a", "rejected"))];
         assert_eq!(redrive(&rows), Plan { members: vec![1, 2], discarded: 1, ..Plan::default() });
@@ -201,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_discard_takes_what_was_asked_for_and_nothing_else() {
+    fn a_discard_includes_only_the_selected_dead_letters() {
         let done = Known { state: "discarded".to_owned(), ..picked(letter(3, "a", "rejected")) };
         let rows = [picked(letter(1, "a", "rejected")), letter(2, "a", "behind"), done];
         assert_eq!(Plan::discard(&rows), Plan { members: vec![1], already_settled: 1, ..Plan::default() });

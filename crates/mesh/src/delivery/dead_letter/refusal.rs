@@ -1,4 +1,4 @@
-//! Why a letter that was run again stays, and what it says from then on. Pure.
+//! Decides the new state and reason of a dead letter whose redrive failed. No I/O.
 
 use std::time::Duration;
 
@@ -8,22 +8,22 @@ use crate::delivery::{DeadReason, ParkReason};
 use crate::handler::failure::{Failure, is_diverged};
 use crate::handler::subscriber::Policy;
 
-/// Failures with the same signature in a row after which an operation stops by itself.
+/// The number of consecutive failures with the same signature after which an operation stops automatically.
 pub(crate) const FAILURES_IN_ROW_MAX: i32 = 5;
 
-/// A failure as it is kept.
+/// A failure as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Failed {
-    /// `parked` or `dead`; a discarded letter stays discarded.
+    /// `parked` or `dead`; a discarded dead letter stays discarded.
     pub(crate) state: &'static str,
     pub(crate) reason: &'static str,
     pub(crate) detail: String,
-    /// Tried again by itself after this time.
+    /// The delay before the automatic retry.
     pub(crate) retry_after: Option<Duration>,
     pub(crate) signature: String,
 }
 
-/// Why an execution did not settle its letter.
+/// Why an execution did not settle its dead letter.
 #[derive(Debug)]
 pub(crate) enum Refusal {
     Parked(ParkReason, String),
@@ -31,17 +31,17 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
-    /// What the letter says from now on. One that goes on by itself gets the attempts of any delivery; one that was given up
-    /// waits for a person again.
-    pub(crate) fn as_kept(&self, subscriber: &str, reason_before: &str, attempts: u32, policy: Policy) -> Failed {
+    /// The dead letter's new fields. One that is retried automatically gets as many attempts as any delivery; any other waits
+    /// for an operator again.
+    pub(crate) fn to_failed(&self, subscriber: &str, reason_before: &str, attempts: u32, policy: Policy) -> Failed {
         let (state, reason, detail, retry_after) = match self {
             Self::Parked(reason, detail) => ("parked", reason.code(), detail.clone(), None),
-            // It stays on the list for as long as it holds its key.
+            // It stays listed as diverged for as long as its key is held.
             Self::Failed(failure) if reason_before == DIVERGED || is_diverged(failure.error()) => {
                 ("dead", DIVERGED, failure.to_string(), None)
             }
             Self::Failed(Failure::Reject(error)) => ("dead", DeadReason::Rejected.code(), format!("{error:#}"), None),
-            Self::Failed(failure) => match going_on(reason_before) {
+            Self::Failed(failure) => match auto_retried(reason_before) {
                 Some(reason) if attempts < policy.attempts_max => {
                     ("parked", reason, failure.to_string(), Some(policy.backoff.delay(attempts)))
                 }
@@ -53,19 +53,19 @@ impl Refusal {
     }
 }
 
-/// The reasons of what goes on by itself: it was kept only because of an earlier letter of its key, or until its next try.
-pub(crate) const GOING_ON: [&str; 2] = ["behind", "retrying"];
+/// The reasons of dead letters that are retried automatically: they wait only for a predecessor in their key, or for a back-off.
+pub(crate) const AUTO_RETRIED: [&str; 2] = ["behind", "retrying"];
 
-fn going_on(reason: &str) -> Option<&'static str> {
-    GOING_ON.into_iter().find(|going_on| *going_on == reason)
+fn auto_retried(reason: &str) -> Option<&'static str> {
+    AUTO_RETRIED.into_iter().find(|auto_retried| *auto_retried == reason)
 }
 
-/// What is wrong with a letter that has used up its attempts.
+/// The detail of a dead letter whose attempts are exhausted.
 pub(crate) const SPENT: &str = "every execution failed or ended the process";
 
-/// Whether a letter that goes on by itself has used up the attempts of a delivery.
+/// Whether an automatically retried dead letter has exhausted its attempts.
 pub(crate) fn is_spent(reason: &str, attempts: u32, policy: Policy) -> bool {
-    going_on(reason).is_some() && attempts > policy.attempts_max
+    auto_retried(reason).is_some() && attempts > policy.attempts_max
 }
 
 #[cfg(test)]
@@ -75,15 +75,15 @@ mod tests {
     use super::*;
 
     fn kept(refusal: &Refusal, before: &str, attempts: u32) -> (&'static str, &'static str, Option<Duration>) {
-        let failed = refusal.as_kept("charge", before, attempts, Policy::default());
+        let failed = refusal.to_failed("charge", before, attempts, Policy::default());
         (failed.state, failed.reason, failed.retry_after)
     }
 
     #[test]
-    fn what_goes_on_by_itself_has_the_attempts_of_any_delivery() {
+    fn automatic_retries_get_the_attempts_of_any_delivery() {
         let failed = Refusal::Failed(Failure::Retry(anyhow!("no")));
         let rejected = Refusal::Failed(Failure::Reject(anyhow!("no")));
-        for reason in GOING_ON {
+        for reason in AUTO_RETRIED {
             assert_eq!(kept(&failed, reason, 1), ("parked", reason, Some(Duration::from_millis(250))));
             assert_eq!(kept(&failed, reason, 3), ("parked", reason, Some(Duration::from_secs(1))));
             assert_eq!(kept(&failed, reason, 10), ("dead", "attempts_exhausted", None));
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_up_waits_for_a_person_again_and_says_what_is_wrong_now() {
+    fn a_failed_manual_redrive_records_the_new_reason_and_is_not_retried() {
         let failed = Refusal::Failed(Failure::Conflict(anyhow!("no")));
         assert_eq!(kept(&failed, "rejected", 2), ("dead", "attempts_exhausted", None));
         let unread = Refusal::Parked(ParkReason::Undecodable("bad_body"), "no".to_owned());

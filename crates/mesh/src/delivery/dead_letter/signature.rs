@@ -1,9 +1,9 @@
-//! What two errors have in common when the same thing is wrong.
+//! Normalises error messages, so that errors with the same cause can be grouped.
 
-/// Longest signature: what comes after says what happened, not what kind of thing.
+/// The maximum length of a signature. Later text tends to describe the instance, not the kind of error.
 const CHARS_MAX: usize = 200;
 
-/// The subscriber and its error without what differs from fact to fact: numbers, ids and what is quoted become `#`.
+/// The subscriber and its error, with the parts that vary between events (numbers, ids, quoted text) replaced by `#`.
 pub(crate) fn signature(subscriber: &str, error: &str) -> String {
     let mut plain = String::with_capacity(error.len());
     let mut quote = None;
@@ -32,7 +32,7 @@ mod tests {
     use super::signature;
 
     #[test]
-    fn what_differs_from_fact_to_fact_does_not_count() {
+    fn numbers_ids_and_quoted_text_are_ignored() {
         let same = [
             "account 0198c2f0-0000-7000-8000-000000000001 has 17 of 20 EUR",
             "account 0198c2f0-0000-7000-8000-00000000000f has 3 of 4000 EUR",

@@ -1,4 +1,4 @@
-//! Where transactions come from, and the statements that begin them.
+//! Begins transactions with the right isolation level and timeouts, once the database is verified.
 
 use std::time::Duration;
 
@@ -11,21 +11,22 @@ use crate::base::metrics;
 use crate::outbox::handover::Handover;
 use crate::postgres::sessions::{Begin, Session, Sessions};
 
-/// The inbox and the outbox rest on row locks and fresh reads. Under a stricter default of the database, transactions about
-/// unrelated keys would fail each other.
+/// The inbox and the outbox rely on row locks and fresh reads. Under a stricter default isolation level, transactions on
+/// unrelated keys would fail with serialization errors.
 macro_rules! begin_read_committed {
     () => {
         "begin isolation level read committed"
     };
 }
 
-/// Begins a transaction, whatever the default of the database is.
+/// Begins a read-committed transaction, whatever the database's default is.
 pub(crate) const BEGIN: &str = begin_read_committed!();
 
-/// Gives the statements of a delivery a limit, unless the role has one. Only the server can end a statement: one without an end
-/// would keep its claim for good, and each further attempt would wait for that with another connection, until none is left.
+/// Sets a statement timeout for a delivery, unless the role has one. Only the server can end a statement. A statement that
+/// never ends would hold its inbox claim forever, and each retry would wait for it on another connection until the pool is
+/// exhausted.
 ///
-/// A minute is the grace of an execution that took too long. Set for the transaction, it also passes a pooler.
+/// One minute matches the grace period of a timed-out execution. The setting is transaction-local, so it works through a pooler.
 macro_rules! begin_limited {
     ($settings:literal) => {
         Begin {
@@ -43,14 +44,14 @@ pub(super) const ROOT: Begin = Begin { general: BEGIN, without_timeout: BEGIN };
 
 pub(super) const REACTION: Begin = begin_limited!("");
 
-/// Two shared transactions that lock the same rows in different orders would wait for the deadlock detector, with all that they
-/// hold. A part that gives up on a lock runs alone instead, and then waits as long as it takes.
+/// Sets a short lock timeout: two shared transactions that lock the same rows in different orders would otherwise hold all
+/// their locks until the deadlock detector runs. A handler that times out is rerun alone, without this limit.
 pub(super) const SHARED: Begin = begin_limited!("; set local lock_timeout = '100ms'");
 
 /// How long a request waits for the comparison of a restarted database with the stream.
-const VERDICT_WITHIN: Duration = Duration::from_secs(5);
+const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Who works on a database, which decides whether it has to be verified first.
+/// The kind of work that uses the database, which decides whether the database must be verified first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Worker {
     /// Deliveries and timers.
@@ -59,7 +60,7 @@ pub(crate) enum Worker {
     Recovery,
 }
 
-/// A service's database, with the shortcuts that a running process has.
+/// A service's database, with the session cache and the relay handover of a running process.
 #[derive(Debug, Clone)]
 pub(crate) struct Database {
     pub(crate) sessions: Sessions,
@@ -72,7 +73,8 @@ impl Database {
         self.sessions.pool()
     }
 
-    /// Begins a transaction, unless the database may have gone back in time. That shows with the connection, so it is asked after.
+    /// Begins a transaction, unless the database may have been rolled back. Connecting reveals that, so the check follows
+    /// `BEGIN`.
     pub(super) async fn begin(&self, begin: Begin, context: &ServiceContext) -> sqlx::Result<Session> {
         loop {
             let session = self.begin_measured(begin).await?;
@@ -93,8 +95,7 @@ impl Database {
         }
     }
 
-    /// Waits for a transaction and measures the wait, most of all one that was in vain: nothing else shows that the connections
-    /// are used up.
+    /// Begins a transaction and records the wait, even if it fails: no other metric shows that the pool is exhausted.
     async fn begin_measured(&self, begin: Begin) -> sqlx::Result<Session> {
         let since = Instant::now();
         let begun = self.sessions.begin(begin).await;
@@ -104,18 +105,18 @@ impl Database {
 }
 
 impl From<PgPool> for Database {
-    /// Without the shortcuts.
+    /// Wraps a plain pool, without a running relay to hand events over to.
     fn from(pool: PgPool) -> Self {
         Self { sessions: Sessions::of(pool), handover: Handover::default(), worker: Worker::Runtime }
     }
 }
 
-/// Fails while requests are not admitted. A restart of the database is soon found harmless, so that is waited for.
+/// Fails while requests are not admitted. Waits briefly for verification, which is quick after a plain database restart.
 pub(crate) async fn admit_request(context: &ServiceContext) -> sqlx::Result<()> {
     let mut standing = context.history.standing();
     if standing == Standing::Unverified {
         let verdict = context.history.until(|standing| standing != Standing::Unverified);
-        standing = timeout(VERDICT_WITHIN, verdict).await.unwrap_or(standing);
+        standing = timeout(VERIFICATION_TIMEOUT, verdict).await.unwrap_or(standing);
     }
     if standing.admits_requests() { Ok(()) } else { Err(standing.refusal()) }
 }

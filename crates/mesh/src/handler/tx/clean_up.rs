@@ -1,17 +1,19 @@
-//! Does between two handlers of a shared transaction what a commit would do, so that the second starts as in a new transaction.
+//! Resets a shared transaction between two handlers, as a commit would, so that the second starts as in a new transaction.
 //!
 //! Deferred constraints are checked and deferred triggers fire, still under the first handler's settings. Then its cursors,
-//! temporary tables, role and settings go. Releasing a savepoint does none of this. PostgreSQL has no way to renew `now()` or to
-//! release locks before the end; see [`Subscriber::SHARES_TRANSACTIONS`](crate::Subscriber::SHARES_TRANSACTIONS).
+//! temporary tables, role and settings are discarded. Releasing a savepoint does none of this. PostgreSQL cannot renew `now()`
+//! or release locks before the commit; see [`Subscriber::SHARES_TRANSACTIONS`](crate::Subscriber::SHARES_TRANSACTIONS).
 
 use std::sync::Arc;
 
 use sqlx::{AssertSqlSafe, PgConnection, SqlSafeStr, SqlStr};
 
-/// `reset all` is the only way to clear a setting such as `app.tenant`, because PostgreSQL does not list those. It leaves the role.
+/// Only `reset all` can clear a custom setting such as `app.tenant`, because PostgreSQL does not list those. It does not reset
+/// the role.
 const RESET: &str = "close all; discard temp; reset session authorization; reset role; reset all";
 
-/// Finds what differs from one database to the next. It is asked for each transaction, since a migration may run at any time.
+/// Reads the deferrable constraints and the settings to restore. Runs in every transaction, since a migration may run at any
+/// time.
 ///
 /// A pooler applies a client's start-up parameters with `set`, so `reset all` would lose them. Setting one to null shows the value
 /// that a reset gives, and the outer `set_config` puts the first value back.
@@ -33,7 +35,7 @@ const SURVEY: &str = "
            current_setting('lock_timeout') as lock_timeout,
            current_setting('statement_timeout') as statement_timeout";
 
-/// The answer to [`SURVEY`]. The server has quoted every name and value in it.
+/// The result of [`SURVEY`]. The server has quoted every name and value in it.
 #[derive(Debug, sqlx::FromRow)]
 struct Survey {
     has_deferrable: bool,
@@ -47,12 +49,12 @@ struct Survey {
 #[derive(Debug)]
 pub(super) struct CleanUp {
     statements: SqlStr,
-    /// Whether a handler has run since the statements last did.
+    /// Whether a handler has run since the last clean-up.
     is_due: bool,
 }
 
 impl CleanUp {
-    /// Notes the state of a transaction in which no handler has run yet.
+    /// Builds the clean-up statements. Call this before any handler has run in the transaction.
     pub(super) async fn prepare(connection: &mut PgConnection) -> sqlx::Result<Self> {
         let survey: Survey = sqlx::query_as(SURVEY).fetch_one(connection).await?;
         let mut statements = Vec::new();
@@ -73,7 +75,7 @@ impl CleanUp {
         std::mem::replace(&mut self.is_due, true).then(|| self.statements.clone())
     }
 
-    /// Returns the statements if a handler has run since they last did.
+    /// Returns the statements if a handler has run since the last clean-up.
     pub(super) fn take_due(&mut self) -> Option<SqlStr> {
         std::mem::take(&mut self.is_due).then(|| self.statements.clone())
     }

@@ -1,4 +1,4 @@
-//! A database transaction that can also speak: the only way to publish a fact.
+//! [`Tx`], a database transaction that also publishes events through the outbox.
 
 mod begin;
 mod clean_up;
@@ -20,7 +20,7 @@ use uuid::Uuid;
 use crate::base::context::ServiceContext;
 use crate::base::metrics;
 use crate::outbox::handover::Committed;
-use crate::outbox::{self, PublishError, StagedFact};
+use crate::outbox::{self, PublishError, StagedEvent};
 use crate::postgres::errors::is_outage;
 use crate::postgres::sessions::{CHECK, Session};
 use clean_up::CleanUp;
@@ -63,24 +63,24 @@ pub struct Tx {
     inner: Session,
     database: Database,
     context: Arc<ServiceContext>,
-    /// Name of the subscriber, operation or timer: part of every derived id, so durable.
+    /// The name of the subscriber, operation or timer. Derived ids depend on it, so it must not change.
     emitter: String,
     origin: Origin,
     trace: Option<TraceContext>,
-    staged: Vec<StagedFact>,
-    /// How many facts were staged before the part of the transaction that runs now.
+    staged: Vec<StagedEvent>,
+    /// The number of events staged by earlier handlers of a shared transaction.
     staged_before: usize,
-    /// What this part has told by what its ids are derived from, a fact and its twins counted once.
+    /// The number of events that the current handler has published, by id seed. Dual-published versions count as one event.
     told: HashMap<Uuid, u32>,
-    /// Business effects that are undone if the transaction commits, by what is done for it.
-    undone: Vec<&'static str>,
+    /// The names of the compensations to count if the transaction commits.
+    compensations: Vec<&'static str>,
     /// Present when several handlers share this transaction.
     clean_up: Option<CleanUp>,
     pub(crate) repeat: Repeat,
 }
 
 impl Tx {
-    /// Begins a transaction for a request from outside. `root_id` is the id that the first published fact will carry.
+    /// Begins a transaction for an external request. Its first event gets the id `root_id`.
     pub(crate) async fn begin_root(
         database: &Database,
         context: &Arc<ServiceContext>,
@@ -91,14 +91,14 @@ impl Tx {
         Ok(Self::around(database.begin(begin::ROOT, context).await?, database, context, operation, origin))
     }
 
-    /// Begins a transaction that reacts to a fact.
+    /// Begins a transaction that handles an event.
     pub(crate) async fn begin_reaction(
         database: &Database,
         context: &Arc<ServiceContext>,
         name: &str,
-        heard: &Metadata,
+        cause: &Metadata,
     ) -> sqlx::Result<Self> {
-        Ok(Self::around(database.begin(begin::REACTION, context).await?, database, context, name, Origin::from(heard)))
+        Ok(Self::around(database.begin(begin::REACTION, context).await?, database, context, name, Origin::from(cause)))
     }
 
     fn around(inner: Session, database: &Database, context: &Arc<ServiceContext>, name: &str, origin: Origin) -> Self {
@@ -112,7 +112,7 @@ impl Tx {
             staged: Vec::new(),
             staged_before: 0,
             told: HashMap::new(),
-            undone: Vec::new(),
+            compensations: Vec::new(),
             clean_up: None,
             repeat: Repeat::default(),
         }
@@ -157,21 +157,21 @@ impl Tx {
     ///
     /// # Errors
     /// As [`Tx::publish`].
-    pub fn publish_for<E: Event>(&mut self, heard: &Metadata, event: &E) -> Result<Uuid, PublishError> {
-        let origin = Origin::from(heard);
+    pub fn publish_for<E: Event>(&mut self, cause: &Metadata, event: &E) -> Result<Uuid, PublishError> {
+        let origin = Origin::from(cause);
         let lineage = Lineage {
             origin: &origin,
             emitter: &self.emitter,
             ordinal: self.told(&origin),
-            trace: self.trace_for(heard),
+            trace: self.trace_for(cause),
         };
         let (id, staged) = self.stage(event, &lineage)?;
         self.keep(staged, origin.seed());
         Ok(id)
     }
 
-    /// The fact under its id, behind its twins, the oldest first.
-    fn stage<E: Event>(&self, event: &E, lineage: &Lineage<'_>) -> Result<(Uuid, Vec<StagedFact>), PublishError> {
+    /// Returns the event's id and its outbox rows: the dual-published versions, oldest first, then the current version.
+    fn stage<E: Event>(&self, event: &E, lineage: &Lineage<'_>) -> Result<(Uuid, Vec<StagedEvent>), PublishError> {
         let mut newest = Self::metadata::<E>(&self.context, event.key(), lineage)?;
         let request = self.repeat.request_digest.as_ref().filter(|_| newest.causation_id.is_none());
         newest.extensions.extend(request.map(|digest| (REQUEST_DIGEST.to_owned(), digest.clone())));
@@ -182,32 +182,32 @@ impl Tx {
         Ok((id, staged))
     }
 
-    fn versions<E: Event>(event: &E, newest: &Metadata) -> Result<(Uuid, Vec<StagedFact>), PublishError> {
+    fn versions<E: Event>(event: &E, newest: &Metadata) -> Result<(Uuid, Vec<StagedEvent>), PublishError> {
         let mut staged = Vec::with_capacity(E::TWINS.len() + 1);
         for twin in E::TWINS {
             let event_type = EventType { major: twin.major(), ..newest.event_type.clone() };
             let id = ids::of_major(newest.occurrence(), twin.major());
             let metadata = Metadata { id, event_type, revision: twin.revision(), ..newest.clone() };
-            staged.push(StagedFact::new(&metadata, twin.encode(event)?)?);
+            staged.push(StagedEvent::new(&metadata, twin.encode(event)?)?);
         }
-        staged.push(StagedFact::new(newest, envelope::encode(event)?)?);
+        staged.push(StagedEvent::new(newest, envelope::encode(event)?)?);
         Ok((newest.id, staged))
     }
 
-    /// A batch runs in one span for all of its facts, each of which belongs to a trace of its own.
-    fn trace_for(&self, heard: &Metadata) -> Option<TraceContext> {
+    /// A batch runs in one span, but each of its events belongs to its own trace, so the cause's trace is preferred.
+    fn trace_for(&self, cause: &Metadata) -> Option<TraceContext> {
         match self.origin {
-            Origin::Batch => heard.trace.clone().or_else(|| self.trace.clone()),
+            Origin::Batch => cause.trace.clone().or_else(|| self.trace.clone()),
             Origin::Root { .. } | Origin::Reaction { .. } => self.trace.clone(),
         }
     }
 
-    /// How many facts of the same origin this part has told.
+    /// The number of events with this origin that the current handler has published.
     fn told(&self, origin: &Origin) -> u32 {
         origin.seed().and_then(|seed| self.told.get(&seed)).copied().unwrap_or_default()
     }
 
-    fn keep(&mut self, staged: Vec<StagedFact>, seed: Option<Uuid>) {
+    fn keep(&mut self, staged: Vec<StagedEvent>, seed: Option<Uuid>) {
         self.staged.extend(staged);
         if let Some(seed) = seed {
             let told = self.told.entry(seed).or_default();
@@ -254,8 +254,8 @@ impl Tx {
 
     /// Derives an id for something that a batch handler creates for one of its events.
     #[must_use]
-    pub fn derive_id_for(&self, heard: &Metadata, label: &str) -> Uuid {
-        ids::derive_named(heard.occurrence(), &self.emitter, label)
+    pub fn derive_id_for(&self, cause: &Metadata, label: &str) -> Uuid {
+        ids::derive_named(cause.occurrence(), &self.emitter, label)
     }
 
     /// Returns the cause of this transaction. It is `None` for an external request, and for a batch, which has one cause per
@@ -277,7 +277,7 @@ impl Tx {
     /// Counts a compensation (`refund`, `release`, `cancel`) by an operation or a timer in `saga_compensation_total`, once it
     /// is committed. A subscriber returns [`Handled::Compensated`](crate::Handled::Compensated) instead.
     pub fn compensates(&mut self, action: &'static str) {
-        self.undone.push(action);
+        self.compensations.push(action);
     }
 
     /// Inserts the staged events and commits; then hands them to the relay.
@@ -291,25 +291,25 @@ impl Tx {
             self.database.sessions.commit_after(self.inner, clean_up.or(Some(CHECK))).await?;
         } else {
             let positions = outbox::insert(&mut self.inner, &self.staged).await?;
-            // A trigger may have dropped rows.
+            // A trigger may have dropped rows; then the handover is skipped.
             let is_whole = positions.len() == self.staged.len();
             let rows = self.staged.into_iter().zip(positions).collect();
             let committed = Committed { rows, visible_after: Instant::now() };
             self.database.sessions.commit_after(self.inner, clean_up).await?;
             if is_whole && self.database.handover.offer(committed) {
-                self.context.wake.tell_peers();
+                self.context.wake.notify_peers();
             } else {
-                self.context.wake.facts_committed();
+                self.context.wake.events_committed();
             }
         }
-        self.undone.into_iter().for_each(metrics::compensated);
+        self.compensations.into_iter().for_each(metrics::compensated);
         Ok(())
     }
 
     /// Ends the transaction without effect and waits for it, so that the connection returns clean to its pool.
     pub(crate) async fn rollback(self) -> sqlx::Result<()> {
         match self.inner.rollback().await {
-            // The answer to a statement that nobody had waited for. The rollback follows when the connection is given back.
+            // This error belongs to an earlier statement that was not awaited. The rollback runs when the connection is released.
             Err(error @ sqlx::Error::Database(_)) if !is_outage(&error) => Ok(()),
             ended => ended,
         }
@@ -330,11 +330,11 @@ impl DerefMut for Tx {
     }
 }
 
-/// The name of the fact, in the domain of each service.
+/// The name of the probe event, in each service's own domain.
 pub(crate) const ROUTE_PROBED: &str = "route_probed";
 
 impl Tx {
-    /// Stages an event that nobody subscribes to, as the root of its own flow. It takes the same way as any other, and so tests it.
+    /// Stages a probe event without subscribers, as the root of its own flow. It tests the path that every other event takes.
     pub(crate) fn probe_route(&mut self, id: Uuid) -> Result<(), PublishError> {
         let metadata = Metadata {
             id,
@@ -353,7 +353,7 @@ impl Tx {
             occurrence_id: None,
             extensions: Vec::new(),
         };
-        self.keep(vec![StagedFact::new(&metadata, b"{}".to_vec())?], None);
+        self.keep(vec![StagedEvent::new(&metadata, b"{}".to_vec())?], None);
         Ok(())
     }
 }

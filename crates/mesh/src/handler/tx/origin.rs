@@ -1,4 +1,4 @@
-//! Where the facts of a transaction come from, and the ids that follow from it.
+//! The cause of a transaction's events, and the ids derived from it.
 
 use envelope::{Event, HOPS_MAX, Metadata, TraceContext, ids};
 use uuid::Uuid;
@@ -22,25 +22,25 @@ impl From<&Metadata> for Cause {
     }
 }
 
-/// Where the facts of a transaction come from.
+/// The trigger of a transaction, from which its events get their ids and their cause.
 #[derive(Debug, Clone)]
 pub(crate) enum Origin {
-    /// A request from outside; the first fact takes the drawn id, the others derive theirs from it.
+    /// An external request. The first event gets the generated id, and later events derive theirs from it.
     Root {
-        /// The drawn id.
+        /// The generated id.
         id: Uuid,
-        /// The id of the first fact, once there is one.
+        /// The id of the first event, once there is one.
         first: Option<Uuid>,
     },
-    /// A reaction to a fact, or a later step of a flow that a timer takes.
+    /// The handling of an event, or a timer tick that continues a flow.
     Reaction {
-        /// What is named as the cause.
+        /// The event that is recorded as the cause.
         cause: Cause,
-        /// What the cause tells of, in whatever major: ids are derived from it, so that they are the same whichever of two
-        /// twins is handled.
+        /// The cause's occurrence id, which all its major versions share. Ids are derived from it, so they are the same
+        /// whichever dual-published version is handled.
         occurrence: Uuid,
     },
-    /// Reactions to many facts: each published fact names its own cause.
+    /// The handling of a batch: each published event names its own cause.
     Batch,
 }
 
@@ -51,7 +51,7 @@ impl From<&Metadata> for Origin {
 }
 
 impl Origin {
-    /// What ids are derived from; nothing for a batch, whose facts each have their own.
+    /// The seed from which ids are derived. `None` for a batch, where each event has its own.
     pub(super) fn seed(&self) -> Option<Uuid> {
         match self {
             Self::Root { id, .. } => Some(*id),
@@ -61,19 +61,19 @@ impl Origin {
     }
 }
 
-/// Where one fact comes from.
+/// The inputs from which one event's id and position in its flow are derived.
 pub(super) struct Lineage<'a> {
     pub(super) origin: &'a Origin,
     /// `<service>/<name>`.
     pub(super) emitter: &'a str,
-    /// How many occurrences of the same origin were told before it.
+    /// The number of earlier events with the same origin, not counting dual-published versions.
     pub(super) ordinal: u32,
     pub(super) trace: Option<TraceContext>,
 }
 
-/// The place of a fact in its flow.
-pub(super) struct Place {
-    /// What happened, in whatever major it is told.
+/// The position of an event in its flow.
+pub(super) struct FlowPosition {
+    /// The occurrence id, which all major versions of the event share.
     pub(super) occurrence: Uuid,
     pub(super) correlation_id: Uuid,
     pub(super) causation_id: Option<Uuid>,
@@ -81,8 +81,8 @@ pub(super) struct Place {
 }
 
 impl Lineage<'_> {
-    /// The place of a fact about `key`.
-    pub(super) fn place(&self, key: &str) -> Result<Place, PublishError> {
+    /// Derives the position of an event with this `key`.
+    pub(super) fn place(&self, key: &str) -> Result<FlowPosition, PublishError> {
         let derived = |seed| ids::derive(seed, self.emitter, self.ordinal);
         let place = match self.origin {
             Origin::Batch => return Err(PublishError::NoCause),
@@ -91,11 +91,11 @@ impl Lineage<'_> {
                 let flow = Some(ids::flow(key)).filter(|flow| !flow.is_nil());
                 let correlation_id = flow.ok_or_else(|| PublishError::RootKey { key: key.to_owned() })?;
                 match *first {
-                    None => Place { occurrence: *id, correlation_id, causation_id: None, hops: 0 },
-                    cause => Place { occurrence: derived(*id), correlation_id, causation_id: cause, hops: 1 },
+                    None => FlowPosition { occurrence: *id, correlation_id, causation_id: None, hops: 0 },
+                    cause => FlowPosition { occurrence: derived(*id), correlation_id, causation_id: cause, hops: 1 },
                 }
             }
-            Origin::Reaction { cause, occurrence } => Place {
+            Origin::Reaction { cause, occurrence } => FlowPosition {
                 occurrence: derived(*occurrence),
                 correlation_id: cause.correlation_id,
                 causation_id: Some(cause.event_id),
@@ -106,13 +106,13 @@ impl Lineage<'_> {
     }
 }
 
-impl Place {
-    /// The id of the fact in its current major.
+impl FlowPosition {
+    /// The event's id in its current major version.
     pub(super) fn id<E: Event>(&self) -> Uuid {
         ids::of_major(self.occurrence, E::MAJOR)
     }
 
-    /// What ties the majors of the occurrence together; nothing while there is only the first one.
+    /// The id that links the event's major versions. `None` while there is only the first.
     pub(super) fn occurrence_id<E: Event>(&self) -> Option<Uuid> {
         (E::MAJOR > 1).then_some(self.occurrence)
     }

@@ -91,10 +91,10 @@ impl Publisher {
     /// Tells the relay that a transaction with events has committed. This is optional: without it the relay finds them at its
     /// next poll, within 400 ms.
     pub fn wake_relay(&self) {
-        self.context.wake.facts_committed();
+        self.context.wake.events_committed();
     }
 
-    /// Nothing reruns the application's transaction, so each event can have a drawn id.
+    /// Stages an event as the root of a flow. The runtime never reruns the application's transaction, so the id can be generated.
     fn as_root<T>(&self, stage: impl FnOnce(&Lineage<'_>) -> Result<T, PublishError>) -> Result<T, PublishError> {
         let origin = Origin::Root { id: self.context.clock.draw_id(), first: None };
         stage(&Lineage { origin: &origin, emitter: &self.emitter, ordinal: 0, trace: trace::current_context() })

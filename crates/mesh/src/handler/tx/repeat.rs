@@ -1,4 +1,4 @@
-//! A transaction that repeats one whose events are in the stream, or that touches the key of such an event.
+//! Supports failover recovery: redoing a lost transaction whose events are in the stream, and refusing events of held keys.
 
 use bytes::Bytes;
 use envelope::Timestamp;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::{Cause, Database, Tx};
 use crate::base::context::ServiceContext;
 use crate::outbox::held::{self, Diverged, Published};
-use crate::outbox::{PublishError, StagedFact};
+use crate::outbox::{PublishError, StagedEvent};
 
 /// The header of a request's first event from which its `Idempotency-Key` can be restored.
 pub(crate) const REQUEST_DIGEST: &str = "ce-requestdigest";
@@ -21,14 +21,14 @@ pub(crate) struct StoredReply {
     pub(crate) body: Bytes,
 }
 
-/// What a transaction carries for the case that it has to be repeated, or because it is a repeat.
+/// The state that a transaction needs to be redone later, or because it is itself a redo.
 #[derive(Debug, Default)]
 pub(crate) struct Repeat {
-    /// The value of [`REQUEST_DIGEST`] for the request that runs now.
+    /// The value of [`REQUEST_DIGEST`] for the current request.
     pub(crate) request_digest: Option<String>,
     /// The reply of a request that was redone.
     pub(crate) reply: Option<StoredReply>,
-    /// Its events are compared with the held ones before the commit, so publishing does not refuse them.
+    /// Whether staged events are compared with the held ones before the commit. If so, publishing does not refuse held keys.
     pub(crate) is_compared: bool,
     /// See [`Tx::original_time`].
     pub(crate) original_time: Option<Timestamp>,
@@ -44,7 +44,7 @@ impl Tx {
         self.repeat.original_time
     }
 
-    /// Begins a transaction in which the request or timer tick that published `event` gives out the same ids again.
+    /// Begins a transaction in which the request or timer tick that published `event` derives the same ids again.
     pub(crate) async fn begin_redo(
         database: &Database,
         context: &Arc<ServiceContext>,
@@ -69,9 +69,9 @@ impl Tx {
     }
 }
 
-/// Refuses at once and not at the commit, so that a timer can pass over the key and go on with others.
-pub(super) fn refuse_held(context: &ServiceContext, staged: &[StagedFact]) -> Result<(), PublishError> {
+/// Refuses events of held keys at publish time, not at the commit, so that a timer can skip the key and continue with others.
+pub(super) fn refuse_held(context: &ServiceContext, staged: &[StagedEvent]) -> Result<(), PublishError> {
     let held = context.history.held();
-    let is_held = |event: &&StagedFact| held.keys.contains(&event.key) || held.ids.contains(&event.event_id);
+    let is_held = |event: &&StagedEvent| held.keys.contains(&event.key) || held.ids.contains(&event.event_id);
     staged.iter().find(is_held).map_or(Ok(()), |event| Err(PublishError::Held { key: event.key.clone() }))
 }

@@ -53,7 +53,7 @@ impl Tx {
     pub async fn schedule<E: Event>(&mut self, event: &E, due: impl Into<Due>) -> Result<Uuid, OutboxError> {
         let ordinal = self.told(&self.origin);
         let origin = match self.origin {
-            // The request's first published event keeps the drawn id, and no event names a cause that is still to come.
+            // Reserve the generated id for the request's first published event, and never name an unpublished event as a cause.
             Origin::Root { id, first: None } => {
                 Origin::Root { id: ids::derive(id, &self.emitter, ordinal), first: None }
             }
@@ -63,7 +63,7 @@ impl Tx {
         let (id, waiting) = stage(&self.context, event, &lineage)?;
         let due = due.into();
         let due = self.original_time().and_then(|start| counted_from(start, due)).unwrap_or(due);
-        // Not staged until the commit, so that a later cancellation in this transaction finds it.
+        // Insert now instead of at the commit, so that a later cancellation in this transaction finds the row.
         schedule::insert(self, &waiting, due).await?;
         self.keep(Vec::new(), self.origin.seed());
         Ok(id)
@@ -81,7 +81,7 @@ impl Tx {
     }
 }
 
-/// A delay as a point in time. `None` for a point in time, and for a delay that ends beyond the calendar.
+/// Converts a delay to a point in time. `None` if `due` already is one, or if the result overflows.
 fn counted_from(start: Timestamp, due: Due) -> Option<Due> {
     let Due::After(delay) = due else { return None };
     start.as_offset().checked_add(delay.try_into().ok()?).map(Due::At)

@@ -25,8 +25,8 @@ impl Tx {
     /// Ends the previous part, if it is still open, and begins one for the handler `name`.
     ///
     /// # Errors
-    /// When the database fails, or the previous part does not end well: see [`Tx::keep_part`].
-    pub(crate) async fn turn_to(&mut self, name: &str, origin: Origin) -> sqlx::Result<()> {
+    /// When the database fails, or the previous part cannot be completed; see [`Tx::keep_part`].
+    pub(crate) async fn begin_handler(&mut self, name: &str, origin: Origin) -> sqlx::Result<()> {
         if let Some(statements) = self.clean_up.as_mut().and_then(CleanUp::begin_part) {
             sqlx::raw_sql(statements).execute(&mut *self.inner).await?;
         }
@@ -51,7 +51,7 @@ impl Tx {
     }
 
     /// Rolls the open part back to its savepoint, which also undoes its settings.
-    pub(crate) async fn take_back_part(&mut self) -> sqlx::Result<()> {
+    pub(crate) async fn roll_back_part(&mut self) -> sqlx::Result<()> {
         self.clean_up.as_mut().and_then(CleanUp::take_due);
         self.staged.truncate(self.staged_before);
         self.told.clear();

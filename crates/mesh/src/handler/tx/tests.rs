@@ -8,7 +8,7 @@ use crate::{Mesh, ServiceContext};
 
 #[test]
 fn a_compensation_is_counted_once_it_is_committed() {
-    // On one thread, which has a recorder of its own.
+    // Run on one thread, because the metrics recorder is thread-local.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let text = Exposition::of(|| {
         runtime.block_on(async {

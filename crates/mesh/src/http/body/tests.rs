@@ -35,7 +35,7 @@ fn refused(body: &str) -> (u16, String) {
 }
 
 #[test]
-fn a_body_is_typed_and_its_spelling_forgotten() {
+fn the_canonical_form_ignores_formatting() {
     let one = parse_json::<Order>(r#"{"currency":"EUR","lines":[{"quantity":2,"unit_price":1999}]}"#).unwrap();
     let two = parse_json::<Order>(
         "{ \"lines\" : [ { \"unit_price\" : 1999, \"quantity\" : 2 } ],\n \"currency\" : \"\\u0045UR\" }",
@@ -49,7 +49,7 @@ fn a_body_is_typed_and_its_spelling_forgotten() {
 }
 
 #[test]
-fn mistakes_name_their_member() {
+fn errors_name_their_field() {
     let check = |body: &str, field: &str| assert_eq!(refused(body), (422, field.to_owned()), "{body}");
     let line = |line: &str| format!(r#"{{"currency":"EUR","lines":[{{"quantity":1,"unit_price":1}},{line}]}}"#);
     check(r#"{"lines":[]}"#, "currency");
@@ -72,7 +72,7 @@ fn mistakes_name_their_member() {
 }
 
 #[test]
-fn what_is_no_json_object_is_a_bad_request() {
+fn a_body_that_is_not_a_json_object_is_a_bad_request() {
     for body in ["{", "[]", "null", "\"x\"", "{}{}", "{\"a\":}", "\u{feff}{}"] {
         assert_eq!(refused(body).0, 400, "{body}");
     }
@@ -114,19 +114,19 @@ async fn a_body_beyond_the_limit_is_too_large() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_body_that_never_ends_is_given_up() {
+async fn a_body_that_never_ends_times_out() {
     let endless = Body::from_stream(futures_util::stream::pending::<Result<Bytes, std::io::Error>>());
     assert_eq!(read(endless).await.unwrap_err().status(), 408);
 }
 
-/// Pieces of orders in any order, a few of which make one.
+/// A regex for random sequences of order fragments, a few of which form a valid order.
 const PIECES: &str = concat!(
     r#"([{}\[\],: ]|"currency"|"lines"|"quantity"|"unit_price"|"EUR"|"\\u[0-9a-f]{4}"|-?[0-9]{1,3}([.e][0-9]{1,3})?|null"#,
     r#"|\{"quantity":1,"unit_price":[0-9]{1,20}\}|\PC){0,12}"#,
 );
 
-/// Whether a body is typed; else it is refused as the caller's mistake. What is typed says the same in its canonical spelling,
-/// and holds no text that PostgreSQL would refuse.
+/// Whether a body deserializes; otherwise it must be a client error. An accepted body must round-trip through its canonical
+/// form, and contain no text that PostgreSQL would reject.
 fn is_typed(body: &[u8]) -> bool {
     let shown = String::from_utf8_lossy(body);
     match parse::<Order>(&json_headers("application/json"), body) {
@@ -143,9 +143,9 @@ fn is_typed(body: &[u8]) -> bool {
     }
 }
 
-/// The requests of the services meet the same ones in their own tests, and others in `tests/e2e/bodies.rs`.
+/// The services' own tests send the same bodies, and `tests/e2e/bodies.rs` sends others.
 #[test]
-fn what_has_broken_a_parser_is_typed_or_refused() {
+fn known_parser_breakers_are_parsed_or_rejected() {
     let good = json!({ "currency": "EUR", "lines": [{ "quantity": 1, "unit_price": 1_999 }] });
     let bodies = testkit::bodies::variations(&good);
     let typed = bodies.iter().filter(|body| is_typed(body)).count();

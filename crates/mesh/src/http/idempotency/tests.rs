@@ -21,7 +21,7 @@ fn a_key_is_bare_or_quoted() {
 }
 
 #[test]
-fn what_is_no_key_is_refused() {
+fn malformed_keys_are_rejected() {
     let too_long = "k".repeat(256);
     for wrong in ["", " ", "\"\"", "a b", "\"a b\"", "\"open", "\"a\"b\"", r#""\n""#, "a\tb", &too_long, "ключ"] {
         assert_eq!(key(&[wrong]), Err(400), "{wrong:?}");

@@ -7,7 +7,7 @@ pub(in crate::http) enum Kind {
     BadRequest,
     /// The token is missing or wrong.
     Unauthorized,
-    /// Nothing is there.
+    /// The resource does not exist.
     NotFound,
     /// The path does not take the method.
     MethodNotAllowed,
@@ -17,17 +17,17 @@ pub(in crate::http) enum Kind {
     Conflict,
     /// The first request with this idempotency key has not ended.
     RequestInProgress,
-    /// The body, or what follows from it, is too large.
+    /// The body, or an event that it causes, is too large.
     TooLarge,
-    /// The body is not JSON by its header.
+    /// The body's content type or encoding is not supported.
     MediaType,
-    /// Well-formed, but some members cannot be used.
+    /// Well-formed, but some fields are invalid.
     Invalid,
     /// The idempotency key belongs to another request.
     IdempotencyKeyReused,
     /// A fault of the service.
     Internal,
-    /// Not now.
+    /// The service is temporarily unavailable.
     Unavailable,
 }
 

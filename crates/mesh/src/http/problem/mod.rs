@@ -1,4 +1,4 @@
-//! What went wrong, as RFC 9457 tells it.
+//! HTTP errors as RFC 9457 problem details.
 
 use std::any::Any;
 use std::fmt;
@@ -22,7 +22,7 @@ pub(super) const MEDIA_TYPE: &str = "application/problem+json";
 /// Namespace of our problem types.
 const TYPE_ROOT: &str = "urn:mesh:problem:";
 
-/// How long a client waits before it tries again what could not be done now.
+/// The `Retry-After` of a 503.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// An error response, sent as RFC 9457 problem details.
@@ -62,9 +62,9 @@ pub struct FieldError {
 /// A race with another transaction that this one lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Race {
-    /// Running again from a fresh read decides it.
+    /// A serialization conflict, which a rerun from a fresh read resolves.
     Serialization,
-    /// A unique key was taken. When running again meets it again, it was no race.
+    /// A unique violation. If a rerun hits it again, it was not a race.
     UniqueKey,
     /// The answer to a COMMIT was lost. The idempotency key tells the next run whether it happened.
     UnknownCommit,
@@ -106,7 +106,7 @@ impl Problem {
     pub fn invalid(errors: Vec<FieldError>) -> Self {
         let detail = match errors.as_slice() {
             [only] => format!("{}: {}", only.field, only.detail),
-            several => format!("{} members of the request cannot be used", several.len()),
+            several => format!("{} fields of the request are invalid", several.len()),
         };
         Self { errors, ..Self::new(StatusCode::UNPROCESSABLE_ENTITY, Kind::Invalid, detail) }
     }
@@ -260,7 +260,7 @@ impl From<PublishError> for Problem {
     fn from(error: PublishError) -> Self {
         match error {
             PublishError::TooLarge { .. } => {
-                let detail = "the request is too large to be told to other services";
+                let detail = "the request is too large to be published as an event";
                 Self::new(StatusCode::PAYLOAD_TOO_LARGE, Kind::TooLarge, detail).caused_by(error)
             }
             PublishError::Held { .. } => {

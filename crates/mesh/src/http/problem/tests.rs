@@ -10,7 +10,7 @@ async fn sent(problem: Problem) -> (Response<()>, Value) {
 }
 
 #[tokio::test]
-async fn a_problem_has_the_members_of_the_rfc() {
+async fn a_problem_has_the_fields_of_the_rfc() {
     let problem = Problem::invalid(vec![FieldError::new("lines[0].quantity", "must be positive")]).at("/orders");
     let (response, body) = sent(problem).await;
     assert_eq!(response.status(), 422);
@@ -29,14 +29,14 @@ async fn a_problem_has_the_members_of_the_rfc() {
 }
 
 #[tokio::test]
-async fn a_database_that_is_away_asks_to_come_back() {
+async fn a_database_outage_gives_503_with_retry_after() {
     let (response, body) = sent(sqlx::Error::PoolTimedOut.into()).await;
     assert_eq!((response.status().as_u16(), &body["title"]), (503, &json!("Service Unavailable")));
     assert_eq!(response.headers()["retry-after"], "1");
 }
 
 #[tokio::test]
-async fn causes_stay_inside() {
+async fn internal_causes_are_not_sent_to_the_client() {
     let problem = Problem::internal(anyhow::anyhow!("column secret_plan does not exist"));
     assert!(format!("{:#}", problem.cause().unwrap()).contains("secret_plan"));
     let (response, body) = sent(problem).await;

@@ -17,13 +17,13 @@ async fn a_stored_reply_is_sent_as_it_was() {
 }
 
 #[test]
-fn nothing_has_no_body_and_no_type() {
+fn no_content_has_no_body_and_no_content_type() {
     let rendered = Reply::no_content().render().unwrap();
     assert_eq!(rendered, Rendered { status: 204, headers: Vec::new(), body: Bytes::new() });
 }
 
 #[test]
-fn a_reply_that_cannot_be_told_is_our_fault() {
+fn a_reply_that_cannot_be_serialized_gives_500() {
     // A map with pairs as keys has no JSON form.
     assert_eq!(Reply::ok(&HashMap::from([((1, 2), 3)])).render().unwrap_err().status(), 500);
     assert_eq!(Reply::created("/orders/\n", &()).render().unwrap_err().status(), 500);

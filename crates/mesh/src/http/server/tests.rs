@@ -118,7 +118,7 @@ async fn half_a_request_does_not_keep_its_connection() {
     let served = Served::start(Router::new(), None).await;
     let mut connection = TcpStream::connect(served.address).await.unwrap();
     connection.write_all(b"GET /livez HTTP/1.1\r\nhost: ").await.unwrap();
-    // The clock is moved on whenever nobody has anything to do, up to whatever ends first.
+    // Tokio's paused clock advances to the next timer whenever all tasks are idle.
     let mut answer = Vec::new();
     let closed = tokio::time::timeout(2 * HEAD_WAIT_MAX, connection.read_to_end(&mut answer)).await;
     assert_eq!((closed.unwrap().unwrap(), answer), (0, Vec::new()));

@@ -1,4 +1,4 @@
-//! How long a settled delivery has to be remembered. Pure.
+//! Computes how long the inbox must retain a settled delivery. No I/O.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ pub(crate) struct InboxTooShort {
     configured: Duration,
     stream_age: Option<Duration>,
     horizon: Duration,
-    /// What it has to be at least; `None` is for ever.
+    /// The minimum retention; `None` means forever.
     pub(crate) needed: Option<Duration>,
 }
 
@@ -38,9 +38,9 @@ impl std::fmt::Display for InboxTooShort {
     }
 }
 
-/// How long a settled delivery is remembered; `None` is for ever. A fact may be delivered again for as long as the stream
-/// keeps it, and brought back by hand for some time after. One that the stream loses near its end is published again, and is
-/// kept there for as long once more.
+/// Returns how long a settled delivery is retained; `None` means forever. An event may be redelivered for as long as the stream
+/// retains it, and redriven manually for some time after. An event that the stream loses just before it expires is republished,
+/// and retained for the same time again.
 ///
 /// # Errors
 /// [`InboxTooShort`] when less was configured.
@@ -64,7 +64,7 @@ mod tests {
     const DAY: Duration = Duration::from_secs(86_400);
 
     #[test]
-    fn a_settling_is_remembered_for_as_long_as_the_fact_may_come_again() {
+    fn the_inbox_is_retained_while_the_event_can_be_redelivered() {
         assert_eq!(inbox_retention(None, Some(7 * DAY), 14 * DAY), Ok(Some(21 * DAY)));
         assert_eq!(inbox_retention(Some(21 * DAY), Some(7 * DAY), 14 * DAY), Ok(Some(21 * DAY)));
         assert_eq!(inbox_retention(Some(90 * DAY), Some(7 * DAY), 14 * DAY), Ok(Some(90 * DAY)));
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn less_is_refused_in_words_that_name_what_is_compared() {
+    fn a_shorter_retention_is_rejected_with_the_compared_values() {
         let error = inbox_retention(Some(20 * DAY), Some(7 * DAY), 14 * DAY).unwrap_err();
         assert_eq!(error.needed, Some(21 * DAY));
         assert_eq!(

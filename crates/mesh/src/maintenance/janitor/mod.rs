@@ -1,7 +1,7 @@
-//! Removes what is no longer needed: published facts, settled deliveries, replies and attempts of the past.
+//! Removes expired data: published events, settled deliveries, stored replies and attempts.
 //!
-//! Whole partitions where there are any, else a bounded number of rows at a time; never anything that waits for a person.
-//! Nobody waits for it longer than its short lock time-out, and what somebody else holds is left for the next time.
+//! The janitor drops whole partitions where it can, and otherwise deletes rows in bounded batches. It never removes anything
+//! that waits for an operator. It blocks others for at most its short lock timeout, and leaves locked data for the next round.
 
 mod horizon;
 mod removal;
@@ -27,7 +27,7 @@ use removal::{Kept, Removed};
 /// The pause after a round that left nothing to do.
 const IDLE: Duration = Duration::from_secs(60);
 
-/// The pause after one that did: somebody held a lock, or there was more than fits into a round.
+/// The pause after a round that left work: a lock was held, or there was more than fits into a round.
 const BUSY: Duration = Duration::from_secs(2);
 
 /// Pauses after rounds that failed.
@@ -39,7 +39,7 @@ const ROWS: i64 = 1_000;
 /// Statements of one kind in one round.
 const STATEMENTS: usize = 20;
 
-/// The janitor of all replicas, while this one holds the task.
+/// The janitor. Only the replica that holds its lease runs rounds.
 #[derive(Debug)]
 pub(crate) struct Janitor {
     pool: PgPool,
@@ -98,14 +98,14 @@ impl Janitor {
                 () = self.soft.cancelled() => {}
             }
         }
-        // A database that did not answer a moment ago would only hold up the end.
+        // Skip this if the database was just unreachable: it would only delay the shutdown.
         let owner = self.context.instance;
         if is_reachable && let Err(error) = task_lease::resign(&self.pool, Task::Janitor, owner).await {
-            tracing::warn!(%error, "the janitor's task could not be given up; its lease runs out by itself");
+            tracing::warn!(%error, "the janitor's lease could not be released; it will expire");
         }
     }
 
-    /// Removes what is due, as far as a round goes.
+    /// Removes expired data, up to the limits of one round.
     async fn round(&self) -> Result<Removed, RoundError> {
         let Some(lease) = task_lease::hold(&self.pool, Task::Janitor, self.context.instance).await? else {
             return Ok(Removed::All);
@@ -126,7 +126,7 @@ impl Janitor {
             let Some(retention) = retention else { continue };
             match self.table(lease, kept, retention).await {
                 Ok(some) => removed &= some,
-                // What one table refuses says nothing about the next.
+                // An error in one table must not prevent the clean-up of the others.
                 Err(RoundError::Database(error)) if !is_outage(&error) => {
                     refused.get_or_insert(RoundError::Table(kept.name(), error));
                 }
@@ -145,7 +145,7 @@ impl Janitor {
         Ok(removed)
     }
 
-    /// Drops the oldest partition that is due, one in a round, unless somebody reads it.
+    /// Drops the oldest expired partition, one per round, unless it is in use.
     async fn partitions(&self, kept: Kept, retention: Duration) -> Result<Removed, RoundError> {
         match removal::drop_partition(&self.pool, kept, retention).await {
             Ok(Some(name)) => {
@@ -166,7 +166,7 @@ impl Janitor {
     /// Deletes rows that are due, some at a time.
     async fn rows(&self, lease: TaskLease, kept: Kept, retention: Duration) -> Result<Removed, RoundError> {
         for _ in 0..STATEMENTS {
-            self.go_on(lease).await?;
+            self.renew_lease(lease).await?;
             let deleted = match removal::delete(&self.pool, kept, retention, ROWS).await {
                 Err(error) if is_locked(&error) => {
                     metrics::janitor_failed("held");
@@ -183,14 +183,14 @@ impl Janitor {
         Ok(Removed::Some)
     }
 
-    async fn go_on(&self, lease: TaskLease) -> Result<(), RoundError> {
+    async fn renew_lease(&self, lease: TaskLease) -> Result<(), RoundError> {
         let held = task_lease::hold(&self.pool, Task::Janitor, self.context.instance).await?;
         if self.soft.is_cancelled() || held != Some(lease) { Err(RoundError::NotOurs) } else { Ok(()) }
     }
 
-    /// How long settled deliveries are needed now; `None` while that is not known, or for ever.
+    /// Returns the current inbox retention; `None` if it is unknown or unlimited.
     ///
-    /// A stream that was told to keep its facts longer since the start is asked here, and what was configured for less gives way.
+    /// The stream's `max_age` may have been raised since start-up, so it is read again and overrides a shorter setting.
     async fn inbox_retention(&self) -> Option<Duration> {
         if !self.broker.events().is_connected() {
             return None;
@@ -214,8 +214,8 @@ impl Janitor {
     }
 }
 
-/// Whether the configured retention can be used: an inbox that forgets a delivery while its fact may come again would let an
-/// effect happen twice. A stream that cannot be asked now is asked later, and until then nothing is removed from the inbox.
+/// Validates the configured retention: an inbox that forgets a delivery while its event can be redelivered would allow a second
+/// effect. If the stream is unreachable the check is postponed, and nothing is removed from the inbox until then.
 ///
 /// # Errors
 /// [`InboxTooShort`].
@@ -232,7 +232,7 @@ pub(crate) async fn check(retention: Retention, broker: &Broker) -> Result<(), I
     }
 }
 
-/// How long the stream keeps a fact; `None` is for ever.
+/// Returns the stream's `max_age`; `None` means forever.
 async fn stream_age(broker: &Broker) -> Result<Option<Duration>, String> {
     let stream = broker.connection().jetstream.get_stream(STREAM).await;
     let stream = stream.map_err(|error| format!("stream {STREAM}: {error}"))?;

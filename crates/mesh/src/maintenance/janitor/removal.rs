@@ -1,11 +1,11 @@
-//! The statements that remove. Ages are by the clock of the database.
+//! The janitor's delete statements. Ages use the database's clock.
 
 use std::ops::BitAndAssign;
 use std::time::Duration;
 
 use sqlx::PgPool;
 
-/// What is kept for a time.
+/// A kind of record that has a retention period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kept {
     OutboxSent,
@@ -83,7 +83,7 @@ async fn from_default(pool: &PgPool, kept: Kept, seconds: f64, most: i64) -> sql
     Ok(deleted.unsigned_abs().into())
 }
 
-/// The call of a dead letter stays, since a redrive goes on with its count or its result.
+/// Deletes expired calls, except those of dead letters: a redrive reuses their attempt count or result.
 async fn calls(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
     let deleted = sqlx::query!(
         r#"
@@ -122,8 +122,9 @@ async fn idempotency(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64
     Ok(deleted.rows_affected())
 }
 
-/// Attempts at deliveries that cannot come again, and at those that were handled: a process may die between counting a redelivery
-/// and finding that another one has handled and acknowledged it. The count of a dead letter stays, since it may be what kills.
+/// Deletes the attempts of deliveries that cannot be redelivered or were handled. The latter remain if a process dies between
+/// counting a redelivery and finding it already handled. A dead letter's count stays, since its event may be crashing the
+/// process.
 async fn attempts(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
     let deleted = sqlx::query!(
         r#"
@@ -145,7 +146,7 @@ async fn attempts(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
     Ok(deleted.rows_affected())
 }
 
-/// What somebody decided to give up. What is parked or dead waits for a person, however long.
+/// Deletes discarded dead letters. Parked and dead ones wait for an operator indefinitely.
 async fn discarded(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
     let deleted = sqlx::query!(
         r#"
@@ -165,7 +166,7 @@ async fn discarded(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> 
     Ok(deleted.rows_affected())
 }
 
-/// What operators had done, with its members: the record of a redrive outlives the letters that it brought back.
+/// Deletes finished operations and their members. A redrive's record outlives the dead letters that it settled.
 async fn operations(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
     let deleted = sqlx::query!(
         r#"

@@ -1,4 +1,4 @@
-//! Entries of one bucket: read from the leader, written only over the revision that was read.
+//! A key-value bucket: entries are read from the leader, and written with compare-and-set on their revision.
 //!
 //! A service may not create a consumer on a bucket. So to read many entries, it has the server list the keys and reads them one by
 //! one, several at a time.
@@ -31,9 +31,9 @@ use writes::{Stored, Writes};
 /// The revision of an entry that is not there.
 const ABSENT: u64 = 0;
 
-/// Set by clients of the key-value protocol on the mark that a deletion leaves.
+/// The header that key-value clients set on a delete marker.
 const OPERATION: &str = "KV-Operation";
-/// Set by the server on the mark that an expiry leaves.
+/// The header that the server sets on an expiry marker.
 const MARKER: &str = "Nats-Marker-Reason";
 
 /// A NATS key-value bucket of the service. Clones share it. See [`Kv`](crate::Kv) for an example.
@@ -43,9 +43,9 @@ const MARKER: &str = "Nats-Marker-Reason";
 pub struct Bucket {
     broker: Arc<Broker>,
     name: Arc<str>,
-    /// Where its writes are noted, when they are a handler's.
+    /// Records the writes, if this handle belongs to a handler.
     writes: Option<Writes>,
-    /// By which writes of many deliveries become one, where there are many.
+    /// Batches the writes of concurrent deliveries, if enabled.
     together: Option<Together>,
 }
 
@@ -75,7 +75,7 @@ pub enum Lifetime {
 #[derive(Debug, thiserror::Error)]
 pub enum KvError {
     /// The entry was written concurrently. A handler that returns this error is retried soon, and reads the entry again.
-    #[error("`{key}` of the bucket `{bucket}` was written by somebody else")]
+    #[error("`{key}` of the bucket `{bucket}` was written concurrently")]
     Conflict {
         /// The bucket.
         bucket: String,
@@ -108,14 +108,14 @@ impl Bucket {
         Self { broker, name: name.into(), writes: None, together: None }
     }
 
-    /// The same bucket, whose writes are stored together when several wait. It takes a runtime.
+    /// Returns a handle that batches concurrent writes. Requires a Tokio runtime.
     pub(crate) fn together(self, clock: SharedClock) -> Self {
         let together = Together::start(Arc::clone(&self.broker), clock);
         Self { together: Some(together), ..self }
     }
 
-    /// The same bucket, for a handler whose writes are noted.
-    pub(crate) fn noting(self, writes: &Writes) -> Self {
+    /// Returns a handle that records a handler's writes in `writes`.
+    pub(crate) fn recording_writes(self, writes: &Writes) -> Self {
         Self { writes: Some(writes.clone()), ..self }
     }
 
@@ -130,7 +130,7 @@ impl Bucket {
     /// [`KvError::Unavailable`], [`KvError::Unreadable`].
     pub async fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<Found<T>>, KvError> {
         let found = self.read(key).await?;
-        Ok(found.map(|Placed { value, revision, .. }| Found { value, revision }))
+        Ok(found.map(|StoredEntry { value, revision, .. }| Found { value, revision }))
     }
 
     /// Creates an entry that must not exist yet. Returns its revision.
@@ -143,7 +143,7 @@ impl Bucket {
             return created;
         }
         match self.last(key).await? {
-            // What is there is the mark of a deletion.
+            // The key has only a delete marker, which can be overwritten.
             Some(message) if !is_entry(&message) => self.update(key, value, message.sequence, lives).await,
             _ => created,
         }
@@ -170,16 +170,16 @@ impl Bucket {
         self.put(key, value.into(), headers, revision).await
     }
 
-    /// Takes an entry away, if it still has this revision.
+    /// Removes an entry if it still has this revision.
     pub(crate) async fn remove(&self, key: &str, revision: u64) -> Result<(), KvError> {
         let mut headers = HeaderMap::new();
         headers.insert(OPERATION, "PURGE");
-        // Nobody watches the bucket, so the mark has nobody to tell.
+        // The bucket has no watchers, so the delete marker can expire quickly.
         headers.insert("Nats-TTL", "1s");
         self.put(key, Bytes::new(), headers, revision).await.map(drop)
     }
 
-    /// The key of the newest entry that the pattern takes; in it, `*` stands for one token and `>` for all that follow.
+    /// Returns the key of the newest entry that matches `pattern`, in which `*` matches one token and `>` all the rest.
     pub(crate) async fn newest(&self, pattern: &str) -> Result<Option<String>, KvError> {
         match self.last(pattern).await? {
             Some(message) if !is_entry(&message) => self.any_before(pattern, message.sequence).await,
@@ -187,7 +187,7 @@ impl Bucket {
         }
     }
 
-    /// The same, when the newest message is the mark of a deletion.
+    /// Returns the key of any matching entry before the delete marker at `mark`.
     async fn any_before(&self, pattern: &str, mark: u64) -> Result<Option<String>, KvError> {
         let mut from = 1;
         while from < mark {
@@ -202,7 +202,7 @@ impl Bucket {
         Ok(None)
     }
 
-    /// The newest message that the pattern takes: an entry, or the mark that one was deleted.
+    /// Returns the newest message that matches `pattern`: an entry or a delete marker.
     pub(super) async fn last(&self, pattern: &str) -> Result<Option<StreamMessage>, KvError> {
         let stream = self.stream().await?;
         let last = stream.raw_message_builder().last_by_subject(self.subject(pattern)).send().await;
@@ -222,7 +222,7 @@ impl Bucket {
 
     async fn put(&self, key: &str, value: Bytes, mut headers: HeaderMap, revision: u64) -> Result<u64, KvError> {
         if let Some(writes) = &self.writes {
-            // This write would hide the loss of an earlier one, or replace what has its revision now.
+            // This write would hide the loss of an earlier one, or overwrite another entry that now has its revision.
             if !writes.are_held(&self.broker).await? {
                 return Err(self.unavailable("it may have come back without an earlier write of this handler"));
             }
@@ -269,7 +269,7 @@ fn ttl_seconds(time: Duration) -> u32 {
     u32::try_from(time.as_nanos().div_ceil(1_000_000_000)).unwrap_or(u32::MAX).max(1)
 }
 
-/// Whether the message is an entry and not the mark that one was deleted.
+/// Whether the message is an entry and not a delete marker.
 fn is_entry(message: &StreamMessage) -> bool {
     message.headers.get(OPERATION).is_none() && message.headers.get(MARKER).is_none()
 }
@@ -279,23 +279,23 @@ pub(crate) fn bucket_name(name: &str, service: &str) -> String {
     format!("{name}_{service}")
 }
 
-/// Entries that are asked for at once.
-const AT_ONCE: usize = 32;
+/// The number of entries that are read concurrently.
+const CONCURRENT_READS: usize = 32;
 
-/// An entry with everything that its bucket knows of it.
+/// An entry with its key and metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Placed<T> {
+pub(crate) struct StoredEntry<T> {
     pub(crate) key: String,
     pub(crate) value: T,
-    /// Which write of the bucket it is.
+    /// The entry's sequence in the bucket's stream.
     pub(crate) revision: u64,
-    /// When, by the clock of the server.
+    /// The time of the write, by the server's clock.
     pub(crate) written_at: OffsetDateTime,
 }
 
-/// What a server adds to all that it says of a stream, and the client leaves out.
+/// The server's timestamp in a stream info response, which the client library omits.
 #[derive(Debug, Deserialize)]
-struct Asked {
+struct StreamInfoTime {
     #[serde(with = "rfc3339")]
     ts: OffsetDateTime,
 }
@@ -305,29 +305,32 @@ impl Bucket {
     ///
     /// # Errors
     /// [`KvError::Unavailable`], [`KvError::Unreadable`].
-    pub(crate) async fn read<T: DeserializeOwned>(&self, key: &str) -> Result<Option<Placed<T>>, KvError> {
+    pub(crate) async fn read<T: DeserializeOwned>(&self, key: &str) -> Result<Option<StoredEntry<T>>, KvError> {
         let Some(message) = self.last(key).await?.filter(is_entry) else { return Ok(None) };
         let unreadable = |source| KvError::Unreadable { bucket: self.name.to_string(), key: key.to_owned(), source };
         let value = serde_json::from_slice(&message.payload).map_err(unreadable)?;
-        Ok(Some(Placed { key: key.to_owned(), value, revision: message.sequence, written_at: message.time }))
+        Ok(Some(StoredEntry { key: key.to_owned(), value, revision: message.sequence, written_at: message.time }))
     }
 
-    /// Every entry that the pattern takes, in no order. One that this build cannot read is left out: it must not hide the
+    /// Reads every entry that matches `pattern`, in no order. Unreadable entries are skipped, so that they do not hide the
     /// others.
-    pub(crate) async fn read_all<T: DeserializeOwned + Send>(&self, pattern: &str) -> Result<Vec<Placed<T>>, KvError> {
+    pub(crate) async fn read_all<T: DeserializeOwned + Send>(
+        &self,
+        pattern: &str,
+    ) -> Result<Vec<StoredEntry<T>>, KvError> {
         self.read_each(self.keys(pattern).await?).await
     }
 
-    /// The entries of these keys, as far as they are there.
+    /// Reads the entries for those of `keys` that exist.
     pub(crate) async fn read_each<T: DeserializeOwned + Send>(
         &self,
         keys: Vec<String>,
-    ) -> Result<Vec<Placed<T>>, KvError> {
+    ) -> Result<Vec<StoredEntry<T>>, KvError> {
         let read = |key: String| {
             let bucket = self.clone();
             async move { bucket.read(&key).await }
         };
-        let mut reading = futures_util::stream::iter(keys).map(read).buffer_unordered(AT_ONCE);
+        let mut reading = futures_util::stream::iter(keys).map(read).buffer_unordered(CONCURRENT_READS);
         let mut found = Vec::new();
         while let Some(entry) = reading.next().await {
             match entry {
@@ -339,7 +342,7 @@ impl Bucket {
         Ok(found)
     }
 
-    /// The keys that the pattern takes, in no order. What was taken away just now may be among them.
+    /// Lists the keys that match `pattern`, in no order. Recently removed keys may be included.
     pub(crate) async fn keys(&self, pattern: &str) -> Result<Vec<String>, KvError> {
         let subjects: Vec<(String, usize)> =
             self.listed(pattern).await?.try_collect().await.map_err(|error| self.unavailable(error))?;
@@ -348,24 +351,24 @@ impl Bucket {
         Ok(subjects.into_iter().filter_map(key).collect())
     }
 
-    /// How many keys the pattern takes. The server lists them all, so this is for few.
+    /// Counts the keys that match `pattern`. The server lists them all, so use this only for small sets.
     pub(crate) async fn count(&self, pattern: &str) -> Result<u64, KvError> {
         // Not `count` of the listing: that takes an error for an item, and panics when it is polled after one.
         Ok(self.keys(pattern).await?.len() as u64)
     }
 
-    /// The last write to the bucket: as long as that stays, so does all that it holds, but for what expires.
+    /// Returns the bucket's last sequence. While it is unchanged, so is the content, except for entries that expire.
     pub(crate) async fn last_write(&self) -> Result<u64, KvError> {
         let info = self.stream().await?.get_info().await.map_err(|error| self.unavailable(error))?;
         Ok(info.state.last_sequence)
     }
 
-    /// The time by the clock that [`Placed::written_at`] is of.
+    /// Returns the current time by the server's clock, which [`StoredEntry::written_at`] uses.
     pub(crate) async fn now(&self) -> Result<OffsetDateTime, KvError> {
         let jetstream = self.broker.connection().jetstream;
         let subject = format!("STREAM.INFO.{}", Self::stream_of(&self.name));
         match jetstream.request(subject, &json!({})).await.map_err(|error| self.unavailable(error))? {
-            Response::Ok::<Asked>(asked) => Ok(asked.ts),
+            Response::Ok::<StreamInfoTime>(asked) => Ok(asked.ts),
             Response::Err { error } => Err(self.unavailable(error)),
         }
     }

@@ -1,5 +1,5 @@
-//! Writes of several deliveries as one. A server that flushes every message to its disk takes some hundreds of single writes
-//! a second into a bucket, and thousands when those that wait for each other go together.
+//! Batches the bucket writes of concurrent deliveries. A server that flushes every message to disk takes a few hundred single
+//! writes a second, but thousands in batches.
 
 use std::collections::HashSet;
 use std::panic::AssertUnwindSafe;
@@ -16,33 +16,33 @@ use crate::nats::Broker;
 use crate::nats::batch::{self, BatchEnd, Message};
 use crate::nats::method::{Method, MethodChoice};
 
-/// Most writes of a round: more would only make the first of them wait for the last.
+/// The maximum number of writes in a round. More would only make the first wait for the last.
 const ROUND_MAX: usize = 256;
 
-/// Stores the writes of one bucket in rounds: what is asked for during one makes the next. Clones share them, and the last one
-/// ends them.
+/// Stores one bucket's writes in rounds: writes that arrive during a round form the next. Clones share the task, which ends
+/// when the last clone is dropped.
 #[derive(Debug, Clone)]
-pub(super) struct Together(mpsc::UnboundedSender<Asked>);
+pub(super) struct Together(mpsc::UnboundedSender<QueuedWrite>);
 
-/// A write, and who waits for it.
+/// A queued write, and the channel for its result.
 #[derive(Debug)]
-struct Asked {
+struct QueuedWrite {
     write: Write,
     written: oneshot::Sender<Written>,
 }
 
 impl Together {
     pub(super) fn start(broker: Arc<Broker>, clock: SharedClock) -> Self {
-        let (ask, asked) = mpsc::unbounded_channel();
-        tokio::spawn(Rounds { broker, clock, methods: MethodChoice::default() }.run(asked));
+        let (ask, queued) = mpsc::unbounded_channel();
+        tokio::spawn(Rounds { broker, clock, methods: MethodChoice::default() }.run(queued));
         Self(ask)
     }
 
-    /// Stores it with whatever else waits. As with a single write, it may be stored although nobody waits for it any more.
+    /// Stores the write with any others that are queued. Like a single write, it may be stored even if the caller stops waiting.
     pub(super) async fn store(&self, write: Write) -> Written {
         let (written, answer) = oneshot::channel();
         let ended = |_| WriteError::Unavailable("the process is stopping".to_owned());
-        self.0.send(Asked { write, written }).map_err(|_| ended(()))?;
+        self.0.send(QueuedWrite { write, written }).map_err(|_| ended(()))?;
         answer.await.map_err(|_| ended(()))?
     }
 }
@@ -54,60 +54,61 @@ struct Rounds {
 }
 
 impl Rounds {
-    async fn run(mut self, mut asked: mpsc::UnboundedReceiver<Asked>) {
+    async fn run(mut self, mut queued: mpsc::UnboundedReceiver<QueuedWrite>) {
         let mut round = Vec::new();
-        while asked.recv_many(&mut round, ROUND_MAX).await > 0 {
-            // Nobody watches this task. The writers of a round that panics hear of it and try again.
+        while queued.recv_many(&mut round, ROUND_MAX).await > 0 {
+            // This task is not supervised, so it must survive a panic. The round's writers get an error and retry.
             if AssertUnwindSafe(self.store(std::mem::take(&mut round))).catch_unwind().await.is_err() {
                 tracing::error!("a round of writes to a bucket panicked");
             }
         }
     }
 
-    async fn store(&mut self, round: Vec<Asked>) {
-        let method = if is_once_each(&round) { self.methods.choose(round.len()) } else { Method::Pipelined };
+    async fn store(&mut self, round: Vec<QueuedWrite>) {
+        let method = if has_distinct_keys(&round) { self.methods.choose(round.len()) } else { Method::Pipelined };
         match method {
             Method::Pipelined => self.singly(round).await,
             Method::Batch => self.as_batch(round).await,
         }
     }
 
-    async fn as_batch(&mut self, round: Vec<Asked>) {
+    async fn as_batch(&mut self, round: Vec<QueuedWrite>) {
         let begun = Instant::now();
-        let (writes, waiting): (Vec<_>, Vec<_>) = round.into_iter().map(|asked| (asked.write, asked.written)).unzip();
+        let (writes, waiting): (Vec<_>, Vec<_>) =
+            round.into_iter().map(|queued| (queued.write, queued.written)).unzip();
         let end = batch::publish(&self.broker, self.clock.draw_id().to_string(), &writes).await;
         let count = writes.len();
         match end {
             BatchEnd::Stored(first) => {
-                waiting.into_iter().zip(first..).for_each(|(written, revision)| tell(written, Ok(revision)));
+                waiting.into_iter().zip(first..).for_each(|(written, revision)| send_result(written, Ok(revision)));
             }
             BatchEnd::Unknown(why) => {
-                waiting.into_iter().for_each(|written| tell(written, Err(WriteError::Unavailable(why.clone()))));
+                waiting.into_iter().for_each(|written| send_result(written, Err(WriteError::Unavailable(why.clone()))));
                 return;
             }
-            // One of them has met another revision, or the bucket takes no batches. Single writes tell which.
+            // One write had a revision conflict, or the bucket does not allow batches. Single writes show which.
             BatchEnd::Refused(why) => {
                 tracing::debug!(why, writes = count, "a batch of writes was refused as a whole");
-                let asked = writes.into_iter().zip(waiting).map(|(write, written)| Asked { write, written });
-                self.singly(asked.collect()).await;
+                let queued = writes.into_iter().zip(waiting).map(|(write, written)| QueuedWrite { write, written });
+                self.singly(queued.collect()).await;
             }
         }
-        // A refused batch has cost what came after it as well.
+        // The cost of a refused batch includes the single writes after it.
         self.methods.measured(Method::Batch, count, begun.elapsed());
     }
 
-    /// Each by itself, all at the same time.
-    async fn singly(&mut self, round: Vec<Asked>) {
+    /// Stores the writes as single messages, concurrently.
+    async fn singly(&mut self, round: Vec<QueuedWrite>) {
         let (begun, count) = (Instant::now(), round.len());
         let broker = &self.broker;
         let mut storing: FuturesUnordered<_> = round
             .into_iter()
-            .map(|Asked { write, written }| async move { (write.store(broker).await, written) })
+            .map(|QueuedWrite { write, written }| async move { (write.store(broker).await, written) })
             .collect();
         let mut is_answered = true;
         while let Some((stored, written)) = storing.next().await {
             is_answered &= !matches!(stored, Err(WriteError::Unavailable(_)));
-            tell(written, stored);
+            send_result(written, stored);
         }
         drop(storing);
         if is_answered {
@@ -116,13 +117,13 @@ impl Rounds {
     }
 }
 
-/// Whether no entry is written twice: of two writes over the same revision, one has to fail, and not all with it.
-fn is_once_each(round: &[Asked]) -> bool {
+/// Whether no entry is written twice. Of two writes over the same revision one must fail, and it would fail the whole batch.
+fn has_distinct_keys(round: &[QueuedWrite]) -> bool {
     let mut subjects = HashSet::with_capacity(round.len());
-    round.iter().all(|asked| subjects.insert(asked.write.subject()))
+    round.iter().all(|queued| subjects.insert(queued.write.subject()))
 }
 
-fn tell(written: oneshot::Sender<Written>, stored: Written) {
-    // A delivery that was given up does not wait any more; it finds its write when it comes again.
+fn send_result(written: oneshot::Sender<Written>, stored: Written) {
+    // A cancelled delivery no longer waits; it finds its write when it is redelivered.
     drop(written.send(stored));
 }

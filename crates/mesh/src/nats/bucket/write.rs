@@ -1,4 +1,4 @@
-//! One write of an entry, on its way to the stream of its bucket.
+//! One compare-and-set write to a bucket's stream.
 
 use async_nats::HeaderMap;
 use async_nats::jetstream::context::{PublishError, PublishErrorKind};
@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::nats::{Broker, batch, server_error};
 
-/// An entry, or the mark that it is deleted, that replaces one revision.
+/// An entry or a delete marker that replaces one revision.
 #[derive(Debug, Clone)]
 pub(super) struct Write {
     subject: String,
@@ -18,13 +18,13 @@ pub(super) struct Write {
 /// Why a write is not known to be stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum WriteError {
-    /// It was not: the entry has another revision.
+    /// The write was rejected: the entry has another revision.
     Conflict,
-    /// Nobody knows.
+    /// The write may or may not have been stored.
     Unavailable(String),
 }
 
-/// The place of the write in the stream, which is the revision of the entry.
+/// The write's stream sequence, which is the entry's new revision.
 pub(super) type Written = Result<u64, WriteError>;
 
 impl Write {
@@ -33,7 +33,7 @@ impl Write {
         Self { subject, headers, value }
     }
 
-    /// Stores it by itself.
+    /// Stores the write as a single message.
     pub(super) async fn store(self, broker: &Broker) -> Written {
         let Self { subject, headers, value } = self;
         let jetstream = broker.connection().jetstream;
@@ -42,21 +42,21 @@ impl Write {
             Err(error) => Err(error),
         };
         match acknowledged {
-            // As everywhere: only a sequence says that it is stored.
+            // Only a sequence above 0 proves that the write is stored.
             Ok(ack) if ack.sequence > 0 => Ok(ack.sequence),
             Ok(_) => Err(WriteError::Unavailable("an acknowledgement without a sequence".to_owned())),
-            Err(error) if met_another(&error) => Err(WriteError::Conflict),
+            Err(error) if is_conflict(&error) => Err(WriteError::Conflict),
             Err(error) => Err(WriteError::Unavailable(error.to_string())),
         }
     }
 }
 
-/// Whether another write was faster. A cluster has words of its own for one that it has taken and not yet stored.
-fn met_another(error: &PublishError) -> bool {
-    error.kind() == PublishErrorKind::WrongLastSequence || server_error(error).is_some_and(is_on_its_way)
+/// Whether a concurrent write won. A cluster has a separate error code for one that is accepted but not yet stored.
+fn is_conflict(error: &PublishError) -> bool {
+    error.kind() == PublishErrorKind::WrongLastSequence || server_error(error).is_some_and(is_in_flight_conflict)
 }
 
-fn is_on_its_way(answer: &jetstream::Error) -> bool {
+fn is_in_flight_conflict(answer: &jetstream::Error) -> bool {
     answer.error_code() == ErrorCode::STREAM_WRONG_LAST_SEQUENCE_CONSTANT
 }
 
@@ -78,12 +78,12 @@ impl batch::Message for Write {
 mod tests {
     use super::*;
 
-    /// As a leader of three nats-servers 2.15.1 answered a write while it was storing another one of the same entry.
+    /// The first error is how the leader of a three-node nats-server 2.15.1 cluster rejected a concurrent write to one entry.
     #[test]
-    fn a_write_that_meets_one_on_its_way_was_not_stored() {
+    fn a_conflict_with_an_in_flight_write_is_recognized() {
         let answer = r#"{"code": 400, "err_code": 10164, "description": "wrong last sequence"}"#;
-        assert!(is_on_its_way(&serde_json::from_str(answer).unwrap()));
+        assert!(is_in_flight_conflict(&serde_json::from_str(answer).unwrap()));
         let answer = r#"{"code": 503, "err_code": 10008, "description": "JetStream system temporarily unavailable"}"#;
-        assert!(!is_on_its_way(&serde_json::from_str(answer).unwrap()));
+        assert!(!is_in_flight_conflict(&serde_json::from_str(answer).unwrap()));
     }
 }

@@ -1,4 +1,4 @@
-//! What a handler wrote to buckets: whether the server still has it can be asked.
+//! Records a handler's bucket writes, to verify after a reconnect that the server still has them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,17 +10,17 @@ use uuid::Uuid;
 use super::{Bucket, KvError};
 use crate::nats::Broker;
 
-/// Says which execution wrote an entry. Its revision does not: a server that comes back with an older store gives those out anew.
+/// Identifies the execution that wrote an entry. The revision cannot: a server restored from an older store reuses revisions.
 const EXECUTION: &str = "Mesh-Execution";
 
 /// The newest acknowledged write, by bucket and key.
 type Newest = BTreeMap<(Arc<str>, String), Stored>;
 
-/// A write that the server has had.
+/// An acknowledged write.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Stored {
     pub(super) revision: u64,
-    /// How often the connection had been lost before the server said so.
+    /// The disconnect count before the server confirmed the write.
     pub(super) disconnects: u64,
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct Writes {
 }
 
 impl Writes {
-    /// For an execution that no other shares this id with.
+    /// Creates the record for the execution with this unique id.
     pub(crate) fn of(execution: Uuid) -> Self {
         Self { execution, newest: Arc::default() }
     }
@@ -50,13 +50,13 @@ impl Writes {
     /// Whether each key still has what this execution wrote last. The server is asked once after each lost connection: a loss that
     /// leaves the connection standing, as of other nodes of a cluster, is not seen.
     ///
-    /// Not when somebody else has written it since. A bucket keeps no history, so nothing tells whether that was written over this
-    /// execution's entry or, after a loss, in its place; and a repeat is what handlers are ready for, a loss is not.
+    /// Returns false if another writer has written a key since. A bucket keeps no history, so an overwrite cannot be
+    /// distinguished from a loss, and handlers tolerate a repeat but not a loss.
     pub(crate) async fn are_held(&self, broker: &Arc<Broker>) -> Result<bool, KvError> {
         let disconnects = broker.events().disconnects();
         for (place, Stored { revision, .. }) in self.before(disconnects) {
             let last = Bucket::new(Arc::clone(broker), &place.0).last(&place.1).await?;
-            // A later one of its own was stored although no answer came.
+            // A higher sequence is a later write of this execution that was stored but not acknowledged.
             if !last.is_some_and(|last| self.has_signed(&last) && last.sequence >= revision) {
                 return Ok(false);
             }
@@ -65,7 +65,7 @@ impl Writes {
         Ok(true)
     }
 
-    /// What was last heard of over an earlier connection.
+    /// Returns the writes that were last confirmed over an earlier connection.
     fn before(&self, disconnects: u64) -> Newest {
         let newest = self.newest();
         let earlier = newest.iter().filter(|(_, stored)| stored.disconnects != disconnects);

@@ -1,4 +1,4 @@
-//! When a comparison is due, and why. Pure.
+//! Decides when a comparison with the stream is due, and why. No I/O.
 
 use std::time::Duration;
 
@@ -10,19 +10,19 @@ use super::stored::Look;
 /// Why the outbox is compared with the stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// Somebody asked for it.
+    /// An operator requested it.
     Request,
-    /// The replica has just taken this work over, at its start as a rule.
+    /// This replica has just taken over the task, usually at start-up.
     Start,
-    /// The stream is another one than before.
+    /// The stream was recreated.
     StreamReplaced,
     /// The stream's last sequence is lower than before.
     SequenceFell,
-    /// The connection was lost and made again: it may lead to a server with an older copy of the stream.
+    /// The client reconnected, possibly to a server with an older copy of the stream.
     Reconnect,
-    /// The comparison before could not be finished, or put facts back that are to be looked at again.
+    /// The previous comparison failed, or republished events that must be checked again.
     Again,
-    /// It is time.
+    /// The regular interval has passed.
     Schedule,
 }
 
@@ -39,47 +39,47 @@ impl Cause {
         }
     }
 
-    /// Whether something suggests a loss: then every fact is looked at, else a sample of many.
+    /// Whether the cause suggests a loss. If so, every event is checked; otherwise large sets are sampled.
     pub(super) const fn is_suspicious(self) -> bool {
         !matches!(self, Self::Schedule)
     }
 
-    /// Whether the comparison has time for as long as it finds nothing: a service that starts, or that was cut off from the
-    /// broker, has a backlog to work off.
-    pub(super) const fn is_calm(self) -> bool {
+    /// Whether the comparison is throttled until it finds a loss. A service that has just started or reconnected has a backlog
+    /// to process.
+    pub(super) const fn is_throttled(self) -> bool {
         matches!(self, Self::Schedule | Self::Start | Self::Reconnect)
     }
 }
 
-/// What this replica knows besides the remembered state.
+/// This replica's in-memory state, which complements the stored state.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Moment {
-    /// It has compared since it took this work over.
+    /// Whether it has compared since it took over the task.
     pub(super) has_compared: bool,
     /// The connection was lost since it last compared.
     pub(super) has_reconnected: bool,
-    /// The last comparison failed: how long to wait after its end before there is another one, whatever its cause.
+    /// Set if the last comparison failed: the wait after its end before any other comparison, whatever the cause.
     pub(super) pause: Option<Duration>,
-    /// The last comparison put facts back: how long to wait after its end before they are looked at again.
+    /// Set if the last comparison republished events: the wait after its end before they are checked again.
     pub(super) again_after: Option<Duration>,
-    /// How long it waits otherwise.
+    /// The regular interval between comparisons.
     pub(super) every: Duration,
 }
 
-/// What a stream shows that is not the one that was remembered, or not all of it.
+/// Evidence that the stream was recreated or truncated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Rollback {
     /// The last sequence that is remembered.
     pub(super) last_sequence_before: i64,
     /// The last sequence now.
     pub(super) last_sequence: i64,
-    /// When the stream that is there now was created.
+    /// When the current stream was created.
     pub(super) created: OffsetDateTime,
-    /// Whether that was at another time than before.
+    /// Whether the creation time has changed.
     pub(super) created_anew: bool,
 }
 
-/// Whether the stream is another one, or ends earlier than it did.
+/// Detects a stream that was recreated, or that ends earlier than before.
 pub(super) fn rollback(state: &Reconciliation, look: Look) -> Option<Rollback> {
     let created_anew = state.stream_created.is_some_and(|created| created != look.created);
     let last_sequence_before = state.last_sequence?;
@@ -96,7 +96,7 @@ pub(super) fn due(state: &Reconciliation, look: Look, moment: Moment) -> Option<
     let rollback = rollback(state, look);
     let replaced = rollback.is_some_and(|rollback| rollback.created_anew);
     let idle = state.finished_at.map(|finished| state.now - finished);
-    // What ended later than now did so before the clock was set back.
+    // An end time in the future means that the clock was set back.
     let has_waited = |wait: Duration| idle.is_none_or(|idle| idle >= wait || idle.is_negative());
     if moment.pause.is_some_and(|pause| !has_waited(pause)) {
         return None;

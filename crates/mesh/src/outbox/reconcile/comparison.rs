@@ -1,8 +1,8 @@
-//! One comparison: which facts that were sent does the stream not hold any more, and back they go.
+//! Runs one comparison: finds sent events that the stream no longer holds, and returns them to the outbox.
 //!
-//! A stream loses its newest messages, as a rule: a server comes back with an older copy of its store. So the newest facts
-//! are looked at first, from now back to the last comparison, and further back for as long as anything is missing. What
-//! is missing goes back oldest first, so that each key keeps its order.
+//! A stream usually loses its newest messages, when a server comes back with an older copy of its store. So events are checked
+//! newest first, back to the last comparison, and further for as long as any are missing. Missing events are returned oldest
+//! first, so that each key keeps its order.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::missing::lost_of;
-use super::sent::{self, PutBack, Sent, Stretch};
+use super::sent::{self, PutBack, Sent, TimeRange};
 use super::state::{self, Progress};
-use super::stored::{self, Look, LookError};
+use super::stored::{self, Look, StreamReadError};
 use super::stretch::{self, next_length};
 use crate::base::context::ServiceContext;
 use crate::base::failpoints;
@@ -23,31 +23,32 @@ use crate::base::ops::OpsEvent;
 use crate::nats::Broker;
 use crate::postgres::task_lease::{self, Task, TaskLease};
 
-/// Facts that a calm comparison looks at in a second while none is missing: it competes for broker and database with the work
-/// of the service. Once something is missing there is nothing more urgent. At full speed the looks of a service that starts
-/// with a backlog halved the speed at which it worked that off (`bench p5`).
-const CALM_ROWS_PER_SECOND: u32 = 1_000;
+/// The rate of a throttled comparison while no event is missing. It competes with the service for the broker and the database:
+/// unthrottled, it halved the speed at which a starting service processed its backlog (`bench p5`). Once an event is missing,
+/// the limit no longer applies.
+const THROTTLED_ROWS_PER_SECOND: u32 = 1_000;
 
-/// Facts that are looked at without a rest: what was sent within a second may be tens of thousands.
+/// The number of events checked between pauses. One second of sent events may be tens of thousands.
 const PAGE_ROWS: usize = 250;
 
-/// How long a comparison rests before it renews its lease.
+/// The longest that a comparison sleeps before it renews its lease.
 const REST: Duration = Duration::from_secs(1);
 
-/// Facts that are put back by one statement. Each is told, and of more than 256 events that wait some would be dropped.
+/// The number of events put back per statement. Each emits an ops event, and ops events are dropped when more than 256 are
+/// queued.
 const PUT_BACK_ROWS: usize = 200;
 
-/// Facts that are collected before they are put in order and put back.
+/// The number of lost events collected before they are sorted and put back.
 const LOST_ROWS: usize = 50_000;
 
-/// How far a comparison reaches back behind the last one: `sent_at` is taken before the commit, and a commit may wait.
+/// How far a comparison overlaps the previous one: `sent_at` is taken before the commit, and a commit may be delayed.
 const OVERLAP: Duration = Duration::from_secs(120);
 
-/// How far the clock of the database may be from that of the broker, by which messages expire. Further off, facts that have
-/// expired would come back, which is harmless.
-const CLOCKS: Duration = Duration::from_secs(300);
+/// The tolerated skew between the database's clock and the broker's, by which messages expire. With more skew, expired events
+/// are republished, which is harmless.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(300);
 
-/// Facts that a comparison without suspicion looks at; of more it takes a sample.
+/// The number of events that a scheduled comparison checks; a larger set is sampled.
 const SAMPLE_ROWS: i64 = 10_000;
 
 /// Why a comparison ended early.
@@ -56,7 +57,7 @@ pub(super) enum ComparisonError {
     #[error("the database did not answer ({0})")]
     Database(#[from] sqlx::Error),
     #[error(transparent)]
-    Look(#[from] LookError),
+    Look(#[from] StreamReadError),
     #[error("another replica has taken over")]
     LeaseLost,
     #[error("the process is stopping")]
@@ -71,23 +72,23 @@ pub(super) struct Comparison<'a> {
     pub(super) soft: &'a CancellationToken,
     pub(super) lease: TaskLease,
     pub(super) look: Look,
-    /// What was sent before it has expired, in the stream or here.
+    /// Events sent before this time have expired, in the stream or in `outbox_sent`.
     pub(super) expired: OffsetDateTime,
-    /// How far back the last comparison accounts for everything.
+    /// The last comparison accounted for everything sent before this time.
     pub(super) verified: OffsetDateTime,
-    /// Where this one begins to look back.
+    /// The database time from which this comparison scans backwards.
     pub(super) now: OffsetDateTime,
-    /// When that was.
+    /// The monotonic time at `now`.
     pub(super) began: Instant,
-    /// Whether it has time for as long as nothing is missing.
-    pub(super) is_calm: bool,
+    /// Whether the comparison is throttled until it finds a loss.
+    pub(super) is_throttled: bool,
     pub(super) progress: Progress,
 }
 
-/// What became of one stretch.
+/// The result of checking one time range.
 #[derive(Debug, Default)]
 struct Findings {
-    /// Facts that were looked at.
+    /// The number of events checked.
     checked: usize,
     /// Some of them were sent before the last comparison.
     reaches_verified: bool,
@@ -95,9 +96,9 @@ struct Findings {
 }
 
 impl Comparison<'_> {
-    /// Compares, and puts back what is lost. `is_suspicious` looks at every fact, else at a sample of many.
+    /// Compares, and puts lost events back. With `is_suspicious` every event is checked; otherwise large sets are sampled.
     pub(super) async fn run(&mut self, is_suspicious: bool) -> Result<(), ComparisonError> {
-        let recent = Stretch { from: self.verified.max(self.expired), until: self.now };
+        let recent = TimeRange { from: self.verified.max(self.expired), until: self.now };
         let sampled = if is_suspicious { 1 } else { one_of(sent::count(self.pool, recent).await?) };
         let mut begin = self.oldest_lost(sampled).await?;
         if sampled > 1 && begin.is_some() {
@@ -109,7 +110,7 @@ impl Comparison<'_> {
         }
     }
 
-    /// Looks back from now. `None` when nothing is lost, else an instant before which nothing is.
+    /// Scans backwards from now. Returns `None` if nothing is lost, or else a time before which nothing is lost.
     async fn oldest_lost(&mut self, sampled: i64) -> Result<Option<OffsetDateTime>, ComparisonError> {
         self.progress = Progress { republished: self.progress.republished, ..Progress::default() };
         let overlap = self.verified - OVERLAP;
@@ -117,15 +118,15 @@ impl Comparison<'_> {
         let mut length = stretch::SHORTEST;
         let (mut until, expired) = (self.now, self.expired);
         while until > expired {
-            let before = |length: Duration| Stretch { from: (until - length).max(expired), until };
+            let before = |length: Duration| TimeRange { from: (until - length).max(expired), until };
             length = stretch::fitting(self.pool, length, sampled, before).await?;
             let stretch = before(length);
-            let found = self.look_through(stretch, sampled).await?;
+            let found = self.check_range(stretch, sampled).await?;
             self.progress.lost += found.lost.len() as u64;
             self.report().await?;
             is_any_lost |= !found.lost.is_empty();
             until = stretch.from;
-            // Older messages are there, since this stretch is: a stream loses an end of itself.
+            // A stream loses only one of its ends, so if this range is intact, older messages are too.
             if until <= overlap && found.reaches_verified && found.lost.is_empty() {
                 break;
             }
@@ -134,17 +135,17 @@ impl Comparison<'_> {
         Ok(is_any_lost.then_some(until))
     }
 
-    /// Looks through everything from an instant on, and puts back what is lost.
+    /// Checks every event sent since `begin`, and puts the lost ones back.
     async fn put_back_from(&mut self, begin: OffsetDateTime) -> Result<(), ComparisonError> {
         self.progress = Progress { republished: self.progress.republished, ..Progress::default() };
         let mut lost = Vec::new();
         let mut length = stretch::SHORTEST;
         let (mut from, now) = (begin, self.now);
         while from < now {
-            let after = |length: Duration| Stretch { from, until: (from + length).min(now) };
+            let after = |length: Duration| TimeRange { from, until: (from + length).min(now) };
             length = stretch::fitting(self.pool, length, 1, after).await?;
             let stretch = after(length);
-            let found = self.look_through(stretch, 1).await?;
+            let found = self.check_range(stretch, 1).await?;
             self.progress.lost += found.lost.len() as u64;
             self.report().await?;
             lost.extend(found.lost);
@@ -157,47 +158,47 @@ impl Comparison<'_> {
         self.put_back(lost).await
     }
 
-    /// Puts facts back, each key's in its order.
+    /// Puts events back into the outbox, preserving each key's order.
     async fn put_back(&mut self, mut lost: Vec<Sent>) -> Result<(), ComparisonError> {
         lost.sort_unstable_by_key(|sent| (sent.key_version, sent.sent_at));
         for page in lost.chunks(PUT_BACK_ROWS) {
-            self.go_on().await?;
+            self.renew_lease().await?;
             failpoints::hit("reconcile.before_republish");
             let moved = sent::put_back(self.pool, self.lease, self.look.created, page).await?;
             self.progress.republished += moved.len() as u64;
-            self.tell(page, moved);
+            self.emit_republished(page, moved);
             self.report().await?;
         }
         Ok(())
     }
 
-    /// Tells outsiders which facts had been lost; `page` knows where they were.
-    fn tell(&self, page: &[Sent], moved: Vec<PutBack>) {
-        let places: HashMap<_, _> = page.iter().map(|sent| (sent.event_id, sent.stream_sequence)).collect();
+    /// Emits an ops event for each republished event; `page` has their former stream sequences.
+    fn emit_republished(&self, page: &[Sent], moved: Vec<PutBack>) {
+        let lost_sequences: HashMap<_, _> = page.iter().map(|sent| (sent.event_id, sent.stream_sequence)).collect();
         for PutBack { event_id, event_type, key } in moved {
-            let lost_sequence = places.get(&event_id).map_or(0, |place| place.unsigned_abs());
+            let lost_sequence = lost_sequences.get(&event_id).map_or(0, |place| place.unsigned_abs());
             let event = OpsEvent::Republished { event_id, event_type, key, lost_sequence };
             self.context.ops.emit(self.context.clock.now(), event);
         }
     }
 
-    /// Asks the stream for the facts of a stretch.
-    async fn look_through(&mut self, stretch: Stretch, sampled: i64) -> Result<Findings, ComparisonError> {
-        self.go_on().await?;
-        let facts = sent::within(self.pool, stretch, sampled).await?;
-        if facts.is_empty() {
+    /// Checks the events of one time range against the stream.
+    async fn check_range(&mut self, stretch: TimeRange, sampled: i64) -> Result<Findings, ComparisonError> {
+        self.renew_lease().await?;
+        let events = sent::within(self.pool, stretch, sampled).await?;
+        if events.is_empty() {
             return Ok(Findings::default());
         }
-        // Looked at after the facts were read: all of them were stored by then.
+        // Read the stream's state after the rows, so that it covers all of them.
         let look = stored::look(self.broker).await?;
-        let expired = self.expired + CLOCKS + self.began.elapsed();
-        let checked = facts.len();
-        let reaches_verified = facts.iter().any(|fact| fact.sent_at < self.verified);
+        let expired = self.expired + CLOCK_SKEW_MAX + self.began.elapsed();
+        let checked = events.len();
+        let reaches_verified = events.iter().any(|event| event.sent_at < self.verified);
         let mut lost = Vec::new();
-        for page in facts.chunks(PAGE_ROWS) {
+        for page in events.chunks(PAGE_ROWS) {
             lost.extend(lost_of(self.broker.connection(), look, expired, page.to_vec()).await?);
-            self.is_calm &= lost.is_empty();
-            if self.is_calm {
+            self.is_throttled &= lost.is_empty();
+            if self.is_throttled {
                 self.rest_after(page.len()).await?;
             }
         }
@@ -205,21 +206,21 @@ impl Comparison<'_> {
         Ok(Findings { checked, reaches_verified, lost })
     }
 
-    /// Waits as long as so many facts should have taken.
-    async fn rest_after(&self, facts: usize) -> Result<(), ComparisonError> {
-        let until = Instant::now() + calm_time(facts);
+    /// Sleeps for the time that the throttle allots to this many events.
+    async fn rest_after(&self, events: usize) -> Result<(), ComparisonError> {
+        let until = Instant::now() + throttle_time(events);
         while Instant::now() < until {
             tokio::select! {
                 () = sleep_until(until.min(Instant::now() + REST)) => {}
                 () = self.soft.cancelled() => {}
             }
-            self.go_on().await?;
+            self.renew_lease().await?;
         }
         Ok(())
     }
 
-    /// Whether this replica still is the one to do it.
-    async fn go_on(&self) -> Result<(), ComparisonError> {
+    /// Renews the lease. Fails if it is lost or the process is stopping.
+    async fn renew_lease(&self) -> Result<(), ComparisonError> {
         if self.soft.is_cancelled() {
             return Err(ComparisonError::Stopping);
         }
@@ -234,14 +235,14 @@ impl Comparison<'_> {
     }
 }
 
-/// Of so many facts in a row one is looked at.
-fn one_of(facts: i64) -> i64 {
-    ((facts + SAMPLE_ROWS - 1) / SAMPLE_ROWS).max(1)
+/// The sampling interval: one in this many events is checked.
+fn one_of(events: i64) -> i64 {
+    ((events + SAMPLE_ROWS - 1) / SAMPLE_ROWS).max(1)
 }
 
-/// The least time for so many facts while none is missing.
-fn calm_time(facts: usize) -> Duration {
-    Duration::from_secs(1).saturating_mul(u32::try_from(facts).unwrap_or(u32::MAX)) / CALM_ROWS_PER_SECOND
+/// The minimum time that a throttled comparison spends on this many events.
+fn throttle_time(events: usize) -> Duration {
+    Duration::from_secs(1).saturating_mul(u32::try_from(events).unwrap_or(u32::MAX)) / THROTTLED_ROWS_PER_SECOND
 }
 
 #[cfg(test)]

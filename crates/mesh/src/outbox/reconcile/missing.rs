@@ -1,47 +1,52 @@
-//! Which facts does the stream not hold any more.
+//! Finds the sent events that the stream no longer holds.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use time::OffsetDateTime;
 
 use super::sent::Sent;
-use super::stored::{self, Look, LookError};
+use super::stored::{self, Look, StreamReadError};
 use crate::nats::Connection;
 
-/// Messages that are asked for at the same time.
-const QUESTIONS: usize = 64;
+/// The number of concurrent message lookups.
+const CONCURRENT_LOOKUPS: usize = 64;
 
-/// Those of the facts that the stream does not hold any more.
+/// Returns the given events that the stream no longer holds.
 pub(super) async fn lost_of(
     connection: Connection,
     look: Look,
     expired: OffsetDateTime,
-    facts: Vec<Sent>,
-) -> Result<Vec<Sent>, LookError> {
-    let questions = stream::iter(facts).map(|fact| {
+    events: Vec<Sent>,
+) -> Result<Vec<Sent>, StreamReadError> {
+    let lookups = stream::iter(events).map(|event| {
         let connection = connection.clone();
-        async move { Ok::<_, LookError>((!is_held(connection, look, expired, fact).await?).then_some(fact)) }
+        async move { Ok::<_, StreamReadError>((!is_held(connection, look, expired, event).await?).then_some(event)) }
     });
-    let answers: Vec<Option<Sent>> = questions.buffer_unordered(QUESTIONS).try_collect().await?;
+    let answers: Vec<Option<Sent>> = lookups.buffer_unordered(CONCURRENT_LOOKUPS).try_collect().await?;
     Ok(answers.into_iter().flatten().collect())
 }
 
-/// Whether the stream holds a fact where it said it does, or has let it expire.
-async fn is_held(connection: Connection, look: Look, expired: OffsetDateTime, fact: Sent) -> Result<bool, LookError> {
-    match judge(look, expired, &fact) {
+/// Whether the stream holds the event at its acknowledged sequence, or has let it expire.
+async fn is_held(
+    connection: Connection,
+    look: Look,
+    expired: OffsetDateTime,
+    event: Sent,
+) -> Result<bool, StreamReadError> {
+    match judge(look, expired, &event) {
         Some(held) => Ok(held),
-        None => Ok(stored::id_at(&connection, fact.stream_sequence).await? == Some(fact.event_id)),
+        None => Ok(stored::id_at(&connection, event.stream_sequence).await? == Some(event.event_id)),
     }
 }
 
-/// What the state of the stream alone says about a fact; `None` when its message has to be looked at. What was sent before
-/// `expired` may have been let go.
-fn judge(look: Look, expired: OffsetDateTime, fact: &Sent) -> Option<bool> {
-    if fact.stream_sequence > look.last_sequence {
+/// Decides from the stream's state alone whether an event is accounted for; `None` if its message must be looked up. Events
+/// sent before `expired` may have aged out.
+fn judge(look: Look, expired: OffsetDateTime, event: &Sent) -> Option<bool> {
+    if event.stream_sequence > look.last_sequence {
         return Some(false);
     }
-    if fact.stream_sequence < look.first_sequence {
-        // In another stream the number says nothing.
-        return Some(fact.stream_created == look.created && (!look.only_ages || fact.sent_at < expired));
+    if event.stream_sequence < look.first_sequence {
+        // The sequence is meaningless in a recreated stream.
+        return Some(event.stream_created == look.created && (!look.only_ages || event.sent_at < expired));
     }
     None
 }

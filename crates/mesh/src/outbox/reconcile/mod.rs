@@ -1,10 +1,9 @@
 //! Compares what the outbox has sent with what the stream holds, and publishes again what the stream has lost.
 //!
-//! An acknowledged fact can be lost: a server comes back with an older copy of its store, a stream is deleted and made
-//! anew, a disk forgets. The service still has the fact, and the place that the stream gave it. What is not there any
-//! more goes back into the outbox, and the relay publishes it as it does everything else: under its own id, by the rule of
-//! the acknowledgement. Inboxes let no effect happen twice, so publishing too much is harmless and publishing too little
-//! is not.
+//! An acknowledged event can be lost: a server comes back with an older copy of its store, a stream is deleted and recreated,
+//! or a disk loses writes. The service still has the event and its stream sequence. Missing events go back into the outbox, and
+//! the relay publishes them like any other: under their own ids, until they are acknowledged. Inboxes deduplicate, so
+//! republishing too much is harmless, while republishing too little is not.
 
 mod cause;
 mod comparison;
@@ -34,19 +33,19 @@ use crate::postgres::task_lease::{self, Task, TaskLease};
 use cause::{Cause, Moment, Rollback};
 use comparison::{Comparison, ComparisonError};
 use state::Progress;
-use stored::{Look, LookError};
+use stored::{Look, StreamReadError};
 
-/// How often the lease is renewed, the stream is looked at and requests are seen.
+/// How often the lease is renewed, and the stream's state and pending requests are checked.
 const TICK: Duration = Duration::from_secs(2);
 
-/// Pauses after a comparison that failed.
+/// The back-off after a failed comparison.
 const FAILED: Backoff = Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(60) };
 
-/// When facts that were put back are looked at again. A server that remembers the id of a message that it has lost takes
-/// the fact again only when its duplicate window has passed.
+/// The delay before republished events are checked again. A server that remembers the id of a lost message accepts the event
+/// again only after its duplicate window.
 const AGAIN: Backoff = Backoff { first: Duration::from_secs(10), longest: Duration::from_secs(300) };
 
-/// Compares for all replicas, while this one holds the task.
+/// Runs comparisons on behalf of all replicas, while this replica holds the task's lease.
 #[derive(Debug)]
 pub(crate) struct Reconciler {
     pool: PgPool,
@@ -57,32 +56,32 @@ pub(crate) struct Reconciler {
     begun: Instant,
     /// The lease under which this replica compared last.
     compared_under: Option<TaskLease>,
-    /// How often the connection had been lost then.
+    /// The connection's disconnect count at that time.
     disconnects: u64,
-    /// Comparisons in a row that failed.
+    /// The number of consecutive failed comparisons.
     failures: u32,
-    /// Comparisons in a row that put something back.
+    /// The number of consecutive comparisons that put events back.
     repeats: u32,
-    /// The rollback that outsiders were told of last.
-    told: Option<Rollback>,
+    /// The last rollback that was reported as an ops event.
+    reported: Option<Rollback>,
 }
 
-/// How often, and how far back.
+/// How often to compare, and how far back.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Settings {
-    /// The time between comparisons that nothing gives cause for.
+    /// The interval between scheduled comparisons.
     pub(crate) every: Duration,
-    /// How long the service keeps what it has sent.
+    /// The retention of sent events.
     pub(crate) kept: Duration,
 }
 
-/// Why a tick came to nothing.
+/// Why a tick failed.
 #[derive(Debug, thiserror::Error)]
 enum TickError {
     #[error("the database did not answer ({0})")]
     Database(#[from] sqlx::Error),
     #[error(transparent)]
-    Look(#[from] LookError),
+    Look(#[from] StreamReadError),
 }
 
 impl Reconciler {
@@ -94,7 +93,7 @@ impl Reconciler {
         settings: Settings,
     ) -> Self {
         let disconnects = broker.events().disconnects();
-        let (begun, compared_under, told) = (Instant::now(), None, None);
+        let (begun, compared_under, reported) = (Instant::now(), None, None);
         Self {
             pool,
             context,
@@ -106,11 +105,11 @@ impl Reconciler {
             disconnects,
             failures: 0,
             repeats: 0,
-            told,
+            reported,
         }
     }
 
-    /// Looks at the stream every two seconds and compares when there is cause, until the soft token.
+    /// Checks the stream every two seconds and compares when due, until the soft token is cancelled.
     pub(crate) async fn run(mut self) {
         let soft = self.soft.clone();
         let mut is_reachable = true;
@@ -118,7 +117,7 @@ impl Reconciler {
         while !soft.is_cancelled() {
             let ticked = links.bound(self.tick()).await;
             is_reachable = !matches!(ticked, Err(TickError::Database(_)));
-            // A tick that waits out the pause after a failed comparison is no success.
+            // A tick that only waits out the back-off after a failed comparison does not count as a success.
             if ticked.is_err() || self.failures == 0 {
                 self.context.background.record(Task::Reconcile.name(), ticked);
             }
@@ -127,14 +126,14 @@ impl Reconciler {
                 () = soft.cancelled() => {}
             }
         }
-        // A database that did not answer a moment ago would only hold up the end.
+        // Skip resigning if the database has just been unreachable: it would only delay the shutdown.
         let owner = self.context.instance;
         if is_reachable && let Err(error) = task_lease::resign(&self.pool, Task::Reconcile, owner).await {
-            tracing::warn!(%error, "the task of comparing could not be given up; its lease runs out by itself");
+            tracing::warn!(%error, "the reconcile lease could not be released; it will expire");
         }
     }
 
-    /// Compares, when this replica is the one to do it and there is cause.
+    /// Compares, if this replica holds the lease and a comparison is due.
     async fn tick(&mut self) -> Result<(), TickError> {
         let state = state::load(&self.pool).await?;
         let verified_ago = state.verified_seconds_ago.unwrap_or_else(|| self.begun.elapsed().as_secs_f64());
@@ -153,14 +152,14 @@ impl Reconciler {
         }
         let look = stored::look(&self.broker).await?;
         if let Some(rollback) = cause::rollback(&state, look) {
-            self.tell(rollback);
+            self.report_rollback(rollback);
         }
         match cause::due(&state, look, self.moment(lease, disconnects)) {
             Some(cause) => {
                 self.disconnects = disconnects;
                 let compared = self.compare(cause, &state, look, lease).await;
                 if compared.is_err() {
-                    // Not even that there was cause could be written down, and the stream may soon look as if there were none.
+                    // The cause may not have been stored, and the stream may soon look normal again. Force another comparison.
                     self.compared_under = None;
                 }
                 compared?;
@@ -171,14 +170,14 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Tells outsiders of a rollback, once: it is seen until a comparison has been finished, and the stream grows meanwhile.
-    fn tell(&mut self, rollback: Rollback) {
-        let is_told = self.told.is_some_and(|told| {
-            (told.created, told.last_sequence_before) == (rollback.created, rollback.last_sequence_before)
-                && told.last_sequence <= rollback.last_sequence
+    /// Reports a rollback once. It stays visible until a comparison has finished, and the stream grows meanwhile.
+    fn report_rollback(&mut self, rollback: Rollback) {
+        let is_reported = self.reported.is_some_and(|reported| {
+            (reported.created, reported.last_sequence_before) == (rollback.created, rollback.last_sequence_before)
+                && reported.last_sequence <= rollback.last_sequence
         });
-        self.told = Some(rollback);
-        if !is_told {
+        self.reported = Some(rollback);
+        if !is_reported {
             let event = OpsEvent::StreamRollbackSeen {
                 last_sequence_before: rollback.last_sequence_before.unsigned_abs(),
                 last_sequence: rollback.last_sequence.unsigned_abs(),
@@ -188,8 +187,8 @@ impl Reconciler {
         }
     }
 
-    /// A service that has said nothing lately has nothing to lose. That is written down as often as any other result: the age
-    /// of the last one is looked at by people and alarms.
+    /// A service that has published nothing recently has nothing to lose. The result is still recorded on schedule, because
+    /// operators and alerts watch its age.
     async fn nothing_sent(&self, state: &Reconciliation) -> Result<(), TickError> {
         let age = state.verified_at.map(|verified| state.now - verified);
         let is_recent = age.is_some_and(|age| !age.is_negative() && age < self.settings.every);
@@ -230,18 +229,18 @@ impl Reconciler {
             lease,
             look,
             expired,
-            // One that lies ahead was written before the clock was set back.
+            // A time in the future was written before the clock was set back.
             verified: state.verified_at.filter(|verified| *verified <= now).unwrap_or(expired),
             now,
             began: Instant::now(),
-            is_calm: cause.is_calm(),
+            is_throttled: cause.is_throttled(),
             progress: Progress::default(),
         };
         let ended = comparison.run(cause.is_suspicious()).await;
         let progress = comparison.progress;
         metrics::republished(progress.republished);
         if progress.republished > 0 {
-            self.context.wake.facts_committed();
+            self.context.wake.events_committed();
         }
         match ended {
             Ok(()) => {
@@ -251,7 +250,7 @@ impl Reconciler {
                 log(cause, progress);
                 state::finish(&self.pool, progress, Some(look), now).await?;
             }
-            // Nothing can be written down now; the next tick begins anew.
+            // Nothing can be recorded during an outage; the next tick starts over.
             Err(ComparisonError::Database(error)) if is_outage(&error) => {
                 metrics::reconcile_failed();
                 return Err(error.into());

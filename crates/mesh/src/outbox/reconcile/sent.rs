@@ -1,4 +1,4 @@
-//! What the outbox has sent: read by stretches of time, put back when the stream lost it.
+//! Reads sent events by time range, and puts lost ones back into the outbox.
 
 use sqlx::PgPool;
 use time::OffsetDateTime;
@@ -6,36 +6,36 @@ use uuid::Uuid;
 
 use crate::postgres::task_lease::{Task, TaskLease};
 
-/// A fact that the stream once acknowledged.
+/// An event that the stream once acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Sent {
     pub(super) event_id: Uuid,
     pub(super) sent_at: OffsetDateTime,
     pub(super) stream_created: OffsetDateTime,
     pub(super) stream_sequence: i64,
-    /// Its place among the facts of its key.
+    /// Its position among the events of its key.
     pub(super) key_version: i64,
 }
 
-/// A fact that went back into the outbox.
+/// An event that was put back into the outbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PutBack {
     pub(super) event_id: Uuid,
-    /// `<domain>.<fact>.v<major>`
+    /// `<domain>.<name>.v<major>`
     pub(super) event_type: String,
     /// Its key.
     pub(super) key: String,
 }
 
-/// A stretch of time, its end excluded.
+/// A time range that excludes its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Stretch {
+pub(super) struct TimeRange {
     pub(super) from: OffsetDateTime,
     pub(super) until: OffsetDateTime,
 }
 
-/// The facts that were sent in a stretch; with `every` above 1 a sample of them, one of so many.
-pub(super) async fn within(pool: &PgPool, stretch: Stretch, every: i64) -> sqlx::Result<Vec<Sent>> {
+/// The events sent in a time range. With `every` above 1, a sample of one in that many.
+pub(super) async fn within(pool: &PgPool, stretch: TimeRange, every: i64) -> sqlx::Result<Vec<Sent>> {
     sqlx::query_as!(
         Sent,
         r#"
@@ -51,8 +51,8 @@ pub(super) async fn within(pool: &PgPool, stretch: Stretch, every: i64) -> sqlx:
     .await
 }
 
-/// How many facts were sent in a stretch.
-pub(super) async fn count(pool: &PgPool, stretch: Stretch) -> sqlx::Result<i64> {
+/// The number of events sent in a time range.
+pub(super) async fn count(pool: &PgPool, stretch: TimeRange) -> sqlx::Result<i64> {
     sqlx::query_scalar!(
         r#"select count(*) as "count!" from mesh.outbox_sent where sent_at >= $1 and sent_at < $2"#,
         stretch.from,
@@ -62,8 +62,8 @@ pub(super) async fn count(pool: &PgPool, stretch: Stretch) -> sqlx::Result<i64> 
     .await
 }
 
-/// Whether more than `most` facts were sent in a stretch.
-pub(super) async fn are_more_than(pool: &PgPool, most: i64, stretch: Stretch) -> sqlx::Result<bool> {
+/// Whether more than `most` events were sent in a time range.
+pub(super) async fn are_more_than(pool: &PgPool, most: i64, stretch: TimeRange) -> sqlx::Result<bool> {
     sqlx::query_scalar!(
         r#"select exists (select from mesh.outbox_sent where sent_at >= $1 and sent_at < $2 offset $3) as "more!""#,
         stretch.from,
@@ -74,16 +74,16 @@ pub(super) async fn are_more_than(pool: &PgPool, most: i64, stretch: Stretch) ->
     .await
 }
 
-/// Whether anything was ever sent and is still remembered.
+/// Whether any sent event is still retained.
 pub(super) async fn is_any(pool: &PgPool) -> sqlx::Result<bool> {
     sqlx::query_scalar!(r#"select exists (select from mesh.outbox_sent) as "any!""#).fetch_one(pool).await
 }
 
-/// Puts facts back into the outbox, in the given order. Returns those that went: one that was moved meanwhile stays where it
-/// is, and without the lease none is moved.
+/// Puts events back into the outbox, in the given order, and returns those moved. An event that was moved meanwhile is skipped,
+/// and none is moved without the lease.
 ///
-/// They get new sequences. The relay reads from a floor below which it has proven that nothing appears any more, so a row
-/// that came back under its old sequence would never be read.
+/// The rows get a new `seq`. The relay reads from a floor below which no row can appear, so a row with its old `seq` would
+/// never be read.
 pub(super) async fn put_back(
     pool: &PgPool,
     lease: TaskLease,

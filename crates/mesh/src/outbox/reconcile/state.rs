@@ -1,4 +1,4 @@
-//! What is remembered about comparisons, for all replicas and across restarts: one row.
+//! Stores the state of comparisons in one row, shared by all replicas and across restarts.
 
 use control::outbox::Reconciliation;
 use sqlx::PgPool;
@@ -7,14 +7,14 @@ use time::OffsetDateTime;
 use super::cause::Cause;
 use super::stored::Look;
 
-/// How far a comparison has come.
+/// The progress of a comparison.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Progress {
-    /// Facts that were compared.
+    /// The number of events checked.
     pub(super) checked: u64,
-    /// Facts that the stream did not hold any more.
+    /// The number of events that the stream no longer held.
     pub(super) lost: u64,
-    /// Facts that were put back into the outbox.
+    /// The number of events put back into the outbox.
     pub(super) republished: u64,
 }
 
@@ -37,13 +37,14 @@ pub(crate) async fn load(pool: &PgPool) -> sqlx::Result<Reconciliation> {
     .await
 }
 
-/// Asks whoever does the work for a comparison.
+/// Requests a comparison from the replica that holds the task.
 pub(crate) async fn request(pool: &PgPool) -> sqlx::Result<()> {
     sqlx::query!("update mesh.reconcile_state set requested_at = clock_timestamp()").execute(pool).await?;
     Ok(())
 }
 
-/// Returns when it began: what was sent until then is looked at, so that whoever asked before then is answered by it.
+/// Records the start of a comparison and returns its time. It covers everything sent until then, and so satisfies earlier
+/// requests.
 pub(super) async fn begin(pool: &PgPool, cause: Cause) -> sqlx::Result<OffsetDateTime> {
     sqlx::query_scalar!(
         r#"
@@ -71,7 +72,7 @@ pub(super) async fn progress(pool: &PgPool, progress: Progress) -> sqlx::Result<
     Ok(())
 }
 
-/// The comparison reached its end: everything that was sent before `verified_at` is accounted for.
+/// Records a completed comparison: everything sent before `verified_at` is accounted for.
 pub(super) async fn finish(
     pool: &PgPool,
     progress: Progress,
@@ -98,7 +99,7 @@ pub(super) async fn finish(
     Ok(())
 }
 
-/// The comparison could not be finished. What it put back stays put back.
+/// Records a failed comparison. The events that it put back stay in the outbox.
 pub(super) async fn fail(pool: &PgPool, progress: Progress, error: &str) -> sqlx::Result<()> {
     let [checked, lost, republished] = counts(progress);
     sqlx::query!(
@@ -117,7 +118,7 @@ pub(super) async fn fail(pool: &PgPool, progress: Progress, error: &str) -> sqlx
     Ok(())
 }
 
-/// Remembers how the stream looked when nothing was wrong with it.
+/// Records the state of a stream that shows no sign of loss.
 pub(super) async fn saw(pool: &PgPool, look: Look) -> sqlx::Result<()> {
     sqlx::query!(
         "update mesh.reconcile_state set stream_created = $1, last_sequence = $2",

@@ -1,5 +1,5 @@
-//! What the stream holds, message by message, as far as a service may look: the state of the stream, and one message by its
-//! sequence. Asked of the leader of the stream, so that a replica that lags behind is never taken for a loss.
+//! Reads the stream as far as a service is permitted to: its state, and single messages by sequence. Requests go to the
+//! stream's leader, so that a lagging replica is never mistaken for a loss.
 
 use std::time::Duration;
 
@@ -13,28 +13,28 @@ use uuid::Uuid;
 
 use crate::nats::{Broker, Connection, STREAM};
 
-/// The error of JetStream for a sequence without a message.
+/// JetStream's error code for a sequence without a message.
 const NO_MESSAGE_FOUND: u64 = 10_037;
 
-/// A stream at one moment.
+/// A snapshot of the stream's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Look {
-    /// When it was created: a stream that was deleted and made again counts its sequences anew.
+    /// When the stream was created. A recreated stream restarts its sequences.
     pub(super) created: OffsetDateTime,
     /// The lowest sequence that it holds.
     pub(super) first_sequence: i64,
-    /// The highest sequence that it has given out.
+    /// The highest sequence that it has assigned.
     pub(super) last_sequence: i64,
     /// How long it keeps a message; `None` is for ever.
     pub(super) max_age: Option<Duration>,
-    /// Whether it lets go of a message for its age only, as declared: not to make room, and not because it was heard.
+    /// Whether messages are removed only by age, as declared, and not to make room or because they were consumed.
     pub(super) only_ages: bool,
 }
 
-/// Why the stream cannot be looked at.
+/// Why the stream cannot be read.
 #[derive(Debug, Clone, thiserror::Error)]
-pub(super) enum LookError {
-    #[error("the stream {STREAM} cannot be looked at ({0})")]
+pub(super) enum StreamReadError {
+    #[error("the state of the stream {STREAM} cannot be read ({0})")]
     Stream(String),
     #[error(
         "message {sequence} of the stream {STREAM} cannot be read ({why}); a missing permission looks like this too"
@@ -42,10 +42,10 @@ pub(super) enum LookError {
     Message { sequence: i64, why: String },
 }
 
-/// Looks at the stream.
-pub(super) async fn look(broker: &Broker) -> Result<Look, LookError> {
+/// Reads the stream's state.
+pub(super) async fn look(broker: &Broker) -> Result<Look, StreamReadError> {
     let stream = broker.connection().jetstream.get_stream(STREAM).await;
-    let stream = stream.map_err(|error| LookError::Stream(error.to_string()))?;
+    let stream = stream.map_err(|error| StreamReadError::Stream(error.to_string()))?;
     let info = stream.cached_info();
     let config = &info.config;
     Ok(Look {
@@ -59,12 +59,12 @@ pub(super) async fn look(broker: &Broker) -> Result<Look, LookError> {
     })
 }
 
-/// As the database keeps an instant, or no stream would be the one that was remembered.
+/// Truncates to the database's precision; otherwise the creation time would never equal the stored one.
 fn in_microseconds(instant: OffsetDateTime) -> OffsetDateTime {
     instant.truncate_to_microsecond()
 }
 
-/// The answer to a request for one message.
+/// The reply to a request for one message.
 #[derive(Debug, Deserialize)]
 struct Answer {
     message: Option<Message>,
@@ -86,9 +86,9 @@ struct ApiError {
     description: String,
 }
 
-/// The id of the message at a sequence; `None` when there is no message, or one that is not a fact.
-pub(super) async fn id_at(connection: &Connection, sequence: i64) -> Result<Option<Uuid>, LookError> {
-    let failed = |why: String| LookError::Message { sequence, why };
+/// The id of the message at a sequence. `None` if there is no message, or if it is not an event.
+pub(super) async fn id_at(connection: &Connection, sequence: i64) -> Result<Option<Uuid>, StreamReadError> {
+    let failed = |why: String| StreamReadError::Message { sequence, why };
     let request = json!({ "seq": sequence }).to_string();
     let subject = connection.api.route(format!("$JS.API.STREAM.MSG.GET.{STREAM}"));
     let answer = connection.client.request(subject, request.into()).await;
@@ -98,12 +98,12 @@ pub(super) async fn id_at(connection: &Connection, sequence: i64) -> Result<Opti
         (Some(message), _) => Ok(id_in(&message.hdrs)),
         (None, Some(error)) if error.err_code == NO_MESSAGE_FOUND => Ok(None),
         (None, Some(error)) => Err(failed(format!("{} ({})", error.description, error.err_code))),
-        (None, None) => Err(failed("an answer with neither message nor error".to_owned())),
+        (None, None) => Err(failed("the reply has neither a message nor an error".to_owned())),
     }
 }
 
-/// The id in a header block. Read by hand: the client's parser is made for blocks that its server checked, and this may be
-/// a message that somebody put there in another way.
+/// Extracts the id from a header block. It is parsed by hand: the client's parser expects blocks that the server has validated,
+/// and this message may have been stored another way.
 fn id_in(headers: &str) -> Option<Uuid> {
     let block = BASE64_STANDARD.decode(headers).ok()?;
     let block = String::from_utf8_lossy(&block);
@@ -124,8 +124,8 @@ mod tests {
         let encoded = |block: &str| BASE64_STANDARD.encode(block);
         let block = format!("NATS/1.0\r\nce-type: a:b\r\nNats-Msg-Id: {id}\r\nx: \u{1}\r\n\r\n");
         assert_eq!(id_in(&encoded(&block)), Some(id));
-        assert_eq!(id_in(&encoded(&block.to_lowercase())), Some(id), "names have no case");
-        assert_eq!(id_in(&encoded("NATS/1.0\r\nNats-Msg-Id: order-7\r\n\r\n")), None, "not the id of a fact");
+        assert_eq!(id_in(&encoded(&block.to_lowercase())), Some(id), "names are case-insensitive");
+        assert_eq!(id_in(&encoded("NATS/1.0\r\nNats-Msg-Id: order-7\r\n\r\n")), None, "not an event id");
         assert_eq!(id_in(&encoded("NATS/1.0\r\n\r\n")), None);
         assert_eq!(id_in(""), None, "a message without headers");
         assert_eq!(id_in("?"), None);

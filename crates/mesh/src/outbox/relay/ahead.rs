@@ -1,7 +1,8 @@
-//! The next round while the last one is being stored: its rows are read and, when they go as a batch, sent but for the last.
+//! Pipelines the next round while the current one is being stored: reads its rows and, for an atomic batch, sends all but the
+//! last.
 //!
-//! The server works on them meanwhile, and stores none of them before the last one follows. That is sent when every row of
-//! the round before is known to be stored, so the order of a key holds as if nothing had been sent ahead.
+//! The server processes those messages meanwhile, but stores none until the last one arrives. That one is sent only when every
+//! row of the previous round is known to be stored, so order per key is unaffected.
 
 use tokio::time::Instant;
 
@@ -11,25 +12,25 @@ use crate::nats::Broker;
 use crate::nats::batch::{self, Staged};
 use crate::nats::method::{BATCH_MAX, Method};
 
-/// Rows that were read while the last round was published, in flight for this relay.
+/// Rows that were read while the previous round was published. They count as in flight.
 #[derive(Debug, Default)]
 pub(super) struct Ahead {
     pub(super) rows: Vec<Row>,
     pub(super) prepared: Option<Prepared>,
 }
 
-/// What was decided and done for rows ahead.
+/// The preparation done for rows that were read ahead.
 #[derive(Debug)]
 pub(super) enum Prepared {
     /// A batch that waits for its last message.
     Batch(Staged),
-    /// They go one by one, and nothing was sent.
+    /// The rows will be published individually, and nothing has been sent.
     Pipelined,
 }
 
 impl Ahead {
-    /// Reads the next rows; sends them as the batch `id` as far as they can be without being stored. Without a method that is
-    /// decided when they are published.
+    /// Reads the next rows. For a batch, also sends all but the last message as the batch `id`. Without a `method`, the choice
+    /// is made when the rows are published.
     pub(super) async fn read(
         reader: &mut Reader,
         broker: &Broker,
@@ -39,14 +40,14 @@ impl Ahead {
         let rows = reader.claim().await?;
         let prepared = match method {
             Some(Method::Pipelined) => Some(Prepared::Pipelined),
-            // What fails here fails again when all of it is sent, and is judged then.
+            // Ignore errors: they recur when the whole batch is sent, and are handled then.
             Some(Method::Batch) if is_deep(&rows) => batch::stage(broker, id, &rows).await.ok().map(Prepared::Batch),
             Some(Method::Batch) | None => None,
         };
         Ok(Self { rows, prepared })
     }
 
-    /// What of it may still be published, and what was prepared if that is all of it.
+    /// Retains the rows that may still be published. The preparation survives only if all of them do.
     pub(super) fn still_publishable(self, reader: &mut Reader) -> Self {
         let read = self.rows.len();
         let rows = reader.still_publishable(self.rows, Instant::now());
@@ -55,7 +56,7 @@ impl Ahead {
     }
 }
 
-/// Whether a round was full enough to promise more.
+/// Whether a round was full enough to suggest a backlog.
 pub(super) fn is_deep(rows: &[Row]) -> bool {
     rows.len() >= BATCH_MAX / 2
 }

@@ -1,4 +1,4 @@
-//! Keys that may not be published right now, because a row of theirs failed. Pure.
+//! Tracks keys that must not be published for now, because one of their rows failed. No I/O.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -8,19 +8,19 @@ use tokio::time::Instant;
 use super::unmoved::Unmoved;
 use crate::base::backoff::Backoff;
 
-/// Delays before a key is tried again.
+/// The back-off before a key is retried.
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(30) };
 
-/// Refused publishes after which a row is put aside.
+/// The number of refused publishes after which a row moves to `outbox_dead`.
 pub(super) const ATTEMPTS_MAX: i32 = 10;
 
-/// The keys that are held back, by why.
+/// The blocked keys, by reason.
 #[derive(Debug, Default)]
 pub(super) struct BlockedKeys {
     backing_off: HashMap<String, Entry>,
     /// Keys with a row in `outbox_dead`: they wait until that row is redriven.
     dead: HashSet<String>,
-    /// Rows that were published and do not leave the outbox: their keys wait until they do.
+    /// Published rows that could not be moved out of the outbox. Their keys wait until they are.
     pub(super) unmoved: Unmoved,
 }
 
@@ -38,20 +38,20 @@ impl BlockedKeys {
         self.backing_off.insert(key.to_owned(), Entry { failures, until });
     }
 
-    /// A row of the key was stored: its next failure starts the back-off anew.
+    /// Resets the key's back-off, because one of its rows was stored.
     pub(super) fn stored(&mut self, key: &str) {
         if !self.backing_off.is_empty() {
             self.backing_off.remove(key);
         }
     }
 
-    /// Takes over what the database says about dead rows. Returns whether a key is free again.
+    /// Replaces the set of keys with dead rows by the database's. Returns whether any key was unblocked.
     pub(super) fn set_dead(&mut self, keys: impl IntoIterator<Item = String>) -> bool {
         let before = std::mem::replace(&mut self.dead, keys.into_iter().collect());
         !before.is_subset(&self.dead)
     }
 
-    /// A row of the key has just been put aside.
+    /// Blocks a key whose row has just moved to `outbox_dead`.
     pub(super) fn died(&mut self, key: &str) {
         self.dead.insert(key.to_owned());
         self.backing_off.remove(key);
@@ -63,15 +63,15 @@ impl BlockedKeys {
         waiting.chain(&self.dead).chain(self.unmoved.keys()).cloned().collect()
     }
 
-    /// Whether rows of the key may be published at `now`.
+    /// Whether the key is blocked at `now`.
     pub(super) fn is_held(&self, key: &str, now: Instant) -> bool {
         self.dead.contains(key)
             || self.backing_off.get(key).is_some_and(|entry| entry.until > now)
             || self.unmoved.keys().any(|unmoved| unmoved == key)
     }
 
-    /// When the first key that waits at `now` may be tried again. A key that is due already does not count: its rows may
-    /// have left this relay with a lease, and waiting for them would be no wait at all.
+    /// The earliest end of a back-off after `now`. Keys that are already due are ignored: their rows may have gone to another
+    /// relay with a lease, and waiting for them would cause a busy loop.
     pub(super) fn next_due(&self, now: Instant) -> Option<Instant> {
         self.backing_off.values().map(|entry| entry.until).filter(|until| *until > now).min()
     }
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failing_key_waits_longer_each_time_and_alone() {
+    fn a_failing_key_backs_off_without_blocking_others() {
         let start = Instant::now();
         let mut keys = BlockedKeys::default();
         keys.failed("a", start, 1.0);
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_whose_rows_have_gone_elsewhere_neither_wakes_the_relay_nor_stays() {
+    fn a_key_that_moved_to_another_relay_is_ignored_and_pruned() {
         let start = Instant::now();
         let mut keys = BlockedKeys::default();
         keys.failed("a", start, 1.0);

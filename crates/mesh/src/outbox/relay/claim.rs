@@ -1,4 +1,4 @@
-//! Reading committed rows. Rows are taken by visibility: no statement here skips a row because a later one was seen.
+//! Reads committed outbox rows by visibility: no statement here skips a row because a later one was seen.
 
 use bytes::Bytes;
 use sqlx::PgExecutor;
@@ -14,11 +14,11 @@ pub(super) struct Range {
     pub(super) after: i64,
 }
 
-/// Rows above `after` in each group, in sequence order, at most `limit` per group, without those in flight and those of
-/// `held` keys.
+/// Reads the rows above `after` in each group, in sequence order and at most `limit` per group. Skips rows in flight and rows
+/// of `held` keys.
 ///
-/// Subqueries and not arrays to compare with: those would be compared by hash only in a plan made for their values, and
-/// making it takes longer than reading a few rows.
+/// The exclusions are subqueries, not array comparisons. PostgreSQL hashes an array only in a custom plan, and planning takes
+/// longer than reading a few rows.
 pub(super) async fn above(
     executor: impl PgExecutor<'_>,
     ranges: &[Range],

@@ -1,4 +1,4 @@
-//! What the relay does with the outcomes of a round and with finished moves.
+//! Applies the outcomes of a publish round, and the results of moving rows out of the outbox.
 
 use std::time::Duration;
 
@@ -15,17 +15,17 @@ use super::{Relay, TurnError};
 use crate::base::metrics::{self, PublishMethod};
 use crate::nats::method::Method;
 
-/// How often keys behind dead rows are read anew.
+/// How often the keys with dead rows are reloaded.
 const DEAD_KEYS_EVERY: Duration = Duration::from_secs(2);
 
-/// What a round says as a whole.
+/// The overall result of a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RoundEnd {
     /// Every row was stored.
     Stored,
     /// Some rows were stored or refused, others not.
     Partly,
-    /// No row was stored and none refused: the broker as a whole is in trouble, and no key is to blame.
+    /// No row was stored or refused: the broker as a whole is failing, so no key backs off.
     Nothing,
 }
 
@@ -48,7 +48,7 @@ impl Relay {
             match outcome {
                 Outcome::Stored(sequence) => {
                     self.reader.blocked.stored(&row.key);
-                    // What comes back after days says nothing about how fast facts are published.
+                    // An event that is republished days later would distort the publish latency.
                     if row.lost_sequence.is_none() {
                         metrics::publish_latency((now - row.occurred_at).try_into().unwrap_or_default());
                     }
@@ -76,7 +76,7 @@ impl Relay {
         self.reader.give_back(given_back);
         if let Some((_, why)) = unknown.first() {
             metrics::relay_failed("unknown");
-            self.context.ops.relay_trouble(self.context.clock.now(), why);
+            self.context.ops.relay_error(self.context.clock.now(), why);
             tracing::warn!(rows = unknown.len(), why, "the outcome of publishes is unknown; they are sent again");
         }
         if end == RoundEnd::Partly {
@@ -90,7 +90,7 @@ impl Relay {
         Ok(end)
     }
 
-    /// A row that the server remembers and does not hold: its key waits for the end of the duplicate window.
+    /// Backs off the key of a row that the server deduplicates but no longer holds, until the duplicate window ends.
     fn wait_out(&mut self, row: &Row) {
         metrics::relay_failed("remembered");
         tracing::debug!(event = %row.event_id, "the server remembers an event that it has lost");
@@ -98,20 +98,22 @@ impl Relay {
         self.reader.blocked.failed(&row.key, Instant::now(), scale);
     }
 
-    /// A row that the broker refused: counted, held back with its key, put aside after the attempts.
+    /// Counts a refusal by the broker and backs off the row's key. Moves the row to `outbox_dead` when its attempts are
+    /// exhausted.
     async fn refuse(&mut self, row: &Row, why: &str) -> Result<(), TurnError> {
         metrics::relay_failed("refused");
-        self.context.ops.relay_trouble(self.context.clock.now(), why);
+        self.context.ops.relay_error(self.context.clock.now(), why);
         let attempts = row.attempts + 1;
         tracing::error!(event = %row.event_id, subject = row.subject, attempts, why, "the broker refused an event");
         if attempts >= ATTEMPTS_MAX {
-            // Before it is put aside: that may happen although its answer is lost. If it did not, the database says so soon.
+            // Block the key first: the move may succeed although its reply is lost. If it failed, the next reload unblocks the
+            // key.
             self.reader.blocked.died(&row.key);
             let mut connection = self.reader.session.take().await?;
             settle::move_dead(&mut *connection, self.context.instance, row, why).await?;
             self.reader.session.keep(connection);
         } else {
-            // Held back before it is counted: the count may fail.
+            // Block the key first, because counting may fail.
             let scale = self.jitter();
             self.reader.blocked.failed(&row.key, Instant::now(), scale);
             let mut connection = self.reader.session.take().await?;
@@ -125,7 +127,7 @@ impl Relay {
         0.5 + self.context.clock.random() / 2.0
     }
 
-    /// What was read ahead rests on the round before it: it may hold later rows of a key whose earlier row was not stored.
+    /// Drops the rows that were read ahead. They may include later rows of a key whose earlier row was not stored.
     pub(super) fn drop_ahead(&mut self) {
         let ahead = std::mem::take(&mut self.ahead);
         self.reader.give_back(ahead.rows.iter().map(|row| row.seq));
@@ -143,11 +145,12 @@ impl Relay {
         }
     }
 
-    /// Of the rows of a move, those that `stayed` are not published again: their keys wait until they can be moved.
+    /// Blocks the keys of rows that `stayed` in the outbox after a move, so that they are not republished before they can be
+    /// moved.
     fn hold_back(&mut self, sequences: &[i64], stayed: Vec<Stayed>) {
         if let Some(first) = stayed.first() {
             metrics::relay_failed("not_moved");
-            self.context.ops.relay_trouble(self.context.clock.now(), settle::STAYS);
+            self.context.ops.relay_error(self.context.clock.now(), settle::STAYS);
             tracing::error!(rows = stayed.len(), event = %first.acknowledged.event_id, key = first.key, "{}", settle::STAYS);
         }
         let left: Vec<i64> = stayed.iter().map(|row| row.acknowledged.seq).collect();
@@ -155,7 +158,7 @@ impl Relay {
         self.reader.give_back(left);
     }
 
-    /// Moves rows again that have stayed in the outbox, when it is time to.
+    /// Retries the move of rows that stayed in the outbox, when it is due.
     pub(super) async fn follow_unmoved(&mut self, identity: StreamIdentity) -> Result<(), TurnError> {
         let rows = self.reader.blocked.unmoved.due(identity, Instant::now());
         if !rows.is_empty() {
@@ -165,7 +168,7 @@ impl Relay {
         if self.reader.blocked.unmoved.are_too_many() { Err(TurnError::Unmoved) } else { Ok(()) }
     }
 
-    /// Takes over which keys wait behind a row that was put aside, every now and then.
+    /// Periodically reloads the keys that are blocked by a dead row.
     pub(super) async fn follow_dead_keys(&mut self) -> Result<(), TurnError> {
         if Instant::now() >= self.dead_keys_due {
             let mut connection = self.reader.session.take().await?;
@@ -177,9 +180,9 @@ impl Relay {
         Ok(())
     }
 
-    /// Drops everything that rests on the leases, and asks for them anew.
+    /// Drops all state that depends on the leases, and requests a renewal.
     pub(super) fn forget(&mut self, why: &'static str) {
-        tracing::warn!(why, "the relay reads anew");
+        tracing::warn!(why, "the relay renews its leases and rereads the outbox");
         metrics::relay_failed("lease_lost");
         self.drop_ahead();
         self.reader.set_leases(&[]);

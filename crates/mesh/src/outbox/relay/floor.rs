@@ -1,17 +1,17 @@
-//! The proof that nothing can appear below a sequence any more, so that scans need not start at the dead rows of the past.
+//! Proves that no row can appear below a sequence any more, so that scans can skip the dead tuples of rows already sent.
 //!
-//! Evidence in two steps: read the last sequence drawn, *then* note every transaction that holds a write lock on the
-//! outbox. A transaction that drew a sequence up to that value and is still open is among them, since the lock comes
-//! before the draw. When none of them is left, every sequence up to the value is committed or gone.
+//! The proof has two steps: read the last assigned sequence, *then* list every transaction that holds a write lock on the
+//! outbox. Any open transaction with a sequence up to that value is on the list, since the lock is taken before the sequence.
+//! Once they have all ended, every sequence up to that value is committed or rolled back.
 
 use std::collections::HashSet;
 
 use sqlx::PgExecutor;
 
-/// Evidence that is being gathered.
+/// A proof in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Evidence {
-    /// The last sequence that was drawn.
+    /// The last assigned sequence.
     drawn: i64,
     /// Transactions that may still commit a row up to it.
     writers: HashSet<String>,
@@ -23,13 +23,13 @@ impl Evidence {
         self.writers.is_disjoint(open).then_some(self.drawn)
     }
 
-    /// Whether this proof ends at the moment it began.
+    /// Whether there were no writers, so that the proof is already complete.
     pub(super) fn needs_no_wait(&self) -> bool {
         self.writers.is_empty()
     }
 }
 
-/// The last sequence that was drawn.
+/// The last assigned sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Drawn(pub(super) i64);
 
@@ -66,7 +66,7 @@ pub(super) async fn writers(executor: impl PgExecutor<'_>) -> sqlx::Result<HashS
     Ok(rows.into_iter().collect())
 }
 
-/// The lowest sequence above `floors` that is still in each group; what the floor may not pass.
+/// The lowest sequence above `floors` that remains in each group. The floor must not pass it.
 pub(super) async fn lowest_remaining(
     executor: impl PgExecutor<'_>,
     groups: &[i16],
@@ -88,7 +88,7 @@ pub(super) async fn lowest_remaining(
     .await
 }
 
-/// The new floor of a group, from what is proven and what is still there.
+/// A group's new floor, from the proven sequence and the lowest remaining row.
 pub(super) fn advanced(floor: i64, proven: i64, lowest_remaining: Option<i64>) -> i64 {
     let limit = lowest_remaining.map_or(proven, |seq| proven.min(seq - 1));
     floor.max(limit)

@@ -1,4 +1,4 @@
-//! Keeps the leases alive beside the relay's work, so that a slow broker cannot let them run out.
+//! Renews the relay's leases in a separate task, so that a slow broker cannot make them expire.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
@@ -13,24 +13,24 @@ use super::leases::{self, Lease};
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 
-/// How often leases are renewed and shared out anew.
+/// How often leases are renewed and rebalanced.
 const RENEWAL: Duration = Duration::from_secs(3);
 
-/// The same while a group is being handed over, until its rows in flight have been moved; and at least, while the lease of
-/// another relay is about to run out.
+/// The renewal interval while a group is being handed over, until its rows in flight are moved. Also the minimum interval while
+/// another relay's lease is about to expire.
 const HAND_OVER: Duration = Duration::from_millis(250);
 
-/// The leases that this relay holds, as last heard from the database.
+/// The leases that this relay holds, as of the last renewal.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Held {
     pub(super) leases: Vec<Lease>,
-    /// Publish nothing after it; `None` before the first renewal.
+    /// Nothing may be published after this instant. `None` before the first renewal.
     pub(super) deadline: Option<Instant>,
     /// Grows with every renewal.
     pub(super) renewal: u64,
 }
 
-/// What the relay and its keeper share.
+/// The state shared by the relay and its lease keeper.
 #[derive(Debug, Default)]
 pub(super) struct Shared {
     pub(super) held: watch::Sender<Held>,
@@ -38,37 +38,37 @@ pub(super) struct Shared {
     renew_now: Notify,
 }
 
-/// What the relay is doing.
+/// The relay's current work, as reported to the keeper.
 #[derive(Debug, Clone, Default)]
 struct Work {
-    /// The renewal that it has taken over: it reads from no group that is not part of it.
+    /// The renewal that the relay has applied. It reads only from that renewal's groups.
     followed: u64,
     /// Groups with rows in flight.
     busy: HashSet<i16>,
 }
 
 impl Shared {
-    /// Says which renewal the relay has taken over and which groups have rows in flight.
+    /// Reports which renewal the relay has applied, and which groups have rows in flight.
     pub(super) fn report(&self, followed: u64, busy: HashSet<i16>) {
         if let Ok(mut work) = self.work.lock() {
             *work = Work { followed, busy };
         }
     }
 
-    /// Asks for a renewal before it is due: the relay doubts its leases.
+    /// Requests an early renewal, because the relay may have lost its leases.
     pub(super) fn doubt(&self) {
         self.renew_now.notify_one();
     }
 
-    /// Whether the relay is done with a group that it was told to leave: it has heard of that, and nothing is in flight.
+    /// Whether the relay is done with a group that it must release: it has applied that renewal, and no rows are in flight.
     fn has_left(&self, group: i16) -> bool {
         let held = self.held.borrow();
-        let told = held.leases.iter().all(|lease| lease.bucket_group != group);
-        told && self.work.lock().is_ok_and(|work| work.followed == held.renewal && !work.busy.contains(&group))
+        let is_withdrawn = held.leases.iter().all(|lease| lease.bucket_group != group);
+        is_withdrawn && self.work.lock().is_ok_and(|work| work.followed == held.renewal && !work.busy.contains(&group))
     }
 }
 
-/// Renews until `stop`, then gives everything up.
+/// Renews the leases until `stop` is cancelled, then releases them.
 pub(super) async fn keep(pool: PgPool, context: Arc<ServiceContext>, shared: Arc<Shared>, stop: CancellationToken) {
     let owner = context.instance;
     let label = format!("{}@{} pid {}", context.name, context.build, std::process::id());
@@ -100,8 +100,8 @@ pub(super) async fn keep(pool: PgPool, context: Arc<ServiceContext>, shared: Arc
         }
     }
     shared.held.send_modify(|held| held.leases.clear());
-    // A database that did not answer a moment ago would only hold up the end.
+    // Skip resigning if the database has just been unreachable: it would only delay the shutdown.
     if is_reachable && let Err(error) = leases::resign(&pool, owner).await {
-        tracing::warn!(%error, "the relay's leases could not be given up; they run out by themselves");
+        tracing::warn!(%error, "the relay's leases could not be released; they will expire");
     }
 }

@@ -1,11 +1,11 @@
-//! Which bucket groups this relay may publish, by leases in the database.
+//! Divides the bucket groups among relays, with leases in the database.
 //!
-//! A lease is held by the database's clock; the holder stops by its own monotonic clock two seconds earlier. A publish
-//! cannot be fenced by a database, so a paused holder may publish a duplicate; the epoch keeps it from moving rows, and
-//! the inbox lets no duplicate through.
+//! A lease expires by the database's clock; the holder stops two seconds earlier by its own monotonic clock. A database cannot
+//! fence a publish, so a paused holder may publish a duplicate. The epoch prevents it from moving rows, and the inbox drops the
+//! duplicate.
 //!
-//! A lease that lasts longer than any that is given was written before that clock was set back, and is over: or the groups of a
-//! relay that died would wait for as long as the clock was wrong.
+//! A lease that ends implausibly far in the future was written before the clock was set back, and counts as expired. Otherwise
+//! a dead relay's groups would stall for as long as the clock had been wrong.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use uuid::Uuid;
 use crate::base::context::ServiceContext;
 use crate::outbox::BUCKET_GROUPS;
 
-/// How long a lease lasts without renewal. Whoever is left looks when it runs out, so that the groups of a killed relay are
-/// in other hands within ten seconds.
+/// How long a lease lasts without renewal. The other relays check when it expires, so a killed relay's groups are
+/// taken over within ten seconds.
 const LEASE: Duration = Duration::from_secs(9);
 
 /// How much earlier than the database the holder considers its lease over.
@@ -33,20 +33,20 @@ pub(super) struct Lease {
 /// The outcome of a renewal.
 #[derive(Debug)]
 pub(super) struct Renewal {
-    /// Everything that is to be published from here.
+    /// The groups that this relay may publish.
     pub(super) leases: Vec<Lease>,
-    /// More than that is held: groups that are to go to other relays, once this one has left them.
+    /// Whether this relay also holds surplus groups, which go to other relays once it has finished with them.
     pub(super) is_leaving: bool,
     /// Publish nothing after this instant without another renewal.
     pub(super) deadline: Instant,
-    /// When the first lease of another relay runs out, unless that renews it: it may be dead.
+    /// The time until the first lease of another relay expires, in case that relay is dead.
     pub(super) next_free: Option<Duration>,
 }
 
-/// Renews what this relay holds, gives up what exceeds its fair share, takes what is free up to it.
+/// Renews this relay's leases, releases those beyond its fair share, and acquires free ones up to that share.
 ///
-/// A group is given up in two steps, or rows of it would be moved without a lease: first it is left out of the answer,
-/// and once the relay has left it (`has_left`) another may have it.
+/// A group is released in two steps, so that no row is moved without a lease. First it is omitted from the result; once the
+/// relay has finished with it (`has_left`), another relay may take it.
 pub(super) async fn renew(
     pool: &PgPool,
     context: &ServiceContext,
@@ -54,13 +54,13 @@ pub(super) async fn renew(
     has_left: impl Fn(i16) -> bool,
 ) -> sqlx::Result<Renewal> {
     let owner = context.instance;
-    // From before the first statement: the database's clock can only be later.
+    // Take the time before the first statement, so that the lease in the database can only end later.
     let deadline = Instant::now() + LEASE - MARGIN;
     let seconds = LEASE.as_secs_f64();
     announce(pool, owner, label, seconds).await?;
     let longest = 2.0 * seconds;
     let mut leases = extend(pool, owner, seconds).await?;
-    // The same groups are in excess at every renewal.
+    // Sort, so that every renewal picks the same surplus groups.
     leases.sort_unstable_by_key(|lease| lease.bucket_group);
     let share = fair_share(relays_alive(pool, longest).await?);
     let surplus: Vec<i16> = leases.drain(share.min(leases.len())..).map(|lease| lease.bucket_group).collect();
@@ -162,7 +162,7 @@ async fn take_free(pool: &PgPool, owner: Uuid, count: usize, [seconds, longest]:
     .await
 }
 
-/// Gives groups to whoever asks next.
+/// Releases groups for any relay to take.
 async fn release(pool: &PgPool, owner: Uuid, groups: &[i16]) -> sqlx::Result<()> {
     sqlx::query!(
         "update mesh.outbox_lease set owner = null, expires_at = '-infinity' where owner = $1 and bucket_group = any ($2)",
@@ -174,7 +174,7 @@ async fn release(pool: &PgPool, owner: Uuid, groups: &[i16]) -> sqlx::Result<()>
     Ok(())
 }
 
-/// Gives up everything, at shutdown, so that another replica need not wait for the lease to end.
+/// Releases all leases at shutdown, so that other replicas need not wait for them to expire.
 pub(super) async fn resign(pool: &PgPool, owner: Uuid) -> sqlx::Result<()> {
     sqlx::query!("update mesh.outbox_lease set owner = null, expires_at = '-infinity' where owner = $1", owner)
         .execute(pool)
@@ -193,7 +193,7 @@ mod tests {
     use super::fair_share;
 
     #[test]
-    fn the_shares_cover_all_groups_and_differ_by_what_rounding_takes() {
+    fn fair_shares_are_rounded_up_to_cover_all_groups() {
         assert_eq!([1, 2, 3, 4, 5, 16, 40].map(fair_share), [16, 8, 6, 4, 4, 1, 1]);
         assert_eq!(fair_share(0), 16, "a relay counts itself even when its row has just run out");
     }

@@ -1,4 +1,4 @@
-//! Publishes committed facts: claim, publish, move, under leases shared with the other replicas.
+//! The relay: claims committed events, publishes them and moves them out of the outbox, under leases shared with other replicas.
 //!
 //! The loop owns no transaction across a network call: a claim is one statement, the publish happens outside the database,
 //! the move is one statement fenced by the lease's epoch. While one round is being published, the next is read and the
@@ -45,18 +45,18 @@ use row::Row;
 use settle::StreamIdentity;
 use settler::Settler;
 
-/// The poll that is the truth behind all wake-ups. A commit of this process always wakes the relay, so that it finds only what
-/// others have written and could not tell.
+/// The poll that backs up the best-effort wake-ups. A commit of this process always wakes the relay, so polling only finds rows
+/// from other writers whose hint did not arrive.
 const POLL: Backoff = Backoff { first: Duration::from_millis(25), longest: Duration::from_millis(100) };
 
-/// After so many polls in a row that found nothing, about half a minute, the relay polls less often.
+/// After this many consecutive empty polls, about half a minute, the relay polls less often.
 const POLLS_BEFORE_REST: u32 = 300;
 const POLL_AT_REST: Duration = Duration::from_millis(400);
 
-/// Pauses after the database or the broker failed as a whole.
+/// The back-off after the database or the broker failed as a whole.
 const PAUSE: Backoff = Backoff { first: Duration::from_millis(100), longest: Duration::from_secs(1) };
 
-/// How long the stream is taken for the same one while the connection holds: somebody may make it anew under it.
+/// How long the stream's identity is cached while the connection holds. The stream may be recreated without a disconnection.
 const STREAM_FOR: Duration = Duration::from_secs(30);
 
 /// The relay of one process.
@@ -70,36 +70,36 @@ pub(crate) struct Relay {
     reader: Reader,
     publisher: Publisher,
     settler: Settler,
-    /// The stream that acknowledges, after how many lost connections it was looked up, and when.
+    /// The cached stream identity, with the disconnect count and the time of its lookup.
     stream: Option<(StreamIdentity, u64, Instant)>,
-    /// Read while the last round was published.
+    /// The next round, read while the previous one was published.
     ahead: Ahead,
     handover: mpsc::Receiver<Committed>,
-    /// Taken from the handover by the last wait.
+    /// Commits received from the handover during the last wait.
     handed: Vec<Committed>,
     held: Held,
     last_claim: Instant,
     idle_polls: u32,
     failures: u32,
     dead_keys_due: Instant,
-    /// The generation of database connections that all this was learnt from.
+    /// The generation of database connections on which this state is based.
     generation: u64,
 }
 
-/// Why a turn ended early.
+/// Why an iteration of the relay loop failed.
 #[derive(Debug, thiserror::Error)]
 enum TurnError {
     #[error("the database did not answer")]
     Database(#[from] sqlx::Error),
     #[error("the broker did not answer: {0}")]
     Broker(String),
-    #[error("what is published does not leave the outbox")]
+    #[error("published rows cannot be moved out of the outbox")]
     Unmoved,
 }
 
 impl Relay {
-    /// A relay over `pool`, which it shares with nothing else. It publishes until `soft`, and from then on
-    /// waits no more for a database that is away.
+    /// Creates a relay with exclusive use of `pool`. Once `soft` is cancelled, it stops publishing and no longer waits for an
+    /// unavailable database.
     pub(crate) fn new(
         pool: PgPool,
         context: Arc<ServiceContext>,
@@ -130,14 +130,14 @@ impl Relay {
         }
     }
 
-    /// Moves acknowledged rows at once, for a process in which somebody waits for the outbox to be empty.
+    /// Moves acknowledged rows immediately, for a process that waits for the outbox to be empty.
     pub(crate) fn move_at_once(&mut self) {
         self.settler.gathers = false;
     }
 
-    /// Publishes until the soft token; then ends the round in hand and gives up the leases.
+    /// Publishes until the soft token is cancelled, then finishes the current round and releases the leases.
     pub(crate) async fn run(mut self) {
-        // Without its keeper the relay would wait for leases for ever. It ends with it, and so does the process.
+        // Without its keeper the relay would wait for leases forever. So if the keeper ends, the relay and the process end too.
         let soft = self.soft.child_token();
         let ends_the_relay = soft.clone().drop_guard();
         let keeper_stop = CancellationToken::new();
@@ -174,7 +174,7 @@ impl Relay {
         metrics::relay_state(RelayState::Off);
     }
 
-    /// One round, or one wait.
+    /// Publishes one round, or waits once for work.
     async fn turn(&mut self, soft: &CancellationToken) -> Result<(), TurnError> {
         if self.generation != self.context.links.generation() {
             self.start_over().await;
@@ -198,7 +198,7 @@ impl Relay {
         }
         if rows.is_empty() {
             metrics::relay_state(RelayState::Idle);
-            self.wait_for_facts(soft).await;
+            self.wait_for_events(soft).await;
             return Ok(());
         }
         failpoints::hit("relay.after_claim");
@@ -211,11 +211,11 @@ impl Relay {
         self.round(identity, Ahead { rows, prepared }).await
     }
 
-    /// Forgets all that is in memory, as a new process would. The last turn may have been ended anywhere, and rows that were handed
-    /// over may be those of a server that has lost them.
+    /// Drops all in-memory state, as a restart would. The last iteration may have been aborted anywhere, and handed-over rows
+    /// may come from a database server that has lost them.
     async fn start_over(&mut self) {
         let generation = self.context.links.generation();
-        // What is acknowledged would otherwise be published again.
+        // Finish the moves first, or acknowledged rows would be republished.
         self.settler.finish(0).await;
         self.reader = Reader::new(self.pool.clone());
         self.ahead = Ahead::default();
@@ -226,7 +226,7 @@ impl Relay {
         self.generation = generation;
     }
 
-    /// The rows that were handed over, or those of the outbox when something else may be there. A claim sees the handed rows too.
+    /// Returns the handed-over rows, or claims from the outbox if it may hold others. A claim also sees the handed-over rows.
     async fn next_rows(&mut self) -> sqlx::Result<Vec<Row>> {
         let mut handed = std::mem::take(&mut self.handed);
         if !handed.is_empty() || !self.reader.has_read_all {
@@ -241,7 +241,7 @@ impl Relay {
         Ok(rows)
     }
 
-    /// Publishes a round; prepares the next one meanwhile when this one was full enough to promise more.
+    /// Publishes a round. If it is full enough to suggest a backlog, prepares the next one concurrently.
     async fn round(&mut self, identity: StreamIdentity, Ahead { rows, prepared }: Ahead) -> Result<(), TurnError> {
         self.report_work();
         let (round, ahead) = if ahead::is_deep(&rows) {
@@ -251,7 +251,7 @@ impl Relay {
         } else {
             (self.publisher.publish(&rows, prepared).await, Ok(Ahead::default()))
         };
-        // The outcomes first: what was stored must be moved even when reading ahead failed.
+        // Apply the outcomes first: stored rows must be moved even if reading ahead failed.
         let ended = self.conclude(identity, &rows, round).await;
         self.ahead = ahead?;
         if !matches!(ended, Ok(RoundEnd::Stored)) {
@@ -266,7 +266,7 @@ impl Relay {
         }
     }
 
-    /// Takes over the newest renewal, and tells the keeper what is in flight.
+    /// Applies the latest renewal, and reports the groups in flight to the keeper.
     fn follow_leases(&mut self) {
         let newest = self.shared.held.borrow().clone();
         if newest.renewal != self.held.renewal {
@@ -281,7 +281,7 @@ impl Relay {
 
     fn take_over(&mut self, newest: Held) {
         if newest.leases.iter().any(|lease| !self.held.leases.contains(lease)) {
-            // The holder before may have put a row aside a moment ago.
+            // The previous holder may just have moved a row to `outbox_dead`.
             self.dead_keys_due = Instant::now();
         }
         self.reader.set_leases(&newest.leases);
@@ -291,8 +291,8 @@ impl Relay {
         self.held = newest;
     }
 
-    /// The stream's identity; looked up again after every lost connection and every now and then, because it may be another
-    /// stream by then.
+    /// The stream's identity. It is looked up again after every disconnection and periodically, because the stream may have
+    /// been recreated.
     async fn stream_identity(&mut self) -> Result<StreamIdentity, TurnError> {
         let events = self.broker.events();
         let disconnects = events.disconnects();
@@ -323,11 +323,11 @@ impl Relay {
         }
     }
 
-    async fn wait_for_facts(&mut self, soft: &CancellationToken) {
+    async fn wait_for_events(&mut self, soft: &CancellationToken) {
         let pause = if self.idle_polls < POLLS_BEFORE_REST { POLL.delay(self.idle_polls.max(1)) } else { POLL_AT_REST };
         let poll = self.last_claim + pause;
         let until = self.reader.blocked.next_due(Instant::now()).map_or(poll, |due| due.min(poll));
-        // In this order, so that a steady handover starves neither the other processes' rows nor the poll.
+        // Biased, so that a steady handover starves neither the other processes' rows nor the poll.
         tokio::select! {
             biased;
             () = soft.cancelled() => {}
@@ -338,7 +338,7 @@ impl Relay {
         self.reader.has_read_all = false;
     }
 
-    /// Waits out a pause, or less when the connection comes back meanwhile.
+    /// Sleeps for `pause`, or until a lost connection is restored.
     async fn pause(&self, pause: Duration, soft: &CancellationToken) {
         let lost = !self.broker.events().is_connected();
         tokio::select! {

@@ -1,4 +1,4 @@
-//! What a publish says about a row. Pure: every answer of the broker is decided here, once.
+//! Classifies the broker's reply to a publish. Every reply is interpreted here and nowhere else. No I/O.
 
 use async_nats::jetstream;
 use async_nats::jetstream::context::{PublishError, PublishErrorKind};
@@ -6,32 +6,32 @@ use async_nats::jetstream::publish::PublishAck;
 
 use crate::nats::{passes, server_error};
 
-/// What is known about a row after its publish.
+/// The outcome of publishing a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// Stored, at this sequence. The only outcome that lets the row leave the outbox.
     Stored(i64),
-    /// Nobody knows whether it was stored: send it again under the same id. Says nothing against the row.
+    /// The row may or may not be stored, and is resent under the same id. This does not count as an attempt.
     Unknown(String),
     /// The broker refused this row.
     Refused(String),
-    /// Not stored: the server remembers the id of a message that it does not hold any more, and answers with the place
-    /// where it was. It takes the fact when its duplicate window has passed.
+    /// Not stored: the server deduplicated against a message that it no longer holds, and replied with that message's sequence.
+    /// It accepts the event after its duplicate window.
     Remembered,
     /// Not sent, because an earlier row of its key was not stored.
     HeldBack,
 }
 
-/// At a place that the stream has given.
+/// The outcome for a stream sequence that the server assigned.
 pub(super) fn at(sequence: u64) -> Outcome {
     match i64::try_from(sequence) {
         Ok(sequence) if sequence > 0 => Outcome::Stored(sequence),
-        _ => Outcome::Unknown(format!("stored at {sequence}, which is no place")),
+        _ => Outcome::Unknown(format!("stored at {sequence}, which is not a valid stream sequence")),
     }
 }
 
-/// From an acknowledgement. `duplicate` is success too: the sequence is that of the first copy. Unless that is `lost`, the
-/// place where the stream is known not to hold the fact any more.
+/// Classifies an acknowledgement. A duplicate is a success with the first copy's sequence, unless that sequence is `lost`,
+/// where the stream is known to no longer hold the event.
 pub(super) fn from_ack(ack: &PublishAck, lost: Option<i64>) -> Outcome {
     match i64::try_from(ack.sequence) {
         Ok(sequence) if ack.duplicate && lost == Some(sequence) => Outcome::Remembered,
@@ -40,10 +40,10 @@ pub(super) fn from_ack(ack: &PublishAck, lost: Option<i64>) -> Outcome {
     }
 }
 
-/// From an error of a single publish. A missing permission looks like a time-out here; the client's events tell.
+/// Classifies the error of a single publish. A missing permission looks like a timeout here; only the client's events reveal it.
 pub(super) fn from_error(error: &PublishError) -> Outcome {
     match error.kind() {
-        // No leader, a restart, a lost connection, a full window: all pass.
+        // No leader, a restart, a lost connection and a full window are all transient.
         PublishErrorKind::StreamNotFound
         | PublishErrorKind::TimedOut
         | PublishErrorKind::BrokenPipe
@@ -58,7 +58,7 @@ pub(super) fn from_error(error: &PublishError) -> Outcome {
     }
 }
 
-/// From an error that the stream itself answered.
+/// Classifies an error that the stream returned.
 pub(super) fn from_server_error(error: &jetstream::Error) -> Outcome {
     let text = error.to_string();
     if passes(error) { Outcome::Unknown(text) } else { Outcome::Refused(text) }
@@ -84,12 +84,12 @@ mod tests {
         assert_eq!(ack(7, false), Outcome::Stored(7));
         assert_eq!(ack(7, true), Outcome::Stored(7));
         assert!(matches!(ack(0, true), Outcome::Unknown(_)));
-        assert_eq!(ack(9, true), Outcome::Remembered, "a copy that is known to be gone is no copy");
-        assert_eq!(ack(9, false), Outcome::Stored(9), "stored anew, where it was before by chance");
+        assert_eq!(ack(9, true), Outcome::Remembered, "a duplicate of a lost message is not stored");
+        assert_eq!(ack(9, false), Outcome::Stored(9), "stored again, by chance at the same sequence");
     }
 
     #[test]
-    fn what_passes_by_itself_says_nothing_against_the_row() {
+    fn transient_errors_do_not_count_against_the_row() {
         for kind in [PublishErrorKind::StreamNotFound, PublishErrorKind::TimedOut, PublishErrorKind::BrokenPipe] {
             assert!(matches!(from_error(&PublishError::new(kind)), Outcome::Unknown(_)), "{kind:?}");
         }

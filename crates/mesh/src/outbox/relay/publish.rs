@@ -1,4 +1,4 @@
-//! Sending rows to JetStream and learning what became of each. Nothing here touches the database.
+//! Publishes rows to JetStream and collects the outcome of each. Nothing here touches the database.
 
 use std::collections::{HashMap, HashSet};
 use std::future::IntoFuture;
@@ -26,7 +26,7 @@ pub(super) struct Publisher {
     broker: Arc<Broker>,
     context: Arc<ServiceContext>,
     methods: MethodChoice,
-    /// Nobody knows what became of the last batch.
+    /// Whether the outcome of the last batch is unknown.
     batch_in_doubt: bool,
     /// Acknowledgements that never came. Each leaks an entry in the client, so after many the client is replaced.
     lost_acks: u64,
@@ -35,7 +35,7 @@ pub(super) struct Publisher {
 /// Lost acknowledgements after which the client is replaced (about 7 MB of leaked entries).
 const LOST_ACKS_MAX: u64 = 10_000;
 
-/// A round's outcomes, one for each row, and the way it went.
+/// A round's publish method and its outcomes, one per row.
 #[derive(Debug)]
 pub(super) struct Round {
     pub(super) method: Method,
@@ -47,7 +47,7 @@ impl Publisher {
         Self { broker, context, methods: MethodChoice::default(), batch_in_doubt: false, lost_acks: 0 }
     }
 
-    /// How to publish the round after one of so many rows; nothing while that rests on a batch in doubt.
+    /// Chooses the method for the round after one of this size. `None` while a batch is in doubt.
     pub(super) fn choose_ahead(&mut self, rows: usize) -> Option<Method> {
         (!self.batch_in_doubt).then(|| self.choose(rows))
     }
@@ -79,14 +79,15 @@ impl Publisher {
         round
     }
 
-    /// One atomic batch.
+    /// Publishes the rows as one atomic batch.
     async fn batch(&mut self, rows: &[Row]) -> Round {
         let id = self.context.clock.draw_id().to_string();
         let end = batch::publish(&self.broker, id, rows).await;
         self.ended(end, rows).await
     }
 
-    /// The outcomes of a batch; single messages when the server did not take it as one (a known id in it, a refused subject).
+    /// Maps a batch's result to outcomes. Falls back to single messages if the batch was refused, as for a duplicate id or a
+    /// denied subject.
     async fn ended(&mut self, end: BatchEnd, rows: &[Row]) -> Round {
         match end {
             BatchEnd::Stored(first) => {
@@ -94,8 +95,8 @@ impl Publisher {
                 Round { method: Method::Batch, outcomes }
             }
             BatchEnd::Unknown(why) => {
-                // The rows are sent again one by one: if they are stored, a batch of known ids would be refused whole, and
-                // if one of them is at fault, only that way tells which.
+                // Resend the rows one by one. If they were stored, a batch of duplicate ids would be refused whole; if one row
+                // is at fault, only single publishes reveal which.
                 self.batch_in_doubt = true;
                 tracing::warn!(why, rows = rows.len(), "the outcome of an atomic batch is unknown");
                 let outcomes = vec![Outcome::Unknown(why); rows.len()];
@@ -156,7 +157,7 @@ impl Publisher {
         settled
     }
 
-    /// Waits until something is known about every row that was sent.
+    /// Waits until every sent row has an outcome.
     async fn acknowledgements(
         &mut self,
         rows: &[Row],
@@ -186,7 +187,7 @@ impl Publisher {
                         None => true,
                     });
                 }
-                // No acknowledgement crosses a lost connection either.
+                // No acknowledgement arrives after a lost connection either.
                 () = &mut disconnected => {
                     self.lost_acks += open.len() as u64;
                     let lost = || Outcome::Unknown("the connection was lost before the acknowledgement".to_owned());
@@ -206,7 +207,7 @@ impl Publisher {
         }
     }
 
-    /// Replaces the client when it has leaked too much, and says whether it did.
+    /// Replaces the client if it has leaked too many entries. Returns whether it did.
     pub(super) async fn replace_leaky_client(&mut self) -> bool {
         if self.lost_acks < LOST_ACKS_MAX {
             return false;

@@ -1,4 +1,4 @@
-//! What the relay reads next: the leased groups with their floors, the rows in flight, the keys that are held back.
+//! Decides which rows the relay reads next, from the leased groups and their floors, the rows in flight and the blocked keys.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -18,15 +18,15 @@ use super::session::Session;
 use crate::nats::method::BATCH_MAX;
 use crate::outbox::handover::Committed;
 
-/// Most bytes of one round.
+/// The maximum size of one round, in bytes.
 const ROUND_BYTES_MAX: usize = 8 * 1_024 * 1_024;
 
-/// How often the floors are advanced at most, and after how many rows. They spare a claim the rows that have gone, so a few
-/// of those cost less than four statements.
+/// The minimum interval between floor advances, and the number of claimed rows that triggers one. A floor only saves a claim
+/// from scanning deleted rows, and a few of those cost less than the four statements of an advance.
 const FLOOR_EVERY: Duration = Duration::from_millis(50);
 const FLOOR_AFTER: usize = 500;
 
-/// How often they are advanced however few rows there are: a row that commits very late lies above them all the same.
+/// The interval between floor advances when few rows are claimed. Even a very late commit lies above the floor.
 const FLOOR_AT_LEAST_EVERY: Duration = Duration::from_secs(1);
 
 /// One leased bucket group.
@@ -35,7 +35,8 @@ struct Group {
     lease: Lease,
     /// Nothing is left at or below it, and nothing can appear there any more.
     floor: i64,
-    /// Nothing can appear at or below it any more, and what is left there is in flight. Falls back when a row is given back.
+    /// Nothing can appear at or below this sequence any more, and the remaining rows there are in flight. Reset when a row is
+    /// given back.
     taken: i64,
 }
 
@@ -52,9 +53,9 @@ pub(super) struct Reader {
     /// Every row up to this sequence is committed or will never be.
     proven: i64,
     floors_seen: Instant,
-    /// Rows that were claimed since.
+    /// The number of rows claimed since the floors were last advanced.
     claimed: usize,
-    /// The last claim saw everything that there was, and nothing came back since.
+    /// Whether the last claim read every available row, and no row was given back since.
     pub(super) has_read_all: bool,
     /// The last sequence for which all floors are known to be final.
     settled_up_to: Option<i64>,
@@ -78,7 +79,7 @@ impl Reader {
         }
     }
 
-    /// Takes over the leases that are held now. A group that is new, or whose epoch changed, starts from the beginning.
+    /// Applies the current leases. A group that is new, or whose epoch changed, is read from the beginning.
     pub(super) fn set_leases(&mut self, leases: &[Lease]) {
         let known = std::mem::take(&mut self.groups);
         for &lease in leases {
@@ -95,8 +96,8 @@ impl Reader {
         }
     }
 
-    /// Takes over the keys behind dead rows. A key that is not among them any more had its row put back, at its old
-    /// sequence, which may lie below the floor: everything is read anew.
+    /// Applies the set of keys with dead rows. A key that has left the set had its row retried under its old sequence, which
+    /// may lie below the floor, so the floors are reset.
     pub(super) fn set_dead_keys(&mut self, keys: Vec<String>) {
         if self.blocked.set_dead(keys) {
             self.reset_floors();
@@ -129,8 +130,8 @@ impl Reader {
         }
     }
 
-    /// Takes rows that were handed over as the next round. None when a claim has to read it: there may be other rows, or one of
-    /// these is not known to be the next of its key.
+    /// Uses handed-over rows as the next round. Returns `None` if a claim is needed: there may be other rows, or one of these
+    /// is not known to be the next of its key.
     pub(super) fn adopt(&mut self, handed: Vec<Committed>) -> Option<Vec<Row>> {
         let rows = self.has_read_all.then(|| self.in_order(handed)).flatten();
         self.has_read_all = rows.is_some();
@@ -145,7 +146,7 @@ impl Reader {
         for Committed { rows: committed, visible_after } in handed {
             for (event, position) in committed {
                 let group = self.groups.iter().find(|group| group.lease.bucket_group == event.bucket_group);
-                // Another relay's, or a claim was quicker.
+                // Skip a row that belongs to another relay, or that a claim has already read.
                 let Some(group) = group.filter(|_| !self.in_flight.contains_key(&position.seq)) else { continue };
                 let is_next = self.recent.is_next(&event.key, position.key_version, visible_after)
                     || rows.iter().any(|row| row.key_version + 1 == position.key_version && row.key == event.key);
@@ -168,8 +169,7 @@ impl Reader {
         self.groups.iter().any(|group| group.lease == lease)
     }
 
-    /// Of rows that were read ahead, those that may still be published: leased, and not of a key that failed meanwhile.
-    /// The others are given back.
+    /// Retains the read-ahead rows that are still leased and whose key has not failed meanwhile. The others are given back.
     pub(super) fn still_publishable(&mut self, rows: Vec<Row>, now: Instant) -> Vec<Row> {
         let (keep, give_back): (Vec<Row>, Vec<Row>) =
             rows.into_iter().partition(|row| self.covers(row) && !self.blocked.is_held(&row.key, now));
@@ -177,7 +177,7 @@ impl Reader {
         keep
     }
 
-    /// The rows are not being published any more; the next claim sees them again.
+    /// Removes rows from the in-flight set, so that the next claim reads them again.
     pub(super) fn give_back(&mut self, sequences: impl IntoIterator<Item = i64>) {
         for seq in sequences {
             let Some(bucket_group) = self.in_flight.remove(&seq) else { continue };
@@ -187,7 +187,7 @@ impl Reader {
         }
     }
 
-    /// The rows have left the outbox.
+    /// Records that the rows have left the outbox.
     pub(super) fn settled(&mut self, sequences: impl IntoIterator<Item = i64>) {
         for seq in sequences {
             self.in_flight.remove(&seq);
@@ -201,15 +201,15 @@ impl Reader {
 
     /// Reads the next round: the first rows of each group that are neither in flight nor of a held key.
     ///
-    /// Always in one statement, and from where it is proven that nothing is missed. A mere reading position would pass a row
-    /// that is committed late, and read a later row of its key first.
+    /// It is always one statement, and starts at a proven position. A plain cursor would skip a row that commits late, and read
+    /// a later row of its key first.
     pub(super) async fn claim(&mut self) -> sqlx::Result<Vec<Row>> {
         let mut connection = self.connection().await?;
         let held = self.blocked.held(Instant::now());
-        // What is proven before the statement begins, the statement sees.
+        // The statement sees every row that was proven committed before it began.
         let proven = self.proven;
-        let in_flight = self.in_flight_behind_the_taken();
-        // Round by round another group comes first, so that a cut round starves none.
+        let in_flight = self.in_flight_in_claim_range();
+        // Rotate the groups, so that truncating rounds starves none of them.
         let step = usize::from(self.groups.len() > 1);
         self.groups.rotate_left(step);
         let ranges: Vec<Range> = self.groups.iter().map(Group::range).collect();
@@ -219,12 +219,12 @@ impl Reader {
         self.session.keep(connection);
         let read = rows.len();
         cut(&mut rows);
-        // Recovery repeats lost transactions in the order of the stream, so that should be the order of their commits.
+        // Recovery redoes lost transactions in stream order, so that should match commit order.
         rows.sort_unstable_by_key(|row| row.seq);
         self.has_read_all = read < per_group && rows.len() == read;
         self.claimed += rows.len();
         self.in_flight.extend(rows.iter().map(|row| (row.seq, row.bucket_group)));
-        // The rows of held keys were passed over, and are not in flight.
+        // Advance only without held keys: their rows were skipped, and are not in flight.
         if held.is_empty() {
             for row in &rows {
                 let group = self.groups.iter_mut().find(|group| group.lease.bucket_group == row.bucket_group);
@@ -234,25 +234,25 @@ impl Reader {
         Ok(rows)
     }
 
-    /// A connection. What was proven of another server, or of this one before a crash, says nothing any more: the sequence
-    /// may go on from an earlier value, below a floor.
+    /// Takes a connection, and resets the floors if it is new. After a failover or a crash the sequence may resume from an
+    /// earlier value, below a floor.
     async fn connection(&mut self) -> sqlx::Result<PoolConnection<Postgres>> {
         let connection = self.session.take().await?;
-        if self.session.take_has_met_new() {
+        if self.session.take_has_new_backend() {
             self.reset_floors();
         }
         Ok(connection)
     }
 
-    /// The rows in flight that the next claim would come upon.
-    fn in_flight_behind_the_taken(&self) -> Vec<i64> {
+    /// The rows in flight that the next claim would otherwise read.
+    fn in_flight_in_claim_range(&self) -> Vec<i64> {
         let begins: HashMap<i16, i64> =
             self.groups.iter().map(|group| (group.lease.bucket_group, group.range().after)).collect();
         let is_behind = |seq: i64, group: &i16| begins.get(group).is_some_and(|begin| seq > *begin);
         self.in_flight.iter().filter(|(seq, group)| is_behind(**seq, group)).map(|(seq, _)| *seq).collect()
     }
 
-    /// Advances the floors as far as it is proven, when it is time to.
+    /// Advances the floors as far as is proven, when that is due.
     pub(super) async fn advance_floors(&mut self) -> sqlx::Result<()> {
         let rest = if self.claimed < FLOOR_AFTER { FLOOR_AT_LEAST_EVERY } else { FLOOR_EVERY };
         if self.floors_seen.elapsed() < rest || self.groups.is_empty() {
@@ -307,7 +307,7 @@ impl Group {
     }
 }
 
-/// Cuts a round to its limits. Rows of one key are in order, so what is cut of a key is its end.
+/// Truncates a round to its limits. A key's rows are in order, so only its latest rows are dropped.
 fn cut(rows: &mut Vec<Row>) {
     let mut bytes = 0;
     let within = rows.iter().take(BATCH_MAX).take_while(|row| {

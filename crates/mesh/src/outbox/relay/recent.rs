@@ -1,4 +1,4 @@
-//! The latest version of each key that this relay has published lately. Pure.
+//! Remembers the latest version of each key that this relay has recently published. No I/O.
 //!
 //! A row that was handed over in memory may overtake an earlier row of its key, which another process committed or whose
 //! handover is late. So it is published only when it is the first of its key, or follows the version remembered here.
@@ -15,7 +15,7 @@ pub(super) struct RecentKeys {
     young: HashMap<String, i64>,
     old: HashMap<String, i64>,
     young_since: Instant,
-    /// Everything that was published after this is remembered.
+    /// Every version published after this instant is remembered.
     complete_since: Instant,
 }
 
@@ -24,7 +24,7 @@ impl RecentKeys {
         Self { young: HashMap::new(), old: HashMap::new(), young_since: now, complete_since: now }
     }
 
-    /// The stream has acknowledged this version of the key.
+    /// Records that the stream has acknowledged this version of the key.
     pub(super) fn published(&mut self, key: &str, version: i64, now: Instant) {
         if self.young.len() >= KEYS_MAX {
             self.old = std::mem::take(&mut self.young);
@@ -33,7 +33,8 @@ impl RecentKeys {
         self.young.insert(key.to_owned(), version);
     }
 
-    /// Whether a row is the next of its key. One that was visible before this memory began may be published already.
+    /// Whether a row is the next of its key. A row that was visible before `complete_since` may already be published, so it
+    /// never is.
     pub(super) fn is_next(&self, key: &str, version: i64, visible_after: Instant) -> bool {
         let last = self.young.get(key).or_else(|| self.old.get(key)).copied().unwrap_or(0);
         visible_after > self.complete_since && version == last + 1

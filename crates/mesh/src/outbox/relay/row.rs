@@ -11,10 +11,10 @@ use uuid::Uuid;
 
 use crate::base::failpoints;
 use crate::nats::{STREAM, batch};
-use crate::outbox::StagedFact;
+use crate::outbox::StagedEvent;
 use crate::outbox::handover::Position;
 
-/// A committed fact that the relay has read.
+/// A committed event that the relay has read.
 #[derive(Debug, Clone)]
 pub(super) struct Row {
     pub(super) bucket_group: i16,
@@ -26,18 +26,18 @@ pub(super) struct Row {
     pub(super) headers: String,
     pub(super) payload: Bytes,
     pub(super) occurred_at: OffsetDateTime,
-    /// Publishes that the broker refused so far.
+    /// The number of publishes that the broker has refused.
     pub(super) attempts: i32,
-    /// Where the stream had stored the fact before it lost it, 0 in another stream; `None` when it never was.
+    /// The event's stream sequence before the stream lost it, or 0 if that was another stream. `None` if it was never lost.
     pub(super) lost_sequence: Option<i64>,
     /// The lease epoch under which the row was read.
     pub(super) epoch: i64,
 }
 
-/// Why a row cannot become a message. It never will: the writer's validation was bypassed.
+/// Why a row cannot be converted to a message. The error is permanent: the writer bypassed validation.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RowError {
-    #[error("the stored header list is no JSON array of pairs")]
+    #[error("the stored header list is not a JSON array of pairs")]
     HeaderList(#[from] serde_json::Error),
     #[error("the header `{name}` holds a value that NATS does not carry")]
     HeaderValue { name: String },
@@ -48,9 +48,9 @@ pub(super) enum RowError {
 struct Pair<'a>(#[serde(borrow)] Cow<'a, str>, #[serde(borrow)] Cow<'a, str>);
 
 impl Row {
-    /// The row that a claim under the lease of `epoch` would read.
-    pub(super) fn handed(event: StagedFact, position: Position, epoch: i64) -> Self {
-        let StagedFact { bucket_group, event_id, subject, key, headers, payload, .. } = event;
+    /// Builds from a handed-over event the row that a claim under the lease of `epoch` would read.
+    pub(super) fn handed(event: StagedEvent, position: Position, epoch: i64) -> Self {
+        let StagedEvent { bucket_group, event_id, subject, key, headers, payload, .. } = event;
         let Position { seq, key_version, occurred_at } = position;
         Self {
             bucket_group,

@@ -1,4 +1,4 @@
-//! A connection that the relay keeps between its statements.
+//! Holds a database connection for the relay between its statements.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -10,33 +10,33 @@ use tokio::time::Instant;
 
 use crate::base::links::Links;
 
-/// How long one is kept before the pool sees it again, which renews those that have served long enough.
+/// How long a connection is held before it returns to the pool, which replaces old connections.
 const KEPT_FOR: Duration = Duration::from_secs(60);
 
-/// Backends that are remembered: many more than the pool has at a time.
+/// The number of remembered backends: many more than the pool has at a time.
 const KNOWN_MAX: usize = 64;
 
-/// A process of the server, by the start of that and its own id.
+/// A PostgreSQL backend, identified by the server's start time and its process id.
 type Backend = (OffsetDateTime, i32);
 
-/// One connection at a time. The pool tests each that comes back by a round trip, and most statements of the relay are no
-/// longer than that.
+/// Holds one connection at a time. The pool tests every returned connection with a round trip, which takes as long as most of
+/// the relay's statements.
 #[derive(Debug)]
 pub(super) struct Session {
     pool: PgPool,
     kept: Option<PoolConnection<Postgres>>,
     since: Instant,
     known: HashSet<Backend>,
-    has_met_new: bool,
+    has_new_backend: bool,
 }
 
 impl Session {
     pub(super) fn of(pool: PgPool) -> Self {
-        Self { pool, kept: None, since: Instant::now(), known: HashSet::new(), has_met_new: false }
+        Self { pool, kept: None, since: Instant::now(), known: HashSet::new(), has_new_backend: false }
     }
 
-    /// The connection, to be given to [`Session::keep`] when its statements have succeeded. Dropped after a failure, it goes
-    /// back to the pool, which finds out whether it still works.
+    /// Takes the connection. Pass it to [`Session::keep`] once its statements have succeeded. If it is dropped after a failure,
+    /// it returns to the pool, which tests it.
     pub(super) async fn take(&mut self) -> sqlx::Result<PoolConnection<Postgres>> {
         if let Some(connection) = self.kept.take() {
             return Ok(connection);
@@ -44,7 +44,7 @@ impl Session {
         let mut connection = self.pool.acquire().await?;
         let backend = backend(&mut connection).await?;
         if !self.known.contains(&backend) {
-            self.has_met_new = true;
+            self.has_new_backend = true;
             if self.known.len() >= KNOWN_MAX {
                 self.known.clear();
             }
@@ -54,15 +54,15 @@ impl Session {
         Ok(connection)
     }
 
-    /// Lets go of a kept connection that has been given up.
+    /// Drops the held connection if it is no longer trusted.
     pub(super) fn follow(&mut self, links: &Links) {
         self.kept.take_if(|_| !links.trusts(self.since.elapsed()));
     }
 
-    /// True once after a connection to a process of the server that was not known. A server that has crashed and recovered has
-    /// no other: what was not flushed is gone, and nothing else tells, since it goes on under its old start time.
-    pub(super) fn take_has_met_new(&mut self) -> bool {
-        std::mem::take(&mut self.has_met_new)
+    /// Returns true once after connecting to an unknown backend. That is the only sign of a crash recovery, which loses
+    /// unflushed writes: all backends are new, but the server keeps its start time.
+    pub(super) fn take_has_new_backend(&mut self) -> bool {
+        std::mem::take(&mut self.has_new_backend)
     }
 
     pub(super) fn keep(&mut self, connection: PoolConnection<Postgres>) {

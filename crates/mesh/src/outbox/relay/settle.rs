@@ -1,9 +1,11 @@
-//! What happens to a row after its publish: acknowledged rows move, refused rows are counted, hopeless rows are put aside.
-//! Every statement is fenced by the epoch of the lease under which the row was read, and names the fact, not only its place.
+//! Updates rows after their publish: acknowledged rows move to `outbox_sent`, refusals are counted, and rows whose attempts are
+//! exhausted move to `outbox_dead`. Every statement is fenced by the epoch of the lease under which the row was read, and
+//! matches the event id as well as the `seq`.
 //!
-//! Many rows are looked up one by one, in a subquery that its `limit` keeps apart, and changed by their `ctid`. A join by the key would
-//! leave the planner a choice: vacuum mostly finds the outbox empty, and what seems to be one row is read first, a whole backlog
-//! that is then compared with every acknowledged row. `is true` keeps the leases out of the join as well: they are read once.
+//! Rows are looked up one by one, in a subquery that its `limit` keeps from being flattened, and changed by `ctid`. A join on
+//! the key would let the planner choose badly: vacuum usually finds the outbox empty, so the planner expects one row, scans the
+//! whole backlog first, and compares it with every acknowledged row. `is true` likewise keeps the leases out of the join, so
+//! they are read once.
 
 use sqlx::PgExecutor;
 use time::OffsetDateTime;
@@ -16,19 +18,19 @@ use super::row::Row;
 pub(super) struct Acknowledged {
     pub(super) bucket_group: i16,
     pub(super) seq: i64,
-    /// A database that has lost its last commits gives their sequences to other facts.
+    /// Matched along with `seq`, because a database that has lost its last commits reuses their sequences for other events.
     pub(super) event_id: Uuid,
     pub(super) epoch: i64,
     pub(super) stream_sequence: i64,
 }
 
-/// Which stream acknowledged: a stream that was deleted and made again counts its sequences anew.
+/// Identifies the stream that acknowledged a row. A recreated stream restarts its sequences.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct StreamIdentity {
     pub(super) created: OffsetDateTime,
 }
 
-/// Acknowledged rows as a statement takes many of them.
+/// Acknowledged rows as one array per column.
 struct Columns {
     groups: Vec<i16>,
     sequences: Vec<i64>,
@@ -98,20 +100,20 @@ pub(super) async fn move_sent(
     Ok(moved.rows_affected())
 }
 
-/// What an acknowledged row says that does not leave the outbox.
+/// The error recorded for an acknowledged row that cannot be moved out of the outbox.
 pub(super) const STAYS: &str =
     "the stream has the event, and the database keeps it in the outbox: look for a trigger or a policy on mesh.outbox";
 
 /// An acknowledged row that is still in the outbox although its lease is held.
 #[derive(Debug, Clone)]
 pub(super) struct Stayed {
-    /// The stream that has it.
+    /// The stream that acknowledged it.
     pub(super) identity: StreamIdentity,
     pub(super) acknowledged: Acknowledged,
     pub(super) key: String,
 }
 
-/// Of rows that were to be moved, those that are left and are still this owner's. Notes with each why.
+/// Returns the rows that remain after a move although this owner still holds their lease, and records [`STAYS`] as their error.
 pub(super) async fn stayed(
     executor: impl PgExecutor<'_>,
     owner: Uuid,
@@ -166,7 +168,7 @@ pub(super) async fn stayed(
     .await
 }
 
-/// Counts a refused publish of a row and keeps the reason with it.
+/// Counts a refused publish of a row, and stores the reason.
 pub(super) async fn count_refusal(
     executor: impl PgExecutor<'_>,
     owner: Uuid,
@@ -192,7 +194,7 @@ pub(super) async fn count_refusal(
     Ok(())
 }
 
-/// Puts a hopeless row aside with its last error. The later rows of its key wait behind it.
+/// Moves a row whose attempts are exhausted to `outbox_dead`, with its last error. Later rows of its key wait behind it.
 pub(super) async fn move_dead(executor: impl PgExecutor<'_>, owner: Uuid, row: &Row, error: &str) -> sqlx::Result<()> {
     sqlx::query!(
         r#"
@@ -223,7 +225,7 @@ pub(super) async fn move_dead(executor: impl PgExecutor<'_>, owner: Uuid, row: &
     Ok(())
 }
 
-/// The keys whose rows wait behind one that was put aside.
+/// The keys that are blocked by a row in `outbox_dead`.
 pub(super) async fn dead_keys(executor: impl PgExecutor<'_>) -> sqlx::Result<Vec<String>> {
     sqlx::query_scalar!("select distinct partition_key from mesh.outbox_dead").fetch_all(executor).await
 }

@@ -1,4 +1,4 @@
-//! Moves acknowledged rows behind the relay's back, so that the next round is published meanwhile.
+//! Moves acknowledged rows to `outbox_sent` in the background, while the relay publishes the next round.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,18 +18,18 @@ use crate::base::context::ServiceContext;
 use crate::base::failpoints;
 use crate::postgres::errors::{is_cancelled, is_conflict, is_outage};
 
-/// Delays between tries to move rows while the database is away. Their acknowledgements are known: publishing them again
-/// would only make duplicates.
+/// The back-off for moving rows while the database is unavailable. They are already acknowledged, so republishing them would
+/// only create duplicates.
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(2) };
 
-/// Moves that run at the same time, at most.
+/// The maximum number of concurrent moves.
 const MOVES_MAX: usize = 2;
 
 /// How long a move waits for the rows of further rounds. Each move is a commit, and no saga waits for it. After a crash the rows
 /// are published again, and the stream drops them as duplicates.
 const GATHER_FOR: Duration = Duration::from_millis(100);
 
-/// So many rows are moved without waiting.
+/// This many rows are moved without waiting for more.
 const GATHER_MAX: usize = 256;
 
 /// Runs the moves.
@@ -43,16 +43,16 @@ pub(super) struct Settler {
     pub(super) gathers: bool,
     /// Adds rows to the last of the running moves while it waits for more.
     gathering: Option<(StreamIdentity, mpsc::UnboundedSender<Vec<Acknowledged>>)>,
-    /// Whether the last round was large. The rest of a backlog has nothing to wait for.
+    /// Whether the last round was large. The tail of a backlog is then moved without waiting.
     was_large: bool,
     /// The connections of finished moves.
     sessions: Vec<Session>,
 }
 
-/// What is being moved, and the task that moves it, which ends with its connection.
+/// The sequences being moved, and the task that moves them, which returns its connection.
 type Moving = (Vec<i64>, JoinHandle<(Ended, Session)>);
 
-/// How a move ended. Nothing is known of one that was given up.
+/// How a move ended. The default stands for an abandoned move, whose result is unknown.
 #[derive(Debug, Default)]
 struct Ended {
     complete: bool,
@@ -64,15 +64,14 @@ struct Ended {
 pub(super) struct Moved {
     /// The rows that were acknowledged.
     pub(super) sequences: Vec<i64>,
-    /// Whether all others left the outbox. If not, a lease was lost.
+    /// Whether all rows except `stayed` left the outbox. If not, a lease was lost.
     pub(super) complete: bool,
-    /// Those that are still there although their lease is held.
+    /// The rows that are still in the outbox although their lease is held.
     pub(super) stayed: Vec<Stayed>,
 }
 
 impl Settler {
-    /// `stop` ends waiting for a database that is away; rows that were not moved are published again by whoever comes
-    /// next.
+    /// `stop` ends the wait for an unavailable database. The next lease holder then republishes the rows that were not moved.
     pub(super) fn new(pool: PgPool, context: Arc<ServiceContext>, stop: CancellationToken) -> Self {
         Self {
             pool,
@@ -108,7 +107,7 @@ impl Settler {
         finished
     }
 
-    /// Whether the last move has taken the rows.
+    /// Adds the rows to the last move, if it is still gathering. Returns whether it accepted them.
     fn add(&mut self, identity: StreamIdentity, rows: &[Acknowledged]) -> bool {
         let Some(((stream, more), (sequences, _))) = self.gathering.take().zip(self.running.back_mut()) else {
             return false;
@@ -145,7 +144,7 @@ impl Settler {
     }
 }
 
-/// Adds what comes until the time is over or the sender is dropped. Every successful send is part of the result.
+/// Collects rows until the time is up or the sender is dropped. Every successful send is part of the result.
 async fn gather(
     mut rows: Vec<Acknowledged>,
     mut more: mpsc::UnboundedReceiver<Vec<Acknowledged>>,
@@ -210,8 +209,7 @@ async fn move_once(
     Ok(Ended { complete: stayed.len() as u64 == left, stayed })
 }
 
-/// Moves what can be moved, and returns how many that was: one row that is refused would hold up all others, and the relay
-/// with them.
+/// Moves rows individually, so that one refused row does not block the others and the relay. Returns how many moved.
 async fn one_by_one(
     connection: &mut PgConnection,
     owner: Uuid,
@@ -228,8 +226,8 @@ async fn one_by_one(
     Ok(moved)
 }
 
-/// Whether the database has something against the rows, and would have it again: a trigger that raises, a key that refers to
-/// one of them.
+/// Whether the database rejected the rows and would do so again, as with a trigger that raises or a foreign key that refers to
+/// one.
 fn is_refusal(error: &sqlx::Error) -> bool {
     matches!(error, sqlx::Error::Database(_)) && !is_outage(error) && !is_conflict(error) && !is_cancelled(error)
 }

@@ -1,5 +1,5 @@
-//! Rows that the stream has acknowledged and that stay in the outbox although their lease is held, because something in the
-//! database keeps them. Published again, they would be so for ever: their keys wait until the rows can be moved. Pure.
+//! Tracks acknowledged rows that the database will not let leave the outbox, although their lease is held. They would be
+//! republished forever, so their keys are blocked until the rows can be moved. No I/O.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -9,36 +9,36 @@ use tokio::time::Instant;
 use super::leases::Lease;
 use super::settle::{Acknowledged, Stayed, StreamIdentity};
 
-/// How often they are moved again.
+/// How often the move is retried.
 const AGAIN_EVERY: Duration = Duration::from_secs(5);
 
-/// With so many of them nothing more is published: no row is to blame, but the outbox.
+/// At this many unmoved rows the relay stops publishing: the table is at fault, not single rows.
 const ROWS_MAX: usize = 1_000;
 
 /// The rows, by their sequence.
 #[derive(Debug, Default)]
 pub(super) struct Unmoved {
     rows: HashMap<i64, Stayed>,
-    /// When they were last moved again.
+    /// When the move was last retried.
     tried: Option<Instant>,
 }
 
 impl Unmoved {
-    /// Takes over how a move ended: of its rows, those that `stayed` are left.
+    /// Applies the result of a move: of its rows, only those that `stayed` remain.
     pub(super) fn take_in(&mut self, sequences: &[i64], stayed: Vec<Stayed>) {
         self.rows.retain(|seq, _| !sequences.contains(seq));
         self.rows.extend(stayed.into_iter().map(|row| (row.acknowledged.seq, row)));
     }
 
-    /// Keeps those that are covered by a lease. The others are published once more by whoever has their group now.
+    /// Retains the rows that a lease still covers. The new holders of the other rows' groups republish those.
     pub(super) fn follow(&mut self, leases: &[Lease]) {
         self.rows.retain(|_, Stayed { acknowledged: row, .. }| {
             leases.contains(&Lease { bucket_group: row.bucket_group, epoch: row.epoch })
         });
     }
 
-    /// What is to be moved again now. A row that another stream has acknowledged is not among them, and is free: this stream
-    /// does not have it.
+    /// The rows whose move is due for a retry. A row that an earlier stream acknowledged is dropped and its key unblocked,
+    /// because this stream does not have it.
     pub(super) fn due(&mut self, identity: StreamIdentity, now: Instant) -> Vec<Acknowledged> {
         if self.rows.is_empty() || self.tried.is_some_and(|tried| now < tried + AGAIN_EVERY) {
             return Vec::new();
@@ -48,12 +48,12 @@ impl Unmoved {
         self.rows.values().map(|row| row.acknowledged.clone()).collect()
     }
 
-    /// Their keys.
+    /// The keys of the unmoved rows.
     pub(super) fn keys(&self) -> impl Iterator<Item = &String> {
         self.rows.values().map(|row| &row.key)
     }
 
-    /// Whether the outbox itself is in trouble.
+    /// Whether so many rows are unmoved that the table itself must be at fault.
     pub(super) fn are_too_many(&self) -> bool {
         self.rows.len() >= ROWS_MAX
     }
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stayed_is_moved_again_now_and_then_until_it_has_gone() {
+    fn moves_are_retried_periodically_until_they_succeed() {
         let now = Instant::now();
         let mut unmoved = unmoved(1..3);
         assert_eq!(unmoved.due(STREAM, now).len(), 2);
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn another_stream_and_another_lease_begin_anew() {
+    fn a_new_stream_or_lease_clears_the_unmoved_rows() {
         let mut elsewhere = unmoved(1..3);
         let another = StreamIdentity { created: OffsetDateTime::UNIX_EPOCH + Duration::from_secs(1) };
         assert!(elsewhere.due(another, Instant::now()).is_empty());
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outbox_that_keeps_everything_is_told_from_a_row_that_stays() {
+    fn many_unmoved_rows_stop_the_relay_but_a_few_do_not() {
         assert!(!unmoved(1..3).are_too_many());
         assert!(unmoved(0..1_000).are_too_many());
     }

@@ -1,4 +1,4 @@
-//! Moves scheduled events to the outbox. Delete and insert are one commit, so each is published once, by whichever replica.
+//! Moves due events to the outbox. The delete and the insert are one commit, so each is published once, on any replica.
 
 use std::collections::HashSet;
 
@@ -6,9 +6,9 @@ use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use crate::base::context::ServiceContext;
-use crate::outbox::{self, StagedFact};
+use crate::outbox::{self, StagedEvent};
 
-/// Most events of one transaction.
+/// The maximum number of events per transaction.
 const EVENTS_MAX: i64 = 256;
 
 /// As for every transaction that writes to the outbox: row locks and fresh reads, whatever the database's default is.
@@ -51,10 +51,10 @@ pub(super) async fn due_keys(pool: &PgPool, except: &[String]) -> sqlx::Result<V
     .await
 }
 
-/// Publishes what is due for these keys, and returns the keys that had any. It skips what another transaction holds.
+/// Publishes the due events of these keys, and returns the keys that had any. Skips keys and rows that are locked.
 pub(super) async fn fire(pool: &PgPool, context: &ServiceContext, keys: &[String]) -> sqlx::Result<HashSet<String>> {
     let mut tx = pool.begin_with(BEGIN).await?;
-    // A database that has gone back in time has events that were published or cancelled long ago. That shows with the connection.
+    // A rolled-back database still has events that were published or cancelled long ago. Connecting reveals a rollback.
     if !context.history.is_verified() {
         return Err(context.history.standing().refusal());
     }
@@ -101,7 +101,7 @@ async fn lock(connection: &mut PgConnection, keys: &[String]) -> sqlx::Result<Ve
     .await
 }
 
-/// Rows are looked up key by key and deleted by their address, so that no plan reads the events that still wait.
+/// Deletes and returns the due rows. They are looked up key by key and deleted by `ctid`, so that no plan scans later events.
 async fn take_due(connection: &mut PgConnection, keys: &[String]) -> sqlx::Result<Vec<Row>> {
     sqlx::query_as!(
         Row,
@@ -128,7 +128,7 @@ async fn take_due(connection: &mut PgConnection, keys: &[String]) -> sqlx::Resul
 }
 
 async fn publish(connection: &mut PgConnection, rows: Vec<Row>) -> sqlx::Result<()> {
-    let events: Vec<StagedFact> = rows.into_iter().flat_map(Row::versions).collect();
+    let events: Vec<StagedEvent> = rows.into_iter().flat_map(Row::versions).collect();
     if !events.is_empty() {
         outbox::insert(connection, &events).await?;
     }
@@ -136,11 +136,11 @@ async fn publish(connection: &mut PgConnection, rows: Vec<Row>) -> sqlx::Result<
 }
 
 impl Row {
-    fn versions(self) -> impl Iterator<Item = StagedFact> {
+    fn versions(self) -> impl Iterator<Item = StagedEvent> {
         let Self { partition_key: key, event_ids, subjects, event_types, headers, payloads } = self;
         let bucket_group = outbox::bucket_group(envelope::bucket(&key));
         let columns = event_ids.into_iter().zip(subjects).zip(event_types).zip(headers).zip(payloads);
-        columns.map(move |((((event_id, subject), event_type), headers), payload)| StagedFact {
+        columns.map(move |((((event_id, subject), event_type), headers), payload)| StagedEvent {
             bucket_group,
             event_id,
             subject,

@@ -11,19 +11,19 @@ use sqlx::{PgConnection, PgPool};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::StagedFact;
+use super::StagedEvent;
 
-/// A longer delay is cut to this, a thousand years, because PostgreSQL's timestamps have an end.
+/// Longer delays are capped at a thousand years, because PostgreSQL's timestamps have a limited range.
 const DELAY_MAX: Duration = Duration::from_secs(1_000 * 365 * 86_400);
 
-/// Most scheduled events in one reply to a tool.
+/// The maximum number of scheduled events in one reply to a tool.
 const LISTED_MAX: i64 = 1_000;
 
 /// When a scheduled event is published, by the database's clock. A time in the past means at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Due {
-    /// So long after it was scheduled.
+    /// This long after it was scheduled.
     After(Duration),
     /// At this time.
     At(OffsetDateTime),
@@ -51,17 +51,17 @@ impl From<Timestamp> for Due {
 #[derive(Debug)]
 pub(crate) struct Waiting {
     pub(crate) metadata: Metadata,
-    pub(crate) versions: Vec<StagedFact>,
+    pub(crate) versions: Vec<StagedEvent>,
 }
 
-/// Also creates the key's version row, so that [`firing`] can skip a key that is in use instead of waiting for it.
+/// Inserts a scheduled event. Also creates the key's version row, so that [`firing`] can skip a locked key instead of waiting.
 pub(crate) async fn insert(connection: &mut PgConnection, waiting: &Waiting, due: Due) -> sqlx::Result<()> {
     let Waiting { metadata, versions } = waiting;
     let (at, after) = match due {
         Due::At(time) => (Some(time), Duration::ZERO),
         Due::After(delay) => (None, delay.min(DELAY_MAX)),
     };
-    let texts = |text: fn(&StagedFact) -> &String| versions.iter().map(text).cloned().collect::<Vec<_>>();
+    let texts = |text: fn(&StagedEvent) -> &String| versions.iter().map(text).cloned().collect::<Vec<_>>();
     let ids: Vec<Uuid> = versions.iter().map(|version| version.event_id).collect();
     let payloads: Vec<&[u8]> = versions.iter().map(|version| version.payload.as_slice()).collect();
     sqlx::query!(
@@ -93,7 +93,7 @@ pub(crate) async fn insert(connection: &mut PgConnection, waiting: &Waiting, due
     Ok(())
 }
 
-/// The row lock decides between this and [`firing`]: whoever comes second finds nothing.
+/// Cancels scheduled events. The row lock resolves a race with [`firing`]: the second transaction finds nothing.
 pub(crate) async fn cancel(connection: &mut PgConnection, event: &str, key: &str) -> sqlx::Result<u64> {
     let cancel = sqlx::query!("delete from mesh.scheduled where partition_key = $1 and event = $2", key, event);
     Ok(cancel.execute(connection).await?.rows_affected())
@@ -106,7 +106,7 @@ pub(crate) async fn remove(connection: &mut PgConnection, key: &str, event_id: U
     remove.execute(connection).await.map(drop)
 }
 
-/// What waits in the flows that start from these keys, the earliest first.
+/// The scheduled events of the flows that start from these keys, earliest first.
 pub(crate) async fn of_flows(pool: &PgPool, keys: &[String]) -> sqlx::Result<Vec<Scheduled>> {
     if keys.is_empty() {
         return Ok(Vec::new());

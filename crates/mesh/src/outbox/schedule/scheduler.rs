@@ -15,20 +15,20 @@ use crate::postgres::errors::{is_locked, is_outage};
 /// The longest pause. Nothing announces a newly scheduled event, so this is how late one with a short delay can be.
 const POLL: Duration = Duration::from_millis(400);
 
-/// The shortest pause, in which events that follow each other closely gather for one commit.
+/// The shortest pause. It lets events that fall due close together share one commit.
 const GATHER: Duration = Duration::from_millis(50);
 
 /// The pause after a failure.
 const AFTER_FAILURE: Duration = Duration::from_millis(500);
 
-/// Publishes what is due until `soft`.
+/// Publishes due events until `soft` is cancelled.
 pub(crate) async fn run(pool: PgPool, context: Arc<ServiceContext>, soft: CancellationToken) {
-    // A look can be abandoned, so that a database that is away does not hold up the shutdown.
-    let look = || async {
+    // The poll is cancellable, so that an unavailable database does not delay the shutdown.
+    let poll = || async {
         context.history.verified().await;
         context.links.bound(firing::next_in(&pool)).await
     };
-    while let Some(next) = soft.run_until_cancelled(look()).await {
+    while let Some(next) = soft.run_until_cancelled(poll()).await {
         let pause = match next {
             Ok(Some(seconds)) if seconds <= 0.0 => context.links.bound(round(&pool, &context, &soft)).await,
             Ok(seconds) => Ok(seconds.map_or(POLL, |seconds| Duration::from_secs_f64(seconds.min(POLL.as_secs_f64())))),
@@ -43,9 +43,9 @@ pub(crate) async fn run(pool: PgPool, context: Arc<ServiceContext>, soft: Cancel
     }
 }
 
-/// Publishes until nothing is due but for keys that are locked or fail, and returns the pause before the next look.
+/// Publishes until only locked or failing keys are due, and returns the pause before the next poll.
 async fn round(pool: &PgPool, context: &ServiceContext, soft: &CancellationToken) -> sqlx::Result<Duration> {
-    // Keys that are held after a rollback of the database wait for a person.
+    // Keys that are held after a database rollback wait for an operator.
     let held = || context.history.held().keys.iter().cloned().collect::<Vec<_>>();
     let (mut skipped, mut failure, mut skipped_since) = (held(), None, Instant::now());
     while !soft.is_cancelled() {
@@ -55,8 +55,8 @@ async fn round(pool: &PgPool, context: &ServiceContext, soft: &CancellationToken
         }
         let fired = fire(pool, context, &keys, &mut failure).await?;
         if !fired.is_empty() {
-            context.wake.facts_committed();
-            // Under load a round has no end, and a key that was locked for a moment must not wait for one.
+            context.wake.events_committed();
+            // Under load a round never ends, so periodically retry the keys that were skipped while locked.
             if skipped_since.elapsed() > POLL {
                 (skipped, skipped_since) = (held(), Instant::now());
             }
@@ -66,7 +66,7 @@ async fn round(pool: &PgPool, context: &ServiceContext, soft: &CancellationToken
     failure.map_or(Ok(GATHER), Err)
 }
 
-/// All keys in one transaction, or else each in its own, so that one that fails holds back no other.
+/// Fires all keys in one transaction. If that fails, fires each in its own, so that a failing key blocks no other.
 async fn fire(
     pool: &PgPool,
     context: &ServiceContext,

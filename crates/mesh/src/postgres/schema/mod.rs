@@ -1,4 +1,4 @@
-//! The tables: brought up to date by `migrate`, only looked at by everything else.
+//! Applies and checks migrations. Only `migrate` changes the schema; everything else only checks it.
 //!
 //! Two histories live in one database: the runtime's own in `mesh._sqlx_migrations`, the service's in its own table.
 //! Migrations only ever expand, so a build runs on its own schema and on any newer one; that is what makes a rollback of
@@ -21,7 +21,7 @@ pub(crate) static MESH: Migrator = sqlx::migrate!("../../migrations/mesh");
 /// Namespace of the advisory lock that serialises migrations.
 const LOCK: &str = "mesh/migrate";
 
-/// How often a migration tries to get its tables, and the pause in which others do: three minutes in all.
+/// How many times a migration tries to lock its tables, and the pause that lets others use them: three minutes in all.
 const TRIES_MAX: u32 = 60;
 const AGAIN: Duration = Duration::from_secs(1);
 
@@ -46,11 +46,11 @@ pub enum SchemaError {
     #[error("a migration failed")]
     Migrate(#[from] MigrateError),
     /// The database cannot be reached or refuses.
-    #[error("the schema cannot be looked at")]
+    #[error("the schema cannot be read")]
     Database(#[from] sqlx::Error),
 }
 
-/// What `<service> migrate` does: [`migrate`], where that leads to the service's own tables, and a record of whose they are.
+/// Implements `<service> migrate`: checks that the tables are the service's own, runs [`migrate`], and records the owner.
 ///
 /// # Errors
 /// [`SchemaError`], or a refusal, before which none of the service's tables was touched.
@@ -70,7 +70,7 @@ pub(crate) async fn migrate_service(
     }
     connection.close().await?;
     migrate(options, migrator).await?;
-    // Another connection: migrations may take longer than an idle one is kept.
+    // Use a new connection: migrations may outlast the timeout of an idle one.
     let mut connection = PgConnection::connect_with(options).await?;
     tables.claim(&mut connection).await?;
     tables.check(&mut connection).await?;
@@ -79,8 +79,8 @@ pub(crate) async fn migrate_service(
 
 /// Brings the runtime's tables and then the service's up to date. Any number of processes may do it at once.
 ///
-/// A schema that is newer than the build is left as it is: after a rollback the older `migrate` has nothing to do. Whoever has
-/// nothing to do waits for nobody: while a newer build migrates, processes of the older one start.
+/// A schema that is newer than the build is left as it is: after a rollback the older `migrate` has nothing to do. With nothing
+/// to apply, no lock is taken, so processes of an older build can start while a newer one migrates.
 ///
 /// # Errors
 /// [`SchemaError`]. Migrations that were applied before the failing one stay applied.
@@ -92,7 +92,7 @@ pub(crate) async fn migrate(options: &PgConnectOptions, service: &Migrator) -> R
     // The library's own lock belongs to a session, and a pooler in transaction mode hands that session to others. So
     // the lock is one of a transaction, held open on a connection that does nothing else.
     let mut holder = PgConnection::connect_with(options).await?;
-    while !has_locked(&mut holder).await? {
+    while !try_lock(&mut holder).await? {
         tokio::time::sleep(AGAIN).await;
     }
     // Backslashes in the runtime's migrations are literal. The service's own are written for the database's setting.
@@ -113,12 +113,12 @@ pub(crate) async fn migrate(options: &PgConnectOptions, service: &Migrator) -> R
     Ok(())
 }
 
-/// Takes the lock, with a transaction that stays open, if nobody has it. Nobody waits for it in a transaction: an index that is
-/// built beside the work of others waits for each that has a snapshot, for ever if whoever builds it has the lock.
+/// Tries to take the migration lock, in a transaction that stays open. It never waits for the lock in a transaction: `create
+/// index concurrently` waits for every transaction with a snapshot, and would deadlock if its session held the lock.
 ///
-/// The server looks every few seconds whether the holder is still there: a machine that is lost in the middle would have the
-/// lock for the hours that a connection may be silent.
-async fn has_locked(holder: &mut PgConnection) -> sqlx::Result<bool> {
+/// TCP keepalives detect a lost holder within seconds. Without them, a machine that fails mid-migration would hold the lock for
+/// hours.
+async fn try_lock(holder: &mut PgConnection) -> sqlx::Result<bool> {
     const BEGIN: &str = "begin; set local idle_in_transaction_session_timeout = 0; set local tcp_keepalives_idle = 10;
                          set local tcp_keepalives_interval = 5; set local tcp_keepalives_count = 4";
     sqlx::raw_sql(BEGIN).execute(&mut *holder).await?;
@@ -131,11 +131,11 @@ async fn has_locked(holder: &mut PgConnection) -> sqlx::Result<bool> {
     Ok(locked)
 }
 
-/// Brings the tables up to this migration, unless they are.
+/// Applies the migrations up to and including this one, unless they are already applied.
 ///
-/// Whoever waits for a table has everybody wait behind it who comes later. So a migration gives way to a long reader, a backup
-/// for instance, and tries again. What builds an index beside the work of others is outside of transactions, stands in nobody's
-/// way, and could not be tried again.
+/// A statement that waits for a table lock blocks all later ones. So a migration yields to a long reader, such as a backup, and
+/// retries. Migrations outside a transaction, such as `create index concurrently`, get no lock timeout: they do not block
+/// others and cannot be retried.
 async fn apply(connection: &mut PgConnection, migrator: &Migrator, migration: &Migration) -> Result<(), SchemaError> {
     let give_way = if migration.no_tx { "set lock_timeout = 0" } else { "set lock_timeout = '2s'" };
     sqlx::query(give_way).execute(&mut *connection).await?;
@@ -143,7 +143,7 @@ async fn apply(connection: &mut PgConnection, migrator: &Migrator, migration: &M
     loop {
         match lenient(migrator).run_direct(Some(migration.version), connection, false).await {
             Err(error) if is_locked(&error) && tries < TRIES_MAX => {
-                tracing::warn!(%error, tries, "somebody reads a table for long; the migration is tried again");
+                tracing::warn!(%error, tries, "a long transaction locks a table; the migration is retried");
                 tries += 1;
                 tokio::time::sleep(AGAIN).await;
             }
@@ -158,7 +158,7 @@ fn is_locked(error: &MigrateError) -> bool {
     super::errors::is_locked(error)
 }
 
-/// The same migrations without the session lock, and content with a database that knows more of them.
+/// Copies a migrator, disabling its session lock and tolerating applied migrations that it does not know.
 fn lenient(migrator: &Migrator) -> Migrator {
     Migrator {
         migrations: migrator.migrations.clone(),
@@ -205,7 +205,7 @@ async fn pending(connection: &mut PgConnection, migrator: &Migrator) -> Result<V
     Ok(pending)
 }
 
-/// Without synchronous commits a crash of the server undoes transactions whose facts may be in the stream already.
+/// Warns if commits are asynchronous: a server crash could then undo transactions whose events are already in the stream.
 async fn warn_of_lost_commits(connection: &mut PgConnection) -> Result<(), SchemaError> {
     let setting = sqlx::query_scalar!(r#"select current_setting('synchronous_commit') as "setting!""#)
         .fetch_one(&mut *connection)

@@ -1,7 +1,7 @@
-//! Whether the tables that a connection finds are the service's own, and the only ones.
+//! Checks that the tables which a connection resolves are the service's own, and are not shadowed.
 //!
-//! A service names its tables without a schema, so the `search_path` decides which it gets. By default that begins with a schema
-//! named like the role, from the moment that somebody creates one. New tables would go there, and hide those with the data.
+//! A service names its tables without a schema, so the `search_path` decides which it gets. By default the path begins with a
+//! schema named like the role, as soon as one exists. New tables would go there, and shadow those with the data.
 
 use sqlx::migrate::Migrator;
 use sqlx::{AssertSqlSafe, PgConnection};
@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::base::errors::Refused;
 
-/// What a service knows its tables by.
+/// Identifies a service's tables by their migration history.
 #[derive(Debug, Clone)]
 pub(crate) struct Tables {
     service: &'static str,
@@ -23,7 +23,7 @@ pub(crate) struct Tables {
 #[derive(Debug)]
 struct History {
     schema: String,
-    /// The name leads to this one.
+    /// The unqualified name resolves to this table.
     is_found: bool,
     is_on_path: bool,
     is_ours: bool,
@@ -45,7 +45,7 @@ impl Tables {
         }
         let histories = self.histories(connection).await?;
         let found = histories.iter().find(|history| history.is_found);
-        // Out of the path it is a copy, as long as the name leads to the service's own.
+        // A history off the path is only a copy, as long as the name resolves to the service's own.
         let has_own = found.is_some_and(|found| found.is_ours);
         let missed = |history: &&History| history.is_ours && !history.is_found && (history.is_on_path || !has_own);
         if let Some(History { schema, .. }) = histories.iter().find(missed) {
@@ -78,7 +78,7 @@ impl Tables {
         }
     }
 
-    /// Records whose database it is, unless that is known.
+    /// Records the service as the database's owner, unless one is recorded.
     pub(super) async fn claim(&self, connection: &mut PgConnection) -> sqlx::Result<()> {
         if owner(connection).await?.is_none() {
             let claim =
@@ -126,7 +126,7 @@ pub(crate) async fn owner(connection: &mut PgConnection) -> sqlx::Result<Option<
     Ok(row.map(|row| (row.name, row.database_id)))
 }
 
-/// The tables of a schema on the path whose names lead elsewhere.
+/// Lists the tables of `schema` that other tables on the path shadow.
 async fn hidden(connection: &mut PgConnection, schema: &str) -> sqlx::Result<Option<String>> {
     sqlx::query_scalar!(
         r#"

@@ -58,7 +58,7 @@ async fn any_number_of_processes_may_migrate_at_once() {
 }
 
 #[tokio::test]
-async fn what_a_stream_holds_when_a_service_is_new_is_settled_in_the_partitions_of_its_days() {
+async fn a_new_database_has_inbox_partitions_for_past_days() {
     let database = migrated().await;
     let partitions: Vec<String> = sqlx::query_scalar(
         "insert into mesh.inbox (event_id, subscriber)
@@ -88,11 +88,11 @@ async fn an_older_build_runs_on_a_newer_schema_and_migrates_nothing() {
 }
 
 #[tokio::test]
-async fn whoever_has_nothing_to_migrate_does_not_wait_for_who_does() {
+async fn nothing_to_migrate_does_not_wait_for_the_lock() {
     let (_database, options) = empty().await;
     migrate(&options, &service(1)).await.unwrap();
     let mut holder = PgConnection::connect_with(&options).await.unwrap();
-    assert!(has_locked(&mut holder).await.unwrap());
+    assert!(try_lock(&mut holder).await.unwrap());
     tokio::time::timeout(Duration::from_secs(20), migrate(&options, &service(1))).await.expect("it waits").unwrap();
 }
 
@@ -150,7 +150,7 @@ async fn a_migration_that_has_to_wait_for_a_table_lets_others_use_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn processes_that_migrate_at_once_build_an_index_beside_the_work_of_others() {
+async fn parallel_migrations_can_create_an_index_concurrently() {
     let (database, options) = empty().await;
     let mut migrations = service(1).migrations.into_owned();
     let index = "create index concurrently t1_again on t1 (id)".into_sql_str();
@@ -164,7 +164,7 @@ async fn processes_that_migrate_at_once_build_an_index_beside_the_work_of_others
 }
 
 #[tokio::test]
-async fn every_table_has_a_replica_identity_whether_its_partition_was_made_before_the_upgrade_or_after() {
+async fn every_table_and_partition_has_a_replica_identity_after_the_upgrade() {
     let (database, options) = empty().await;
     let mut connection = PgConnection::connect_with(&options).await.unwrap();
     lenient(&MESH).run_direct(Some(8), &mut connection, false).await.unwrap();

@@ -11,7 +11,7 @@ const BEGIN: Begin = Begin { general: "begin", without_timeout: "begin; set loca
 async fn keeping(database: &TestDatabase) -> Sessions {
     let sessions = Sessions::of(PgPoolOptions::new().max_connections(4).connect(database.url()).await.unwrap());
     sqlx::raw_sql("create table note (text text primary key)").execute(sessions.pool()).await.unwrap();
-    sessions.places.add_permits(1);
+    sessions.slots.add_permits(1);
     sessions
 }
 

@@ -4,7 +4,7 @@ use super::*;
 
 /// Work is named by a sequence: a step by its first event, a quiet delivery by its message.
 struct Scripted {
-    /// Whether this work succeeds after what is done.
+    /// Whether this work succeeds, given the work already done.
     succeeds: fn(u64, &[u64]) -> bool,
     done: Mutex<Vec<u64>>,
     held: Mutex<Vec<(u64, String)>>,
@@ -43,7 +43,7 @@ fn lost((sequence, cause, key): (u64, Option<u64>, &str)) -> Lost {
     Lost { sequence, id, occurrence: id, causation_id, emitter: "s".to_owned(), key: key.to_owned() }
 }
 
-/// What was done, held and left, of events (sequence, cause, key) and deliveries (sequence, key).
+/// Runs events (sequence, cause, key) and deliveries (sequence, key). Returns the work done, held and remaining.
 async fn outcome(
     events: &[(u64, Option<u64>, &str)],
     deliveries: &[(u64, &str)],
@@ -74,7 +74,7 @@ async fn with_calls(
 }
 
 #[tokio::test]
-async fn steps_go_by_their_events_and_quiet_deliveries_by_the_causes_of_steps() {
+async fn steps_run_in_stream_order_and_quiet_deliveries_by_their_causes() {
     let events = [(10, Some(3), "b"), (11, Some(1), "a"), (12, Some(6), "c")];
     let deliveries = [(1, "a"), (2, "a"), (3, "b"), (4, "d"), (6, "c"), (7, "d")];
     // 2 waits for the step of its key, and 7 for the end.
@@ -82,7 +82,7 @@ async fn steps_go_by_their_events_and_quiet_deliveries_by_the_causes_of_steps() 
 }
 
 #[tokio::test]
-async fn a_step_that_the_stream_has_too_early_is_repeated_after_the_one_that_it_needs() {
+async fn a_step_published_early_is_redone_after_its_dependency() {
     let events = [(10, Some(1), "a"), (11, Some(2), "b"), (12, Some(3), "c")];
     let (done, held, _) =
         outcome(&events, &[(1, "a"), (2, "b"), (3, "c")], |it, done| it != 10 || done.contains(&11)).await;
@@ -97,7 +97,7 @@ async fn a_quiet_delivery_that_overtook_the_cause_of_a_step_does_so_again() {
 }
 
 #[tokio::test]
-async fn a_step_that_decides_otherwise_holds_its_own_key_only() {
+async fn a_diverging_step_holds_only_its_own_key() {
     let events = [(10, Some(1), "a"), (13, Some(11), "a"), (15, Some(14), "b")];
     let (done, held, rest) = outcome(&events, &[(1, "a"), (11, "a"), (12, "a"), (14, "b")], |it, _| it != 10).await;
     let waits = "waits for an earlier transaction of its key".to_owned();

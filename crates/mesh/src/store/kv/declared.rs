@@ -1,4 +1,4 @@
-//! The buckets of a service: declared elsewhere, verified here, never created.
+//! Verifies a service's buckets. They are declared in `nats/`, and never created by a service.
 
 use std::sync::{Arc, Once};
 
@@ -10,11 +10,11 @@ use super::{DEAD, INBOX};
 use crate::nats::bucket::{Bucket, bucket_name};
 use crate::nats::{Broker, STREAM};
 
-/// What a service relies on.
+/// The buckets that a service needs.
 #[derive(Debug, Clone)]
 pub(crate) struct Buckets {
     names: Vec<String>,
-    /// The buckets are looked at again and again; a weakness that does not stop the service is told once.
+    /// The check runs periodically, but a non-fatal problem is logged only once.
     warned: Arc<Once>,
 }
 
@@ -35,7 +35,7 @@ impl Buckets {
         Self { names: all.map(|bucket| bucket_name(bucket, service)).collect(), warned: Arc::new(Once::new()) }
     }
 
-    /// Compares what this build relies on with what is there.
+    /// Checks that the buckets exist and have the settings that this build needs.
     pub(crate) async fn check(&self, broker: &Broker) -> Result<(), DeclaredError> {
         let events_age = nats_rules::duration(&config_of(broker, STREAM, STREAM).await?, "max_age");
         let mut forgetful = Vec::new();

@@ -1,4 +1,4 @@
-//! What the inbox bucket says about one delivery, and what follows from it. Pure.
+//! The inbox entry of one delivery, and its state transitions. No I/O.
 
 use envelope::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -7,13 +7,13 @@ use uuid::Uuid;
 use crate::delivery::Next;
 use crate::delivery::content::Content;
 
-/// The newest failures that are kept. The others were logged.
+/// The number of most recent failures that are stored. Older ones are only in the log.
 const HISTORY_MAX: usize = 32;
 
-/// An error is kept up to here, so that an entry stays far below what the server takes.
+/// Errors are truncated to this length, so that an entry stays far below the server's `max_payload`.
 const ERROR_CHARS_MAX: usize = 2_000;
 
-/// One delivery: a fact and a subscriber.
+/// The state of one delivery: one event and one subscriber.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entry {
     pub(super) state: State,
@@ -27,34 +27,34 @@ pub(super) struct Entry {
     /// Why a settled delivery changed nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) no_effect: Option<String>,
-    /// Of a claim: there is a letter of the delivery, which is being run again, for this operation, or by itself.
+    /// Set on a claim that reruns a dead letter, for an operation or automatically.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) redrive: Option<Redrive>,
-    /// What a settled delivery said.
+    /// The content digest of a settled delivery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) content: Option<Content>,
 }
 
-/// What a kept delivery is run again for.
+/// The reason why a dead letter is rerun.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Redrive {
     Operation(Uuid),
-    /// Nothing is before it in its key any more, or its time has come.
+    /// An automatic retry: its predecessor is resolved, or its back-off has ended.
     Itself,
 }
 
-/// How far a delivery is.
+/// The state of a delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum State {
     /// An execution has begun.
     Claimed,
-    /// It ended without settling the delivery.
+    /// The execution ended without settling the delivery.
     Failed,
     /// Done.
     Settled,
-    /// There is a dead letter of it.
+    /// The delivery is dead-lettered.
     Kept,
 }
 
@@ -64,49 +64,49 @@ pub(super) struct FailedAttempt {
     pub(super) attempt: u32,
     pub(super) at: Timestamp,
     pub(super) error: String,
-    /// The build that ran a letter again, and for which operation.
+    /// The build that reran a dead letter, and for which operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) build: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) operation: Option<Uuid>,
 }
 
-/// What precedes an execution.
+/// The decision before an execution.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Begin {
-    /// It is this one; nothing is to be written.
+    /// Run this attempt; no write is needed.
     Go(u32),
-    /// It is the one of this entry, once that is written.
+    /// Write this entry, then run its attempt.
     Write(Entry),
     /// Another process may be executing the handler.
     Elsewhere,
 }
 
-/// What precedes an execution of a delivery that is kept.
+/// The decision before rerunning a dead letter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Requeue {
-    /// It is the one of this entry, once that is written.
+    /// Write this entry, then run its attempt.
     Write(Entry),
-    /// It is this one; an outage was met by it before.
+    /// Resume this attempt, which an outage interrupted in this process.
     Ours(u32),
     /// Nothing is left to do.
     Settled,
     /// Another process may be executing the handler.
     Elsewhere,
-    /// A process ended in the middle of this execution, which was for the same operation.
-    CutOff(u32),
-    /// Nothing would tell a repeat from the first.
+    /// A process died during this attempt, which was for the same operation.
+    Interrupted(u32),
+    /// The inbox entry has expired, so a duplicate could not be detected.
     Forgotten,
 }
 
-/// What a claim meets.
+/// The result of trying to claim a delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Claim {
-    /// Nothing, or the claim of this very execution: this is to be written.
+    /// There is no entry, or only this execution's own claim: write this entry.
     Write(Entry),
-    /// The delivery was settled or kept.
+    /// The delivery was settled or dead-lettered.
     Duplicate,
-    /// Something that has to be counted first.
+    /// Another execution has left an entry, which must be counted first.
     Recount,
 }
 
@@ -119,12 +119,12 @@ impl Entry {
         Self { redrive: Some(redrive), ..Self::claimed(attempt, instance, Vec::new()) }
     }
 
-    /// Whether no message of the delivery is needed any more: it is settled, or there is a letter of it.
+    /// Whether the delivery is settled or dead-lettered, so that its message is no longer needed.
     pub(super) fn is_concluded(&self) -> bool {
         matches!(self.state, State::Settled | State::Kept) || self.redrive.is_some()
     }
 
-    /// Whether it is the claim under which execution number `attempt` of a letter runs.
+    /// Whether this is the claim for execution number `attempt` of a dead letter.
     pub(super) fn is_redrive(&self, attempt: u32) -> bool {
         self.state == State::Claimed && self.redrive.is_some() && self.attempt == attempt
     }
@@ -135,13 +135,13 @@ impl Entry {
         Self { state: State::Settled, attempt, instance, history: Vec::new(), no_effect, redrive: None, content: None }
     }
 
-    /// The same with the history of what was `found`, and what that was run for.
+    /// Returns this entry with the history and redrive reason of `found`.
     pub(super) fn over(self, found: Option<&Self>) -> Self {
         let (history, redrive) = found.map(|found| (found.history.clone(), found.redrive)).unwrap_or_default();
         Self { history, redrive, ..self }
     }
 
-    /// The entry once there is a dead letter; that has the history.
+    /// The entry of a dead-lettered delivery. The dead letter holds the history.
     pub(super) fn kept(attempt: u32, instance: Uuid) -> Self {
         Self {
             state: State::Kept,
@@ -155,11 +155,11 @@ impl Entry {
     }
 }
 
-/// Which execution begins. `lapsed` says that a claim of another process has stood longer than an execution takes.
+/// Decides which execution begins. `lapsed` means that another process's claim is older than the longest execution.
 ///
-/// When nothing was written down about a redelivery, one earlier execution is assumed: it may have been cut off. A claim
-/// that another process left counts as an execution. One of this process is what an unknown answer left: the process
-/// knows that it is executing nothing.
+/// If a redelivery has no entry, one earlier execution is assumed, since it may have been interrupted. A claim that another
+/// process abandoned counts as an execution. A claim of this process is left over from a write with an unknown outcome: the
+/// process knows that it is executing nothing.
 pub(super) fn begin(found: Option<&Entry>, next: Next, instance: Uuid, lapsed: bool) -> Begin {
     match (next, found) {
         (Next::First, _) => Begin::Go(1),
@@ -185,7 +185,7 @@ pub(super) fn claim(found: Option<&Entry>, attempt: u32, instance: Uuid) -> Clai
     }
 }
 
-/// The entry after a failure; none when the delivery is concluded, as by an execution that took too long and ended well.
+/// The entry after a failure; `None` if the delivery is concluded, for example by a timed-out execution that later succeeded.
 pub(super) fn failed(found: Option<&Entry>, failure: &FailedAttempt, instance: Uuid) -> Option<Entry> {
     if found.is_some_and(Entry::is_concluded) {
         return None;
@@ -196,7 +196,7 @@ pub(super) fn failed(found: Option<&Entry>, failure: &FailedAttempt, instance: U
     Some(Entry { state: State::Failed, attempt, instance, history, no_effect: None, redrive: None, content: None })
 }
 
-/// The entry with one more line in its history, and else as it was; none when there is none, or nothing is open.
+/// Appends a failure to the entry's history, changing nothing else; `None` if the entry is missing or concluded.
 pub(super) fn noted(found: Option<&Entry>, failure: &FailedAttempt) -> Option<Entry> {
     let mut noted = found.filter(|entry| !entry.is_concluded())?.clone();
     remember(&mut noted.history, failure.clone());
@@ -211,11 +211,11 @@ pub(super) fn remember(history: &mut Vec<FailedAttempt>, failure: FailedAttempt)
     history.drain(..surplus);
 }
 
-/// Whether a delivery of which there is a letter may be run again, and as which execution; `counted` are those that the
-/// letter knows. `lapsed` as above.
+/// Decides whether a dead letter may be rerun, and as which execution. `counted` is the dead letter's attempt count, and
+/// `lapsed` is as in [`begin`].
 ///
-/// A claim that another process left in the middle of an operation is not taken over blindly: its effect may have happened,
-/// and a person decides. What goes on by itself is counted and tried again, like any delivery.
+/// A claim that another process abandoned during an operation is not taken over blindly: its effect may have happened, so an
+/// operator decides. An automatic retry is counted and tried again, like any delivery.
 pub(super) fn requeue(found: Option<&Entry>, counted: u32, instance: Uuid, redrive: Redrive, lapsed: bool) -> Requeue {
     let Some(entry) = found else { return Requeue::Forgotten };
     let next = || Requeue::Write(Entry::redriven(entry.attempt.max(counted) + 1, instance, redrive));
@@ -225,13 +225,13 @@ pub(super) fn requeue(found: Option<&Entry>, counted: u32, instance: Uuid, redri
         (State::Claimed, Some(_)) if entry.instance == instance => Requeue::Ours(entry.attempt),
         (State::Claimed, _) if !lapsed => Requeue::Elsewhere,
         (State::Claimed, Some(Redrive::Operation(_))) if entry.redrive == Some(redrive) => {
-            Requeue::CutOff(entry.attempt)
+            Requeue::Interrupted(entry.attempt)
         }
         (State::Claimed, _) => next(),
     }
 }
 
-/// The same for a delivery that is read under another id than the one under which it was kept: nothing need be there.
+/// Like [`requeue`], for a delivery whose id differs from that of its dead letter, and which may therefore have no entry.
 pub(super) fn requeue_renamed(
     found: Option<&Entry>,
     counted: u32,

@@ -1,4 +1,4 @@
-//! How facts got on with the subscribers of a service without a database: what its inbox and its letters say.
+//! Reports the state of deliveries in a service without a database, from its inbox and dead letters.
 
 use std::collections::HashSet;
 
@@ -9,11 +9,11 @@ use uuid::Uuid;
 use super::KvInbox;
 use super::dead_letters::Letter;
 use super::entry::{Entry, State};
-use crate::nats::bucket::{KvError, Placed};
+use crate::nats::bucket::{KvError, StoredEntry};
 use crate::store::Records;
 
-/// Every delivery of the facts to these subscribers that anything is known about. One that is not here was not begun, or
-/// its first execution has not ended.
+/// Returns every known delivery of these events to these subscribers. A missing one has not begun, or is still in its first
+/// execution.
 async fn explain(
     inbox: &KvInbox,
     events: &[Uuid],
@@ -24,14 +24,15 @@ async fn explain(
         asked.extend(subscribers.iter().map(|subscriber| (*event, (*subscriber).to_owned())));
     }
     let entries = inbox.entries(asked).await?;
-    // The newest of the letters of a delivery would do, but it is kept under a key that the fact alone does not tell.
+    // All dead letters must be read, because a dead letter's bucket key cannot be derived from the event id alone.
     let is_any_kept = entries.values().any(|entry| entry.is_concluded() && entry.state != State::Settled);
     let letters = if is_any_kept { inbox.letters().all().await? } else { Vec::new() };
     let mut known: Vec<Delivered> = entries
         .iter()
         .filter_map(|((event, subscriber), entry)| {
-            let is_its_letter =
-                |letter: &&Placed<Letter>| letter.value.event_id == *event && letter.value.subscriber == *subscriber;
+            let is_its_letter = |letter: &&StoredEntry<Letter>| {
+                letter.value.event_id == *event && letter.value.subscriber == *subscriber
+            };
             delivered(*event, subscriber, entry, letters.iter().find(is_its_letter))
         })
         .collect();
@@ -49,7 +50,12 @@ impl Records for KvInbox {
     }
 }
 
-fn delivered(event_id: Uuid, subscriber: &str, entry: &Entry, letter: Option<&Placed<Letter>>) -> Option<Delivered> {
+fn delivered(
+    event_id: Uuid,
+    subscriber: &str,
+    entry: &Entry,
+    letter: Option<&StoredEntry<Letter>>,
+) -> Option<Delivered> {
     let known = |state: &str, reason: Option<String>| Delivered {
         event_id,
         subscriber: subscriber.to_owned(),
@@ -62,13 +68,13 @@ fn delivered(event_id: Uuid, subscriber: &str, entry: &Entry, letter: Option<&Pl
     match (entry.state, letter) {
         (State::Settled, _) if entry.no_effect.is_some() => Some(known("no_effect", entry.no_effect.clone())),
         (State::Settled, _) => Some(known("handled", None)),
-        (_, Some(Placed { value: letter, .. })) => Some(Delivered {
+        (_, Some(StoredEntry { value: letter, .. })) => Some(Delivered {
             error: Some(letter.detail.clone()),
             attempts: Some(executions(letter.attempts)),
             behind: letter.behind_event,
             ..known(&letter.state, Some(letter.reason.clone()))
         }),
-        // Somebody has taken its letter away.
+        // The dead letter was removed.
         (State::Kept, None) => Some(known("no_effect", Some("dead_letter".to_owned()))),
         (State::Failed, None) => Some(retrying(known("retrying", None), entry, entry.attempt)),
         (State::Claimed, None) if entry.attempt > 1 => {

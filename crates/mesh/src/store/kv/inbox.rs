@@ -1,4 +1,4 @@
-//! Deliveries of a service without a database: a claim, the handler, a settlement.
+//! The inbox of a service without a database: claims a delivery, runs its handler, and settles it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::dead_letters::Letters;
 use super::entry::{self, Begin, Claim, Entry, FailedAttempt, Redrive, Requeue, State};
-use super::standing::Standing;
+use super::standing::RevisionAges;
 use super::{DEAD, INBOX};
 use crate::base::context::ServiceContext;
 use crate::base::failpoints;
@@ -21,10 +21,10 @@ use crate::nats::Broker;
 use crate::nats::bucket::writes::Writes;
 use crate::nats::bucket::{Bucket, Found, KvError, Lifetime, bucket_name};
 
-/// Writes that are tried again because somebody else wrote first. More than one such meeting is rare.
+/// How often a write is retried after a revision conflict. More than one conflict is rare.
 const RACES_MAX: u32 = 5;
 
-/// A delivery by its fact and its subscriber.
+/// A delivery's event id and subscriber.
 type Key = (Uuid, &'static str);
 
 /// The buckets `inbox_<service>` and `dead_<service>`.
@@ -34,16 +34,16 @@ pub(crate) struct KvInbox {
     context: Arc<ServiceContext>,
     entries: Bucket,
     letters: Letters,
-    /// How long an execution may take, of whatever subscriber: a claim that stands longer was left behind.
+    /// The longest timeout of any subscriber. An older claim is abandoned.
     execution_max: Duration,
     memory: Arc<Mutex<Memory>>,
 }
 
-/// What this process knows beside the buckets.
+/// In-memory state in addition to the buckets.
 #[derive(Debug, Default)]
 struct Memory {
     /// Claims of other processes.
-    foreign_claims: Standing<Key>,
+    foreign_claims: RevisionAges<Key>,
     /// Effects that happened and could not be recorded yet: their handlers must not run again.
     unrecorded: HashMap<Key, Done>,
 }
@@ -64,7 +64,7 @@ impl KvInbox {
         &self.letters
     }
 
-    /// Whether the claim of another process has stood for longer than an execution takes.
+    /// Whether another process's claim has been unchanged for longer than an execution may take.
     fn lapsed(&self, key: Key, found: Option<&Found<Entry>>) -> bool {
         let mut memory = self.memory();
         let Some(found) = found.filter(|found| self.is_foreign_claim(&found.value)) else {
@@ -78,7 +78,7 @@ impl KvInbox {
         entry.state == State::Claimed && entry.instance != self.context.instance
     }
 
-    /// Lets `change` replace the entry until nobody else was faster. It answers no entry when there is nothing to write.
+    /// Reads, modifies and writes an entry, retrying on conflicts. `change` returns no entry if there is nothing to write.
     async fn change<T>(
         &self,
         key: &str,
@@ -87,7 +87,7 @@ impl KvInbox {
         self.change_from(self.entries.get(key).await?, key, change).await
     }
 
-    /// The same without a look, beginning with what is known of the entry.
+    /// Like [`Self::change`], starting from a known entry instead of reading it.
     async fn change_from<T>(
         &self,
         mut found: Option<Found<Entry>>,
@@ -106,7 +106,7 @@ impl KvInbox {
         }
     }
 
-    /// What is concluded expires with the bucket's age; what is not must not.
+    /// Writes an entry. Only concluded entries expire, with the bucket's `max_age`.
     async fn write(&self, key: &str, entry: &Entry, revision: u64) -> Result<u64, KvError> {
         let lives = if entry.is_concluded() { Lifetime::OfBucket } else { Lifetime::Unlimited };
         match revision {
@@ -115,11 +115,11 @@ impl KvInbox {
         }
     }
 
-    /// Writes the claim under which the handler is entered, over what was read; nothing when somebody else wrote first.
+    /// Writes the claim for running the handler, over the revision that was read; `None` on a conflict.
     ///
-    /// Also one that is there already: others take a claim over that has stood for as long as an execution takes, and after an
-    /// outage it has stood for much longer before this one begins.
-    async fn stake(&self, key: &str, claim: Entry, revision: u64) -> Result<Option<Found<Entry>>, KvError> {
+    /// An existing claim is rewritten too, to renew it: other processes take over a claim that is older than an execution may
+    /// take, and after an outage it can be much older.
+    async fn write_claim(&self, key: &str, claim: Entry, revision: u64) -> Result<Option<Found<Entry>>, KvError> {
         match self.write(key, &claim, revision).await {
             Ok(revision) => Ok(Some(Found { value: claim, revision })),
             Err(KvError::Conflict { .. }) => Ok(None),
@@ -127,12 +127,12 @@ impl KvInbox {
         }
     }
 
-    /// Claims the delivery, and answers the claim.
+    /// Claims the delivery, and returns the claim.
     async fn claim(&self, execution: &Execution<()>) -> Result<Result<Found<Entry>, Ended>, KvError> {
         let (event_id, subscriber) = (execution.incoming.id(), execution.name);
         let key = entry_key(event_id, subscriber);
         let waits_behind = self.letters.last_of_key(subscriber, execution.incoming.key()).await?;
-        // A first delivery finds nothing, so that its claim is tried before a look.
+        // A first delivery normally has no entry, so try the claim without reading first.
         let mut found = None;
         if execution.attempt > 1 || waits_behind.is_some() {
             found = self.entries.get::<Entry>(&key).await?;
@@ -142,7 +142,7 @@ impl KvInbox {
                 entry::claim(found.as_ref().map(|found| &found.value), execution.attempt, self.context.instance);
             match (claim, waits_behind) {
                 (Claim::Duplicate, _) => return Ok(Err(Ended::Settled(Verdict::Duplicate))),
-                // The process ended between the letter and its mark.
+                // A process died between writing the dead letter and marking the inbox entry.
                 (_, Some(event)) if event == event_id => {
                     self.mark_kept(&key, execution.attempt).await?;
                     return Ok(Err(Ended::Settled(Verdict::Duplicate)));
@@ -150,7 +150,7 @@ impl KvInbox {
                 (_, Some(event)) => return Ok(Err(Ended::Behind(event))),
                 (Claim::Recount, None) => return Ok(Err(Ended::Elsewhere)),
                 (Claim::Write(entry), None) => {
-                    match self.stake(&key, entry, found.map_or(0, |found| found.revision)).await? {
+                    match self.write_claim(&key, entry, found.map_or(0, |found| found.revision)).await? {
                         Some(claim) => return Ok(Ok(claim)),
                         None => found = self.entries.get(&key).await?,
                     }
@@ -165,7 +165,7 @@ impl KvInbox {
     }
 
     fn memory(&self) -> std::sync::MutexGuard<'_, Memory> {
-        // The maps are whole between any two statements, so a panic elsewhere does not spoil them.
+        // The maps are consistent between any two statements, so a poisoned lock is safe to use.
         self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -207,7 +207,7 @@ impl Inbox for KvInbox {
 
     async fn attempts(&self, event_id: Uuid, subscriber: &'static str) -> Result<Attempts, Outage> {
         let found = self.entries.get::<Entry>(&entry_key(event_id, subscriber)).await?;
-        // A claim that was left behind runs out also while its delivery waits for a turn.
+        // Track the claim's age, so that an abandoned claim also lapses while its delivery waits for a permit.
         self.lapsed((event_id, subscriber), found.as_ref());
         let open = found.map(|found| found.value).filter(|entry| !entry.is_concluded());
         Ok(open.map_or_else(Attempts::default, |entry| Attempts {
@@ -240,13 +240,13 @@ impl Inbox for KvInbox {
         if found.as_ref().is_some_and(|found| found.value.is_concluded()) {
             return Ok(false);
         }
-        // The letter comes first: what is marked as kept is never looked at again.
+        // Write the dead letter first: a delivery that is marked as dead-lettered is never examined again.
         let history = found.map(|found| found.value.history).unwrap_or_default();
         self.letters.keep(letter, history).await?;
         failpoints::hit("dead.after_insert_before_term");
         let kept = self.mark_kept(&key, letter.attempts).await?;
         if !kept {
-            self.letters.take_back(letter).await?;
+            self.letters.remove_settled(letter).await?;
         }
         Ok(kept)
     }
@@ -278,7 +278,7 @@ impl Inbox for KvInbox {
     }
 
     async fn probe(&self) -> Result<(), Outage> {
-        // Neither is there; that it is told is the answer.
+        // Neither entry exists; any response proves that the buckets are available.
         self.entries.get::<Entry>("probe").await?;
         self.letters.last_of_key("probe", "probe").await?;
         Ok(())
@@ -299,17 +299,17 @@ fn entry_key(event_id: Uuid, subscriber: &str) -> String {
 #[derive(Debug, Clone, Copy)]
 pub(in crate::store::kv) struct Requeued {
     pub(in crate::store::kv) subscriber: &'static str,
-    /// By which it was kept.
+    /// The id under which the delivery was dead-lettered.
     pub(in crate::store::kv) event_id: Uuid,
-    /// By which this build reads it.
+    /// The id under which this build reads it.
     pub(in crate::store::kv) read_as: Uuid,
-    /// Executions that its letter knows of.
+    /// The dead letter's attempt count.
     pub(in crate::store::kv) counted: u32,
     pub(in crate::store::kv) redrive: Redrive,
 }
 
 impl KvInbox {
-    /// Claims the delivery, unless it is settled, or somebody else has it, or `admits` puts off the execution of this number.
+    /// Claims the delivery, unless it is settled, another process has it, or `admits` defers this attempt number.
     pub(in crate::store::kv) async fn requeue(
         &self,
         delivery: Requeued,
@@ -340,7 +340,7 @@ impl KvInbox {
                         Err(error) => return Err(error),
                     }
                 }
-                // This process does not take the letter away before it knows that the server has what the handler wrote.
+                // Do not remove the dead letter until the server is known to have the handler's writes.
                 Requeue::Settled if self.is_unrecorded(read_as, subscriber) => return Ok(Requeue::Ours(counted + 1)),
                 met => return Ok(met),
             }
@@ -348,7 +348,7 @@ impl KvInbox {
         Ok(Requeue::Elsewhere)
     }
 
-    /// Marks a delivery as one of which there is a letter. False when it is settled.
+    /// Marks a delivery as dead-lettered. Returns false if it is settled.
     pub(super) async fn mark_kept(&self, key: &str, attempt: u32) -> Result<bool, KvError> {
         let instance = self.context.instance;
         self.change(key, |found| match found {
@@ -358,7 +358,7 @@ impl KvInbox {
         .await
     }
 
-    /// Whether a handler may be running for a letter of this delivery. `is_running_here` speaks for this process.
+    /// Whether a handler may be running for this delivery's dead letter. `is_running_here` gives the answer for this process.
     pub(in crate::store::kv) async fn is_being_redriven(
         &self,
         event_id: Uuid,
@@ -372,8 +372,8 @@ impl KvInbox {
         Ok(claim.is_some_and(|claim| if self.is_foreign_claim(&claim) { !lapsed } else { is_ours_live }))
     }
 
-    /// Ends the claim of execution number `attempt` of a letter: the delivery is kept on, after `counted` executions.
-    pub(in crate::store::kv) async fn keep_on(
+    /// Releases the claim of a dead letter's execution number `attempt`. It stays dead-lettered, with `counted` attempts.
+    pub(in crate::store::kv) async fn release_claim(
         &self,
         subscriber: &str,
         read_as: Uuid,
@@ -388,7 +388,7 @@ impl KvInbox {
         .await
     }
 
-    /// Settles a delivery that was kept under another id than the one by which it was read and settled.
+    /// Also settles the id under which a delivery was dead-lettered, after it was settled under another id.
     pub(in crate::store::kv) async fn settle_as_well(&self, subscriber: &str, event_id: Uuid) -> Result<(), KvError> {
         let instance = self.context.instance;
         self.change(&entry_key(event_id, subscriber), |found| match found {
@@ -398,18 +398,18 @@ impl KvInbox {
         .await
     }
 
-    /// How far a delivery is; nothing when it was not begun, or is forgotten.
+    /// Returns a delivery's state; `None` if it has not begun or has expired.
     pub(in crate::store::kv) async fn state(&self, event_id: Uuid, subscriber: &str) -> Result<Option<State>, KvError> {
         Ok(self.entry(event_id, subscriber).await?.map(|entry| entry.state))
     }
 
-    /// What is known about a delivery.
+    /// Reads a delivery's entry.
     pub(in crate::store::kv) async fn entry(&self, event_id: Uuid, subscriber: &str) -> Result<Option<Entry>, KvError> {
         let found = self.entries.get::<Entry>(&entry_key(event_id, subscriber)).await?;
         Ok(found.map(|found| found.value))
     }
 
-    /// The same about many; those that nothing is known about are left out.
+    /// Reads the entries of many deliveries, omitting those that have none.
     pub(in crate::store::kv) async fn entries(
         &self,
         deliveries: Vec<(Uuid, String)>,
@@ -425,7 +425,7 @@ impl KvInbox {
         self.memory().unrecorded.contains_key(&(event_id, subscriber))
     }
 
-    /// A letter's execution was claimed before it began.
+    /// Renews the claim that was written before a dead letter's execution began.
     pub(super) async fn claimed_before(
         &self,
         execution: &Execution<()>,
@@ -434,7 +434,7 @@ impl KvInbox {
         let is_ours = |entry: &Entry| entry.is_redrive(execution.attempt) && entry.instance == self.context.instance;
         Ok(match self.entries.get::<Entry>(&key).await? {
             Some(Found { value, revision }) if is_ours(&value) => {
-                self.stake(&key, value, revision).await?.ok_or(Ended::Elsewhere)
+                self.write_claim(&key, value, revision).await?.ok_or(Ended::Elsewhere)
             }
             Some(found) if found.value.state == State::Settled => Err(Ended::Settled(Verdict::Duplicate)),
             _ => Err(Ended::Elsewhere),
@@ -442,7 +442,7 @@ impl KvInbox {
     }
 }
 
-/// What a handler did.
+/// The result and writes of a successful handler.
 #[derive(Debug, Clone)]
 pub(super) struct Done {
     pub(super) handled: Handled,
@@ -451,7 +451,7 @@ pub(super) struct Done {
     pub(super) claim: Found<Entry>,
 }
 
-/// What became of the record of an effect.
+/// The outcome of recording an effect.
 enum Recorded {
     Settled,
     /// There is a dead letter, which is a record of its own.
@@ -461,7 +461,7 @@ enum Recorded {
 }
 
 impl KvInbox {
-    /// Records what the handler did. What happened has happened, whatever was written about it meanwhile.
+    /// Records the handler's result. The effect has happened, regardless of what was written to the entry meanwhile.
     pub(super) async fn settle(&self, execution: &Execution<()>, done: Done) -> Ended {
         let key = (execution.incoming.id(), execution.name);
         let handled = done.handled;
@@ -471,7 +471,7 @@ impl KvInbox {
                 match recorded {
                     Recorded::Settled => Ended::Settled(handled.into()),
                     Recorded::Kept => {
-                        tracing::warn!(subscriber = key.1, event = %key.0, "handled after it was kept as a dead letter");
+                        tracing::warn!(subscriber = key.1, event = %key.0, "handled after it was dead-lettered");
                         Ended::Settled(Verdict::Duplicate)
                     }
                     Recorded::Lost => {
@@ -488,14 +488,15 @@ impl KvInbox {
 
     async fn record(&self, execution: &Execution<()>, done: &Done) -> Result<Recorded, KvError> {
         let entry = entry_key(execution.incoming.id(), execution.name);
-        // Before, so that no settlement of what is lost stands, should the process end. And after: the server may go in between.
+        // Check before settling, so that a crash leaves no settlement of lost writes, and after, since the server may fail in
+        // between.
         if done.writes.are_held(&self.broker).await? {
             match self.write_settlement(execution, done, &entry).await? {
                 Recorded::Settled if !done.writes.are_held(&self.broker).await? => {}
                 recorded => return Ok(recorded),
             }
         }
-        // Also the settlement of an earlier try, which had no answer. That of another replica is of an execution of its own.
+        // Revert this process's settlement, even an earlier unacknowledged one. Another replica's belongs to its own execution.
         let is_ours = |entry: &Entry| entry.state == State::Settled && entry.instance == self.context.instance;
         self.change(&entry, |found| (found.is_some_and(is_ours).then(|| done.claim.value.clone()), Recorded::Lost))
             .await
@@ -508,7 +509,8 @@ impl KvInbox {
             Entry { content: Some(execution.incoming.content()), ..Entry::settled(attempt, instance, no_effect) };
         self.change_from(Some(done.claim.clone()), entry, |found| match found {
             Some(entry) if entry.state == State::Settled => (None, Recorded::Settled),
-            // There is a letter of it now, which stays until it is run again. What ran for the letter is its end.
+            // The delivery was dead-lettered meanwhile, and stays so until it is rerun. Only the dead letter's own run settles
+            // it.
             Some(entry) if entry.is_concluded() && execution.letter.is_none() => (None, Recorded::Kept),
             _ => (Some(settled.clone().over(found)), Recorded::Settled),
         })

@@ -1,16 +1,17 @@
-//! Services without a database: their memory is a bucket of JetStream's key-value store.
+//! The store for services without a database, in JetStream key-value buckets.
 //!
-//! What is decided about a delivery is what [`crate::delivery`] decides for every service. What differs is the guarantee: a
-//! handler's effect, a mail for instance, cannot be one commit with the record of it. So the record is written before and
-//! after. A claim comes before the handler, under the number of the execution; when the handler is done, the claim becomes
-//! a settlement. Each write replaces exactly the revision that was read.
+//! [`crate::delivery`] decides about deliveries as it does for every service, but the guarantee differs: a handler's effect,
+//! such as a mail, cannot commit atomically with its record. So the record is written twice: a claim with the attempt number
+//! before the handler, and a settlement after it. Each write is a compare-and-set on the revision that was read.
 //!
-//! An effect therefore happens **at least once**, and twice only when a process ends, or is cut off from the bucket for
-//! longer than an execution may take, between the effect and its record; when the server came back without that record; or
-//! when the connection was lost before it, and a key that the handler wrote no longer has its write. Such a repeat may come
-//! after later facts of its key. Whoever receives it can tell: the id of the fact is the same each time. A claim that a process
-//! left behind is an execution like any other: it is counted, and the delivery is tried again when the claim has stood for
-//! longer than an execution takes.
+//! An effect therefore happens **at least once**. It is repeated only if:
+//!
+//! - between the effect and its record, the process dies or loses the bucket for longer than an execution may take;
+//! - the server comes back without that record; or
+//! - the connection was lost before the record, and a key that the handler wrote no longer has its write.
+//!
+//! A repeat may come after later events of its key. The receiver can detect it, because the event's id is the same each time.
+//! An abandoned claim counts as an attempt, and the delivery is retried once the claim is older than an execution may take.
 
 pub(crate) mod dead_letters;
 pub(crate) mod declared;
@@ -22,7 +23,7 @@ mod standing;
 
 pub(crate) use inbox::KvInbox;
 
-/// What was delivered.
+/// The bucket that records deliveries.
 pub(crate) const INBOX: &str = "inbox";
-/// What was kept.
+/// The bucket that stores dead letters.
 pub(crate) const DEAD: &str = "dead";

@@ -1,5 +1,5 @@
-//! For how long things have stood as they are, as far as this process has seen. No two clocks are compared, and a restart
-//! begins anew, which only waits longer.
+//! Measures how long entries have been unchanged, as this process has seen them. No two clocks are compared, and a restart
+//! resets the measurement, which only lengthens the wait.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -9,15 +9,15 @@ use tokio::time::Instant;
 
 /// Entries by key, and when they were first seen at their revision.
 #[derive(Debug)]
-pub(super) struct Standing<K>(HashMap<K, (u64, Instant)>);
+pub(super) struct RevisionAges<K>(HashMap<K, (u64, Instant)>);
 
-impl<K> Default for Standing<K> {
+impl<K> Default for RevisionAges<K> {
     fn default() -> Self {
         Self(HashMap::new())
     }
 }
 
-impl<K: Eq + Hash> Standing<K> {
+impl<K: Eq + Hash> RevisionAges<K> {
     /// For how long the entry has been seen at this revision.
     pub(super) fn at(&mut self, key: K, revision: u64) -> Duration {
         let now = Instant::now();
@@ -28,12 +28,12 @@ impl<K: Eq + Hash> Standing<K> {
         now - seen.1
     }
 
-    /// The entry is of no interest any more.
+    /// Stops tracking an entry.
     pub(super) fn forget(&mut self, key: &K) {
         self.0.remove(key);
     }
 
-    /// Forgets all others.
+    /// Stops tracking the entries for which `of_interest` is false.
     pub(super) fn keep_only(&mut self, of_interest: impl Fn(&K) -> bool) {
         self.0.retain(|key, _| of_interest(key));
     }
@@ -44,15 +44,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn what_was_written_again_stands_anew() {
-        let mut standing = Standing::default();
+    async fn a_new_revision_resets_the_age() {
+        let mut ages = RevisionAges::default();
         let second = Duration::from_secs(1);
-        assert_eq!(standing.at("a", 1), Duration::ZERO);
+        assert_eq!(ages.at("a", 1), Duration::ZERO);
         tokio::time::advance(second).await;
-        assert_eq!((standing.at("a", 1), standing.at("b", 1)), (second, Duration::ZERO));
+        assert_eq!((ages.at("a", 1), ages.at("b", 1)), (second, Duration::ZERO));
         tokio::time::advance(second).await;
-        assert_eq!((standing.at("a", 2), standing.at("b", 1)), (Duration::ZERO, second));
-        standing.forget(&"b");
-        assert_eq!(standing.at("b", 1), Duration::ZERO);
+        assert_eq!((ages.at("a", 2), ages.at("b", 1)), (Duration::ZERO, second));
+        ages.forget(&"b");
+        assert_eq!(ages.at("b", 1), Duration::ZERO);
     }
 }

@@ -8,7 +8,7 @@ use crate::delivery::attempts::Attempts;
 /// Counts the start of a redelivery, before its message is decoded, and returns which execution it is. A message that
 /// kills the process is counted this way.
 ///
-/// When nothing was written down, one earlier execution is assumed: it may have been cut off.
+/// If nothing was recorded, one earlier execution is assumed, since it may have been interrupted.
 pub(crate) async fn begin(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<u32> {
     let attempts = sqlx::query_scalar!(
         r#"
@@ -25,7 +25,7 @@ pub(crate) async fn begin(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sq
     Ok(attempts.unsigned_abs())
 }
 
-/// What is written down of a delivery.
+/// Returns the recorded attempts of a delivery.
 pub(crate) async fn recorded(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<Attempts> {
     let row = sqlx::query!(
         r#"
@@ -42,7 +42,7 @@ pub(crate) async fn recorded(pool: &PgPool, event_id: Uuid, subscriber: &str) ->
         .unwrap_or_default())
 }
 
-/// Writes down that execution number `attempt` failed, and why.
+/// Records that execution number `attempt` failed, and why.
 pub(crate) async fn record_failure(
     pool: &PgPool,
     event_id: Uuid,

@@ -23,11 +23,11 @@ pub(super) struct Delivery<'a> {
     pub(super) is_letter: bool,
 }
 
-/// What became of the call.
+/// The outcome of the call.
 pub(super) enum Called {
-    /// It has its result, or needs none because the transaction will not get the claim.
+    /// The call has its result, or needs none because the transaction will not get the claim.
     Done,
-    /// It was the first, and another process has begun a second one, whose result counts.
+    /// This was the first attempt, and another process has begun a second, whose result counts.
     Overtaken,
 }
 
@@ -44,7 +44,7 @@ pub(super) async fn make(
     call: &mut dyn PreparedCall,
 ) -> Result<Called, Failure> {
     let (pool, event_id, subscriber) = (&inbox.pool, delivery.incoming.id(), delivery.subscriber);
-    // A database that has gone back in time may have lost the count of a call that was made.
+    // A rolled-back database may have lost the count of a call that was made.
     let is_recovery = inbox.database.worker == Worker::Recovery;
     let first = if is_recovery { 2 } else { 1 };
     let Some(Counted { attempts, result }) = count(pool, &delivery, first).await? else { return Ok(Called::Done) };

@@ -1,4 +1,4 @@
-//! Which subscriber has settled which fact: the claim that makes a repeat a no-op.
+//! Inbox claims: they record which subscriber has settled which event, so that a redelivery is a no-op.
 
 use std::collections::HashSet;
 
@@ -7,21 +7,20 @@ use uuid::Uuid;
 
 use crate::delivery::content::Content;
 
-/// What the inbox says to a delivery.
+/// The result of claiming a delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Claim {
     /// Ours, if this transaction commits. A concurrent claim of the same delivery waits for that.
     Claimed,
-    /// Settled before, or kept as a dead letter.
+    /// Already settled or dead-lettered.
     Duplicate,
-    /// This earlier fact of the same key is kept as a dead letter.
+    /// Blocked by this earlier event of the same key, which is dead-lettered.
     Behind(Uuid),
-    /// Somebody else has it in work at this moment; the next execution sees what became of it.
+    /// Another transaction is working on it; the next execution sees the outcome.
     Elsewhere,
 }
 
-/// Claims the delivery of a fact to a subscriber, unless an earlier fact of its key is kept as a dead letter. One that was
-/// discarded is in nobody's way.
+/// Claims the delivery of an event to a subscriber, unless an earlier event of its key is dead-lettered and not discarded.
 pub(crate) async fn claim(
     connection: &mut PgConnection,
     event_id: Uuid,
@@ -51,7 +50,7 @@ pub(crate) async fn claim(
     why_not(connection, event_id, subscriber, key).await
 }
 
-/// A delivery that could not be claimed was settled or kept before, or waits behind another.
+/// Finds out why a claim failed: the delivery is already settled or dead-lettered, or waits behind another.
 async fn why_not(connection: &mut PgConnection, event_id: Uuid, subscriber: &str, key: &str) -> sqlx::Result<Claim> {
     let row = sqlx::query!(
         r#"
@@ -74,7 +73,7 @@ async fn why_not(connection: &mut PgConnection, event_id: Uuid, subscriber: &str
     }
 }
 
-/// Whether a delivery was settled, or is kept as a dead letter.
+/// Whether a delivery was settled or dead-lettered.
 pub(crate) async fn is_concluded(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<bool> {
     sqlx::query_scalar!(
         r#"select exists (select from mesh.inbox where event_id = $1 and subscriber = $2) as "is_concluded!""#,
@@ -91,7 +90,7 @@ pub(crate) async fn concluded(pool: &PgPool, ids: &[Uuid]) -> sqlx::Result<HashS
     Ok(rows.fetch_all(pool).await?.into_iter().map(|row| (row.event_id, row.subscriber)).collect())
 }
 
-/// What was delivered under an id, if that is known.
+/// Returns the content digest that was recorded for a delivery, if any.
 pub(crate) async fn content(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<Option<Content>> {
     let found = sqlx::query_scalar!(
         "select content from mesh.inbox where event_id = $1 and subscriber = $2",
@@ -110,14 +109,14 @@ pub(crate) struct Claimant<'a> {
     pub(crate) content: Content,
 }
 
-/// Claims many deliveries, each as [`claim`] would; tells for each whether it is ours. What is not is left to a
-/// transaction of its own, which finds out why.
+/// Claims many deliveries, each as [`claim`] would, and returns which claims succeeded. The others are delivered in their own
+/// transactions, which find out why.
 pub(crate) async fn claim_all(connection: &mut PgConnection, claimants: &[Claimant<'_>]) -> sqlx::Result<Vec<bool>> {
     let ids: Vec<Uuid> = claimants.iter().map(|claimant| claimant.event_id).collect();
     let subscribers: Vec<&str> = claimants.iter().map(|claimant| claimant.subscriber).collect();
     let keys: Vec<&str> = claimants.iter().map(|claimant| claimant.key).collect();
     let contents: Vec<i64> = claimants.iter().map(|claimant| claimant.content.0).collect();
-    // In one order, so that two transactions that claim the same deliveries do not wait for each other crosswise.
+    // Insert in a fixed order, so that two transactions that claim the same deliveries cannot deadlock.
     let claimed = sqlx::query!(
         r#"
         insert into mesh.inbox (event_id, subscriber, content)
@@ -138,13 +137,13 @@ pub(crate) async fn claim_all(connection: &mut PgConnection, claimants: &[Claima
     )
     .fetch_all(connection)
     .await?;
-    // Taken out as it is found: of twins in one transaction the first is ours, the other a repeat.
+    // Remove each claim as it is matched: of two copies in one transaction, the first wins and the second is a duplicate.
     let mut claimed: HashSet<(Uuid, &str)> =
         claimed.iter().map(|row| (row.event_id, row.subscriber.as_str())).collect();
     Ok(claimants.iter().map(|claimant| claimed.remove(&(claimant.event_id, claimant.subscriber))).collect())
 }
 
-/// Gives claims of this transaction back.
+/// Releases claims that this transaction made.
 pub(crate) async fn unclaim(connection: &mut PgConnection, claimants: &[Claimant<'_>]) -> sqlx::Result<()> {
     let ids: Vec<Uuid> = claimants.iter().map(|claimant| claimant.event_id).collect();
     let subscribers: Vec<&str> = claimants.iter().map(|claimant| claimant.subscriber).collect();
@@ -185,8 +184,8 @@ pub(crate) async fn record_no_effects(
     Ok(())
 }
 
-/// Records why a claimed delivery changed nothing, and when it knew: that is after any transaction that it waited for,
-/// which is how a capture tells who won a race.
+/// Records why a claimed delivery changed nothing, and when. That time is after any transaction that it waited for, which is
+/// how a capture determines the winner of a race.
 pub(crate) async fn record_no_effect(
     connection: &mut PgConnection,
     event_id: Uuid,

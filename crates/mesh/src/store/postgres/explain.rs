@@ -4,7 +4,7 @@ use control::explain::Delivered;
 use sqlx::PgPool;
 use uuid::Uuid;
 
-/// By primary key. An attempt that is left over from before the delivery settled says nothing any more.
+/// Reads deliveries by primary key. A leftover attempt row of a settled delivery is ignored.
 pub(crate) async fn deliveries(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<Vec<Delivered>> {
     sqlx::query_as!(
         Delivered,

@@ -1,4 +1,4 @@
-//! Deliveries that meet [held events](crate::outbox::held).
+//! Handles deliveries whose keys have [held events](crate::outbox::held).
 
 use envelope::Timestamp;
 use time::OffsetDateTime;

@@ -1,4 +1,4 @@
-//! Deliveries of a service with a database: the claim, the handler and its facts are one commit.
+//! The inbox of a service with a database: the claim, the handler's effects and its events are one commit.
 
 use std::collections::HashSet;
 
@@ -28,7 +28,7 @@ impl Inbox for SqlInbox {
     type Letter = Letter;
 
     async fn begin(&self, next: Next, event_id: Uuid, subscriber: &'static str) -> Result<Begun, Outage> {
-        // A claim of another process is a lock on a row, which its end releases.
+        // Another process's claim is a row lock, which is released if that process dies.
         Ok(Begun::Attempt(match next {
             Next::First => 1,
             Next::Count | Next::Failed(_) => self.ask(super::attempts::begin(&self.pool, event_id, subscriber)).await?,
@@ -80,12 +80,12 @@ impl Inbox for SqlInbox {
         self.context.links.bound(transaction).await.unwrap_or_else(from_database)
     }
 
-    const KEEPS_AT_STOP: bool = true;
+    const PARKS_AT_SHUTDOWN: bool = true;
 
     const SHARES: bool = true;
 
-    async fn run_together(self, units: Vec<Unit>) -> Result<Vec<Option<Verdict>>, BatchError> {
-        // A delivery on its own finds out whether such a record is of the same event.
+    async fn run_batch(self, units: Vec<Unit>) -> Result<Vec<Option<Verdict>>, BatchError> {
+        // Only a single delivery checks whether a record under the unscoped id belongs to the same event.
         let unscoped: Vec<Uuid> = units.iter().filter_map(|unit| unit.incoming.unscoped_id()).collect();
         if !unscoped.is_empty() {
             let recorded = self.ask(claims::concluded(&self.pool, &unscoped)).await;
@@ -109,7 +109,7 @@ impl From<sqlx::Error> for Outage {
     }
 }
 
-/// What to do with the transaction.
+/// Whether to commit or roll back the transaction.
 enum Step {
     Commit(Verdict),
     Stop(Ended),
@@ -117,11 +117,11 @@ enum Step {
 
 impl Execution<Letter> {
     async fn transaction(self, inbox: &SqlInbox, prepared: Box<dyn Prepared>) -> Ended {
-        let heard = match self.incoming.metadata() {
+        let cause = match self.incoming.metadata() {
             Ok(metadata) => metadata,
             Err(error) => return Ended::Undecodable(error.clone()),
         };
-        let mut tx = match Tx::begin_reaction(&inbox.database, &inbox.context, self.name, heard).await {
+        let mut tx = match Tx::begin_reaction(&inbox.database, &inbox.context, self.name, cause).await {
             Ok(tx) => tx,
             Err(error) => return Ended::Outage(error.to_string()),
         };
@@ -187,17 +187,17 @@ impl Execution<Letter> {
 async fn roll_back(tx: Tx, ended: Ended) -> Ended {
     match tx.rollback().await {
         Ok(()) => ended,
-        // The connection is gone, and with it the transaction. Whatever the handler said, it said it without a database.
+        // The connection is gone, and with it the transaction. The handler's result is void, since it ran without a database.
         Err(error) => Ended::Outage(error.to_string()),
     }
 }
 
-/// An error of the database, by what it says about the work.
+/// Classifies a database error as an outage or a failure.
 fn from_database(error: sqlx::Error) -> Ended {
     if is_outage(&error) { Ended::Outage(error.to_string()) } else { Ended::Failed(Failure::from(error)) }
 }
 
-/// A handler's failure; an outage under it is no failure of the handler.
+/// Classifies a handler's failure. One caused by an outage does not count against the handler.
 fn from_failure(failure: Failure) -> Ended {
     match database_error(failure.error()) {
         Some(database) if is_outage(database) => Ended::Outage(failure.to_string()),

@@ -7,7 +7,7 @@ use sqlx::PgPool;
 use crate::base::context::ServiceContext;
 use crate::delivery::Outage;
 use crate::handler::tx::Database;
-use batch::savepoints::Care;
+use batch::savepoints::SavepointPolicy;
 
 pub(crate) mod attempts;
 pub(crate) mod batch;
@@ -24,7 +24,7 @@ pub(crate) struct SqlInbox {
     pub(crate) pool: PgPool,
     database: Database,
     pub(crate) context: Arc<ServiceContext>,
-    pub(super) care: Arc<Care>,
+    pub(super) savepoints: Arc<SavepointPolicy>,
     /// Outside calls are never made, and take their results from the capture.
     is_replaying: bool,
 }
@@ -32,7 +32,7 @@ pub(crate) struct SqlInbox {
 impl SqlInbox {
     pub(crate) fn new(database: impl Into<Database>, context: Arc<ServiceContext>) -> Self {
         let database: Database = database.into();
-        Self { pool: database.pool().clone(), database, context, care: Arc::default(), is_replaying: false }
+        Self { pool: database.pool().clone(), database, context, savepoints: Arc::default(), is_replaying: false }
     }
 
     pub(crate) fn replaying(self, is_replaying: bool) -> Self {

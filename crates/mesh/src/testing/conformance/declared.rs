@@ -1,4 +1,4 @@
-//! A subscriber's name, and what the service's files say about it.
+//! Checks a subscriber's name, and its declarations in the catalogue and the durable consumer.
 
 use anyhow::Context;
 use envelope::EventType;
@@ -64,9 +64,9 @@ pub(super) fn check<G>(trial: &Trial<G>, declared: &Declared) -> Outcome {
     // The file may be the output of `nats consumer info --json`.
     let file: serde_json::Value = read(declared.durable)?;
     let durable = Durable::deserialize(file.get("config").unwrap_or(&file))
-        .with_context(|| format!("{} has another form", declared.durable))?;
+        .with_context(|| format!("{} has an unexpected format", declared.durable))?;
     if durable.durable_name != service {
-        let seen = format!("{} is the durable {:?}, not {service}", declared.durable, durable.durable_name);
+        let seen = format!("{} is the durable consumer {:?}, not {service}", declared.durable, durable.durable_name);
         return trial.broken(Rule::Declared, seen);
     }
     let filters = || durable.filter_subjects.iter().chain([&durable.filter_subject]);
@@ -80,17 +80,20 @@ pub(super) fn check<G>(trial: &Trial<G>, declared: &Declared) -> Outcome {
     Ok(())
 }
 
-/// What was said is what the catalogue says may be said.
-pub(super) fn check_said<G>(trial: &Trial<G>, declared: &Declared, said: &[String]) -> Outcome {
+/// Checks that the catalogue lists every event that the handler published.
+pub(super) fn check_published<G>(trial: &Trial<G>, declared: &Declared, published: &[String]) -> Outcome {
     let entry: Entry = read(declared.catalogue)?;
     let reactions = || entry.reactions.iter().filter(|reaction| reaction.subscriber == trial.name());
-    let undeclared = said.iter().find(|said| {
-        let fact = said.rsplit_once(".v").map_or(said.as_str(), |(fact, _)| fact);
-        !reactions().any(|reaction| reaction.emits.iter().any(|emitted| emitted == fact))
+    let undeclared = published.iter().find(|published| {
+        let event = published.rsplit_once(".v").map_or(published.as_str(), |(event, _)| event);
+        !reactions().any(|reaction| reaction.emits.iter().any(|emitted| emitted == event))
     });
     match undeclared {
-        Some(said) => {
-            let seen = format!("it says {said}, and {} does not say that it may", declared.catalogue);
+        Some(published) => {
+            let seen = format!(
+                "the handler published {published}, which {} does not list; add it to `publishes![]` and run `meshctl sync`",
+                declared.catalogue
+            );
             trial.broken(Rule::Declared, seen)
         }
         None => Ok(()),
@@ -99,11 +102,11 @@ pub(super) fn check_said<G>(trial: &Trial<G>, declared: &Declared, said: &[Strin
 
 fn read<T: for<'de> Deserialize<'de>>(path: &str) -> anyhow::Result<T> {
     let text = crate::base::text_file::read(path).with_context(|| format!("{path} cannot be read"))?;
-    serde_json::from_str(&text).with_context(|| format!("{path} has another form"))
+    serde_json::from_str(&text).with_context(|| format!("{path} has an unexpected format"))
 }
 
-/// Whether the reaction is declared with the major that the code is written for, and with the older ones that it lifts; else
-/// what the entry lacks.
+/// Checks that the reaction is declared with the major version that the code handles, and with the older ones that it upcasts.
+/// The error says what the entry lacks.
 fn declares(entry: &Entry, name: &str, reads: &[EventType]) -> Result<(), String> {
     let Some((hears, older)) = reads.split_last() else { return Ok(()) };
     let reaction = entry.reactions.iter().find(|reaction| reaction.subscriber == name);
@@ -113,10 +116,14 @@ fn declares(entry: &Entry, name: &str, reads: &[EventType]) -> Result<(), String
     if reaction.lifts == older {
         return Ok(());
     }
-    Err(format!("says that `{name}` lifts the majors {:?} of {}, and it lifts {older:?}", reaction.lifts, hears.fact()))
+    Err(format!(
+        "declares that `{name}` upcasts the major versions {:?} of {}, but it upcasts {older:?}",
+        reaction.lifts,
+        hears.fact()
+    ))
 }
 
-/// Words of small letters and digits, joined by single hyphens.
+/// Whether `name` is lower-case alphanumeric words, joined by single hyphens.
 fn is_kebab_case(name: &str) -> bool {
     let word = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
     name.starts_with(|first: char| first.is_ascii_lowercase()) && name.split('-').all(word)
@@ -151,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_covers_what_it_lets_through_as_a_whole() {
+    fn a_filter_covers_a_pattern_only_if_it_matches_all_of_it() {
         let wanted = "evt.orders.order_created.v1.*";
         for filter in [wanted, "evt.orders.>", "evt.*.order_created.v1.*", ">"] {
             assert!(covers(filter, wanted), "{filter}");

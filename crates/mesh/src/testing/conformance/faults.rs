@@ -1,4 +1,4 @@
-//! Each statement of a handling fails in turn: nothing of it stays, and nothing takes the failure for success.
+//! Fails each statement of a delivery in turn, and checks that no partial effect remains and no failure counts as success.
 
 use envelope::{RawMessage, peek};
 use uuid::Uuid;
@@ -9,7 +9,7 @@ use super::wire::Fault;
 use super::{Outcome, Rule};
 use crate::delivery::{DeadReason, RetryCause, Verdict};
 
-/// What is done to a statement that has run: the handler hears of an error, or of nothing any more.
+/// The faults injected after a statement has run: the handler gets an error, or loses its connection.
 const FAULTS: [Fault; 2] = [Fault::Error, Fault::Cut];
 
 pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled: &Handling) -> Outcome {
@@ -22,7 +22,7 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled:
         }
         fail_commit(trial, message, commit).await?;
     }
-    match handled.effect.difference_anew(&trial.snapshot().await?) {
+    match handled.effect.stable_difference(&trial.snapshot().await?) {
         Some(difference) => trial.broken(Rule::Derived, difference),
         None => Ok(()),
     }
@@ -44,7 +44,7 @@ async fn fail<G>(trial: &Trial<G>, message: &RawMessage, statement: usize, fault
     let as_it_should = match (&verdict, fault) {
         (Verdict::Retry(retry), Fault::Error) => retry.cause == RetryCause::Failure && attempts == 1,
         (Verdict::Dead(DeadReason::AttemptsExhausted), Fault::Error) => true,
-        // Nobody can tell what became of it: no attempt is used up.
+        // The outcome is unknown, so no attempt is used up.
         (Verdict::Retry(retry), Fault::Cut) => retry.cause == RetryCause::Outage && attempts == 0,
         _ => false,
     };
@@ -55,7 +55,7 @@ async fn fail<G>(trial: &Trial<G>, message: &RawMessage, statement: usize, fault
     Ok(())
 }
 
-/// The commit happens and nobody hears of it: the ordinary duplicate.
+/// Lets the commit succeed but report a failure. The redelivery must be an ordinary duplicate.
 async fn fail_commit<G>(trial: &Trial<G>, message: &RawMessage, statement: usize) -> Outcome {
     trial.wire.arm(statement, Fault::Error);
     let verdict = trial.deliver(message, false).await;
@@ -65,7 +65,7 @@ async fn fail_commit<G>(trial: &Trial<G>, message: &RawMessage, statement: usize
     }
     match trial.deliver(message, true).await {
         Verdict::Duplicate => Ok(()),
-        verdict => trial.broken(Rule::Once, format!("after a commit that nobody heard of: {verdict:?}")),
+        verdict => trial.broken(Rule::Once, format!("after a commit whose response was lost: {verdict:?}")),
     }
 }
 
@@ -79,7 +79,7 @@ async fn forget<G>(trial: &Trial<G>, message: &RawMessage) -> Outcome<i32> {
     )
     .fetch_optional(trial.pool())
     .await?;
-    // Kept by a policy of one attempt.
+    // A policy with one attempt has dead-lettered the delivery.
     sqlx::query!("delete from mesh.dead_letter where event_id = $1 and subscriber = $2", id, name)
         .execute(trial.pool())
         .await?;

@@ -1,7 +1,7 @@
-//! What every subscriber of the mesh has to keep, in one line of its test.
+//! The conformance suite: one call that checks a subscriber against the rules that every subscriber must follow.
 //!
-//! The suite runs a subscriber on the production delivery path and a real database, with a wire of its own between the
-//! two: it fails the statements of a handling one after the other, and looks at what each failure leaves behind.
+//! The suite runs a subscriber on the production delivery path and a real database, with a proxy between the two. It fails the
+//! statements of a delivery one after the other, and checks what each failure leaves behind.
 
 mod declared;
 mod faults;
@@ -30,7 +30,7 @@ pub enum Rule {
     #[error("its name is kebab-case and the only one of its kind in the service")]
     Name,
     /// The events consumed and published are declared, because tools and permissions rely on the declarations.
-    #[error("the catalogue and the durable declare what it hears and says")]
+    #[error("the catalogue and the durable consumer declare what it consumes and publishes")]
     Declared,
     /// The samples are handled and change something; otherwise they would test nothing.
     #[error("it handles the samples, and they change something")]
@@ -51,7 +51,7 @@ pub enum Rule {
     #[error("in a shared transaction an event leads to the same rows and the same events")]
     Shared,
     /// An undecodable message is dead-lettered, never dropped.
-    #[error("what cannot be read is kept with its reason and its bytes")]
+    #[error("an undecodable message is dead-lettered with its reason and its bytes")]
     Kept,
 }
 
@@ -66,11 +66,11 @@ pub enum ConformanceError {
         subscriber: String,
         /// The first rule that it breaks.
         rule: Rule,
-        /// What happened instead.
+        /// The behaviour that was seen instead.
         seen: String,
     },
     /// The suite could not continue: the database failed, a file is missing, or a sample cannot be encoded.
-    #[error("the conformance suite cannot go on: {0:#}")]
+    #[error("the conformance suite cannot continue: {0:#}")]
     Suite(#[from] anyhow::Error),
 }
 
@@ -130,7 +130,7 @@ pub async fn conformance<E: Event, G>(
     let alone = Trial::begin(bed().await, subscriber).await?;
     declared::check(&alone, declared)?;
     let handled = repeats::check(&alone, &messages).await?;
-    declared::check_said(&alone, declared, &handled.said)?;
+    declared::check_published(&alone, declared, &handled.published)?;
     unreadable::check(&alone, &messages).await?;
     drop(alone);
     let failing = Trial::begin(bed().await, subscriber).await?;

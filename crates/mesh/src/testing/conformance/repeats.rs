@@ -1,4 +1,4 @@
-//! A fact is handled, and handled once.
+//! Checks that an event is handled, and that a redelivery has no effect.
 
 use envelope::RawMessage;
 
@@ -10,10 +10,10 @@ use crate::delivery::Verdict;
 /// The samples handled in order, one transaction each.
 pub(super) struct Handling {
     pub(super) verdicts: Vec<Verdict>,
-    /// What the service holds afterwards.
+    /// The service's state afterwards.
     pub(super) effect: Snapshot,
-    /// The types of the facts that were said.
-    pub(super) said: Vec<String>,
+    /// The types of the events that were published.
+    pub(super) published: Vec<String>,
     /// How many statements each handling sent, the commit included.
     pub(super) statements: Vec<usize>,
 }
@@ -29,7 +29,7 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage]) -> Outco
             return trial.broken(Rule::Handled, format!("sample {n} ended as {verdict:?}"));
         }
         let inner = sent.len().saturating_sub(1);
-        if let Some(statement) = sent.iter().take(inner).find(|statement| moves_the_transaction(statement)) {
+        if let Some(statement) = sent.iter().take(inner).find(|statement| is_transaction_control(statement)) {
             return trial.broken(Rule::OneTransaction, format!("the handler sent `{statement}`"));
         }
         verdicts.push(verdict);
@@ -40,8 +40,8 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage]) -> Outco
         return trial.broken(Rule::Handled, "the samples change nothing, so they show nothing");
     }
     again(trial, messages, &effect).await?;
-    let said = effect.said_since(&before);
-    Ok(Handling { verdicts, effect, said, statements })
+    let published = effect.published_since(&before);
+    Ok(Handling { verdicts, effect, published, statements })
 }
 
 async fn again<G>(trial: &Trial<G>, messages: &[RawMessage], effect: &Snapshot) -> Outcome {
@@ -58,7 +58,7 @@ async fn again<G>(trial: &Trial<G>, messages: &[RawMessage], effect: &Snapshot) 
 }
 
 /// Whether a statement begins or ends a transaction. A savepoint does not, nor does a block of code.
-fn moves_the_transaction(statement: &str) -> bool {
+fn is_transaction_control(statement: &str) -> bool {
     let parts = statement.split(';').take_while(|part| !part.contains('$'));
     parts.into_iter().any(|part| {
         let part = part.to_lowercase();
@@ -73,12 +73,12 @@ fn moves_the_transaction(statement: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::moves_the_transaction;
+    use super::is_transaction_control;
 
     #[test]
-    fn what_begins_or_ends_a_transaction_is_told_from_savepoints_and_blocks() {
+    fn savepoints_and_blocks_are_not_transaction_control() {
         for statement in ["COMMIT", "commit; begin", "end", "ROLLBACK", "begin isolation level serializable", "abort"] {
-            assert!(moves_the_transaction(statement), "{statement}");
+            assert!(is_transaction_control(statement), "{statement}");
         }
         let inside = [
             "savepoint a",
@@ -89,7 +89,7 @@ mod tests {
             "insert into ends (end) values (1)",
         ];
         for statement in inside {
-            assert!(!moves_the_transaction(statement), "{statement}");
+            assert!(!is_transaction_control(statement), "{statement}");
         }
     }
 }

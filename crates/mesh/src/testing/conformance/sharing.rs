@@ -14,7 +14,7 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled:
     }
     let mut verdicts = Vec::new();
     for group in groups(trial, messages) {
-        verdicts.extend(trial.deliver_together(&group).await);
+        verdicts.extend(trial.deliver_batch(&group).await);
     }
     for ((shared, alone), n) in verdicts.iter().zip(&handled.verdicts).zip(1..) {
         if shared.as_ref() != Some(alone) {
@@ -22,7 +22,7 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled:
             return trial.broken(Rule::Shared, format!("sample {n} ended as {shared} instead of {alone:?}"));
         }
     }
-    match handled.effect.difference_anew(&trial.snapshot().await?) {
+    match handled.effect.stable_difference(&trial.snapshot().await?) {
         Some(difference) => trial.broken(Rule::Shared, difference),
         None => Ok(()),
     }

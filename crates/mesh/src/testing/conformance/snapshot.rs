@@ -1,4 +1,4 @@
-//! What a service holds: every row of its tables, and every fact in its outbox.
+//! Snapshots a service's state: every row of its tables, and every event in its outbox.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -14,15 +14,15 @@ const SHOWN_MAX: usize = 8;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Snapshot {
     exact: Vec<String>,
-    /// Without what the database draws by itself: times, and numbers from sequences.
+    /// The rows without values that the database generates: times, and numbers from sequences.
     stable: Vec<String>,
-    /// Id and type of each fact in the outbox.
-    said: Vec<(Uuid, String)>,
+    /// The id and type of each event in the outbox.
+    published: Vec<(Uuid, String)>,
 }
 
 impl Snapshot {
     pub(super) async fn take(pool: &PgPool) -> sqlx::Result<Self> {
-        let mut snapshot = Self { exact: Vec::new(), stable: Vec::new(), said: Vec::new() };
+        let mut snapshot = Self { exact: Vec::new(), stable: Vec::new(), published: Vec::new() };
         snapshot.take_tables(pool).await?;
         snapshot.take_outbox(pool).await?;
         snapshot.exact.sort_unstable();
@@ -63,7 +63,7 @@ impl Snapshot {
     }
 
     async fn take_outbox(&mut self, pool: &PgPool) -> sqlx::Result<()> {
-        let facts = sqlx::query!(
+        let events = sqlx::query!(
             r#"
             select event_id, subject, event_type, partition_key, key_version, headers, encode(payload, 'escape') as "body!"
             from mesh.outbox
@@ -71,36 +71,40 @@ impl Snapshot {
         )
         .fetch_all(pool)
         .await?;
-        for fact in facts {
-            let mut list: Vec<(String, String)> = serde_json::from_str(&fact.headers).unwrap_or_default();
+        for event in events {
+            let mut list: Vec<(String, String)> = serde_json::from_str(&event.headers).unwrap_or_default();
             // The trace is the run's own.
             list.retain(|(name, _)| name != headers::CE_TRACEPARENT && name != headers::CE_TRACESTATE);
-            let (key, version) = (fact.partition_key, fact.key_version);
-            let text = format!("fact {key} {version} {} {} {} {list:?}", fact.event_id, fact.subject, fact.body);
+            let (key, version) = (event.partition_key, event.key_version);
+            let text = format!("event {key} {version} {} {} {} {list:?}", event.event_id, event.subject, event.body);
             self.exact.push(text.clone());
             self.stable.push(text);
-            self.said.push((fact.event_id, fact.event_type));
+            self.published.push((event.event_id, event.event_type));
         }
         Ok(())
     }
 
-    /// The types of the facts that were not there before.
-    pub(super) fn said_since(&self, before: &Self) -> Vec<String> {
-        self.said.iter().filter(|fact| !before.said.contains(fact)).map(|(_, event_type)| event_type.clone()).collect()
+    /// Returns the types of the events that were published since `before`.
+    pub(super) fn published_since(&self, before: &Self) -> Vec<String> {
+        self.published
+            .iter()
+            .filter(|event| !before.published.contains(event))
+            .map(|(_, event_type)| event_type.clone())
+            .collect()
     }
 
-    /// What is different now, on the same database.
+    /// Compares with a later snapshot of the same database.
     pub(super) fn difference(&self, now: &Self) -> Option<String> {
         difference(&self.exact, &now.exact)
     }
 
-    /// What is different on another database.
-    pub(super) fn difference_anew(&self, other: &Self) -> Option<String> {
+    /// Compares with a snapshot of another database, ignoring generated values.
+    pub(super) fn stable_difference(&self, other: &Self) -> Option<String> {
         difference(&self.stable, &other.stable)
     }
 }
 
-/// What is in one list only: `-` in the first, `+` in the second.
+/// Lists the rows that are in one list only: `-` in the first, `+` in the second.
 fn difference(first: &[String], second: &[String]) -> Option<String> {
     let mut counts: BTreeMap<&str, isize> = BTreeMap::new();
     for row in first {

@@ -14,26 +14,26 @@ use crate::delivery::{Delivery, ErasedSubscriber, Incoming, Next, Unit, Verdict}
 use crate::store::postgres::SqlInbox;
 use crate::testing::TestBed;
 
-/// A database, the service on it, and the wire between them.
+/// A database, the service on it, and the proxy between them.
 pub(super) struct Trial<G> {
     pub(super) bed: TestBed,
     pub(super) wire: Wire,
     pub(super) subscriber: Arc<dyn ErasedSubscriber>,
     delivery: Delivery<SqlInbox>,
-    /// What the database lives as long as.
-    _kept: G,
+    /// The guard that keeps the database alive.
+    _guard: G,
 }
 
 impl<G> Trial<G> {
-    pub(super) async fn begin((kept, bed): (G, TestBed), subscriber: &str) -> Outcome<Self> {
+    pub(super) async fn begin((guard, bed): (G, TestBed), subscriber: &str) -> Outcome<Self> {
         let named = bed.registry.iter().find(|known| known.name() == subscriber).cloned();
         let named = named.with_context(|| format!("the service has no subscriber `{subscriber}`"))?;
         let wire = Wire::open(&bed.pool().connect_options()).await.context("the wire to the database")?;
         let context = Arc::clone(bed.mesh.context());
         let inbox = SqlInbox::new(wire.pool().clone(), Arc::clone(&context));
-        // A version from the future is not waited for here.
+        // Park events of a newer version at once.
         let delivery = Delivery::new(inbox, context, Duration::ZERO);
-        Ok(Self { bed, wire, subscriber: named, delivery, _kept: kept })
+        Ok(Self { bed, wire, subscriber: named, delivery, _guard: guard })
     }
 
     pub(super) fn pool(&self) -> &PgPool {
@@ -57,20 +57,20 @@ impl<G> Trial<G> {
     }
 
     /// Delivers messages in one transaction. None for each that this transaction did not settle.
-    pub(super) async fn deliver_together(&self, raws: &[&RawMessage]) -> Vec<Option<Verdict>> {
+    pub(super) async fn deliver_batch(&self, raws: &[&RawMessage]) -> Vec<Option<Verdict>> {
         let unit = |raw: &&RawMessage| Unit {
             subscriber: Arc::clone(&self.subscriber),
             incoming: self.incoming(raw, false),
             span: tracing::Span::current(),
         };
-        self.delivery.deliver_together(raws.iter().map(unit).collect()).await
+        self.delivery.deliver_batch(raws.iter().map(unit).collect()).await
     }
 
     pub(super) fn incoming(&self, raw: &RawMessage, redelivered: bool) -> Arc<Incoming> {
         Arc::new(Incoming::new(raw.clone(), 1, self.bed.stored_at, redelivered))
     }
 
-    /// What the service holds now.
+    /// Takes a snapshot of the service's state.
     pub(super) async fn snapshot(&self) -> Outcome<Snapshot> {
         Ok(Snapshot::take(self.pool()).await?)
     }

@@ -1,4 +1,4 @@
-//! What cannot be read is parked with its reason and its bytes, and nothing else happens.
+//! Checks that an undecodable message is parked with its reason and its bytes, and has no other effect.
 
 use anyhow::Context;
 use envelope::{RawMessage, Subject, peek};
@@ -14,16 +14,16 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage]) -> Outco
         let garbled = garbled(message).context("a copy that cannot be decoded")?;
         let verdict = trial.deliver(&garbled, false).await;
         if !matches!(verdict, Verdict::Parked(ParkReason::Undecodable(_))) {
-            return trial.broken(Rule::Kept, format!("a body that is no JSON ended as {verdict:?}"));
+            return trial.broken(Rule::Kept, format!("a body that is not JSON ended as {verdict:?}"));
         }
-        kept(trial, &garbled, &verdict).await?;
+        check_dead_letter(trial, &garbled, &verdict).await?;
 
         let newer = newer(message).context("a copy of the next major")?;
         let verdict = trial.deliver(&newer, false).await;
         if verdict != Verdict::Parked(ParkReason::NewerVersion) {
-            return trial.broken(Rule::Kept, format!("a version from the future ended as {verdict:?}"));
+            return trial.broken(Rule::Kept, format!("a newer major version ended as {verdict:?}"));
         }
-        kept(trial, &newer, &verdict).await?;
+        check_dead_letter(trial, &newer, &verdict).await?;
     }
     match before.difference(&trial.snapshot().await?) {
         Some(difference) => trial.broken(Rule::Kept, difference),
@@ -31,7 +31,7 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage]) -> Outco
     }
 }
 
-/// The same fact under another id, with a body that breaks off.
+/// Returns the same event under another id, with a truncated body.
 fn garbled(message: &RawMessage) -> anyhow::Result<RawMessage> {
     let mut metadata = peek(message)?;
     metadata.id = Uuid::from_u128(metadata.id.as_u128() ^ 1 << 32);
@@ -39,7 +39,7 @@ fn garbled(message: &RawMessage) -> anyhow::Result<RawMessage> {
     Ok(RawMessage { headers: metadata.to_headers()?, body: b"{\"broken".to_vec(), ..message.clone() })
 }
 
-/// The same fact under another id, in the next major.
+/// Returns the same event under another id, in the next major version.
 fn newer(message: &RawMessage) -> anyhow::Result<RawMessage> {
     let mut metadata = peek(message)?;
     metadata.id = Uuid::from_u128(metadata.id.as_u128() ^ 1 << 33);
@@ -50,7 +50,7 @@ fn newer(message: &RawMessage) -> anyhow::Result<RawMessage> {
     Ok(RawMessage { subject: subject.as_str().to_owned(), headers, body: message.body.clone() })
 }
 
-async fn kept<G>(trial: &Trial<G>, message: &RawMessage, verdict: &Verdict) -> Outcome {
+async fn check_dead_letter<G>(trial: &Trial<G>, message: &RawMessage, verdict: &Verdict) -> Outcome {
     let id = trial.incoming(message, false).id();
     let letter = sqlx::query!(
         "select reason, headers, payload from mesh.dead_letter where event_id = $1 and subscriber = $2",

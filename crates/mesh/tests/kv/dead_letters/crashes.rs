@@ -1,4 +1,4 @@
-//! A process ends in the middle of an operation: the letter it had in hand stays, and another process goes on with the rest.
+//! When a process crashes during an operation, the dead letter in flight remains, and another process continues with the rest.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::probe::{Act, service};
 use crate::world::{World, elapse};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crash_in_the_middle_leaves_the_letter_kept_and_is_not_run_again_unasked() {
+async fn a_crash_during_a_redrive_keeps_the_dead_letter_without_rerunning_it() {
     let world = World::start().await;
     let subscriber = Fault::new().rejecting();
     run_until_kept(&world, &subscriber, &[(1, 1), (1, 2)], 2).await.stop().await.unwrap();
@@ -23,12 +23,12 @@ async fn a_crash_in_the_middle_leaves_the_letter_kept_and_is_not_run_again_unask
     let preview = operator.preview("redrive", json!({})).await;
     operator.ask("dead.redrive", Operator::order(&preview, 1)).await;
     hanging.until(2).await;
-    assert_eq!(world.letters().await.len(), 2, "it is there until its effect is on record");
+    assert_eq!(world.letters().await.len(), 2, "a dead letter remains until its effect is recorded");
     assert_eq!(world.entry(id(1, 1)).await["state"], json!("claimed"));
     drop(doomed);
     assert_eq!(world.letters().await.len(), 2);
 
-    // Whoever comes next finds that it was begun, does not run it blindly again, and goes on with the rest.
+    // The next process sees the abandoned claim, does not rerun that dead letter, and continues with the rest.
     let running = world.run(service(subscriber.then(|_| Act::Done))).await;
     let ended = operator.until_ended(1).await;
     assert_eq!(ended["outcomes"], json!({ "failed": 1, "waits": 1 }), "{ended}");
@@ -42,27 +42,27 @@ async fn a_crash_in_the_middle_leaves_the_letter_kept_and_is_not_run_again_unask
 
     let done = operator.redrive(json!({}), 2).await;
     assert_eq!(done["outcomes"], json!({ "redriven": 2 }), "{done}");
-    assert_eq!(since(&subscriber, 1), [(1, 2), (1, 3), (2, 1)], "the one that was cut off, and once each");
+    assert_eq!(since(&subscriber, 1), [(1, 2), (1, 3), (2, 1)], "the interrupted run, then one run each");
     assert_eq!(world.letters().await.len(), 0);
     running.stop().await.unwrap();
 }
 
-/// A message of a fact that is being redriven says nothing new, and does not disturb it.
+/// A duplicate of an event that is being redriven does not disturb the redrive.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_repeat_in_the_middle_of_a_redrive_changes_nothing() {
+async fn a_duplicate_during_a_redrive_changes_nothing() {
     let world = World::start().await;
     let subscriber = Fault::new().rejecting();
     run_until_kept(&world, &subscriber, &[(1, 1)], 1).await.stop().await.unwrap();
-    let (go_on, told) = tokio::sync::watch::channel(false);
-    let waiting = subscriber.then(move |_| Act::Wait(told.clone())).patient();
+    let (go_on, released) = tokio::sync::watch::channel(false);
+    let waiting = subscriber.then(move |_| Act::Wait(released.clone())).patient();
     let replicas = [world.run(service(waiting.clone())).await, world.run(service(waiting.clone())).await];
     let operator = Operator::of(&world).await;
     let preview = operator.preview("redrive", json!({})).await;
     operator.ask("dead.redrive", Operator::order(&preview, 1)).await;
     waiting.until(2).await;
-    // Of so many copies each replica receives some; the one that has the letter at work puts its own off.
+    // With this many copies, each replica receives some. The replica that runs the redrive postpones its own.
     for copy in 0..40 {
-        world.publish(&crate::probe::fact(1, 1), id(1, 1), &format!("again-{copy}")).await;
+        world.publish(&crate::probe::happened(1, 1), id(1, 1), &format!("again-{copy}")).await;
     }
     world.until_open(39).await;
     assert_eq!(world.entry(id(1, 1)).await["state"], json!("claimed"));
@@ -76,9 +76,9 @@ async fn a_repeat_in_the_middle_of_a_redrive_changes_nothing() {
     }
 }
 
-/// What goes on by itself is tried like any delivery: a crash counts, and the attempts are bounded.
+/// A parked delivery that is released automatically is retried like any other: a crash counts, and attempts are bounded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_letter_that_goes_on_by_itself_and_ends_the_process_is_given_up_after_the_attempts() {
+async fn a_released_delivery_that_always_crashes_exhausts_its_retries() {
     let world = World::start().await;
     let subscriber = Fault::new().rejecting();
     run_until_kept(&world, &subscriber, &[(1, 1), (1, 2)], 2).await.stop().await.unwrap();
@@ -91,20 +91,20 @@ async fn a_letter_that_goes_on_by_itself_and_ends_the_process_is_given_up_after_
         drop(doomed);
     }
     let running = world.run(service(subscriber.clone())).await;
-    let given_up = testkit::wait::until("the end of it", crate::world::PATIENCE, || async {
+    let exhausted = testkit::wait::until("its retries to be exhausted", crate::world::PATIENCE, || async {
         match &world.letters().await[..] {
             [letter] if letter["reason"] == "attempts_exhausted" => Ok(letter.clone()),
             letters => Err(json!(letters).to_string()),
         }
     });
-    assert_eq!(given_up.await.unwrap()["state"], "dead");
+    assert_eq!(exhausted.await.unwrap()["state"], "dead");
     assert_eq!(since(&subscriber, 1), [(2, 1), (2, 2), (2, 3)], "the policy allows three");
     running.stop().await.unwrap();
 }
 
-/// It takes every letter with it that is in hand, each time. The last execution of each runs alone, and tells which it was.
+/// Each crash interrupts every released delivery in flight. The last attempt of each runs alone, which identifies the cause.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_in_hand_when_a_letter_ends_the_process_is_not_given_up_with_it() {
+async fn a_crashing_delivery_does_not_exhaust_others_in_flight() {
     let world = World::start().await;
     let subscriber = Fault::new().rejecting();
     run_until_kept(&world, &subscriber, &[(1, 1), (1, 2), (2, 1), (2, 2)], 4).await.stop().await.unwrap();
@@ -118,26 +118,26 @@ async fn what_is_in_hand_when_a_letter_ends_the_process_is_not_given_up_with_it(
     }
     let doomed = Replica::start(&world, subscriber.then(|_| Act::Hang)).await;
     subscriber.until(7).await;
-    // Long enough for another look.
+    // Long enough for another poll.
     elapse(Duration::from_secs(2)).await;
     drop(doomed);
     assert_eq!(subscriber.notes().len(), 7, "the policy allows three, and the third runs alone");
 
     let running = world.run(service(subscriber.then(|_| Act::Done))).await;
-    let given_up = testkit::wait::until("the end of both", crate::world::PATIENCE, || async {
+    let exhausted = testkit::wait::until("the end of both", crate::world::PATIENCE, || async {
         match &world.letters().await[..] {
             [letter] if letter["reason"] == "attempts_exhausted" => Ok(letter["event_id"].clone()),
             letters => Err(json!(letters).to_string()),
         }
     });
-    assert_eq!(given_up.await.unwrap(), json!(subscriber.notes()[6].event_id));
+    assert_eq!(exhausted.await.unwrap(), json!(subscriber.notes()[6].event_id));
     assert_eq!(subscriber.notes().len(), 8, "the other one was handled");
     running.stop().await.unwrap();
 }
 
-/// As a process leaves it that ends in the middle of a discard.
+/// Sets up the state that a crash during a discard leaves behind.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_discard_that_was_cut_off_is_done_by_the_next_process() {
+async fn an_interrupted_discard_is_finished_by_the_next_process() {
     let world = World::start().await;
     let subscriber = Fault::new().rejecting();
     let running = run_until_kept(&world, &subscriber, &[(1, 1), (1, 2), (2, 1)], 3).await;
@@ -151,7 +151,7 @@ async fn a_discard_that_was_cut_off_is_done_by_the_next_process() {
         "failures_in_row": 0, "last_signature": null, "owner": Uuid::from_u128(99),
     });
     world.put("dead_probe", &format!("operation.{}", Uuid::from_u128(1)), &operation).await;
-    // The first letter has its new place already, and its old one still.
+    // The first dead letter is already under its new key, and still under its old one.
     let entries = world.entries("dead_probe").await;
     let (key, letter) = entries.iter().find(|(key, _)| key.ends_with(&id(1, 1).to_string())).unwrap();
     let mut discarded = letter.clone();
@@ -163,7 +163,7 @@ async fn a_discard_that_was_cut_off_is_done_by_the_next_process() {
     let ended = operator.until_ended(1).await;
     assert_eq!(ended["outcomes"], json!({ "discarded": 2 }), "{ended}");
     assert_eq!(operator.letters(json!({ "state": "discarded" })).await.len(), 2);
-    // What waited behind is free.
+    // The delivery that was parked behind it is released.
     until_left(&world, 0).await;
     assert_eq!(since(&subscriber, 2), [(2, 1)]);
     running.stop().await.unwrap();

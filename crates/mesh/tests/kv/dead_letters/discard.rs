@@ -1,4 +1,4 @@
-//! A discarded letter blocks nobody, is not forgotten, and can be redriven after all.
+//! A discarded dead letter no longer blocks its key, is retained, and can still be redriven.
 
 use serde_json::json;
 
@@ -8,7 +8,7 @@ use crate::probe::Act;
 use crate::world::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_discarded_letter_frees_its_key_stays_and_can_be_redriven() {
+async fn a_discarded_dead_letter_frees_its_key_and_can_be_redriven() {
     let world = World::start().await;
     let fault = Fault::new();
     let subscriber = fault.rejecting();
@@ -17,29 +17,29 @@ async fn a_discarded_letter_frees_its_key_stays_and_can_be_redriven() {
     let number = operator.letters(json!({ "reason": "rejected" })).await[0]["id"].clone();
     let done = operator.discard(json!({ "reason": "rejected" }), 1).await;
     assert_eq!((&done["state"], &done["outcomes"]), (&json!("finished"), &json!({ "discarded": 1 })), "{done}");
-    // What waited behind it goes on by itself, and what comes is not held up.
+    // The deliveries parked behind it are released automatically, and new ones are not blocked.
     until_left(&world, 0).await;
     publish(&world, &[(1, 4)]).await;
     world.until_acknowledged().await;
     assert_eq!(since(&subscriber, 1), [(2, 1), (3, 1), (4, 1)]);
 
-    assert_eq!(operator.letters(json!({})).await.len(), 0, "it waits for nobody");
+    assert_eq!(operator.letters(json!({})).await.len(), 0, "no dead letter is waiting");
     let letters = operator.letters(json!({ "state": "discarded" })).await;
     assert_eq!(
         (&letters[0]["id"], &letters[0]["discarded_by"], &letters[0]["discard_reason"]),
-        (&number, &json!("kim"), &json!("the fault is mended"))
+        (&number, &json!("kim"), &json!("the fault is fixed"))
     );
     let shown = operator.ask("dead.show", json!({ "id": number })).await;
     assert_eq!(shown["payload_text"].as_str().unwrap().len(), 51, "with its bytes");
     let unnamed = operator.preview("redrive", json!({})).await;
-    assert_eq!(unnamed["eligible"], 0, "a redrive of everything does not bring back what was discarded");
+    assert_eq!(unnamed["eligible"], 0, "a redrive of everything excludes discarded dead letters");
     assert_eq!(operator.preview("discard", json!({ "ids": [number] })).await["already_settled"], 1);
-    // A repeat of what was discarded is no news.
-    world.publish(&crate::probe::fact(1, 1), id(1, 1), "again").await;
+    // A duplicate of a discarded event is ignored.
+    world.publish(&crate::probe::happened(1, 1), id(1, 1), "again").await;
     world.until_acknowledged().await;
     assert_eq!(world.letters().await.len(), 0);
 
-    // Failing, it stays discarded and blocks nobody.
+    // If the redrive fails, the dead letter stays discarded and does not block its key.
     let ids = json!({ "ids": [number] });
     let ended = operator.redrive(ids.clone(), 2).await;
     assert_eq!(ended["outcomes"], json!({ "failed": 1 }), "{ended}");
@@ -47,7 +47,7 @@ async fn a_discarded_letter_frees_its_key_stays_and_can_be_redriven() {
     assert_eq!((&discarded[0]["attempts"], &discarded[0]["id"]), (&json!(2), &number));
     publish(&world, &[(1, 5)]).await;
     world.until_acknowledged().await;
-    fault.mend();
+    fault.fix();
     let preview = operator.preview("redrive", ids.clone()).await;
     assert_eq!((&preview["eligible"], &preview["discarded"]), (&json!(1), &json!(1)));
     let ended = operator.redrive(ids, 3).await;
@@ -57,9 +57,9 @@ async fn a_discarded_letter_frees_its_key_stays_and_can_be_redriven() {
     running.stop().await.unwrap();
 }
 
-/// A process may end while it moves a letter from where it was parked to where the dead are.
+/// A process can crash while it moves a dead letter from its `parked.` key to its `dead.` key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_that_was_left_behind_holds_up_nobody_once_the_letter_is_discarded() {
+async fn a_stale_copy_of_a_discarded_dead_letter_does_not_block_its_key() {
     let world = World::start().await;
     let subscriber = Fault::new().rejecting();
     let running = run_until_kept(&world, &subscriber, &[(1, 1)], 1).await;
@@ -76,13 +76,13 @@ async fn a_copy_that_was_left_behind_holds_up_nobody_once_the_letter_is_discarde
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_discard_during_a_redrive_takes_what_waits_and_not_what_runs() {
+async fn a_discard_during_a_redrive_skips_the_running_dead_letter() {
     let world = World::start().await;
     let rejecting = Fault::new().rejecting();
     let first = run_until_kept(&world, &rejecting, &[(1, 1), (2, 1)], 2).await;
     first.stop().await.unwrap();
-    let (go, told) = tokio::sync::watch::channel(false);
-    let subscriber = rejecting.then(move |_| Act::Wait(told.clone())).patient();
+    let (go, released) = tokio::sync::watch::channel(false);
+    let subscriber = rejecting.then(move |_| Act::Wait(released.clone())).patient();
     let service = || crate::probe::service(subscriber.clone());
     let replicas = [world.run(service()).await, world.run(service()).await];
     let operator = Operator::of(&world).await;

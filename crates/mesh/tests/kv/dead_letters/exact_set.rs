@@ -1,4 +1,4 @@
-//! What is done is done to the set that was shown, once.
+//! An operation applies once, to exactly the previewed set of dead letters.
 
 use serde_json::json;
 use uuid::Uuid;
@@ -8,7 +8,7 @@ use super::{Fault, publish, run_until_kept, since};
 use crate::world::World;
 
 #[tokio::test]
-async fn a_token_is_good_for_what_was_shown_and_for_nothing_else() {
+async fn a_token_is_valid_only_for_the_previewed_set() {
     let world = World::start().await;
     let fault = Fault::new();
     let subscriber = fault.rejecting();
@@ -16,10 +16,10 @@ async fn a_token_is_good_for_what_was_shown_and_for_nothing_else() {
     let operator = Operator::of(&world).await;
     let shown = operator.preview("redrive", json!({})).await;
     let stale = operator.preview("redrive", json!({})).await;
-    // What comes later agrees with the filter and was not shown.
+    // These later dead letters match the filter, but were not previewed.
     publish(&world, &[(4, 1), (5, 1)]).await;
     world.until_acknowledged().await;
-    fault.mend();
+    fault.fix();
     operator.ask("dead.redrive", Operator::order(&shown, 1)).await;
     assert_eq!(operator.until_ended(1).await["outcomes"], json!({ "redriven": 3 }));
     assert_eq!(world.letters().await.len(), 2);
@@ -30,10 +30,10 @@ async fn a_token_is_good_for_what_was_shown_and_for_nothing_else() {
     assert_eq!((code.as_str(), why.contains("token")), ("409", true), "used up: {why}");
     let discard = operator.preview("discard", json!({})).await;
     let (code, _) = operator.refusal("dead.redrive", Operator::order(&discard, 4)).await;
-    assert_eq!(code, "409", "shown for another purpose");
+    assert_eq!(code, "409", "previewed for another action");
     let (code, _) = operator.refusal("operation.show", json!({ "operation_id": Uuid::from_u128(2) })).await;
-    assert_eq!(code, "404", "nothing is left of what was refused");
-    // The server forgets a token by itself.
+    assert_eq!(code, "404", "a refused operation is not recorded");
+    // The server expires a preview token automatically.
     let key = format!("preview.{}", discard["token"].as_str().unwrap());
     assert_eq!(world.time_to_live("dead_probe", &key).await.as_deref(), Some("300s"));
     world.purge("dead_probe", &key).await;
@@ -43,9 +43,9 @@ async fn a_token_is_good_for_what_was_shown_and_for_nothing_else() {
     running.stop().await.unwrap();
 }
 
-/// A letter that failed once more is not the letter that was shown, though its number is the same.
+/// A dead letter that has failed again since the preview counts as changed, although it keeps its id.
 #[tokio::test]
-async fn a_letter_that_was_tried_meanwhile_is_not_what_was_shown() {
+async fn a_retry_after_the_preview_invalidates_the_token() {
     let world = World::start().await;
     let running = run_until_kept(&world, &Fault::new().rejecting(), &[(1, 1)], 1).await;
     let operator = Operator::of(&world).await;
@@ -55,16 +55,16 @@ async fn a_letter_that_was_tried_meanwhile_is_not_what_was_shown() {
     let (redrive, discard) = (redrive.await, discard.await);
     operator.redrive(json!({}), 1).await;
     assert_eq!(operator.letters(json!({})).await[0]["id"], id, "it keeps its number");
-    for (verb, preview, operation) in [("dead.redrive", redrive, 2), ("dead.discard", discard, 3)] {
-        let (code, why) = operator.refusal(verb, Operator::order(&preview, operation)).await;
-        assert_eq!((code.as_str(), why.contains("the set has changed")), ("409", true), "{verb}: {why}");
+    for (endpoint, preview, operation) in [("dead.redrive", redrive, 2), ("dead.discard", discard, 3)] {
+        let (code, why) = operator.refusal(endpoint, Operator::order(&preview, operation)).await;
+        assert_eq!((code.as_str(), why.contains("the set has changed")), ("409", true), "{endpoint}: {why}");
     }
     assert_eq!(operator.letters(json!({})).await.len(), 1);
     running.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn an_operation_that_is_asked_for_again_is_done_once() {
+async fn a_repeated_operation_request_runs_once() {
     let world = World::start().await;
     let fault = Fault::new();
     let subscriber = fault.rejecting();
@@ -72,14 +72,14 @@ async fn an_operation_that_is_asked_for_again_is_done_once() {
     let operator = Operator::of(&world).await;
     let first = operator.preview("redrive", json!({ "key": Uuid::from_u128(1) })).await;
     let second = operator.preview("redrive", json!({ "key": Uuid::from_u128(2) })).await;
-    fault.mend();
+    fault.fix();
     let order = Operator::order(&first, 1);
     operator.ask("dead.redrive", order.clone()).await;
     operator.until_ended(1).await;
     let again = operator.ask("dead.redrive", order).await;
     assert_eq!((&again["state"], &again["outcomes"]), (&json!("finished"), &json!({ "redriven": 1 })), "{again}");
     let (code, why) = operator.refusal("dead.redrive", Operator::order(&second, 1)).await;
-    assert_eq!((code.as_str(), why.contains("another one")), ("409", true), "{why}");
+    assert_eq!((code.as_str(), why.contains("another request")), ("409", true), "{why}");
     assert_eq!(since(&subscriber, 2), [(1, 2)]);
     let operations = operator.ask("operation.list", json!({})).await;
     assert_eq!(operations["operations"].as_array().unwrap().len(), 1);
@@ -91,10 +91,10 @@ async fn an_operation_that_is_asked_for_again_is_done_once() {
 }
 
 #[tokio::test]
-async fn a_list_is_given_out_in_pages_and_a_request_that_cannot_be_read_says_why() {
+async fn the_list_is_paged_and_an_invalid_request_is_explained() {
     let world = World::start().await;
-    let facts: Vec<_> = (1..=5).map(|key| (key, 1)).collect();
-    let running = run_until_kept(&world, &Fault::new().rejecting(), &facts, 5).await;
+    let events: Vec<_> = (1..=5).map(|key| (key, 1)).collect();
+    let running = run_until_kept(&world, &Fault::new().rejecting(), &events, 5).await;
     let operator = Operator::of(&world).await;
     let (mut cursor, mut seen) = (json!(null), Vec::new());
     for expected in [2, 2, 1] {

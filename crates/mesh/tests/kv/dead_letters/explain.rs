@@ -1,4 +1,4 @@
-//! What a service without a database says about facts.
+//! Tests the `explain` endpoint of a service without a database.
 
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -9,7 +9,7 @@ use crate::probe::{Act, SendNote, service};
 use crate::world::World;
 
 #[tokio::test]
-async fn a_question_about_facts_is_answered_by_what_is_durable() {
+async fn explain_reports_the_stored_state_of_each_delivery() {
     let world = World::start().await;
     let subscriber = SendNote::script(|received| match received.event.n {
         1 => Act::Done,
@@ -20,7 +20,7 @@ async fn a_question_about_facts_is_answered_by_what_is_durable() {
     let running = world.run(service(subscriber.clone())).await;
     publish(&world, &[(1, 1), (1, 2), (1, 3), (1, 4)]).await;
     world.until_acknowledged().await;
-    // As an execution leaves it that waits for its next try.
+    // The entry that a failed attempt leaves while it waits for its retry.
     let failed = json!({
         "state": "failed", "attempt": 2, "instance": Uuid::from_u128(9),
         "history": [{ "attempt": 2, "at": "2026-01-01T00:00:00.000Z", "error": "no ink" }],
@@ -31,14 +31,18 @@ async fn a_question_about_facts_is_answered_by_what_is_durable() {
     let answer = operator.ask("explain", json!({ "events": events, "keys": ["k"] })).await;
     let deliveries = answer["deliveries"].as_array().unwrap();
     let states: Vec<_> = deliveries.iter().map(|delivery| delivery["state"].as_str().unwrap()).collect();
-    assert_eq!(states, ["handled", "no_effect", "dead", "parked", "retrying"], "nothing about what was not begun");
-    let members =
+    assert_eq!(
+        states,
+        ["handled", "no_effect", "dead", "parked", "retrying"],
+        "an event that was never delivered is omitted"
+    );
+    let fields =
         |delivery: &Value| ["event_id", "reason", "error", "attempts", "behind"].map(|name| delivery[name].clone());
     let null = || json!(null);
-    assert_eq!(members(&deliveries[0]), [json!(id(1, 1)), null(), null(), null(), null()]);
+    assert_eq!(fields(&deliveries[0]), [json!(id(1, 1)), null(), null(), null(), null()]);
     assert_eq!(deliveries[1]["reason"], "no_need");
     let rejected = [json!(id(1, 3)), json!("rejected"), json!("not now, not ever"), json!(1), null()];
-    assert_eq!(members(&deliveries[2]), rejected);
+    assert_eq!(fields(&deliveries[2]), rejected);
     assert_eq!((&deliveries[3]["reason"], &deliveries[3]["behind"]), (&json!("behind"), &json!(id(1, 3))));
     assert_eq!((&deliveries[4]["attempts"], &deliveries[4]["error"]), (&json!(2), &json!("no ink")));
     assert_eq!(answer["unpublished"], json!([]));

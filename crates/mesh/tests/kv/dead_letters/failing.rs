@@ -1,4 +1,4 @@
-//! Letters that fail again stay, and a redrive of many that all fail the same way ends by itself.
+//! A dead letter that fails again remains, and a redrive stops automatically after repeated identical failures.
 
 use mesh::Service;
 use mesh::{Failure, Handled, Kv, Received, Subscriber};
@@ -10,7 +10,7 @@ use crate::probe::{Act, Happened, SERVICE, SendNote};
 use crate::world::World;
 
 #[tokio::test]
-async fn a_letter_that_fails_again_is_kept_with_every_attempt_and_holds_its_key() {
+async fn a_dead_letter_that_fails_again_records_each_attempt_and_blocks_its_key() {
     let world = World::start().await;
     let running = run_until_kept(&world, &Fault::new().rejecting(), &[(1, 1), (1, 2)], 2).await;
     let operator = Operator::of(&world).await;
@@ -32,10 +32,10 @@ async fn a_letter_that_fails_again_is_kept_with_every_attempt_and_holds_its_key(
 }
 
 #[tokio::test]
-async fn five_failures_in_a_row_that_look_the_same_end_an_operation() {
+async fn five_identical_failures_in_a_row_stop_an_operation() {
     let world = World::start().await;
-    let facts: Vec<_> = (1..=8).map(|key| (key, 1)).collect();
-    let running = run_until_kept(&world, &Fault::new().rejecting(), &facts, 8).await;
+    let events: Vec<_> = (1..=8).map(|key| (key, 1)).collect();
+    let running = run_until_kept(&world, &Fault::new().rejecting(), &events, 8).await;
     let operator = Operator::of(&world).await;
     let ended = operator.redrive(json!({}), 1).await;
     assert_eq!((&ended["state"], &ended["outcomes"]), (&json!("stopped"), &json!({ "failed": 5 })), "{ended}");
@@ -46,9 +46,9 @@ async fn five_failures_in_a_row_that_look_the_same_end_an_operation() {
     running.stop().await.unwrap();
 }
 
-/// What was parked and fails is dead, in another place of the bucket, under its old number.
+/// A parked delivery that fails moves to a `dead.` key in the bucket, and keeps its id.
 #[tokio::test]
-async fn a_letter_that_changes_its_state_is_there_once() {
+async fn a_dead_letter_that_changes_state_is_stored_once() {
     let world = World::start().await;
     let subscriber = SendNote::script(|received| match received.event.n {
         1 => Act::Reject,
@@ -58,17 +58,17 @@ async fn a_letter_that_changes_its_state_is_there_once() {
     let operator = Operator::of(&world).await;
     let behind = operator.letters(json!({ "reason": "behind" })).await;
     operator.discard(json!({ "reason": "rejected" }), 1).await;
-    let given_up = testkit::wait::until("its attempts", crate::world::PATIENCE, || async {
+    let exhausted = testkit::wait::until("its attempts", crate::world::PATIENCE, || async {
         let letters = operator.letters(json!({})).await;
         if reasons(&letters) == ["attempts_exhausted"] { Ok(letters) } else { Err(json!(letters).to_string()) }
     });
-    let given_up = given_up.await.unwrap();
-    assert_eq!((&given_up[0]["id"], &given_up[0]["state"]), (&behind[0]["id"], &json!("dead")));
-    assert_eq!((&given_up[0]["attempts"], world.letters().await.len()), (&json!(3), 1));
+    let exhausted = exhausted.await.unwrap();
+    assert_eq!((&exhausted[0]["id"], &exhausted[0]["state"]), (&behind[0]["id"], &json!("dead")));
+    assert_eq!((&exhausted[0]["attempts"], world.letters().await.len()), (&json!(3), 1));
     running.stop().await.unwrap();
 }
 
-/// The subscriber of a build that calls it something else.
+/// The same subscriber under the name that a later build gives it.
 struct Renamed;
 
 impl Subscriber<Kv> for Renamed {
@@ -81,7 +81,7 @@ impl Subscriber<Kv> for Renamed {
 }
 
 #[tokio::test]
-async fn a_letter_of_a_subscriber_that_was_renamed_is_refused_by_name() {
+async fn a_dead_letter_of_a_renamed_subscriber_is_refused_by_name() {
     let world = World::start().await;
     run_until_kept(&world, &Fault::new().rejecting(), &[(1, 1)], 1).await.stop().await.unwrap();
     let running = world.run(Service::without_database(SERVICE, "test").subscribe(Renamed)).await;

@@ -1,4 +1,4 @@
-//! A redrive runs the failed handler, in the order of the key, once.
+//! A redrive runs only the failed handler, once, in key order.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,10 +13,10 @@ use uuid::Uuid;
 use super::asking::Operator;
 use super::{Fault, id, publish, reasons, run_until_kept, since, until_left};
 use crate::lost_writes::{declare_memory, lose_memory, remember};
-use crate::probe::{Act, Happened, SendNote, fact, service};
+use crate::probe::{Act, Happened, SendNote, happened, service};
 use crate::world::{PATIENCE, World, bucket, dead, inbox};
 
-/// Another subscriber of the same fact.
+/// Another subscriber of the same event.
 #[derive(Debug, Clone, Default)]
 struct Witness(Arc<Mutex<u32>>);
 
@@ -31,7 +31,7 @@ impl Subscriber<Kv> for Witness {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_failed_handler_runs_and_what_waited_behind_follows_in_the_order_of_the_stream() {
+async fn only_the_failed_handler_runs_and_parked_events_follow_in_order() {
     let world = World::start().await;
     let (fault, witness) = (Fault::new(), Witness::default());
     let subscriber = fault.rejecting();
@@ -52,23 +52,23 @@ async fn only_the_failed_handler_runs_and_what_waited_behind_follows_in_the_orde
     let second = operator.ask("dead.show", json!({ "id": kept[1]["id"] })).await;
     assert_eq!((&second["waits_for"], &second["behind"]), (&json!(id(1, 1)), &json!([id(1, 3)])));
 
-    fault.mend();
+    fault.fix();
     let preview = operator.preview("redrive", json!({ "reason": "rejected" })).await;
     assert_eq!((&preview["eligible"], &preview["included"]), (&json!(3), &json!(2)), "{preview}");
     let done = operator.redrive(json!({ "reason": "rejected" }), 1).await;
     assert_eq!((&done["state"], &done["outcomes"]), (&json!("finished"), &json!({ "redriven": 3 })), "{done}");
-    assert_eq!(since(&subscriber, before), [(1, 2), (2, 1), (3, 1)], "what waited was not tried before");
+    assert_eq!(since(&subscriber, before), [(1, 2), (2, 1), (3, 1)], "parked events had no earlier attempt");
     assert_eq!(world.letters().await.len(), 0);
     assert_eq!(world.entry(id(1, 1)).await["state"], json!("settled"));
-    assert_eq!(*witness.0.lock().unwrap(), seen, "the other subscriber hears nothing of it");
-    // A repeat of what was redriven is a repeat.
-    world.publish(&fact(1, 1), id(1, 1), "again").await;
+    assert_eq!(*witness.0.lock().unwrap(), seen, "the other subscriber does not run again");
+    // A duplicate of a redriven event is ignored.
+    world.publish(&happened(1, 1), id(1, 1), "again").await;
     world.until_acknowledged().await;
     assert_eq!(subscriber.notes().len(), before + 3);
     running.stop().await.unwrap();
 }
 
-/// The revisions under which running operations are worked on, by different processes.
+/// Waits until two different processes each own an operation.
 async fn until_two_own(world: &World) {
     let owned = wait::until("an operation for each replica", PATIENCE, || async {
         let entries = world.entries("dead_probe").await;
@@ -81,15 +81,15 @@ async fn until_two_own(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_replicas_with_the_same_letters_redrive_each_once() {
+async fn two_replicas_redrive_the_same_dead_letters_once_each() {
     const KEYS: u128 = 15;
     let world = World::start().await;
     let fault = Fault::new();
-    let facts: Vec<(u128, u32)> = (1..=KEYS).flat_map(|key| [(key, 1), (key, 2)]).collect();
+    let events: Vec<(u128, u32)> = (1..=KEYS).flat_map(|key| [(key, 1), (key, 2)]).collect();
     let subscriber = fault.rejecting();
-    run_until_kept(&world, &subscriber, &facts, 30).await.stop().await.unwrap();
-    let (go_on, told) = watch::channel(false);
-    let patient = subscriber.then(move |_| Act::Wait(told.clone())).patient();
+    run_until_kept(&world, &subscriber, &events, 30).await.stop().await.unwrap();
+    let (go_on, released) = watch::channel(false);
+    let patient = subscriber.then(move |_| Act::Wait(released.clone())).patient();
     let replicas = [world.run(service(patient.clone())).await, world.run(service(patient.clone())).await];
     let before = subscriber.notes().len();
     let operator = Operator::of(&world).await;
@@ -97,7 +97,7 @@ async fn two_replicas_with_the_same_letters_redrive_each_once() {
     for (preview, operation) in previews.iter().zip(1..) {
         operator.ask("dead.redrive", Operator::order(preview, operation)).await;
     }
-    // No letter is settled before both replicas are at it.
+    // No dead letter is settled until both replicas are redriving.
     until_two_own(&world).await;
     go_on.send_replace(true);
     let mut redriven = 0;
@@ -115,30 +115,34 @@ async fn two_replicas_with_the_same_letters_redrive_each_once() {
     }
     notes.sort_unstable();
     notes.dedup();
-    assert_eq!((notes.len(), patient.notes().len() - before), (30, 30), "no handler was entered twice for a letter");
+    assert_eq!((notes.len(), patient.notes().len() - before), (30, 30), "no handler ran twice for a dead letter");
     for replica in replicas {
         replica.stop().await.unwrap();
     }
 }
 
 #[tokio::test]
-async fn a_message_that_was_kept_in_parts_is_put_together_and_leaves_nothing_behind() {
+async fn a_message_stored_in_parts_is_reassembled_and_fully_removed() {
     let world = World::start().await;
     let running = world.run(service(SendNote::always())).await;
-    let mut raw = mesh::testing::message(&fact(1, 1), id(1, 1)).unwrap();
+    let mut raw = mesh::testing::message(&happened(1, 1), id(1, 1)).unwrap();
     raw.body = vec![b'x'; 300_000];
     world.publish_raw(&raw, "large").await;
     world.until_acknowledged().await;
     let has_parts = |entries: &[(String, serde_json::Value)]| entries.iter().any(|(key, _)| key.starts_with("part."));
     assert!(has_parts(&world.entries("dead_probe").await));
     let operator = Operator::of(&world).await;
-    // It still cannot be read.
+    // The message still cannot be decoded.
     let ended = operator.redrive(json!({}), 1).await;
     assert_eq!(ended["outcomes"], json!({ "failed": 1 }), "{ended}");
     let letters = operator.letters(json!({ "state": "parked" })).await;
     let shown = operator.ask("dead.show", json!({ "id": letters[0]["id"] })).await;
-    let told = shown["payload_text"].as_str().unwrap().len();
-    assert_eq!((&shown["payload_bytes"], told), (&json!(300_000), 128 * 1024), "the answer has its beginning");
+    let text_bytes = shown["payload_text"].as_str().unwrap().len();
+    assert_eq!(
+        (&shown["payload_bytes"], text_bytes),
+        (&json!(300_000), 128 * 1024),
+        "the reply has the start of the payload"
+    );
     assert_eq!((&shown["subject"], &shown["attempts"]), (&json!(raw.subject), &json!(2)));
     let settled = json!({ "state": "settled", "attempt": 2, "instance": Uuid::from_u128(9) });
     world.put("inbox_probe", &format!("send-note.{}", id(1, 1)), &settled).await;
@@ -149,14 +153,14 @@ async fn a_message_that_was_kept_in_parts_is_put_together_and_leaves_nothing_beh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_operation_goes_at_its_pace_and_ends_when_it_is_stopped() {
+async fn an_operation_is_rate_limited_and_can_be_stopped() {
     let world = World::start().await;
     let fault = Fault::new();
     let subscriber = fault.rejecting();
-    let facts: Vec<(u128, u32)> = (1..=6).map(|key| (key, 1)).collect();
-    let running = run_until_kept(&world, &subscriber, &facts, 6).await;
+    let events: Vec<(u128, u32)> = (1..=6).map(|key| (key, 1)).collect();
+    let running = run_until_kept(&world, &subscriber, &events, 6).await;
     let operator = Operator::of(&world).await;
-    fault.mend();
+    fault.fix();
     let preview = operator.preview("redrive", json!({})).await;
     let mut order = Operator::order(&preview, 1);
     order["rate_per_second"] = json!(1);
@@ -167,19 +171,19 @@ async fn an_operation_goes_at_its_pace_and_ends_when_it_is_stopped() {
     assert_eq!((&stopped["state"], &stopped["stop_reason"]), (&json!("stopped"), &json!("stopped by kim")));
     crate::world::elapse(Duration::from_millis(2_500)).await;
     let done = subscriber.notes().len() - 6;
-    assert!((2..=3).contains(&done), "{done} of 6: one each second, and what was at work when it was stopped");
+    assert!((2..=3).contains(&done), "{done} of 6: one each second, plus the one in flight at the stop");
     assert_eq!(world.letters().await.len(), 6 - done);
     running.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_letter_that_is_settled_already_is_taken_away_and_its_handler_not_entered() {
+async fn a_settled_dead_letter_is_removed_without_running_its_handler() {
     let world = World::start().await;
     let fault = Fault::new();
     let subscriber = fault.rejecting();
     let running = run_until_kept(&world, &subscriber, &[(1, 1), (1, 2)], 2).await;
-    fault.mend();
-    // As a process leaves it that ends between the settlement and the removal of the letter.
+    fault.fix();
+    // The state that a crash leaves between settling a delivery and removing its dead letter.
     let settled = json!({ "state": "settled", "attempt": 2, "instance": Uuid::from_u128(9) });
     world.put("inbox_probe", &format!("send-note.{}", id(1, 1)), &settled).await;
     let operator = Operator::of(&world).await;
@@ -192,19 +196,19 @@ async fn a_letter_that_is_settled_already_is_taken_away_and_its_handler_not_ente
     running.stop().await.unwrap();
 }
 
-/// What handlers need is away: the letter waits, and no attempt is used up.
+/// While a handler's dependency is unavailable, the redrive waits and uses no attempt.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_outage_uses_up_no_attempt_of_a_letter() {
+async fn an_outage_during_a_redrive_uses_no_attempt() {
     let world = World::start().await;
     let fault = Fault::new();
     let subscriber = fault.rejecting();
     run_until_kept(&world, &subscriber, &[(1, 1)], 1).await.stop().await.unwrap();
-    let away = Arc::new(Mutex::new(3));
+    let outages_left = Arc::new(Mutex::new(3));
     let flaky = subscriber.then(move |_| {
-        let mut away = away.lock().unwrap();
-        // Asked twice for each execution.
-        *away -= 1;
-        if *away >= 0 { Act::Away } else { Act::Done }
+        let mut outages_left = outages_left.lock().unwrap();
+        // The script is called twice for each run of the handler.
+        *outages_left -= 1;
+        if *outages_left >= 0 { Act::Outage } else { Act::Done }
     });
     let running = world.run(service(flaky.clone())).await;
     let done = Operator::of(&world).await.redrive(json!({}), 1).await;
@@ -215,7 +219,7 @@ async fn an_outage_uses_up_no_attempt_of_a_letter() {
 }
 
 #[tokio::test]
-async fn what_the_inbox_has_forgotten_is_not_redriven() {
+async fn a_dead_letter_whose_inbox_entry_expired_is_not_redriven() {
     let world = World::start().await;
     let running = run_until_kept(&world, &Fault::new().rejecting(), &[(1, 1), (1, 2)], 2).await;
     world.purge("inbox_probe", &format!("{}.{}", SendNote::NAME, id(1, 1))).await;
@@ -226,7 +230,7 @@ async fn what_the_inbox_has_forgotten_is_not_redriven() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_letter_whose_settlement_was_kept_and_whose_writes_were_lost_runs_again() {
+async fn a_redrive_reruns_if_its_settlement_survived_but_its_writes_did_not() {
     let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
     run_until_kept(&world, &Fault::new().rejecting(), &[(1, 1)], 1).await.stop().await.unwrap();
     let (running, mut writes, go_on) = remember(&world).await;
@@ -235,19 +239,19 @@ async fn a_letter_whose_settlement_was_kept_and_whose_writes_were_lost_runs_agai
         done = operator.redrive(json!({}), 1) => panic!("it ended while its handler waits: {done}"),
         written = writes.wait_for(|written| *written == 1) => drop(written.unwrap()),
     }
-    // As after a settlement that was stored and not answered; and what the handler wrote cannot be asked for.
+    // Simulates a settlement that was stored but not acknowledged, while the handler's writes cannot be verified.
     let mut settled = world.entry(id(1, 1)).await;
     settled["state"] = json!("settled");
     world.put("inbox_probe", &format!("send-note.{}", id(1, 1)), &settled).await;
     lose_memory(&world).await;
     world.nats.restart().await.unwrap();
     let client = world.jetstream().await.client();
-    let mut looks = client.subscribe("$JS.API.STREAM.MSG.GET.KV_memory_probe").await.unwrap();
+    let mut lookups = client.subscribe("$JS.API.STREAM.MSG.GET.KV_memory_probe").await.unwrap();
     client.flush().await.unwrap();
     go_on.send_replace(true);
-    // The second look is of a later try.
+    // The second lookup belongs to a later try.
     for _ in 0..2 {
-        tokio::time::timeout(PATIENCE, looks.next()).await.unwrap().unwrap();
+        tokio::time::timeout(PATIENCE, lookups.next()).await.unwrap().unwrap();
     }
     declare_memory(&world).await;
     until_left(&world, 0).await;

@@ -1,4 +1,4 @@
-//! What waits behind a letter goes on by itself once nothing is before it.
+//! Parked deliveries are released automatically when their predecessor is resolved or their back-off ends.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -14,11 +14,11 @@ use super::{Fault, id, publish, reasons, run_until_kept, since, until_left};
 use crate::probe::{Act, SendNote, service};
 use crate::world::{PATIENCE, World, elapse};
 
-/// The fact before it was settled in the moment in which it was put behind it.
+/// The predecessor was settled just as this event was parked behind it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_behind_nothing_is_tried_like_any_delivery() {
+async fn a_parked_delivery_without_a_predecessor_is_retried_normally() {
     let world = World::start().await;
-    // The script is asked twice for each execution.
+    // The script is called twice for each run of the handler.
     let asked = AtomicU32::new(0);
     let subscriber = SendNote::script(move |received| match received.event.n {
         1 | 4 => Act::Reject,
@@ -29,7 +29,7 @@ async fn what_is_behind_nothing_is_tried_like_any_delivery() {
     let entries = world.entries("dead_probe").await;
     let head = entries.iter().find(|(key, _)| key.starts_with("dead.")).unwrap();
     world.purge("dead_probe", &head.0).await;
-    // What fails for good holds up the rest.
+    // A permanent failure blocks the rest of the key.
     let operator = Operator::of(&world).await;
     let held_up = wait::until("the fourth to be rejected", PATIENCE, || async {
         let letters = operator.letters(json!({})).await;
@@ -43,16 +43,16 @@ async fn what_is_behind_nothing_is_tried_like_any_delivery() {
     running.stop().await.unwrap();
 }
 
-/// As between the two writes of the process that keeps it.
+/// The state between the two writes that park a delivery: the dead letter exists, but not yet its inbox entry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_letter_whose_mark_is_not_written_yet_waits_for_it() {
+async fn a_parked_delivery_waits_for_its_inbox_entry() {
     let world = World::start().await;
     let subscriber = Fault::new().rejecting();
     let running = run_until_kept(&world, &subscriber, &[(1, 1), (1, 2)], 2).await;
     let (mark, entry) = (format!("send-note.{}", id(1, 2)), world.entry(id(1, 2)).await);
     world.purge("inbox_probe", &mark).await;
     Operator::of(&world).await.discard(json!({ "reason": "rejected" }), 1).await;
-    // Long enough for several looks.
+    // Long enough for several polls.
     elapse(Duration::from_secs(3)).await;
     assert_eq!(reasons(&world.letters().await), ["behind"]);
     world.put("inbox_probe", &mark, &entry).await;
@@ -61,24 +61,24 @@ async fn a_letter_whose_mark_is_not_written_yet_waits_for_it() {
     running.stop().await.unwrap();
 }
 
-/// As a mail server wants it that has no room today.
+/// A long back-off, as for a mail server whose mailbox is full today.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_tried_again_much_later_is_kept_until_then_and_its_key_waits_behind_it() {
+async fn a_long_back_off_parks_the_delivery_and_blocks_its_key() {
     let world = World::start().await;
     let subscriber = SendNote::script(|received| if received.event.n == 1 { Act::Fail("no room") } else { Act::Done })
         .waiting(Duration::from_secs(3_600));
-    // Everything is acknowledged: nothing waits in the window of the broker.
+    // Everything is acknowledged, so the broker's acknowledgement window is empty.
     let running = run_until_kept(&world, &subscriber, &[(1, 1), (1, 2), (2, 2)], 2).await;
     let letters = world.letters().await;
     assert_eq!(reasons(&letters), ["retrying", "behind"]);
     let wait = letters[0]["retry_after_millis"].as_u64().unwrap();
     assert!((1_800_000..=3_600_000).contains(&wait), "{wait}");
-    // Long enough for several looks.
+    // Long enough for several polls.
     elapse(Duration::from_secs(3)).await;
     assert_eq!(subscriber.notes().len(), 2, "its time has not come");
     running.stop().await.unwrap();
 
-    // Nobody waits for an hour in a test.
+    // Shorten the back-off, so that the test need not wait an hour.
     let entries = world.entries("dead_probe").await;
     let (place, letter) = entries.iter().find(|(_, letter)| letter["reason"] == "retrying").unwrap();
     let mut due = letter.clone();
@@ -86,13 +86,13 @@ async fn what_is_tried_again_much_later_is_kept_until_then_and_its_key_waits_beh
     world.put("dead_probe", place, &due).await;
     let running = world.run(service(subscriber.then(|_| Act::Done))).await;
     until_left(&world, 0).await;
-    assert_eq!(since(&subscriber, 2), [(1, 2), (2, 1)], "in order, and counted on");
+    assert_eq!(since(&subscriber, 2), [(1, 2), (2, 1)], "in order, and the attempt count continues");
     running.stop().await.unwrap();
 }
 
-/// A service that is deployed every hour would never send a mail that is tried again every two.
+/// If a restart reset the back-off, a service deployed every hour would never retry a mail with a two-hour back-off.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wait_goes_on_while_processes_are_replaced() {
+async fn a_back_off_is_not_reset_by_a_restart() {
     const WAIT: Duration = Duration::from_secs(10);
     let world = World::start().await;
     let subscriber = SendNote::script(|_| Act::Fail("no room")).waiting(Duration::from_secs(3_600));
@@ -107,18 +107,18 @@ async fn a_wait_goes_on_while_processes_are_replaced() {
     let begun = Instant::now();
     let running = world.run(service(subscriber.then(|_| Act::Done))).await;
     until_left(&world, 0).await;
-    assert!(begun.elapsed() < WAIT, "it began anew: {:?}", begun.elapsed());
+    assert!(begun.elapsed() < WAIT, "the back-off restarted: {:?}", begun.elapsed());
     running.stop().await.unwrap();
 }
 
-/// As a mail does to a server that stalls for minutes.
+/// A slow handler, like one that sends mail to a server that stalls for minutes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_letter_that_takes_long_holds_up_neither_those_of_other_keys_nor_an_operator() {
+async fn a_slow_released_delivery_blocks_neither_other_keys_nor_operations() {
     let world = World::start().await;
-    let (go_on, told) = watch::channel(false);
+    let (go_on, released) = watch::channel(false);
     let subscriber = SendNote::script(move |received| match (received.event.id.as_u128(), received.event.n) {
         (_, 1) if received.attempt == 1 => Act::Reject,
-        (1, _) => Act::Wait(told.clone()),
+        (1, _) => Act::Wait(released.clone()),
         _ => Act::Done,
     });
     let subscriber = subscriber.patient();
@@ -131,7 +131,7 @@ async fn a_letter_that_takes_long_holds_up_neither_those_of_other_keys_nor_an_op
     until_left(&world, 2).await;
     assert_eq!(operator.redrive(rejected(3), 3).await["outcomes"], json!({ "redriven": 1 }));
     let left = world.letters().await;
-    assert_eq!((left.len(), &left[0]["event_id"]), (1, &json!(id(1, 2))), "it is still at work");
+    assert_eq!((left.len(), &left[0]["event_id"]), (1, &json!(id(1, 2))), "the slow delivery is still running");
     go_on.send_replace(true);
     until_left(&world, 0).await;
     assert_eq!(subscriber.notes().len(), 6, "each once, and one that was redriven");
@@ -139,19 +139,19 @@ async fn a_letter_that_takes_long_holds_up_neither_those_of_other_keys_nor_an_op
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_more_than_eight_letters_go_on_side_by_side_and_each_key_in_its_order() {
+async fn at_most_eight_released_deliveries_run_at_once_in_key_order() {
     const KEYS: u128 = 10;
     let world = World::start().await;
-    let facts: Vec<(u128, u32)> = (1..=KEYS).flat_map(|key| [(key, 1), (key, 2), (key, 3)]).collect();
+    let events: Vec<(u128, u32)> = (1..=KEYS).flat_map(|key| [(key, 1), (key, 2), (key, 3)]).collect();
     let subscriber = Fault::new().rejecting();
-    run_until_kept(&world, &subscriber, &facts, facts.len()).await.stop().await.unwrap();
+    run_until_kept(&world, &subscriber, &events, events.len()).await.stop().await.unwrap();
     for (place, _) in world.entries("dead_probe").await.iter().filter(|(place, _)| place.starts_with("dead.")) {
         world.purge("dead_probe", place).await;
     }
-    let (go_on, told) = watch::channel(false);
-    let running = world.run(service(subscriber.then(move |_| Act::Wait(told.clone())).patient())).await;
+    let (go_on, released) = watch::channel(false);
+    let running = world.run(service(subscriber.then(move |_| Act::Wait(released.clone())).patient())).await;
     subscriber.until(10 + 8).await;
-    // Long enough for several looks.
+    // Long enough for several polls.
     elapse(Duration::from_secs(3)).await;
     assert_eq!(since(&subscriber, 10), [(2, 1); 8]);
     go_on.send_replace(true);
@@ -165,9 +165,9 @@ async fn no_more_than_eight_letters_go_on_side_by_side_and_each_key_in_its_order
     running.stop().await.unwrap();
 }
 
-/// They would fill the window of the durable, and the service would hear nothing any more.
+/// Unless they are parked, the failing events fill the consumer's acknowledgement window, and all deliveries stop.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn more_failing_facts_than_the_broker_lets_out_hold_back_their_own_keys_only() {
+async fn more_failures_than_the_ack_window_block_only_their_own_keys() {
     let world = World::start().await;
     let subscriber = SendNote::script(|received| if received.event.n == 1 { Act::Fail("not yet") } else { Act::Done })
         .waiting(2 * PATIENCE);
@@ -175,7 +175,7 @@ async fn more_failing_facts_than_the_broker_lets_out_hold_back_their_own_keys_on
     let failing: Vec<_> = (1..=300).map(|key| (key, 1)).collect();
     publish(&world, &failing).await;
     publish(&world, &[(301, 2)]).await;
-    wait::until("the fact behind them", PATIENCE, || async {
+    wait::until("the event after them", PATIENCE, || async {
         let notes = subscriber.notes();
         if notes.iter().any(|note| note.n == 2) { Ok(()) } else { Err(format!("{} notes", notes.len())) }
     })

@@ -1,4 +1,4 @@
-//! Subscribers that break a promise each, in a way that a test of their effect alone does not see.
+//! Subscribers that each break one guarantee, in a way that a test of their effect alone would miss.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -9,20 +9,20 @@ use uuid::Uuid;
 
 use crate::probe::{Answered, Opened};
 
-/// What is wrong with the handler.
+/// The handler's bug.
 #[derive(Debug, Clone)]
 pub(crate) enum Fault {
-    /// The effect carries an id that is drawn.
+    /// The effect contains a random id.
     DrawnId,
-    /// The effect depends on what the process handled before.
+    /// The effect depends on state in the process's memory.
     Memory(Arc<AtomicI64>),
-    /// The effect is written over a connection of its own.
+    /// The effect is written on a separate connection.
     OwnConnection(PgPool),
-    /// The effect is committed ahead of the fact.
+    /// The effect is committed before the event.
     EarlyCommit,
-    /// A failed statement is taken for success.
+    /// A failed statement is ignored.
     SwallowedError,
-    /// Any error is taken for a reason to give up.
+    /// Every error is turned into a rejection.
     RejectedError,
     /// Nothing is done.
     Idle,
@@ -73,7 +73,7 @@ impl Subscriber for Broken {
     }
 }
 
-/// Counts and answers many facts at once, with ids that follow from each fact, or from the batch.
+/// Counts and answers a batch of events, with ids derived from each event or, wrongly, from the batch.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CountOpened {
     pub(crate) derives: bool,
@@ -105,7 +105,7 @@ impl BatchSubscriber for CountOpened {
     }
 }
 
-/// Two subscribers that differ in name from one that conforms.
+/// Defines a subscriber that conforms except for its name or its declaration.
 macro_rules! named {
     ($type:ident, $name:literal) => {
         #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! The durable is declared elsewhere: a service refuses one that is missing or has drifted, and waits for one that goes.
+//! A service refuses to start if its durable consumer is missing or has drifted, and waits if it is deleted later.
 
 use async_nats::jetstream::stream::Stream;
 use mesh::testing::Running;
@@ -17,7 +17,7 @@ async fn start_with(change: impl FnOnce(&mut Value)) -> anyhow::Result<Running> 
 }
 
 #[tokio::test]
-async fn a_durable_that_has_drifted_is_refused_by_the_name_of_the_field() {
+async fn a_drifted_consumer_is_refused_with_the_name_of_the_field() {
     for (field, value) in [
         ("max_deliver", json!(5)),
         ("ack_policy", json!("all")),
@@ -42,7 +42,7 @@ async fn a_durable_that_has_drifted_is_refused_by_the_name_of_the_field() {
 }
 
 #[tokio::test]
-async fn a_durable_that_does_not_exist_is_refused_with_the_remedy() {
+async fn a_missing_consumer_is_refused_with_the_remedy() {
     let refused = start_with(|durable| {
         durable["name"] = json!("another");
         durable["durable_name"] = json!("another");
@@ -52,7 +52,7 @@ async fn a_durable_that_does_not_exist_is_refused_with_the_remedy() {
     assert!(refused.contains("run `meshctl streams apply`"), "{refused}");
 }
 
-/// The server would end its session first, which is an outage, and an outage uses up no attempt.
+/// The server would end its session first. That counts as an outage and uses no attempt, so it would be retried forever.
 #[tokio::test]
 async fn a_handler_that_may_outlast_its_transaction_is_refused() {
     let world = World::start().await;
@@ -61,7 +61,7 @@ async fn a_handler_that_may_outlast_its_transaction_is_refused() {
     assert!(refused.contains("subscriber `answer-opened` may take 31s"), "{refused}");
 }
 
-/// The reason that `/readyz` gives for the consumer; empty while it holds.
+/// The consumer's problem according to `/readyz`; empty while it is healthy.
 async fn consumer_trouble(running: &Running) -> String {
     let answer: Value =
         reqwest::get(format!("http://{}/readyz", running.address())).await.unwrap().json().await.unwrap();
@@ -71,9 +71,9 @@ async fn consumer_trouble(running: &Running) -> String {
     consumer["detail"].as_str().unwrap_or_default().to_owned()
 }
 
-/// Waits until `/readyz` says this of the consumer; nothing: that it pulls.
+/// Waits until `/readyz` reports a consumer problem that contains `part`. An empty `part` waits until it is healthy.
 pub(super) async fn until_trouble(running: &Running, part: &str) {
-    wait::until("readiness to tell", PATIENCE, || async {
+    wait::until("the expected readiness", PATIENCE, || async {
         let trouble = consumer_trouble(running).await;
         if trouble.contains(part) && trouble.is_empty() == part.is_empty() { Ok(()) } else { Err(trouble) }
     })
@@ -82,7 +82,7 @@ pub(super) async fn until_trouble(running: &Running, part: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_durable_that_is_deleted_shows_in_readiness_and_nothing_is_skipped_when_it_is_back() {
+async fn a_deleted_consumer_fails_readiness_and_skips_nothing_once_recreated() {
     let world = World::start().await;
     let subscriber = AnswerOpened::always();
     let running = world.run(service().subscribe(subscriber.clone())).await;
@@ -101,7 +101,7 @@ async fn a_durable_that_is_deleted_shows_in_readiness_and_nothing_is_skipped_whe
     declare_stream(&world.nats, &crate::world::stream(), &durable()).await;
     world.until_count("select count(*) from effect", 3).await;
     until_trouble(&running, "").await;
-    // It is delivered from the beginning, so the first fact once more.
+    // The new consumer starts from the beginning, so the first event is delivered again.
     world.until_acknowledged(6).await;
     assert_eq!(subscriber.entries().len(), 3);
     running.stop().await.unwrap();

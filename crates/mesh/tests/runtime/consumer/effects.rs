@@ -1,4 +1,4 @@
-//! One effect per fact, however often and wherever it arrives.
+//! Each event has one effect, however often and to whichever replica it is delivered.
 
 use mesh::config::RelayMode;
 use mesh::testing::{Running, message};
@@ -14,35 +14,35 @@ async fn duplicates_on_the_stream_have_one_effect_with_two_replicas() {
     let subscriber = AnswerOpened::always();
     let first = world.run(service().subscribe(subscriber.clone())).await;
     let second = world.run(service().subscribe(subscriber.clone())).await;
-    let facts: Vec<_> = (1..=50_u32)
+    let events: Vec<_> = (1..=50_u32)
         .map(|n| message(&Opened { id: Uuid::from_u128(n.into()), n }, Uuid::from_u128(u128::from(n) << 64)).unwrap())
         .collect();
     for copy in 0..6 {
-        for (n, fact) in facts.iter().enumerate() {
-            world.publish(fact, &format!("{copy}-{n}")).await;
+        for (n, event) in events.iter().enumerate() {
+            world.publish(event, &format!("{copy}-{n}")).await;
         }
     }
-    // Each answer is heard by nobody here, and acknowledged as well.
+    // The answers have no subscriber here, and are acknowledged as well.
     world.until_acknowledged(350).await;
     assert_eq!(world.count("select count(*) from effect").await, 50);
     assert_eq!(world.count("select count(distinct event_id) from effect").await, 50);
     assert_eq!(world.count("select count(*) from mesh.inbox").await, 50);
     assert_eq!(world.count("select count(*) from mesh.outbox_sent").await, 50);
     assert_eq!(world.count("select count(*) from mesh.delivery_attempt").await, 0);
-    assert_eq!(subscriber.entries().len(), 50, "the handler was entered once for each");
+    assert_eq!(subscriber.entries().len(), 50, "the handler ran once for each event");
     first.stop().await.unwrap();
     second.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_fact_that_nobody_hears_is_acknowledged_and_leaves_no_trace() {
+async fn an_event_without_a_subscriber_is_acknowledged_and_not_stored() {
     let world = World::start().await;
     let mut config = world.config();
     config.relay = RelayMode::Off;
     let running = Running::start(service().subscribe(AnswerOpened::script(|_| Act::Reject)), config).await.unwrap();
-    let mut fact = message(&Opened { id: Uuid::from_u128(1), n: 1 }, Uuid::from_u128(1)).unwrap();
-    fact.subject = fact.subject.replace("opened", "closed");
-    world.publish(&fact, "closed").await;
+    let mut event = message(&Opened { id: Uuid::from_u128(1), n: 1 }, Uuid::from_u128(1)).unwrap();
+    event.subject = event.subject.replace("opened", "closed");
+    world.publish(&event, "closed").await;
     world.until_acknowledged(1).await;
     assert_eq!(world.count("select count(*) from mesh.inbox").await, 0);
     assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0);
@@ -52,7 +52,7 @@ async fn a_fact_that_nobody_hears_is_acknowledged_and_leaves_no_trace() {
     running.stop().await.unwrap();
 }
 
-/// A second subscriber of the same fact.
+/// A second subscriber of the same event.
 struct Noting;
 
 impl Subscriber for Noting {
@@ -65,7 +65,7 @@ impl Subscriber for Noting {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn subscribers_of_one_fact_settle_each_for_itself() {
+async fn subscribers_of_one_event_settle_independently() {
     let world = World::start().await;
     let failing =
         AnswerOpened::script(|received| if received.attempt < 3 { Act::Fail("at first") } else { Act::Answer });

@@ -1,4 +1,4 @@
-//! A fact that takes the whole process with it, as one does whose handler runs out of stack or memory, among many that do not.
+//! One event among many crashes the whole process, as when its handler runs out of stack or memory.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -12,28 +12,28 @@ use uuid::Uuid;
 use crate::probe::{Act, AnswerOpened, Opened, service};
 use crate::world::{World, config};
 
-/// Where the process that dies finds its servers.
+/// The variables that pass the servers' addresses to the child process.
 const DATABASE: &str = "DATABASE_OF_THE_CHILD";
 const NATS: &str = "NATS_OF_THE_CHILD";
 
 const GOOD: u32 = 1_000;
-/// The number of the fact that ends the process: half of the others come before it.
+/// The number of the event that crashes the process. Half of the others come before it.
 const FATAL: u32 = 500;
 const ATTEMPTS: u32 = 3;
-/// What a dead process had in hand comes again after `ack_wait`, 10 s.
+/// Allows for `ack_wait`, 10 s, after which a crashed process's in-flight messages are redelivered.
 const PATIENCE: Duration = Duration::from_secs(60);
 const SIGABRT: i32 = 6;
 
-/// Runs itself again as the process of the service: what dies has to be a whole one.
+/// Runs itself again as the service's process, because the crash must kill a real process.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fact_that_ends_its_process_does_so_once_for_each_attempt_and_a_thousand_others_are_handled() {
+async fn a_fatal_event_crashes_once_per_attempt_and_all_others_are_handled() {
     if let (Ok(database), Ok(nats)) = (std::env::var(DATABASE), std::env::var(NATS)) {
         return serve(&database, &nats).await;
     }
     let world = World::start().await;
     let publishing = world.run(service()).await;
-    let facts: Vec<Opened> = (0..=GOOD).map(|n| Opened { id: Uuid::from_u128(u128::from(n) + 1), n }).collect();
-    for chunk in facts.chunks(500) {
+    let events: Vec<Opened> = (0..=GOOD).map(|n| Opened { id: Uuid::from_u128(u128::from(n) + 1), n }).collect();
+    for chunk in events.chunks(500) {
         publishing.publish(chunk).await.unwrap();
     }
     world.until_published().await;
@@ -49,11 +49,11 @@ async fn a_fact_that_ends_its_process_does_so_once_for_each_attempt_and_a_thousa
     assert_eq!(world.count("select count(distinct n) from effect where n <> 500").await, i64::from(GOOD));
     let letters: Vec<(String, String, Vec<u8>)> =
         sqlx::query_as("select state, reason, payload from mesh.dead_letter").fetch_all(world.pool()).await.unwrap();
-    let body = envelope::encode(&facts[FATAL as usize]).unwrap();
+    let body = envelope::encode(&events[FATAL as usize]).unwrap();
     assert_eq!(letters, [("dead".to_owned(), "attempts_exhausted".to_owned(), body)]);
 }
 
-/// Handles facts until one of them ends the process, or the test does.
+/// Handles events until one of them crashes the process, or the test kills it.
 async fn serve(database_url: &str, nats_url: &str) {
     let subscriber = AnswerOpened::script(|received| {
         if received.event.n == FATAL {
@@ -63,16 +63,16 @@ async fn serve(database_url: &str, nats_url: &str) {
     });
     let subscriber = subscriber.policy(|policy| policy.attempts_max = ATTEMPTS);
     let mut config = config(database_url, nats_url);
-    // Answers would only be more to hear.
+    // Publishing the answers would only add messages to consume.
     config.relay = RelayMode::Off;
     let _running = Running::start(service().subscribe(subscriber), config).await.unwrap();
     std::future::pending::<()>().await;
 }
 
-/// Starts the service; how its process ended, or nothing when every fact had its effect or its letter before.
+/// Starts the service. Returns its exit status, or `None` if every event is handled or dead-lettered first.
 async fn end_of_a_process(world: &World) -> Option<ExitStatus> {
     let this = "consumer::fatal::\
-                a_fact_that_ends_its_process_does_so_once_for_each_attempt_and_a_thousand_others_are_handled";
+                a_fatal_event_crashes_once_per_attempt_and_all_others_are_handled";
     let program = Program::new("probe", std::env::current_exe().unwrap())
         .args(["--exact", this, "--nocapture"])
         .env(DATABASE, &world.database_url)
@@ -85,7 +85,7 @@ async fn end_of_a_process(world: &World) -> Option<ExitStatus> {
         }
         match world.count(settled).await {
             count if count == i64::from(GOOD) + 1 => Ok(None),
-            count => Err(format!("{count} facts are settled; {}", process.log_tail(5))),
+            count => Err(format!("{count} events are settled; {}", process.log_tail(5))),
         }
     })
     .await

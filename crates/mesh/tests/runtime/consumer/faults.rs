@@ -1,4 +1,4 @@
-//! Servers go away under load: nothing is lost, nothing happens twice, and no attempt is used up by it.
+//! When servers or replicas are killed under load, no event is lost or handled twice, and an outage uses no attempt.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ fn facts(range: std::ops::Range<u32>) -> Vec<Opened> {
     range.map(|n| Opened { id: Uuid::from_u128(u128::from(n % 200) + 1), n }).collect()
 }
 
-/// A handler of a few milliseconds.
+/// A handler that takes a few milliseconds.
 fn lingering() -> AnswerOpened {
     AnswerOpened::script(|_| Act::Linger(Duration::from_millis(4)))
 }
@@ -30,23 +30,23 @@ pub(super) async fn until_entered(subscriber: &AnswerOpened, least: usize) {
     .unwrap();
 }
 
-async fn publish_all(running: &Running, facts: &[Opened]) {
-    for chunk in facts.chunks(500) {
+async fn publish_all(running: &Running, events: &[Opened]) {
+    for chunk in events.chunks(500) {
         running.publish(chunk).await.unwrap();
     }
 }
 
-/// Every fact of the load had its one effect.
+/// Asserts that every event had exactly one effect.
 async fn assert_one_effect_each(world: &World, expected: i64) {
     assert_eq!(world.count("select count(*) from effect").await, expected);
     assert_eq!(world.count("select count(distinct n) from effect").await, expected);
     assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0);
-    // What was handled and not acknowledged comes again, is counted, found settled and forgotten.
+    // A handled but unacknowledged event is redelivered and counted; its count is removed once it proves a duplicate.
     world.until_count("select count(*) from mesh.delivery_attempt", 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_database_that_is_killed_under_load_costs_no_attempt_and_no_fact() {
+async fn killing_the_database_under_load_loses_no_event_and_uses_no_attempt() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     let world = World::on(&postgres).await;
     let subscriber = lingering();
@@ -66,12 +66,12 @@ async fn a_database_that_is_killed_under_load_costs_no_attempt_and_no_fact() {
     .await
     .unwrap();
     assert_one_effect_each(&world, 3_000).await;
-    assert!(subscriber.entries().iter().all(|entry| entry.attempt == 1), "an outage is no attempt");
+    assert!(subscriber.entries().iter().all(|entry| entry.attempt == 1), "an outage uses no attempt");
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_nats_server_that_is_killed_under_load_costs_no_fact() {
+async fn killing_nats_under_load_loses_no_event() {
     let world = World::start().await;
     let subscriber = lingering();
     let running = world.run(service().subscribe(subscriber.clone())).await;
@@ -87,7 +87,7 @@ async fn a_nats_server_that_is_killed_under_load_costs_no_fact() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_crashes_under_load_leaves_its_facts_to_the_other() {
+async fn another_replica_handles_the_events_of_one_that_crashes() {
     let world = World::start().await;
     let (crashing, surviving) = (lingering(), lingering());
     let replica = Replica::start(service().subscribe(crashing.clone()), world.config()).await;
@@ -95,7 +95,7 @@ async fn a_replica_that_crashes_under_load_leaves_its_facts_to_the_other() {
     publish_all(&running, &facts(0..3_000)).await;
     until_entered(&crashing, 200).await;
     replica.crash();
-    // What it had in hand comes again after `ack_wait`, 10 s.
+    // Its in-flight messages are redelivered after `ack_wait`, 10 s.
     world.until_count("select count(*) from effect", 3_000).await;
     assert_one_effect_each(&world, 3_000).await;
     running.stop().await.unwrap();

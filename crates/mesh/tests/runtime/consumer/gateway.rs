@@ -1,4 +1,4 @@
-//! Something beside the database goes away: deliveries wait for it, no attempt is used up, and it is not stormed.
+//! While an external dependency is unavailable, deliveries pause, use no attempts, and do not flood it with calls.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -11,7 +11,7 @@ use uuid::Uuid;
 use crate::probe::{Opened, service};
 use crate::world::{PATIENCE, World};
 
-/// Calls a gateway for every fact.
+/// Calls a gateway for every event.
 #[derive(Debug, Clone, Default)]
 struct CallGateway {
     gateway: Arc<Gateway>,
@@ -22,7 +22,7 @@ struct Gateway {
     is_up: AtomicBool,
     calls: AtomicU32,
     probes: AtomicU32,
-    /// Calls that were no first execution.
+    /// The number of calls after a first attempt.
     counted: AtomicU32,
 }
 
@@ -47,7 +47,7 @@ impl Subscriber for CallGateway {
 
     async fn probe(&self) -> anyhow::Result<()> {
         match self.gateway.probes.fetch_add(1, Ordering::Relaxed) {
-            0 => panic!("as a bug does"),
+            0 => panic!("a simulated bug"),
             1 => std::future::pending().await,
             _ => {}
         }
@@ -57,13 +57,13 @@ impl Subscriber for CallGateway {
 }
 
 #[tokio::test]
-async fn what_handlers_need_is_waited_for_and_costs_no_attempt() {
+async fn a_dependency_outage_pauses_deliveries_and_uses_no_attempt() {
     let world = World::start().await;
     let subscriber = CallGateway::default();
     let gateway = Arc::clone(&subscriber.gateway);
     let running = world.run(service().subscribe(subscriber)).await;
-    let facts: Vec<_> = (0..40).map(|n| Opened { id: Uuid::from_u128(u128::from(n) + 1), n }).collect();
-    running.publish(&facts).await.unwrap();
+    let events: Vec<_> = (0..40).map(|n| Opened { id: Uuid::from_u128(u128::from(n) + 1), n }).collect();
+    running.publish(&events).await.unwrap();
     wait::until("four probes", PATIENCE, || async {
         match gateway.probes.load(Ordering::Relaxed) {
             probes if probes >= 4 => Ok(()),

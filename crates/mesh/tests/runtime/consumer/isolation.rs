@@ -1,4 +1,4 @@
-//! A handler in a shared transaction sees nothing that the handler before it left there.
+//! A handler in a shared transaction sees no session state left by the handler before it.
 
 use mesh::testing::Running;
 use mesh::{Failure, Handled, Policy, Received, Subscriber, Tx};
@@ -6,7 +6,7 @@ use sqlx::AssertSqlSafe;
 use testkit::{Pooler, Postgres, PostgresOptions};
 use uuid::Uuid;
 
-use super::shared::{FACTS as EVENTS, run};
+use super::shared::{EVENTS, run};
 use crate::probe::{Opened, SERVICE, service};
 use crate::world::{World, execute};
 
@@ -48,7 +48,7 @@ async fn seen(world: &World) -> Vec<String> {
     sqlx::query_scalar("select distinct found from seen order by 1").fetch_all(world.pool()).await.unwrap()
 }
 
-/// Notes what it finds and then changes all of it. Event 70 fails, so later transactions have savepoints.
+/// Records the session state that it finds, then changes all of it. Event 70 fails, so later transactions have savepoints.
 const LEAVES_EVERYTHING: &str = "
     insert into public.seen select concat_ws(' | ', nullif(current_setting('app.tenant', true), ''), current_user = session_user,
         current_setting('search_path'), current_setting('TimeZone'), current_setting('statement_timeout'));
@@ -68,7 +68,7 @@ async fn settings_role_cursors_and_temporary_tables_end_with_their_handler() {
     assert_shared(&world).await;
 }
 
-/// The trigger notes the tenant and the number of rows that its handler wrote. The child comes before its parent.
+/// The trigger records the tenant and the number of rows that its handler wrote. A child is inserted before its parent.
 const DEFERRED: &str = "
     create table seen (found text);
     create table parent (n int primary key, code int constraint \"Odd name\" unique deferrable initially immediate);

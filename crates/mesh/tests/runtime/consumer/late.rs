@@ -1,4 +1,4 @@
-//! What is not in the order of its key is told apart: a repeat, and a fact that had been missing.
+//! Metrics distinguish two kinds of out-of-order event: a duplicate, and a late event that closes a gap.
 
 use envelope::headers::CE_SEQUENCE;
 use mesh::testing::message;
@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::probe::{Opened, service};
 use crate::world::World;
 
-/// Under a name that no other test counts by: the metrics are those of the whole process.
+/// A subscriber whose name no other test uses, because metrics are shared by the whole process.
 #[derive(Debug)]
 struct NoteOrder;
 
@@ -22,13 +22,13 @@ impl Subscriber for NoteOrder {
 }
 
 #[tokio::test]
-async fn a_repeat_and_a_fact_that_closes_a_gap_are_counted_apart() {
+async fn duplicates_and_late_events_are_counted_separately() {
     let world = World::start().await;
     let running = world.run(service().subscribe(NoteOrder)).await;
-    // Number 2 is missing until its publisher finds out; number 3 is stored twice; number 4 is no business of this subscriber.
+    // Number 2 arrives late, once republished; number 3 is stored twice; number 4 is not for this subscriber.
     for (stored, number) in [(1, 1), (2, 3), (3, 3), (4, 5), (5, 2)] {
-        let fact = Opened { id: Uuid::from_u128(1), n: number };
-        let mut raw = message(&fact, Uuid::from_u128(number.into())).unwrap();
+        let event = Opened { id: Uuid::from_u128(1), n: number };
+        let mut raw = message(&event, Uuid::from_u128(number.into())).unwrap();
         raw.headers
             .iter_mut()
             .filter(|(name, _)| name == CE_SEQUENCE)

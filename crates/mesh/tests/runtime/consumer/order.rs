@@ -1,4 +1,4 @@
-//! A fact that fails waits at the head of its key; the others go on.
+//! A failing event blocks later events of its key, and other keys continue.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +15,7 @@ fn opened(key: u128, n: u32) -> Opened {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn later_facts_of_a_key_wait_for_a_failing_one_and_other_keys_go_on() {
+async fn later_events_of_a_key_wait_for_a_failing_one_and_other_keys_continue() {
     let world = World::start().await;
     let subscriber = AnswerOpened::script(|received| {
         let failing = received.event.id == Uuid::from_u128(1) && received.event.n == 2 && received.attempt < 3;
@@ -23,15 +23,15 @@ async fn later_facts_of_a_key_wait_for_a_failing_one_and_other_keys_go_on() {
     })
     .waiting(Duration::from_millis(300));
     let running = world.run(service().subscribe(subscriber.clone())).await;
-    let facts: Vec<Opened> = (1..=5).flat_map(|n| [1, 2, 3].map(|key| opened(key, n))).collect();
-    running.publish(&facts).await.unwrap();
+    let events: Vec<Opened> = (1..=5).flat_map(|n| [1, 2, 3].map(|key| opened(key, n))).collect();
+    running.publish(&events).await.unwrap();
     world.until_count("select count(*) from effect", 15).await;
 
     let entries = subscriber.entries();
     let attempts_of_key = |key: u128| {
         let of_key = entries.iter().filter(|entry| entry.key == Uuid::from_u128(key));
         let mut attempts: Vec<_> = of_key.map(|entry| (entry.n, entry.attempt)).collect();
-        // A shared transaction that is rolled back enters the handler again without using an attempt.
+        // After a shared transaction is rolled back, the handler runs again without using an attempt.
         attempts.dedup();
         attempts
     };
@@ -48,7 +48,7 @@ async fn later_facts_of_a_key_wait_for_a_failing_one_and_other_keys_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_that_never_returns_gives_its_slot_to_others() {
+async fn a_hanging_handler_releases_its_worker_slot() {
     let world = World::start().await;
     let subscriber = AnswerOpened::script(|received| match received.event.id == Uuid::from_u128(1) {
         true => Act::Hang,
@@ -58,23 +58,23 @@ async fn a_handler_that_never_returns_gives_its_slot_to_others() {
     let mut config = world.config();
     config.process.concurrency = 1;
     let running = mesh::testing::Running::start(service().subscribe(subscriber.clone()), config).await.unwrap();
-    let facts: Vec<Opened> = (1..=30).map(|key| opened(key, 1)).collect();
-    running.publish(&facts).await.unwrap();
+    let events: Vec<Opened> = (1..=30).map(|key| opened(key, 1)).collect();
+    running.publish(&events).await.unwrap();
     world.until_count("select count(*) from effect", 29).await;
     let entered = subscriber.entries().iter().filter(|entry| entry.key == Uuid::from_u128(1)).count();
-    assert!(entered <= 2, "{entered}: perhaps with others, then alone, and not again while that has not ended");
+    assert!(entered <= 2, "{entered}: perhaps in a batch, then alone, and not again while that run hangs");
     running.stop().await.unwrap();
 }
 
-/// More facts that fail than the broker lets out: they would fill the window of the durable, and nobody would hear anything.
+/// Unless they are parked, the failing events fill the consumer's acknowledgement window, and all deliveries stop.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn more_failing_facts_than_the_broker_lets_out_hold_back_their_own_keys_only() {
+async fn more_failures_than_the_ack_window_block_only_their_own_keys() {
     const FAILING: u128 = 1_100;
     let world = World::start().await;
-    let is_mended = Arc::new(AtomicBool::new(false));
-    let mended = Arc::clone(&is_mended);
+    let is_fixed = Arc::new(AtomicBool::new(false));
+    let fixed = Arc::clone(&is_fixed);
     let subscriber = AnswerOpened::script(move |received| {
-        let fails = received.event.id.as_u128() <= FAILING && !mended.load(Ordering::Relaxed);
+        let fails = received.event.id.as_u128() <= FAILING && !fixed.load(Ordering::Relaxed);
         if fails { Act::Fail("not yet") } else { Act::Answer }
     })
     .policy(|policy| policy.attempts_max = 100)
@@ -82,23 +82,23 @@ async fn more_failing_facts_than_the_broker_lets_out_hold_back_their_own_keys_on
     let running = world.run(service().subscribe(subscriber.clone())).await;
     let first = (1..=FAILING).map(|key| opened(key, 1));
     let second = (FAILING - 50..=FAILING).map(|key| opened(key, 2));
-    for facts in first.chain(second).collect::<Vec<_>>().chunks(400) {
-        running.publish(facts).await.unwrap();
+    for events in first.chain(second).collect::<Vec<_>>().chunks(400) {
+        running.publish(events).await.unwrap();
     }
     running.publish(&[opened(FAILING + 1, 1)]).await.unwrap();
     world.until_count("select count(*) from effect", 1).await;
 
-    is_mended.store(true, Ordering::Relaxed);
-    // Nobody waits for the back-off of half a minute in a test. One that failed before the mending may be kept after it.
-    // A thousand letters of one subscriber go one after the other, each with a commit.
-    wait::until("kept retries to be handled", 3 * PATIENCE, || async {
+    is_fixed.store(true, Ordering::Relaxed);
+    // Skip the 30 s back-off. Repeat the update, because an event that failed before the fix may be parked after it. The
+    // thousand parked deliveries of one subscriber run one at a time, each with its own commit.
+    wait::until("parked retries to be handled", 3 * PATIENCE, || async {
         sqlx::query("update mesh.dead_letter set retry_at = now() where retry_at > now()")
             .execute(world.pool())
             .await
             .unwrap();
         match world.count("select count(*) from mesh.dead_letter").await {
             0 => Ok(()),
-            kept => Err(format!("{kept} kept")),
+            kept => Err(format!("{kept} parked")),
         }
     })
     .await

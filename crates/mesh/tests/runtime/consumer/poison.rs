@@ -1,4 +1,4 @@
-//! Messages that nobody can read, among others that are fine.
+//! Tests undecodable messages among valid ones.
 
 use std::time::Duration;
 
@@ -11,25 +11,25 @@ use uuid::Uuid;
 use crate::probe::{AnswerOpened, Opened, service};
 use crate::world::World;
 
-fn fact(key: u128) -> RawMessage {
+fn raw_event(key: u128) -> RawMessage {
     message(&Opened { id: Uuid::from_u128(key), n: 1 }, Uuid::from_u128(key << 64)).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn poison_is_parked_with_its_bytes_and_the_facts_around_it_are_handled() {
+async fn poison_is_parked_with_its_bytes_and_other_events_are_handled() {
     let world = World::start().await;
     let running = world.run(service().subscribe(AnswerOpened::always())).await;
     let poison = [
-        RawMessage { headers: Vec::new(), ..fact(101) },
-        RawMessage { body: b"\xff\x00 no json".to_vec(), ..fact(102) },
-        RawMessage { body: Vec::new(), ..fact(103) },
-        RawMessage { body: vec![b'['; 60_000], ..fact(104) },
-        RawMessage { subject: "evt.probe.opened.v1.64".to_owned(), ..fact(105) },
-        RawMessage { subject: "evt.nonsense".to_owned(), ..fact(106) },
-        RawMessage { headers: vec![("ce-id".to_owned(), "\u{e4}\u{1f980}".to_owned())], ..fact(107) },
+        RawMessage { headers: Vec::new(), ..raw_event(101) },
+        RawMessage { body: b"\xff\x00 no json".to_vec(), ..raw_event(102) },
+        RawMessage { body: Vec::new(), ..raw_event(103) },
+        RawMessage { body: vec![b'['; 60_000], ..raw_event(104) },
+        RawMessage { subject: "evt.probe.opened.v1.64".to_owned(), ..raw_event(105) },
+        RawMessage { subject: "evt.nonsense".to_owned(), ..raw_event(106) },
+        RawMessage { headers: vec![("ce-id".to_owned(), "\u{e4}\u{1f980}".to_owned())], ..raw_event(107) },
     ];
     for (n, message) in poison.iter().enumerate() {
-        world.publish(&fact(n as u128 + 1), &format!("good-{n}")).await;
+        world.publish(&raw_event(n as u128 + 1), &format!("good-{n}")).await;
         world.publish(message, &format!("bad-{n}")).await;
     }
     world.until_count("select count(*) from effect", 7).await;
@@ -47,18 +47,18 @@ async fn poison_is_parked_with_its_bytes_and_the_facts_around_it_are_handled() {
 }
 
 #[tokio::test]
-async fn a_newer_major_that_no_deployment_comes_for_is_parked_after_the_window() {
+async fn an_unknown_major_version_is_parked_after_the_wait_for_a_deployment() {
     let world = World::start().await;
     let mut config = world.config();
     config.process.newer_version_wait = Duration::from_secs(3);
     let running = Running::start(service().subscribe(AnswerOpened::always()), config).await.unwrap();
-    let mut newer = fact(1);
+    let mut newer = raw_event(1);
     newer.subject = newer.subject.replace(".v1.", ".v2.");
     for (_, value) in &mut newer.headers {
         *value = value.replace("probe.opened.v1", "probe.opened.v2").replace("probe.opened:1:0", "probe.opened:2:0");
     }
     world.publish(&newer, "newer").await;
-    world.publish(&fact(2), "known").await;
+    world.publish(&raw_event(2), "known").await;
     world.until_count("select count(*) from effect", 1).await;
     assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0, "it waits for a build that knows it");
     world.until_count("select count(*) from mesh.dead_letter where reason = 'newer_version' and attempts = 0", 1).await;
@@ -67,14 +67,14 @@ async fn a_newer_major_that_no_deployment_comes_for_is_parked_after_the_window()
     running.stop().await.unwrap();
 }
 
-/// The same fact in a contract whose code has a bug.
+/// The same event, with a bug in its deserialization.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(from = "Opened", into = "Opened")]
 struct Fragile(Opened);
 
 impl From<Opened> for Fragile {
     fn from(opened: Opened) -> Self {
-        assert_ne!(opened.n, 13, "as a bug does");
+        assert_ne!(opened.n, 13, "a simulated bug");
         Self(opened)
     }
 }
@@ -112,7 +112,7 @@ impl Subscriber for ReadFragile {
 }
 
 #[tokio::test]
-async fn a_contract_that_panics_costs_attempts_and_lets_no_later_fact_of_its_key_go_first() {
+async fn a_panic_in_decoding_uses_attempts_and_blocks_its_key() {
     let world = World::start().await;
     let running = world.run(service().subscribe(ReadFragile)).await;
     running.publish(&[13, 14].map(|n| Opened { id: Uuid::from_u128(1), n })).await.unwrap();

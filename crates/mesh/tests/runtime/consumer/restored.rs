@@ -1,4 +1,4 @@
-//! The broker comes back with an older stream: an acknowledgement from before settles nothing that has taken its place.
+//! After the broker is restored to an older stream, a stale acknowledgement must not settle a message that reuses its sequence.
 
 use std::net::SocketAddr;
 
@@ -17,7 +17,7 @@ use super::faults::until_entered;
 use crate::probe::{Act, AnswerOpened, LOCK, Opened, SERVICE, service};
 use crate::world::{self, PATIENCE, World};
 
-/// A fact that nobody hears, and that takes its time on a slow link.
+/// A large event without a subscriber, which takes long to send over a slow link.
 #[derive(Serialize, Deserialize)]
 struct Bulky {
     id: Uuid,
@@ -40,20 +40,20 @@ async fn open(world: &World, n: u32) {
     world.publish(&message(&Opened { id, n }, id).unwrap(), &n.to_string()).await;
 }
 
-/// Has the relay send more than the sockets of a slow link hold, so that whatever follows it waits in the client.
+/// Makes the relay send more than a slow link's sockets can buffer, so that later messages queue in the client.
 async fn congest(running: &Running, proxy: &Proxy) {
-    let facts: Vec<_> = (100..300).map(|n| Bulky { id: Uuid::from_u128(n), text: "x".repeat(50_000) }).collect();
+    let events: Vec<_> = (100..300).map(|n| Bulky { id: Uuid::from_u128(n), text: "x".repeat(50_000) }).collect();
     let before = proxy.passed_bytes(Direction::ToServer);
     proxy.throttle(Direction::ToServer, 200_000);
-    running.publish(&facts).await.unwrap();
-    wait::until("the first of those facts", PATIENCE, || async {
+    running.publish(&events).await.unwrap();
+    wait::until("the first of the large events", PATIENCE, || async {
         if proxy.passed_bytes(Direction::ToServer) - before > 100_000 { Ok(()) } else { Err("not yet") }
     })
     .await
     .unwrap();
 }
 
-/// Another replica receives the next fact, and dies with it.
+/// Simulates another replica that receives the next event and crashes without acknowledging it.
 async fn receive_and_die(world: &World) {
     let stream = world.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
     let durable: PullConsumer = stream.get_consumer(SERVICE).await.unwrap();
@@ -62,7 +62,7 @@ async fn receive_and_die(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_acknowledgement_that_was_on_its_way_does_not_settle_the_fact_in_its_place() {
+async fn an_in_flight_ack_does_not_settle_an_event_that_reuses_its_sequence() {
     let mut durable = world::durable();
     durable["filter_subject"] = json!("evt.probe.opened.>");
     let world = World::declared(&world::stream(), &durable).await;
@@ -89,23 +89,23 @@ async fn an_acknowledgement_that_was_on_its_way_does_not_settle_the_fact_in_its_
     receive_and_die(&world).await;
     proxy.heal().await.unwrap();
 
-    // After `ack_wait`, 10 s.
+    // It is redelivered after `ack_wait`, 10 s.
     world.until_count("select count(*) from effect where n = 2", 1).await;
     running.stop().await.unwrap();
 }
 
-/// A service that pulls through a proxy, and has acknowledged a fact and its answer.
+/// Starts a service that pulls through a proxy, and waits until it has acknowledged an event and its answer.
 async fn pulling(world: &World, subscriber: &AnswerOpened) -> (Running, Proxy) {
     let proxy = Proxy::start(world.nats.address()).await.unwrap();
     let config = world::config(&world.database_url, &proxy.through(&world.nats.url()));
     let running = Running::start(service().subscribe(subscriber.clone()), config).await.unwrap();
     open(world, 1).await;
     world.until_acknowledged(2).await;
-    assert_eq!(proxy.accepted(), 2, "the client of the process, and then that for acknowledgements");
+    assert_eq!(proxy.accepted(), 2, "the main connection, then the one for acknowledgements");
     (running, proxy)
 }
 
-/// Takes over the port of `proxy` for `server`, as a load balancer does. The connections that exist go on.
+/// Routes new connections on the port of `proxy` to `server`, like a load balancer. Existing connections stay open.
 async fn divert(proxy: &Proxy, server: SocketAddr) -> Proxy {
     proxy.refuse().await;
     Proxy::start_on(proxy.address().port(), server).await.unwrap()
@@ -119,9 +119,9 @@ async fn until_accepted(proxy: &Proxy, connections: u64) {
     .unwrap();
 }
 
-/// Were the pull to go on, everything would come again for ever.
+/// If the pull continued without that connection, every message would be redelivered forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pull_that_has_lost_only_its_connection_for_acknowledgements_is_built_again() {
+async fn a_pull_is_rebuilt_when_only_its_ack_connection_is_lost() {
     let (world, subscriber) = (World::start().await, AnswerOpened::always());
     let (running, proxy) = pulling(&world, &subscriber).await;
 
@@ -132,9 +132,9 @@ async fn a_pull_that_has_lost_only_its_connection_for_acknowledgements_is_built_
     running.stop().await.unwrap();
 }
 
-/// That server still answers every ping and takes every acknowledgement, as a node does that is cut off from its cluster.
+/// That server still answers pings and accepts acknowledgements, like a node that is partitioned from its cluster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pull_that_acknowledges_to_a_server_which_has_lost_its_durable_is_built_again() {
+async fn a_pull_is_rebuilt_when_its_ack_server_has_lost_the_consumer() {
     let (world, subscriber) = (World::start().await, AnswerOpened::always());
     let apart = Nats::start(NatsOptions::new()).await.unwrap();
     world::declare_stream(&apart, &world::stream(), &world::durable()).await;
@@ -156,7 +156,7 @@ async fn a_pull_that_acknowledges_to_a_server_which_has_lost_its_durable_is_buil
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_service_that_gets_no_connection_for_acknowledgements_says_so_and_pulls_nothing_meanwhile() {
+async fn without_an_ack_connection_a_service_is_not_ready_and_does_not_pull() {
     let (world, subscriber) = (World::start().await, AnswerOpened::always());
     let (running, proxy) = pulling(&world, &subscriber).await;
 

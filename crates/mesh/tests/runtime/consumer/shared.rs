@@ -1,4 +1,4 @@
-//! Many deliveries in one transaction: what fails takes only itself back, and nobody can tell that there were others.
+//! Deliveries share a transaction: a failure rolls back only its own work, and the results are the same as without batching.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -14,14 +14,14 @@ use uuid::Uuid;
 use crate::probe::{Act, AnswerOpened, Answered, Entry, LOCK, Opened, service};
 use crate::world::{PATIENCE, World};
 
-pub(super) const FACTS: u32 = 200;
+pub(super) const EVENTS: u32 = 200;
 
-/// One fact for each of many keys.
+/// One event for each of many keys.
 fn facts() -> Vec<Opened> {
-    (1..=FACTS).map(|n| Opened { id: Uuid::from_u128(n.into()), n }).collect()
+    (1..=EVENTS).map(|n| Opened { id: Uuid::from_u128(n.into()), n }).collect()
 }
 
-/// The facts wait on the stream when the service starts, which delivers one transaction at a time.
+/// Publishes a backlog, then starts the service with one transaction at a time.
 pub(super) async fn run(world: &World, service: Service) -> Running {
     let publisher = world.run(crate::probe::service()).await;
     publisher.publish(&facts()).await.unwrap();
@@ -32,17 +32,17 @@ pub(super) async fn run(world: &World, service: Service) -> Running {
     Running::start(service, config).await.unwrap()
 }
 
-/// How many transactions settled the facts.
+/// The number of transactions that settled the events.
 async fn transactions(world: &World) -> i64 {
     world.count("select count(distinct xmin::text) from mesh.inbox where subscriber like 'answer%'").await
 }
 
-/// In how many transactions the handlers wrote; what is written under a savepoint counts as one of its own.
+/// The number of transactions in which the handlers wrote, counting each savepoint as one.
 async fn savepoints(world: &World) -> i64 {
     world.count("select count(distinct xmin::text) from effect").await
 }
 
-/// Every fact has its effect once, and its answer under the id that it would have alone.
+/// Asserts that every event had one effect, and that its answer has the same id as without batching.
 async fn assert_settled(world: &World, subscriber: &str, keys: impl Iterator<Item = u32>) {
     world.until_published().await;
     let stored = world.stored().await;
@@ -69,18 +69,18 @@ async fn assert_settled(world: &World, subscriber: &str, keys: impl Iterator<Ite
 async fn a_backlog_shares_transactions() {
     let world = World::start().await;
     let running = run(&world, service().subscribe(AnswerOpened::always())).await;
-    world.until_count("select count(*) from effect", FACTS.into()).await;
+    world.until_count("select count(*) from effect", EVENTS.into()).await;
     let transactions = transactions(&world).await;
-    assert!(transactions <= i64::from(FACTS) / 3, "{transactions} transactions");
-    assert_eq!(savepoints(&world).await, transactions, "nothing failed, so that nobody needed a savepoint");
-    assert_settled(&world, "answer-opened", 1..=FACTS).await;
+    assert!(transactions <= i64::from(EVENTS) / 3, "{transactions} transactions");
+    assert_eq!(savepoints(&world).await, transactions, "nothing failed, so no savepoint was needed");
+    assert_settled(&world, "answer-opened", 1..=EVENTS).await;
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_that_fails_takes_back_its_own_part_only() {
+async fn a_failing_handler_rolls_back_only_its_own_work() {
     let world = World::start().await;
-    // Every tenth fails at first, rejects for ever, or swallows the error of a statement.
+    // Of every ten events, one fails at first, one is rejected, and one swallows a statement's error.
     let subscriber = AnswerOpened::script(|received| match (received.event.n % 10, received.attempt) {
         (3, 1) => Act::Fail("at first"),
         (5, _) => Act::Reject,
@@ -88,46 +88,46 @@ async fn a_handler_that_fails_takes_back_its_own_part_only() {
         _ => Act::Answer,
     });
     let running = run(&world, service().subscribe(subscriber.clone())).await;
-    world.until_count("select count(*) from effect", i64::from(FACTS) * 8 / 10).await;
-    world.until_count("select count(*) from mesh.dead_letter", i64::from(FACTS) * 2 / 10).await;
-    assert_settled(&world, "answer-opened", (1..=FACTS).filter(|n| n % 10 != 5 && n % 10 != 7)).await;
+    world.until_count("select count(*) from effect", i64::from(EVENTS) * 8 / 10).await;
+    world.until_count("select count(*) from mesh.dead_letter", i64::from(EVENTS) * 2 / 10).await;
+    assert_settled(&world, "answer-opened", (1..=EVENTS).filter(|n| n % 10 != 5 && n % 10 != 7)).await;
     let first = |n: u32| subscriber.entries().iter().filter(|entry| entry.n == n && entry.attempt == 1).count();
-    assert!((1..=2).contains(&first(13)), "perhaps with others, then alone as the first attempt");
+    assert!((1..=2).contains(&first(13)), "perhaps in a batch, then alone as the first attempt");
     assert_eq!(subscriber.entries().iter().filter(|entry| entry.n % 10 == 1 && entry.attempt > 1).count(), 0);
     running.stop().await.unwrap();
 }
 
-/// The others of its transaction run once more, and from then on each has a savepoint.
+/// The rest of its batch runs once more, and from then on each handler has a savepoint.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rare_failure_costs_its_company_one_more_run() {
+async fn a_rare_failure_reruns_its_batch_once() {
     let world = World::start().await;
     let subscriber = AnswerOpened::script(|received| match (received.event.n, received.attempt) {
         (100, 1) => Act::Fail("at first"),
         _ => Act::Answer,
     });
     let running = run(&world, service().subscribe(subscriber.clone())).await;
-    world.until_count("select count(*) from effect", FACTS.into()).await;
-    assert_settled(&world, "answer-opened", 1..=FACTS).await;
+    world.until_count("select count(*) from effect", EVENTS.into()).await;
+    assert_settled(&world, "answer-opened", 1..=EVENTS).await;
     let entries = subscriber.entries();
     let entered = |n: u32| entries.iter().filter(|entry| entry.n == n).count();
-    assert!((1..=FACTS).filter(|n| *n != 100).all(|n| entered(n) <= 2), "once more, and not again");
-    assert!((1..=FACTS).filter(|n| entered(*n) == 2).count() < FACTS as usize / 3, "those of one transaction");
+    assert!((1..=EVENTS).filter(|n| *n != 100).all(|n| entered(n) <= 2), "once more, and not again");
+    assert!((1..=EVENTS).filter(|n| entered(*n) == 2).count() < EVENTS as usize / 3, "only one batch is rerun");
     let (savepoints, transactions) = (savepoints(&world).await, transactions(&world).await);
     assert!(savepoints > transactions, "{savepoints} where {transactions} transactions settled");
     running.stop().await.unwrap();
 }
 
-/// Whoever waits on, with locks of its own, is waited for in turn: transactions that share a few hot rows would hardly move.
+/// A batch that waited while holding its own locks would block others, so batches sharing a few hot rows would barely move.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_row_that_another_holds_ends_the_company_which_keeps_what_it_did() {
+async fn a_locked_row_ends_the_batch_which_commits_its_earlier_work() {
     let world = World::start().await;
     let mut other = world.pool().begin().await.unwrap();
     sqlx::query(LOCK).execute(&mut *other).await.unwrap();
-    // One from the midst of the backlog needs the row.
+    // One event in the middle of the backlog needs the locked row.
     let (begun, hot) = (AtomicU32::new(0), Arc::new(OnceLock::new()));
     let chosen = Arc::clone(&hot);
     let subscriber = AnswerOpened::script(move |received| {
-        if begun.fetch_add(1, Ordering::Relaxed) == FACTS / 4 {
+        if begun.fetch_add(1, Ordering::Relaxed) == EVENTS / 4 {
             chosen.set(received.event.n).unwrap();
         }
         if chosen.get() == Some(&received.event.n) { Act::Lock } else { Act::Answer }
@@ -142,8 +142,8 @@ async fn a_row_that_another_holds_ends_the_company_which_keeps_what_it_did() {
     .await
     .unwrap();
     other.rollback().await.unwrap();
-    world.until_count("select count(*) from effect", FACTS.into()).await;
-    assert_settled(&world, "answer-opened", 1..=FACTS).await;
+    world.until_count("select count(*) from effect", EVENTS.into()).await;
+    assert_settled(&world, "answer-opened", 1..=EVENTS).await;
 
     let gave_up = tries()[1];
     let transactions: HashMap<Uuid, String> = sqlx::query_as("select event_id, xmin::text from mesh.inbox")
@@ -154,16 +154,16 @@ async fn a_row_that_another_holds_ends_the_company_which_keeps_what_it_did() {
         .collect();
     let entries = subscriber.entries();
     let (before, after) = entries.split_at(gave_up);
-    let company = &transactions[&before.last().unwrap().event_id];
+    let batch_transaction = &transactions[&before.last().unwrap().event_id];
     assert!(
-        after.iter().all(|entry| transactions[&entry.event_id] != *company),
+        after.iter().all(|entry| transactions[&entry.event_id] != *batch_transaction),
         "nothing more was begun after the row"
     );
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_that_panics_or_hangs_ends_the_company_and_not_the_others() {
+async fn a_panic_or_hang_ends_the_batch_and_uses_no_attempts_of_others() {
     let world = World::start().await;
     let subscriber = AnswerOpened::script(|received| match received.event.n {
         20 => Act::Panic,
@@ -172,43 +172,43 @@ async fn a_handler_that_panics_or_hangs_ends_the_company_and_not_the_others() {
     })
     .policy(|policy| policy.timeout = Duration::from_millis(300));
     let running = run(&world, service().subscribe(subscriber.clone())).await;
-    world.until_count("select count(*) from effect", i64::from(FACTS) - 2).await;
+    world.until_count("select count(*) from effect", i64::from(EVENTS) - 2).await;
     world.until_count("select count(*) from mesh.dead_letter", 1).await;
     let entries = subscriber.entries();
     let counted = entries.iter().filter(|entry| entry.attempt > 1).map(|entry| entry.n).collect::<HashSet<_>>();
-    assert_eq!(counted, HashSet::from([20]), "nobody else used up an attempt");
+    assert_eq!(counted, HashSet::from([20]), "no other event used an attempt");
     running.stop().await.unwrap();
 }
 
-/// As one on a connection that has died without a word: nothing ends it, and nobody may wait for it.
+/// Like a statement on a silently dead connection: nothing ends it, and the service must not wait for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_statement_without_an_end_ends_the_company_and_not_the_service() {
+async fn a_hanging_statement_blocks_only_its_batch() {
     let world = World::start().await;
     let hour = Duration::from_secs(3_600);
     let subscriber =
         AnswerOpened::script(move |received| if received.event.n == 20 { Act::Linger(hour) } else { Act::Answer })
             .policy(|policy| policy.timeout = Duration::from_millis(300));
     let running = run(&world, service().subscribe(subscriber)).await;
-    // Its company of sixty at most waits for the end of the transaction, a minute later.
+    // Its batch, of at most sixty, waits until the transaction ends a minute later.
     world.until_count("select (count(*) >= 140)::int::bigint from effect", 1).await;
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn statements_have_their_limit_also_in_company() {
+async fn the_statement_timeout_applies_in_a_batch() {
     let world = World::start().await;
     let note = "alter table effect add allowed interval default current_setting('statement_timeout')::interval";
     sqlx::query(note).execute(world.pool()).await.unwrap();
     let running = run(&world, service().subscribe(AnswerOpened::always())).await;
-    world.until_count("select count(*) from effect", FACTS.into()).await;
-    assert!(transactions(&world).await < FACTS.into());
+    world.until_count("select count(*) from effect", EVENTS.into()).await;
+    assert!(transactions(&world).await < EVENTS.into());
     assert_eq!(world.count("select count(*) from effect where allowed <> '1 minute'").await, 0);
     running.stop().await.unwrap();
 }
 
-/// A second run, with savepoints, would hold them all for as long again.
+/// A rerun with savepoints would block the whole batch for as long again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_company_waits_only_once_for_a_statement_that_the_server_has_to_end() {
+async fn a_batch_is_not_rerun_after_a_statement_timeout() {
     let world = World::start().await;
     let limit =
         "do $$ begin execute format('alter database %I set statement_timeout = 3000', current_database()); end $$";
@@ -218,17 +218,17 @@ async fn a_company_waits_only_once_for_a_statement_that_the_server_has_to_end() 
         AnswerOpened::script(move |received| if received.event.n == 100 { Act::Linger(hour) } else { Act::Answer })
             .policy(|policy| policy.timeout = Duration::from_secs(1));
     let running = run(&world, service().subscribe(subscriber.clone())).await;
-    world.until_count("select count(*) from effect", i64::from(FACTS) - 1).await;
+    world.until_count("select count(*) from effect", i64::from(EVENTS) - 1).await;
     let first = subscriber.entries().iter().filter(|entry| entry.n == 100 && entry.attempt == 1).count();
-    assert!(first <= 2, "in company and alone, not {first} times");
+    assert!(first <= 2, "once in a batch and once alone, not {first} times");
     running.stop().await.unwrap();
 }
 
-/// Answers many by one statement.
+/// Answers a batch of events with one statement.
 #[derive(Clone, Copy)]
 struct AnswerMany {
-    /// A batch that holds it fails while others are in it.
-    shy: Option<u32>,
+    /// The number of an event that makes its batch fail unless it is alone in it.
+    fails_in_batch: Option<u32>,
 }
 
 impl BatchSubscriber for AnswerMany {
@@ -253,30 +253,30 @@ impl BatchSubscriber for AnswerMany {
             let Opened { id, n } = received.event;
             tx.publish_for(&received.metadata, &Answered { id, n })?;
         }
-        if batch.len() > 1 && batch.iter().any(|received| Some(received.event.n) == self.shy) {
-            return Err(anyhow::anyhow!("not in company").into());
+        if batch.len() > 1 && batch.iter().any(|received| Some(received.event.n) == self.fails_in_batch) {
+            return Err(anyhow::anyhow!("fails in a batch").into());
         }
         Ok(vec![Handled::Effect; batch.len()])
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_subscriber_takes_many_facts_by_one_call() {
+async fn a_batch_subscriber_handles_many_events_in_one_call() {
     let world = World::start().await;
-    let running = run(&world, service().subscribe_batch(AnswerMany { shy: None })).await;
-    world.until_count("select count(*) from effect", FACTS.into()).await;
+    let running = run(&world, service().subscribe_batch(AnswerMany { fails_in_batch: None })).await;
+    world.until_count("select count(*) from effect", EVENTS.into()).await;
     let transactions = transactions(&world).await;
-    assert!(transactions <= i64::from(FACTS) / 3, "{transactions} transactions");
-    assert_settled(&world, "answer-many", 1..=FACTS).await;
+    assert!(transactions <= i64::from(EVENTS) / 3, "{transactions} transactions");
+    assert_settled(&world, "answer-many", 1..=EVENTS).await;
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_that_fails_comes_again_one_by_one_and_uses_up_no_attempt() {
+async fn a_failed_batch_is_redelivered_one_by_one_and_uses_no_attempt() {
     let world = World::start().await;
-    let running = run(&world, service().subscribe_batch(AnswerMany { shy: Some(100) })).await;
-    world.until_count("select count(*) from effect", FACTS.into()).await;
+    let running = run(&world, service().subscribe_batch(AnswerMany { fails_in_batch: Some(100) })).await;
+    world.until_count("select count(*) from effect", EVENTS.into()).await;
     assert_eq!(world.count("select count(*) from mesh.delivery_attempt").await, 0);
-    assert_settled(&world, "answer-many", 1..=FACTS).await;
+    assert_settled(&world, "answer-many", 1..=EVENTS).await;
     running.stop().await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! Stopping in order, as after SIGTERM: what is in hand is finished or handed back, and whoever comes next goes on at once.
+//! On a graceful shutdown, in-flight deliveries are finished or returned to the broker, and the next replica continues at once.
 
 use std::time::Duration;
 
@@ -13,15 +13,15 @@ use crate::probe::{Act, AnswerOpened, Opened, service};
 use crate::world::{PATIENCE, World, durable, stream};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn restarts_under_load_lose_nothing_repeat_nothing_and_wait_for_nothing() {
-    const FACTS: u32 = 4_000;
-    // A message that is neither acknowledged nor handed back would hold up its key for longer than the test may take.
+async fn restarts_under_load_lose_repeat_and_delay_nothing() {
+    const EVENTS: u32 = 4_000;
+    // A message that is neither acknowledged nor returned would block its key for longer than the test's timeout.
     let mut slow = durable();
     slow["ack_wait"] = json!(120_000_000_000_u64);
     let world = World::declared(&stream(), &slow).await;
     let writer = world.writer().await;
-    let facts: Vec<Opened> = (0..FACTS).map(|n| Opened { id: Uuid::from_u128(u128::from(n % 300) + 1), n }).collect();
-    for chunk in facts.chunks(500) {
+    let events: Vec<Opened> = (0..EVENTS).map(|n| Opened { id: Uuid::from_u128(u128::from(n % 300) + 1), n }).collect();
+    for chunk in events.chunks(500) {
         writer.publish(chunk).await.unwrap();
     }
     let mut entered = 0;
@@ -30,25 +30,25 @@ async fn restarts_under_load_lose_nothing_repeat_nothing_and_wait_for_nothing() 
         let running = world.run(service().subscribe(subscriber.clone())).await;
         let started = Instant::now();
         until_entered(&subscriber, 1).await;
-        assert!(started.elapsed() < Duration::from_secs(2), "the first fact after {:?}", started.elapsed());
+        assert!(started.elapsed() < Duration::from_secs(2), "the first event after {:?}", started.elapsed());
         until_entered(&subscriber, 400).await;
         running.stop().await.unwrap();
         entered += subscriber.entries().len();
     }
     let subscriber = AnswerOpened::always();
     let running = world.run(service().subscribe(subscriber.clone())).await;
-    world.until_count("select count(*) from effect", i64::from(FACTS)).await;
+    world.until_count("select count(*) from effect", i64::from(EVENTS)).await;
     entered += subscriber.entries().len();
-    assert_eq!(entered, FACTS as usize, "no handler was entered twice for a fact");
-    assert_eq!(world.count("select count(distinct n) from effect").await, i64::from(FACTS));
+    assert_eq!(entered, EVENTS as usize, "no handler ran twice for an event");
+    assert_eq!(world.count("select count(distinct n) from effect").await, i64::from(EVENTS));
     assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0);
     running.stop().await.unwrap();
     writer.stop().await.unwrap();
 }
 
-/// Neither the hints nor the reports that nobody takes may hold up the stop.
+/// Undeliverable relay hints and operational reports must not delay the shutdown.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_service_stops_in_time_while_nats_is_away_and_the_next_one_goes_on() {
+async fn a_service_stops_in_time_during_a_nats_outage_and_loses_nothing() {
     let world = World::start().await;
     let subscriber = AnswerOpened::script(|received| match received.attempt {
         1 => Act::Fail("waits in its lane"),
@@ -67,7 +67,7 @@ async fn a_service_stops_in_time_while_nats_is_away_and_the_next_one_goes_on() {
     running.stop().await.unwrap();
     assert!(stopping.elapsed() < Duration::from_secs(8), "{:?}", stopping.elapsed());
 
-    // The next one starts without NATS.
+    // The next replica starts without NATS.
     let running = world.run(service().subscribe(AnswerOpened::always())).await;
     world.nats.restart().await.unwrap();
     world.until_count("select count(*) from effect", 400).await;
@@ -77,13 +77,13 @@ async fn a_service_stops_in_time_while_nats_is_away_and_the_next_one_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_service_stops_in_time_while_its_database_is_away_and_the_next_one_goes_on() {
+async fn a_service_stops_in_time_during_a_database_outage_and_loses_nothing() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     let world = World::on(&postgres).await;
     let subscriber = AnswerOpened::script(|_| Act::Linger(Duration::from_millis(20)));
     let running = world.run(service().subscribe(subscriber.clone())).await;
-    let facts: Vec<Opened> = (0..1_000).map(|n| Opened { id: Uuid::from_u128(u128::from(n) + 1), n }).collect();
-    running.publish(&facts).await.unwrap();
+    let events: Vec<Opened> = (0..1_000).map(|n| Opened { id: Uuid::from_u128(u128::from(n) + 1), n }).collect();
+    running.publish(&events).await.unwrap();
     until_entered(&subscriber, 100).await;
     postgres.kill9().await;
     let stopping = Instant::now();
@@ -105,29 +105,29 @@ async fn a_service_stops_in_time_while_its_database_is_away_and_the_next_one_goe
     running.stop().await.unwrap();
 }
 
-/// The broker lets newer facts of the key go first while an older one waits for its next delivery.
+/// The broker would deliver newer events of the key while an older one waits for its redelivery.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_failing_when_a_process_stopped_comes_before_later_facts_of_its_key() {
+async fn an_event_failing_at_shutdown_stays_ahead_of_later_events_of_its_key() {
     let world = World::start().await;
     let failing =
         AnswerOpened::script(|received| if received.event.n == 1 { Act::Fail("not yet") } else { Act::Answer })
             .waiting(Duration::from_secs(60));
     let stopping = world.run(service().subscribe(failing.clone())).await;
-    // So few that each is entered by itself, and not once more after others.
+    // So few keys that each event is handled alone, with no rerun of a batch.
     let keys = || (1..=8).map(Uuid::from_u128);
-    let facts = |n: u32| keys().map(move |id| Opened { id, n });
-    stopping.publish(&facts(1).chain(facts(2)).collect::<Vec<_>>()).await.unwrap();
+    let events = |n: u32| keys().map(move |id| Opened { id, n });
+    stopping.publish(&events(1).chain(events(2)).collect::<Vec<_>>()).await.unwrap();
     until_entered(&failing, 8).await;
-    // The replica that stays has asked for messages before the other one stops.
-    let mended = AnswerOpened::always();
-    let running = world.run(service().subscribe(mended.clone())).await;
+    // The remaining replica is already pulling when the other one stops.
+    let fixed = AnswerOpened::always();
+    let running = world.run(service().subscribe(fixed.clone())).await;
     until_trouble(&running, "").await;
     stopping.stop().await.unwrap();
-    running.publish(&facts(3).collect::<Vec<_>>()).await.unwrap();
+    running.publish(&events(3).collect::<Vec<_>>()).await.unwrap();
 
     world.until_count("select count(*) from effect", 24).await;
     running.stop().await.unwrap();
-    let entries = mended.entries();
+    let entries = fixed.entries();
     for key in keys() {
         let order: Vec<u32> = entries.iter().filter(|entry| entry.key == key).map(|entry| entry.n).collect();
         assert_eq!(order, [1, 2, 3], "{key}");
@@ -135,9 +135,9 @@ async fn what_was_failing_when_a_process_stopped_comes_before_later_facts_of_its
     assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0);
 }
 
-/// Whoever got it at once would be ahead of what still runs.
+/// If it were returned at once, another replica would handle it before the running handler finishes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_waits_behind_a_running_handler_is_handed_back_after_it() {
+async fn an_event_queued_behind_a_running_handler_is_returned_after_it_ends() {
     const LINGERS: Duration = Duration::from_secs(3);
     let world = World::start().await;
     let slow = AnswerOpened::script(|received| if received.event.n == 1 { Act::Linger(LINGERS) } else { Act::Answer });
@@ -155,7 +155,7 @@ async fn what_waits_behind_a_running_handler_is_handed_back_after_it() {
     };
     let (stopped, next) = tokio::join!(stopping.stop(), next);
     stopped.unwrap();
-    assert!(next >= LINGERS, "the second fact was handled after {next:?}, while the first one ran");
+    assert!(next >= LINGERS, "the second event was handled after {next:?}, while the first one ran");
     world.until_count("select count(*) from effect", 2).await;
     assert_eq!((slow.entries().len(), other.entries().len()), (1, 1));
     running.stop().await.unwrap();

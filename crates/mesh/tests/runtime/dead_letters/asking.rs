@@ -1,4 +1,4 @@
-//! The operator of these tests.
+//! A test client for the control endpoints that an operator uses.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::world::{PATIENCE, World};
 
-/// Asks the service.
+/// Calls the service's control endpoints.
 pub(crate) struct Operator {
     client: Client,
 }
@@ -19,9 +19,9 @@ impl Operator {
         Self { client: world.nats.admin().await.unwrap() }
     }
 
-    /// The answer of any replica, as soon as one listens.
-    async fn reply(&self, verb: &str, body: &Value) -> Message {
-        let subject = format!("mesh.ctl.probe.{verb}");
+    /// Calls an endpoint, retrying until a replica replies.
+    async fn reply(&self, endpoint: &str, body: &Value) -> Message {
+        let subject = format!("mesh.ctl.probe.{endpoint}");
         wait::until(&subject, PATIENCE, || async {
             let asked = self.client.request(subject.clone(), body.to_string().into()).await;
             asked.map_err(|error| error.to_string())
@@ -30,15 +30,15 @@ impl Operator {
         .unwrap()
     }
 
-    pub(crate) async fn ask(&self, verb: &str, body: Value) -> Value {
-        let reply = self.reply(verb, &body).await;
-        assert!(reply.headers.is_none(), "{verb} {body}: {:?}", reply.headers);
+    pub(crate) async fn ask(&self, endpoint: &str, body: Value) -> Value {
+        let reply = self.reply(endpoint, &body).await;
+        assert!(reply.headers.is_none(), "{endpoint} {body}: {:?}", reply.headers);
         serde_json::from_slice(&reply.payload).unwrap()
     }
 
-    /// Code and words of a refusal.
-    pub(crate) async fn refusal(&self, verb: &str, body: Value) -> (String, String) {
-        let headers = self.reply(verb, &body).await.headers.unwrap_or_default();
+    /// Calls an endpoint that must refuse, and returns the error's code and message.
+    pub(crate) async fn refusal(&self, endpoint: &str, body: Value) -> (String, String) {
+        let headers = self.reply(endpoint, &body).await.headers.unwrap_or_default();
         let header = |name: &str| headers.get(name).map(ToString::to_string).unwrap_or_default();
         (header("Nats-Service-Error-Code"), header("Nats-Service-Error"))
     }
@@ -52,22 +52,22 @@ impl Operator {
         self.ask("dead.preview", json!({ "action": action, "filter": filter })).await
     }
 
-    /// A fast operation on what a preview has shown.
+    /// The request that starts an operation on a previewed set, at a high rate.
     pub(crate) fn order(preview: &Value, operation: u128) -> Value {
         json!({
-            "token": preview["token"], "operation_id": Uuid::from_u128(operation), "reason": "the fault is mended",
+            "token": preview["token"], "operation_id": Uuid::from_u128(operation), "reason": "the fault is fixed",
             "who": "kim", "rate_per_second": 200,
         })
     }
 
-    /// Redrives what agrees with the filter, to the end.
+    /// Redrives the dead letters that match the filter, and waits for the operation to end.
     pub(crate) async fn redrive(&self, filter: Value, operation: u128) -> Value {
         let preview = self.preview("redrive", filter).await;
         self.ask("dead.redrive", Self::order(&preview, operation)).await;
         self.until_ended(operation).await
     }
 
-    /// Discards what agrees with the filter.
+    /// Discards the dead letters that match the filter.
     pub(crate) async fn discard(&self, filter: Value, operation: u128) -> Value {
         let preview = self.preview("discard", filter).await;
         self.ask("dead.discard", Self::order(&preview, operation)).await

@@ -1,4 +1,4 @@
-//! A discarded letter blocks nobody, is not forgotten, and can be redriven after all.
+//! A discarded dead letter no longer blocks its key, is retained, and can still be redriven.
 
 use serde_json::json;
 
@@ -8,37 +8,37 @@ use crate::probe::{Act, AnswerOpened};
 use crate::world::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_discarded_letter_frees_its_key_stays_and_can_be_redriven() {
+async fn a_discarded_dead_letter_frees_its_key_and_can_be_redriven() {
     let world = World::start().await;
     let fault = Fault::new();
     let running = run_until_kept(&world, &fault.rejecting(), &[opened(1, 1), opened(1, 2), opened(1, 3)], 3).await;
     let operator = Operator::of(&world).await;
     let done = operator.discard(json!({ "reason": "rejected" }), 1).await;
     assert_eq!((&done["state"], &done["outcomes"]), (&json!("finished"), &json!({ "discarded": 1 })), "{done}");
-    // What waited behind it goes on by itself, and what comes is not held up.
+    // The deliveries parked behind it are released automatically, and new ones are not blocked.
     world.until_count("select count(*) from effect", 2).await;
     running.publish(&[opened(1, 4)]).await.unwrap();
     world.until_count("select count(*) from effect", 3).await;
     assert_eq!(effects(&world, 1).await, [2, 3, 4]);
 
-    assert_eq!(operator.letters(json!({})).await.len(), 0, "it waits for nobody");
+    assert_eq!(operator.letters(json!({})).await.len(), 0, "no dead letter is waiting");
     let letters = operator.letters(json!({ "state": "discarded" })).await;
     assert_eq!(
         (&letters[0]["discarded_by"], &letters[0]["discard_reason"]),
-        (&json!("kim"), &json!("the fault is mended"))
+        (&json!("kim"), &json!("the fault is fixed"))
     );
     assert_eq!(world.count("select octet_length(payload)::bigint from mesh.dead_letter").await, 51);
     let unnamed = operator.preview("redrive", json!({})).await;
-    assert_eq!(unnamed["eligible"], 0, "a redrive of everything does not bring back what was discarded");
+    assert_eq!(unnamed["eligible"], 0, "a redrive of everything excludes discarded dead letters");
 
-    // Failing, it stays discarded and blocks nobody.
+    // If the redrive fails, the dead letter stays discarded and does not block its key.
     let ids = json!({ "ids": [letters[0]["id"]] });
     let ended = operator.redrive(ids.clone(), 2).await;
     assert_eq!(ended["outcomes"], json!({ "failed": 1 }), "{ended}");
     assert_eq!(operator.letters(json!({ "state": "discarded" })).await[0]["attempts"], 2);
     running.publish(&[opened(1, 5)]).await.unwrap();
     world.until_count("select count(*) from effect", 4).await;
-    fault.mend();
+    fault.fix();
     let preview = operator.preview("redrive", ids.clone()).await;
     assert_eq!((&preview["eligible"], &preview["discarded"]), (&json!(1), &json!(1)));
     let ended = operator.redrive(ids, 3).await;
@@ -49,7 +49,7 @@ async fn a_discarded_letter_frees_its_key_stays_and_can_be_redriven() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_letter_that_is_discarded_before_a_running_redrive_comes_to_it_is_not_run() {
+async fn a_running_redrive_skips_a_dead_letter_discarded_meanwhile() {
     let world = World::start().await;
     let fault = Fault::new();
     let is_there = fault.clone();
@@ -57,7 +57,7 @@ async fn a_letter_that_is_discarded_before_a_running_redrive_comes_to_it_is_not_
     let running = run_until_kept(&world, &subscriber, &[opened(1, 1)], 1).await;
     running.publish(&[opened(2, 1)]).await.unwrap();
     world.until_count("select count(*) from mesh.dead_letter", 2).await;
-    fault.mend();
+    fault.fix();
     let mut holding = world.pool().begin().await.unwrap();
     sqlx::query(crate::probe::LOCK).execute(&mut *holding).await.unwrap();
     let operator = Operator::of(&world).await;
@@ -75,7 +75,7 @@ async fn a_letter_that_is_discarded_before_a_running_redrive_comes_to_it_is_not_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn letters_with_long_errors_are_listed_and_shown() {
+async fn dead_letters_with_long_errors_are_listed_and_shown() {
     let world = World::start().await;
     let letters = "insert into mesh.dead_letter (subscriber, event_id, event_type, partition_key, state, reason, detail, attempts,
                                                  subject, headers, payload, stream_sequence, build)

@@ -1,4 +1,4 @@
-//! Letters that fail again stay, and a redrive of many that all fail the same way ends by itself.
+//! A dead letter that fails again remains, and a redrive stops automatically after repeated identical failures.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::probe::{Act, AnswerOpened, Opened, service};
 use crate::world::World;
 
 #[tokio::test]
-async fn a_letter_that_fails_again_is_kept_with_every_attempt_and_holds_its_key() {
+async fn a_dead_letter_that_fails_again_records_each_attempt_and_blocks_its_key() {
     let world = World::start().await;
     let fault = Fault::new();
     let running = run_until_kept(&world, &fault.rejecting(), &[opened(1, 1), opened(1, 2)], 2).await;
@@ -32,9 +32,9 @@ async fn a_letter_that_fails_again_is_kept_with_every_attempt_and_holds_its_key(
     running.stop().await.unwrap();
 }
 
-/// It still has the letter when it has lost its slot, so that its failure cannot be written yet.
+/// The timed-out handler still locks the dead letter after losing its slot, so its failure cannot be recorded at once.
 #[tokio::test]
-async fn a_redriven_handler_that_takes_too_long_is_counted_and_not_run_again() {
+async fn a_redriven_handler_that_times_out_is_counted_and_not_rerun() {
     let world = World::start().await;
     let subscriber = AnswerOpened::script(|received| match received.attempt {
         1 => Act::Reject,
@@ -50,11 +50,11 @@ async fn a_redriven_handler_that_takes_too_long_is_counted_and_not_run_again() {
 }
 
 #[tokio::test]
-async fn five_failures_in_a_row_that_look_the_same_end_an_operation() {
+async fn five_identical_failures_in_a_row_stop_an_operation() {
     let world = World::start().await;
     let subscriber = AnswerOpened::script(|_| Act::Reject);
-    let facts: Vec<Opened> = (1..=8).map(|key| opened(key, 1)).collect();
-    let running = run_until_kept(&world, &subscriber, &facts, 8).await;
+    let events: Vec<Opened> = (1..=8).map(|key| opened(key, 1)).collect();
+    let running = run_until_kept(&world, &subscriber, &events, 8).await;
     let operator = Operator::of(&world).await;
     let ended = operator.redrive(json!({}), 1).await;
     assert_eq!((&ended["state"], &ended["outcomes"]), (&json!("stopped"), &json!({ "failed": 5 })), "{ended}");
@@ -65,22 +65,22 @@ async fn five_failures_in_a_row_that_look_the_same_end_an_operation() {
 }
 
 #[tokio::test]
-async fn failures_that_look_different_do_not_end_an_operation() {
+async fn different_failures_do_not_stop_an_operation() {
     let world = World::start().await;
     let subscriber = AnswerOpened::script(|received| match received.event.n % 2 {
         0 => Act::Reject,
         _ => Act::Fail("for another reason"),
     })
     .policy(|policy| policy.attempts_max = 1);
-    let facts: Vec<Opened> = (1..=8).map(|n| opened(u128::from(n), n)).collect();
-    let running = run_until_kept(&world, &subscriber, &facts, 8).await;
+    let events: Vec<Opened> = (1..=8).map(|n| opened(u128::from(n), n)).collect();
+    let running = run_until_kept(&world, &subscriber, &events, 8).await;
     let ended = Operator::of(&world).await.redrive(json!({}), 1).await;
     assert_eq!((&ended["state"], &ended["outcomes"]), (&json!("finished"), &json!({ "failed": 8 })), "{ended}");
     running.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_letter_of_a_subscriber_that_was_renamed_is_refused_by_name() {
+async fn a_dead_letter_of_a_renamed_subscriber_is_refused_by_name() {
     let world = World::start().await;
     let running = run_until_kept(&world, &Fault::new().rejecting(), &[opened(1, 1)], 1).await;
     running.stop().await.unwrap();

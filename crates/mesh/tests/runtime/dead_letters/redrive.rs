@@ -1,4 +1,4 @@
-//! A redrive runs the failed handler, in the order of the key, once.
+//! A redrive runs only the failed handler, once, in key order.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::crash::Replica;
 use crate::probe::{Act, AnswerOpened, Opened, service};
 use crate::world::{PATIENCE, World};
 
-/// Another subscriber of the same fact.
+/// Another subscriber of the same event.
 #[derive(Debug, Clone, Default)]
 struct Witness(Arc<Mutex<u32>>);
 
@@ -32,7 +32,7 @@ impl Subscriber for Witness {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_failed_handler_runs_and_what_waited_behind_follows_in_the_order_of_the_stream() {
+async fn only_the_failed_handler_runs_and_parked_events_follow_in_order() {
     let world = World::start().await;
     let (fault, witness) = (Fault::new(), Witness::default());
     let subscriber = fault.rejecting();
@@ -54,7 +54,7 @@ async fn only_the_failed_handler_runs_and_what_waited_behind_follows_in_the_orde
     assert_eq!((&shown["behind_count"], &shown["can_be_redriven"]), (&json!(2), &json!(true)));
     assert_eq!(shown["payload_text"], json!({ "id": Uuid::from_u128(1), "n": 1 }).to_string());
 
-    fault.mend();
+    fault.fix();
     let preview = operator.preview("redrive", json!({ "reason": "rejected" })).await;
     assert_eq!((&preview["eligible"], &preview["included"]), (&json!(3), &json!(2)), "{preview}");
     let done = operator.redrive(json!({ "reason": "rejected" }), 1).await;
@@ -63,18 +63,18 @@ async fn only_the_failed_handler_runs_and_what_waited_behind_follows_in_the_orde
     assert_eq!(effects(&world, 2).await, [7]);
     assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0);
     assert_eq!(world.count("select count(*) from mesh.inbox where no_effect = 'dead_letter'").await, 0);
-    assert_eq!(*witness.0.lock().unwrap(), seen, "the other subscriber hears nothing of it");
+    assert_eq!(*witness.0.lock().unwrap(), seen, "the other subscriber does not run again");
     world.until_published().await;
     assert_eq!(world.stored().await.len(), stored + 3, "the answers and nothing else went to the stream");
-    // A repeat of what was redriven is a repeat.
+    // An event that was only parked behind the dead letter runs as its first attempt.
     let entries = subscriber.entries();
     let last = entries.last().unwrap();
-    assert_eq!((last.n, last.attempt), (3, 1), "it waited, it was not tried");
+    assert_eq!((last.n, last.attempt), (3, 1), "parking used no attempt");
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crash_in_the_middle_leaves_the_letter_kept_and_its_effect_happens_once() {
+async fn a_crash_during_a_redrive_keeps_the_dead_letter_and_repeats_no_effect() {
     let world = World::start().await;
     let fault = Fault::new();
     let running = run_until_kept(&world, &fault.rejecting(), &[opened(1, 1), opened(1, 2)], 2).await;
@@ -85,14 +85,14 @@ async fn a_crash_in_the_middle_leaves_the_letter_kept_and_its_effect_happens_onc
     let operator = Operator::of(&world).await;
     let preview = operator.preview("redrive", json!({})).await;
     operator.ask("dead.redrive", Operator::order(&preview, 1)).await;
-    // Its effect, its answer, the claim and the removal of the letter are written and not committed.
+    // The effect, the answer, the inbox claim and the dead letter's removal are written but not committed.
     let entered = || async { if hanging.entries().len() == 1 { Ok(()) } else { Err("not yet") } };
     wait::until("the handler", PATIENCE, entered).await.unwrap();
     doomed.crash();
     assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 2);
     assert_eq!(world.count("select count(*) from mesh.inbox where no_effect = 'dead_letter'").await, 2);
 
-    // Whoever comes next finds that it was begun, does not run it blindly again, and goes on with the rest.
+    // The next process sees that this item was begun, does not rerun it, and continues with the rest.
     let running = world.run(service().subscribe(AnswerOpened::always())).await;
     let ended = operator.until_ended(1).await;
     assert_eq!(ended["outcomes"], json!({ "failed": 1, "waits": 1 }), "{ended}");
@@ -110,19 +110,19 @@ async fn a_crash_in_the_middle_leaves_the_letter_kept_and_its_effect_happens_onc
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_replicas_with_the_same_letters_redrive_each_once() {
+async fn two_replicas_redrive_the_same_dead_letters_once_each() {
     const KEYS: u128 = 30;
     let world = World::start().await;
     let fault = Fault::new();
     let subscriber = fault.rejecting();
-    let facts: Vec<Opened> = (1..=KEYS).flat_map(|key| [opened(key, 1), opened(key, 2)]).collect();
-    let one = run_until_kept(&world, &subscriber, &facts, 60).await;
+    let events: Vec<Opened> = (1..=KEYS).flat_map(|key| [opened(key, 1), opened(key, 2)]).collect();
+    let one = run_until_kept(&world, &subscriber, &events, 60).await;
     let other = world.run(service().subscribe(subscriber.clone())).await;
-    fault.mend();
+    fault.fix();
     let entered = subscriber.entries().len();
     let operator = Operator::of(&world).await;
     let previews = [operator.preview("redrive", json!({})).await, operator.preview("redrive", json!({})).await];
-    // Nothing begins before both are asked for.
+    // Lock the dead letters, so that nothing starts until both operations are requested.
     let mut gate = world.pool().begin().await.unwrap();
     sqlx::query("select id from mesh.dead_letter for update").execute(&mut *gate).await.unwrap();
     for (preview, operation) in previews.iter().zip(1..) {
@@ -138,7 +138,7 @@ async fn two_replicas_with_the_same_letters_redrive_each_once() {
     }
     world.until_count("select count(*) from effect", 60).await;
     assert!(redriven <= 60, "{redriven}");
-    assert_eq!(subscriber.entries().len() - entered, 60, "no handler was entered twice for a letter");
+    assert_eq!(subscriber.entries().len() - entered, 60, "no handler ran twice for a dead letter");
     for key in 1..=KEYS {
         assert_eq!(effects(&world, key).await, [1, 2], "{key}");
     }
@@ -146,7 +146,7 @@ async fn two_replicas_with_the_same_letters_redrive_each_once() {
     other.stop().await.unwrap();
 }
 
-/// The same fact, as a later build knows it.
+/// The same event in a later build's major version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct OpenedAgain {
     id: Uuid,
@@ -183,7 +183,7 @@ impl Subscriber for Later {
 }
 
 #[tokio::test]
-async fn a_version_from_the_future_is_handled_when_a_build_that_knows_it_has_come() {
+async fn a_parked_newer_version_is_redriven_by_a_build_that_knows_it() {
     let world = World::start().await;
     let mut config = world.config();
     config.process.newer_version_wait = Duration::from_millis(1);

@@ -1,4 +1,4 @@
-//! What waits behind a letter goes on by itself once nothing is before it.
+//! Parked deliveries are released automatically when their predecessor is resolved or their back-off ends.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -12,9 +12,9 @@ use super::{effects, opened, run_until_kept};
 use crate::probe::{Act, AnswerOpened, Opened, service};
 use crate::world::World;
 
-/// The fact before it was settled in the moment in which it was put behind it.
+/// The predecessor was settled just as this event was parked behind it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_behind_nothing_is_tried_like_any_delivery() {
+async fn a_parked_delivery_without_a_predecessor_is_retried_normally() {
     let world = World::start().await;
     let tries = AtomicU32::new(0);
     let subscriber = AnswerOpened::script(move |received| match received.event.n {
@@ -23,12 +23,12 @@ async fn what_is_behind_nothing_is_tried_like_any_delivery() {
         4 => Act::Reject,
         _ => Act::Answer,
     });
-    let facts = [opened(1, 1), opened(1, 2), opened(1, 3), opened(1, 4), opened(1, 5)];
-    let running = run_until_kept(&world, &subscriber, &facts, 5).await;
+    let events = [opened(1, 1), opened(1, 2), opened(1, 3), opened(1, 4), opened(1, 5)];
+    let running = run_until_kept(&world, &subscriber, &events, 5).await;
     sqlx::query("delete from mesh.dead_letter where reason = 'rejected'").execute(world.pool()).await.unwrap();
     world.until_count("select count(*) from effect", 2).await;
     assert_eq!(effects(&world, 1).await, [2, 3], "in order, after the back-off");
-    // What fails for good holds up the rest.
+    // A permanent failure blocks the rest of the key.
     world.until_count("select count(*) from mesh.dead_letter where reason = 'rejected' and attempts = 1", 1).await;
     let letters = Operator::of(&world).await.letters(json!({})).await;
     let reasons: Vec<_> = letters.iter().map(|letter| letter["reason"].as_str().unwrap()).collect();
@@ -37,7 +37,7 @@ async fn what_is_behind_nothing_is_tried_like_any_delivery() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_outage_uses_up_no_attempt_of_what_goes_on_by_itself() {
+async fn an_outage_uses_no_attempt_of_a_released_delivery() {
     const TRIES: u32 = 6;
     let world = World::start().await;
     let tries = AtomicU32::new(0);
@@ -55,7 +55,7 @@ async fn an_outage_uses_up_no_attempt_of_what_goes_on_by_itself() {
     running.stop().await.unwrap();
 }
 
-/// Refuses the first fact of a key, and takes for the next as long as the test wants.
+/// Rejects the first event of a key, and blocks on the next until the test releases it.
 struct Slow {
     is_at_work: Arc<Notify>,
     may_end: Arc<Notify>,
@@ -76,7 +76,7 @@ impl Subscriber for Slow {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subscriber_that_takes_long_holds_up_no_letter_of_another() {
+async fn a_slow_subscriber_blocks_no_parked_delivery_of_another() {
     let world = World::start().await;
     let (is_at_work, may_end) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let slow = Slow { is_at_work: Arc::clone(&is_at_work), may_end: Arc::clone(&may_end) };
@@ -95,9 +95,9 @@ async fn a_subscriber_that_takes_long_holds_up_no_letter_of_another() {
     running.stop().await.unwrap();
 }
 
-/// The clock of the database was ahead when the letter was kept, and is right again.
+/// The database's clock was ahead when the delivery was parked, and has since been corrected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_time_that_lies_further_ahead_than_any_wait_has_come() {
+async fn a_retry_time_beyond_the_longest_back_off_counts_as_due() {
     let world = World::start().await;
     let subscriber = AnswerOpened::script(|received| if received.event.n == 1 { Act::Reject } else { Act::Answer });
     let running = run_until_kept(&world, &subscriber, &[opened(1, 1), opened(1, 2)], 2).await;

@@ -1,4 +1,4 @@
-//! A letter that goes on by itself may be what ends the process, or be in hand when a delivery does.
+//! A released parked delivery may be the cause of a crash, or merely be in flight when another delivery causes one.
 
 use std::time::Duration;
 
@@ -12,27 +12,27 @@ use super::{Fault, effects, opened, run_until_kept};
 use crate::probe::{Act, AnswerOpened, LOCK, SERVICE, service};
 use crate::world::World;
 
-/// Makes the next message of the durable a redelivery.
+/// Makes the consumer's next message a redelivery.
 async fn give_back_next(world: &World) {
     let durable: PullConsumer = world.jetstream().await.get_consumer_from_stream(SERVICE, mesh::STREAM).await.unwrap();
     let next = durable.batch().max_messages(1).messages().await.unwrap().next().await.unwrap().unwrap();
     next.double_ack_with(AckKind::Nak(None)).await.unwrap();
 }
 
-/// Key 3 comes from the broker and is in its last execution. Of the letters, that of key 1 was cut off twice, and is the first to be
-/// looked at.
+/// Key 3 comes from the broker and is in its last attempt. Of the parked deliveries, key 1 was interrupted twice and is due
+/// first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_letter_that_was_cut_off_twice_takes_turns_with_deliveries_and_holds_up_no_other_letter() {
+async fn a_parked_crash_suspect_waits_for_other_suspects_and_blocks_nothing() {
     let world = World::start().await;
     run_until_kept(&world, &Fault::new().rejecting(), &[opened(1, 1), opened(2, 1)], 2).await.stop().await.unwrap();
     let mut holder = world.pool().begin().await.unwrap();
     sqlx::query(LOCK).execute(&mut *holder).await.unwrap();
     let id = Uuid::from_u128(3);
-    let cut_off = "insert into mesh.delivery_attempt values ($1, 'answer-opened', 3)";
-    sqlx::query(cut_off).bind(id).execute(world.pool()).await.unwrap();
+    let interrupted = "insert into mesh.delivery_attempt values ($1, 'answer-opened', 3)";
+    sqlx::query(interrupted).bind(id).execute(world.pool()).await.unwrap();
     world.publish(&message(&opened(3, 3), id).unwrap(), "3").await;
     give_back_next(&world).await;
-    let subscriber = AnswerOpened::script(|heard| if heard.event.n == 3 { Act::Lock } else { Act::Answer });
+    let subscriber = AnswerOpened::script(|received| if received.event.n == 3 { Act::Lock } else { Act::Answer });
     let subscriber = subscriber.policy(|policy| policy.timeout = Duration::from_secs(30));
     let running = world.run(service().subscribe(subscriber)).await;
     world.until_count("select count(*) from mesh.delivery_attempt where attempts = 4", 1).await;

@@ -1,4 +1,4 @@
-//! The corpus of `crates/envelope` against a database: whatever arrives is settled or kept as it came, and holds nobody up.
+//! Delivers the corpus of `crates/envelope` against a database: each message is handled, or dead-lettered unchanged.
 
 #[path = "../../../../envelope/tests/messages/mod.rs"]
 mod messages;
@@ -15,7 +15,7 @@ use super::bed;
 use crate::probe::AnswerOpened;
 use crate::world::database;
 
-/// Nothing of one message is there for the next.
+/// Clears the tables, so that one message does not affect the next.
 async fn forget(pool: &PgPool) {
     let tables = ["inbox", "dead_letter", "delivery_attempt", "outbox", "key_version"];
     let delete = tables.map(|table| format!("delete from mesh.{table};")).concat();
@@ -23,20 +23,21 @@ async fn forget(pool: &PgPool) {
 }
 
 #[tokio::test]
-async fn every_message_of_the_corpus_is_settled_or_kept() {
+async fn every_corpus_message_is_handled_or_dead_lettered() {
     let files = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../envelope/corpus")).unwrap();
-    assert_settled_or_kept(files.map(|file| messages::of_file(&std::fs::read(file.unwrap().path()).unwrap()))).await;
+    assert_handled_or_dead_lettered(files.map(|file| messages::of_file(&std::fs::read(file.unwrap().path()).unwrap())))
+        .await;
 }
 
-/// `PROPTEST_CASES` has it look for longer.
+/// Set `PROPTEST_CASES` to try more messages.
 #[tokio::test]
-async fn every_generated_message_is_settled_or_kept() {
+async fn every_generated_message_is_handled_or_dead_lettered() {
     let (mut runner, generated) = (TestRunner::default(), messages::generated());
     let cases = runner.config().cases;
-    assert_settled_or_kept((0..cases).map(|_| generated.new_tree(&mut runner).unwrap().current())).await;
+    assert_handled_or_dead_lettered((0..cases).map(|_| generated.new_tree(&mut runner).unwrap().current())).await;
 }
 
-async fn assert_settled_or_kept(messages: impl Iterator<Item = RawMessage>) {
+async fn assert_handled_or_dead_lettered(messages: impl Iterator<Item = RawMessage>) {
     let database = database().await;
     let bed = bed(&database, &AnswerOpened::always());
     let (mut handled, mut kept) = (0, 0);
@@ -52,11 +53,11 @@ async fn assert_settled_or_kept(messages: impl Iterator<Item = RawMessage>) {
                     assert_eq!(serde_json::from_str::<Vec<(String, String)>>(&headers).unwrap(), raw.headers);
                     kept += 1;
                 }
-                // Any other retry would be of a message that was accepted and cannot be stored.
+                // Any other retry would mean that a message was accepted but cannot be stored.
                 Verdict::Retry(retry) if retry.cause == RetryCause::NewerVersion => {}
                 other => panic!("{raw:?}: {other:?}"),
             }
         }
     }
-    assert!(handled >= 5 && kept >= 5, "{handled} were handled and {kept} kept");
+    assert!(handled >= 5 && kept >= 5, "{handled} were handled and {kept} dead-lettered");
 }

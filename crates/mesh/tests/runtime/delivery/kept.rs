@@ -1,17 +1,17 @@
-//! What is kept instead of handled: by reason, with its bytes, and the later facts of its key behind it.
+//! A message that cannot be handled is dead-lettered with its reason and bytes, and later events of its key park behind it.
 
 use std::time::Duration;
 
 use mesh::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
 use uuid::Uuid;
 
-use super::{bed, fact};
+use super::{bed, raw_event};
 use crate::probe::{Act, AnswerOpened};
 use crate::world::{count, database};
 
 #[tokio::test]
-async fn a_message_that_cannot_be_read_is_parked_with_its_reason_and_its_bytes() {
-    let good = fact(1, 1);
+async fn an_undecodable_message_is_parked_with_its_reason_and_bytes() {
+    let good = raw_event(1, 1);
     let with_body = |body: &[u8]| envelope::RawMessage { body: body.to_vec(), ..good.clone() };
     let set = |name: &str, value: &str| {
         let mut raw = good.clone();
@@ -47,13 +47,13 @@ async fn a_message_that_cannot_be_read_is_parked_with_its_reason_and_its_bytes()
 }
 
 #[tokio::test]
-async fn keeping_a_message_again_keeps_it_once() {
+async fn a_redelivered_message_without_an_id_is_parked_once() {
     let database = database().await;
     let bed = bed(&database, &AnswerOpened::always());
-    let mut nameless = fact(1, 1);
+    let mut nameless = raw_event(1, 1);
     nameless.headers.retain(|(name, _)| name != "ce-id");
     for redelivered in [false, true, true] {
-        // As the client gives them: in whatever order.
+        // The NATS client returns headers in any order.
         nameless.headers.rotate_left(1);
         bed.deliver_message(nameless.clone(), redelivered).await;
     }
@@ -62,18 +62,18 @@ async fn keeping_a_message_again_keeps_it_once() {
 }
 
 #[tokio::test]
-async fn later_facts_of_a_key_queue_up_behind_its_dead_letter_and_other_keys_do_not() {
+async fn a_dead_letter_parks_later_events_of_its_key_only() {
     let database = database().await;
     let subscriber = AnswerOpened::script(|received| if received.event.n == 1 { Act::Reject } else { Act::Answer });
     let bed = bed(&database, &subscriber);
-    assert_eq!(bed.deliver_message(fact(1, 1), false).await[0].1, Verdict::Dead(DeadReason::Rejected));
+    assert_eq!(bed.deliver_message(raw_event(1, 1), false).await[0].1, Verdict::Dead(DeadReason::Rejected));
     let mut before = Uuid::from_u128(1 << 32 | 1);
     for n in 2..=4 {
-        let verdict = bed.deliver_message(fact(1, n), false).await[0].1.clone();
+        let verdict = bed.deliver_message(raw_event(1, n), false).await[0].1.clone();
         assert_eq!(verdict, Verdict::Parked(ParkReason::Behind(before)), "behind the one before it");
         before = Uuid::from_u128(1 << 32 | u128::from(n));
     }
-    assert_eq!(bed.deliver_message(fact(2, 2), false).await[0].1, Verdict::Handled);
+    assert_eq!(bed.deliver_message(raw_event(2, 2), false).await[0].1, Verdict::Handled);
     let kept: Vec<(String, String, Option<Uuid>)> =
         sqlx::query_as("select state, reason, behind_event from mesh.dead_letter order by id")
             .fetch_all(database.pool())
@@ -81,15 +81,15 @@ async fn later_facts_of_a_key_queue_up_behind_its_dead_letter_and_other_keys_do_
             .unwrap();
     let behind = |n: u128| ("parked".to_owned(), "behind".to_owned(), Some(Uuid::from_u128(1 << 32 | n)));
     assert_eq!(kept, [("dead".to_owned(), "rejected".to_owned(), None), behind(1), behind(2), behind(3)]);
-    // A repeat of a kept fact is a repeat.
-    assert_eq!(bed.deliver_message(fact(1, 1), true).await[0].1, Verdict::Duplicate);
-    assert_eq!(bed.deliver_message(fact(1, 3), true).await[0].1, Verdict::Duplicate);
+    // A redelivery of a dead-lettered event is a duplicate.
+    assert_eq!(bed.deliver_message(raw_event(1, 1), true).await[0].1, Verdict::Duplicate);
+    assert_eq!(bed.deliver_message(raw_event(1, 3), true).await[0].1, Verdict::Duplicate);
     assert_eq!(count(database.pool(), "select count(*) from mesh.delivery_attempt").await, 0);
 }
 
-/// In the process it would hold a place in the window of the broker for as long, and so would what comes behind it.
+/// Waiting in memory, it and the later events of its key would occupy the broker's acknowledgement window all that time.
 #[tokio::test]
-async fn what_is_tried_again_much_later_is_kept_until_then() {
+async fn a_delivery_with_a_long_back_off_is_parked_until_it_is_due() {
     let database = database().await;
     let subscriber = AnswerOpened::script(|received| match received.event.n {
         1 => Act::Fail("not today"),
@@ -100,33 +100,33 @@ async fn what_is_tried_again_much_later_is_kept_until_then() {
         policy.backoff.longest = Duration::from_secs(3_600);
     });
     let bed = bed(&database, &subscriber);
-    let first = bed.deliver_message(fact(1, 1), false).await[0].1.clone();
+    let first = bed.deliver_message(raw_event(1, 1), false).await[0].1.clone();
     assert!(matches!(first, Verdict::Retry(Retry { cause: RetryCause::Failure, .. })), "{first:?}");
-    let second = bed.deliver_message(fact(1, 1), true).await[0].1.clone();
+    let second = bed.deliver_message(raw_event(1, 1), true).await[0].1.clone();
     let Verdict::Parked(ParkReason::Retrying(wait)) = second else { panic!("{second:?}") };
     assert!((200..=400).contains(&wait.as_secs()), "{wait:?}");
     let behind = Verdict::Parked(ParkReason::Behind(Uuid::from_u128(1 << 32 | 1)));
-    assert_eq!(bed.deliver_message(fact(1, 2), false).await[0].1, behind);
-    assert_eq!(bed.deliver_message(fact(2, 2), false).await[0].1, Verdict::Handled);
+    assert_eq!(bed.deliver_message(raw_event(1, 2), false).await[0].1, behind);
+    assert_eq!(bed.deliver_message(raw_event(2, 2), false).await[0].1, Verdict::Handled);
     let kept = "select count(*) from mesh.dead_letter
                 where reason = 'retrying' and attempts = 2 and retry_at > now() + interval '3 minutes'";
     assert_eq!(count(database.pool(), kept).await, 1);
 }
 
 #[tokio::test]
-async fn a_flow_that_goes_round_in_circles_is_parked() {
+async fn a_flow_over_the_hop_limit_is_parked_as_a_loop() {
     let database = database().await;
     let subscriber = AnswerOpened::always();
     let bed = bed(&database, &subscriber);
     let hops = |key: u128, hops: u16| {
-        let mut raw = fact(key, u32::from(hops));
+        let mut raw = raw_event(key, u32::from(hops));
         raw.headers.retain(|(name, _)| name != "mesh-hops");
         raw.headers.push(("mesh-hops".to_owned(), hops.to_string()));
         raw.headers.push(("ce-causationid".to_owned(), Uuid::from_u128(9).to_string()));
         raw
     };
     assert_eq!(bed.deliver_message(hops(1, 31), false).await[0].1, Verdict::Handled);
-    // What the handler would say to this one is a reaction too many.
+    // The handler's reaction to this event would exceed the hop limit.
     assert_eq!(bed.deliver_message(hops(1, 32), false).await[0].1, Verdict::Parked(ParkReason::Loop));
     assert_eq!(bed.deliver_message(hops(2, 33), false).await[0].1, Verdict::Parked(ParkReason::Loop));
     assert_eq!(subscriber.entries().len(), 1);
@@ -134,7 +134,7 @@ async fn a_flow_that_goes_round_in_circles_is_parked() {
 }
 
 #[tokio::test]
-async fn a_newer_major_is_put_off_and_uses_up_no_attempt() {
+async fn a_newer_major_version_is_postponed_and_uses_no_attempt() {
     let database = database().await;
     let subscriber = AnswerOpened::always();
     let bed = bed(&database, &subscriber);
@@ -146,9 +146,9 @@ async fn a_newer_major_is_put_off_and_uses_up_no_attempt() {
     assert_eq!(count(database.pool(), "select count(*) from mesh.dead_letter").await, 0);
 }
 
-/// The fact in a major that the subscriber does not know.
+/// The event in a major version that the subscriber does not know.
 fn newer_major() -> envelope::RawMessage {
-    let mut raw = fact(1, 1);
+    let mut raw = raw_event(1, 1);
     raw.subject = raw.subject.replace(".v1.", ".v2.");
     for (name, value) in &mut raw.headers {
         if name == "ce-type" {

@@ -1,4 +1,4 @@
-//! What a handler's statements meet in the database, and what becomes of the delivery.
+//! Tests the verdict when a handler's statement conflicts, fails or times out.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -7,15 +7,15 @@ use mesh::testing::TestBed;
 use mesh::{Failure, Handled, OrReject, Received, RetryCause, Subscriber, Tx, Verdict};
 use sqlx::{AssertSqlSafe, PgPool};
 
-use super::fact;
+use super::raw_event;
 use crate::probe::{Answered, Opened, service};
 use crate::world::{count, database};
 
-/// Runs a statement that fails the first times, and then succeeds.
+/// Runs a failing statement the first `times` times, and then succeeds.
 struct Statement {
     failing: &'static str,
     times: u32,
-    /// Whether the handler goes on as if nothing had happened.
+    /// Whether the handler ignores the statement's error.
     swallowed: bool,
     publishes: bool,
     entered: AtomicU32,
@@ -41,7 +41,7 @@ impl Subscriber for Statement {
 }
 
 #[tokio::test]
-async fn a_lost_race_is_run_again_at_once_and_uses_up_no_attempt() {
+async fn a_transaction_conflict_is_retried_at_once_and_uses_no_attempt() {
     for code in ["40001", "40P01", "23505"] {
         let database = database().await;
         let raise = format!("do $$ begin raise exception 'lost' using errcode = '{code}'; end $$");
@@ -53,30 +53,30 @@ async fn a_lost_race_is_run_again_at_once_and_uses_up_no_attempt() {
             entered: AtomicU32::new(0),
         };
         let bed = TestBed::new(service().subscribe(racing), database.pool().clone());
-        assert_eq!(bed.deliver_message(fact(1, 1), false).await[0].1, Verdict::Handled, "{code}");
+        assert_eq!(bed.deliver_message(raw_event(1, 1), false).await[0].1, Verdict::Handled, "{code}");
         assert_eq!(count(database.pool(), "select count(*) from mesh.delivery_attempt").await, 0);
         assert_eq!(count(database.pool(), "select count(*) from mesh.outbox").await, 1);
     }
 }
 
-/// The server answers the COMMIT of a transaction in which a statement has failed with a rollback, and no error.
+/// After a failed statement, PostgreSQL answers COMMIT with a rollback and no error.
 #[tokio::test]
-async fn a_failed_statement_that_the_handler_swallowed_is_not_taken_for_success() {
+async fn a_swallowed_statement_error_still_fails_the_delivery() {
     for publishes in [false, true] {
         let database = database().await;
         let swallowing =
             Statement { failing: "select 1 / 0", times: 1, swallowed: true, publishes, entered: AtomicU32::new(0) };
         let bed = TestBed::new(service().subscribe(swallowing), database.pool().clone());
-        let verdict = bed.deliver_message(fact(1, 1), false).await[0].1.clone();
+        let verdict = bed.deliver_message(raw_event(1, 1), false).await[0].1.clone();
         assert!(matches!(&verdict, Verdict::Retry(retry) if retry.cause == RetryCause::Failure), "{verdict:?}");
         assert_eq!(count(database.pool(), "select count(*) from mesh.inbox").await, 0);
-        assert_eq!(bed.deliver_message(fact(1, 1), true).await[0].1, Verdict::Handled);
+        assert_eq!(bed.deliver_message(raw_event(1, 1), true).await[0].1, Verdict::Handled);
         assert_eq!(count(database.pool(), "select count(*) from mesh.outbox").await, i64::from(publishes));
     }
 }
 
 #[tokio::test]
-async fn a_statement_may_take_a_minute_unless_the_session_has_a_limit_of_its_own() {
+async fn the_statement_timeout_is_a_minute_unless_the_session_sets_one() {
     for (given, expected) in [("0", 60_000), ("7s", 7_000), ("5min", 300_000)] {
         let database = database().await;
         let options = (*database.pool().connect_options()).clone().options([("statement_timeout", given)]);
@@ -85,12 +85,12 @@ async fn a_statement_may_take_a_minute_unless_the_session_has_a_limit_of_its_own
         let noting =
             Statement { failing: note, times: 1, swallowed: false, publishes: false, entered: AtomicU32::new(0) };
         let bed = TestBed::new(service().subscribe(noting), PgPool::connect_lazy_with(options));
-        assert_eq!(bed.deliver_message(fact(1, 1), false).await[0].1, Verdict::Handled);
+        assert_eq!(bed.deliver_message(raw_event(1, 1), false).await[0].1, Verdict::Handled);
         assert_eq!(count(database.pool(), "select n from effect").await, expected, "{given}");
     }
 }
 
-/// Does not wait for the end of a statement, which fails later.
+/// Abandons a statement that fails later.
 struct Impatient;
 
 impl Subscriber for Impatient {
@@ -104,19 +104,19 @@ impl Subscriber for Impatient {
     }
 }
 
-/// As an outage it would use up no attempt, and never end.
+/// If it counted as an outage, it would use no attempt and be retried forever.
 #[tokio::test]
-async fn the_error_of_a_statement_that_the_handler_left_behind_is_no_outage() {
+async fn an_abandoned_statements_error_is_not_an_outage() {
     let database = database().await;
     let bed = TestBed::new(service().subscribe(Impatient), database.pool().clone());
-    let verdict = bed.deliver_message(fact(1, 1), false).await[0].1.clone();
+    let verdict = bed.deliver_message(raw_event(1, 1), false).await[0].1.clone();
     assert!(matches!(&verdict, Verdict::Retry(retry) if retry.cause == RetryCause::Failure), "{verdict:?}");
     assert_eq!(count(database.pool(), "select count(*) from mesh.delivery_attempt").await, 1);
     assert_eq!(count(database.pool(), "select count(*) from mesh.inbox").await, 0);
 }
 
 #[tokio::test]
-async fn a_statement_that_ran_out_of_time_is_no_reason_to_reject() {
+async fn or_reject_retries_a_statement_timeout() {
     let database = database().await;
     let run = async |sql: &'static str| sqlx::raw_sql(sql).execute(database.pool()).await.or_reject();
     assert!(matches!(run("set local statement_timeout = 10; select pg_sleep(60)").await, Err(Failure::Retry(_))));

@@ -1,4 +1,4 @@
-//! The dead letters of a held key, and the times of what is redone.
+//! Tests the dead letters of a key that is held after a rollback, and the timestamps of redone deliveries.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,11 +20,11 @@ use crate::world::{World, execute};
 const LETTERS: &str = "select count(*) from mesh.dead_letter";
 const DIVERGED: &str = "select count(*) from mesh.dead_letter where reason = 'diverged'";
 
-/// Events by what they ask for.
+/// Values of the event's `n`, by the action that they request.
 const CHARGE: u32 = 1;
 const CANCEL: u32 = 2;
 const NOTE: u32 = 3;
-/// A charge whose answer has another key than its cause.
+/// A charge whose answer has a different key from its cause.
 const CHARGE_OTHER: u32 = 4;
 
 const KEY: Uuid = Uuid::from_u128(1);
@@ -118,7 +118,7 @@ struct Bed {
 }
 
 impl Bed {
-    /// The database loses the delivery of `lost`. If `diverges`, that fails from then on.
+    /// Fails over so that the database loses the delivery of `lost`. If `diverges`, its handler fails from then on.
     async fn after_losing(lost: u32, diverges: bool) -> Self {
         let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
         let (world, charge, cancel) = (World::on(&postgres).await, Fault::default(), Fault::default());
@@ -159,7 +159,7 @@ async fn send(world: &World, id: Uuid, n: u32) {
 }
 
 #[tokio::test]
-async fn held_deliveries_are_redriven_in_order_across_subscribers_and_stop_at_the_first_that_fails() {
+async fn held_deliveries_are_redriven_in_order_until_the_first_failure() {
     let bed = Bed::after_losing(CHARGE, true).await;
     send(&bed.world, KEY, CANCEL).await;
     send(&bed.world, KEY, NOTE).await;
@@ -169,7 +169,7 @@ async fn held_deliveries_are_redriven_in_order_across_subscribers_and_stop_at_th
     assert_eq!(bed.effects().await, [0; 0], "the charge still fails");
     bed.redrive(json!({ "subscriber": "cancel" }), 2).await;
     assert_eq!(bed.effects().await, [0; 0], "a selection does not overtake it");
-    // An automatic retry does not either.
+    // An automatic retry does not overtake it either.
     let waiting = bed.world.count(DIVERGED).await;
     let retry = "update mesh.dead_letter set state = 'parked', reason = 'retrying'
                  where id = (select id from mesh.dead_letter where subscriber = 'cancel' order by stream_sequence limit 1)";
@@ -190,7 +190,7 @@ async fn held_deliveries_are_redriven_in_order_across_subscribers_and_stop_at_th
 }
 
 #[tokio::test]
-async fn a_lost_delivery_holds_the_key_of_its_cause_and_that_of_its_event_and_no_other() {
+async fn a_lost_delivery_holds_only_the_keys_of_its_cause_and_its_event() {
     let bed = Bed::after_losing(CHARGE_OTHER, true).await;
     for key in [KEY, OTHER, Uuid::from_u128(3)] {
         send(&bed.world, key, CANCEL).await;
@@ -207,7 +207,7 @@ async fn a_lost_delivery_holds_the_key_of_its_cause_and_that_of_its_event_and_no
 }
 
 #[tokio::test]
-async fn an_earlier_delivery_that_publishes_on_the_held_key_lets_the_holder_go_first() {
+async fn an_earlier_delivery_that_publishes_on_a_held_key_waits_for_the_holder() {
     let bed = Bed::after_losing(CHARGE_OTHER, true).await;
     send(&bed.world, OTHER, CHARGE).await;
     bed.world.until_acknowledged(3).await;

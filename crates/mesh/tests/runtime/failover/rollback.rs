@@ -1,4 +1,4 @@
-//! A real replica that lags behind is promoted.
+//! Promotes a lagging PostgreSQL replica, and tests that the service redoes the transactions that were lost.
 
 mod external;
 mod in_flight;
@@ -46,14 +46,14 @@ impl Bed {
         (Self { world, postgres }, running)
     }
 
-    /// A replica that gets nothing from here on.
+    /// Starts a PostgreSQL replica that receives nothing from now on.
     async fn lagging(&self) -> PostgresReplica {
         let replica = self.postgres.replica().await.unwrap();
         self.postgres.leave_behind(&replica).await.unwrap();
         replica
     }
 
-    /// Waits until the stream has so many messages, and all are handled.
+    /// Waits until the stream has this many messages, and all are handled.
     async fn until_settled(&self, messages: u64) {
         self.world.until_acknowledged(messages).await;
         self.world.until_published().await;
@@ -64,8 +64,8 @@ impl Bed {
         self.world.until_count(VERIFIED, 1).await;
     }
 
-    /// The names and versions of the service's events about a key, as the stream has them.
-    async fn story(&self, key: u128) -> Vec<(String, u64)> {
+    /// The types and key versions of the service's events for a key, in stream order.
+    async fn published_versions(&self, key: u128) -> Vec<(String, u64)> {
         let stored = self.world.stored().await;
         let own = stored.iter().filter(|it| it.subject.starts_with("evt.probe."));
         let own = own.filter(|it| it.header("ce-partitionkey") == Uuid::from_u128(key).to_string());
@@ -88,7 +88,7 @@ fn paid(version: u64) -> (String, u64) {
 }
 
 #[tokio::test]
-async fn a_lost_call_is_repeated_under_its_key_and_a_lost_scheduled_event_is_not_published_again() {
+async fn a_lost_call_reuses_its_key_and_a_scheduled_event_is_not_republished() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     let (bed, ask) = (Bed { world: World::on(&postgres).await, postgres }, Ask::new(PATIENCE));
     let writer = bed.world.run(service()).await;
@@ -105,17 +105,17 @@ async fn a_lost_call_is_repeated_under_its_key_and_a_lost_scheduled_event_is_not
     bed.fail_over(replica).await;
     assert_eq!((bed.world.count(NOTICED).await, bed.world.count(LETTERS).await), (1, 0));
     assert_eq!(bed.world.count("select count(*) from mesh.scheduled").await, 0);
-    assert_eq!(bed.story(1).await[1..], [paid(2), paid(3)]);
+    assert_eq!(bed.published_versions(1).await[1..], [paid(2), paid(3)]);
     let key = ask.calls()[0].0;
-    assert_eq!(ask.calls(), [(key, 1), (key, 2)], "the second does not take itself for the first");
+    assert_eq!(ask.calls(), [(key, 1), (key, 2)], "the repeated call is not numbered as a first attempt");
     running.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn lost_requests_and_deliveries_are_redone_in_their_order_and_nothing_is_published_again() {
+async fn lost_requests_and_deliveries_are_redone_in_order_without_republishing() {
     let (bed, running) = Bed::start().await;
     let replica = bed.lagging().await;
-    // Declined only before the request, and paid only after it.
+    // The order matters: a bill is declined before the request, and paid after it.
     bill(&bed.world, 1, 60).await;
     bed.until_settled(2).await;
     let first = open(&running, "k").await;
@@ -131,13 +131,13 @@ async fn lost_requests_and_deliveries_are_redone_in_their_order_and_nothing_is_p
     assert_eq!((first.0, open(&running, "k").await), (200, first));
     bill(&bed.world, 2, 10).await;
     bed.until_settled(7).await;
-    assert_eq!(bed.story(2).await, [paid(1), paid(2)]);
+    assert_eq!(bed.published_versions(2).await, [paid(1), paid(2)]);
     assert_eq!((bed.world.count(BALANCE).await, bed.world.count(LETTERS).await), (30, 0));
     running.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_stopped_service_that_published_nothing_notices_by_its_consumer() {
+async fn a_service_that_published_nothing_detects_the_loss_by_its_consumer() {
     let (bed, running) = Bed::start().await;
     let replica = bed.lagging().await;
     for key in 1..=3 {
@@ -157,7 +157,7 @@ async fn a_stopped_service_that_published_nothing_notices_by_its_consumer() {
 }
 
 #[tokio::test]
-async fn a_delivery_that_decides_otherwise_holds_its_key_until_it_is_redriven() {
+async fn a_diverging_delivery_holds_its_key_until_it_is_redriven() {
     let (bed, running) = Bed::start().await;
     let world = &bed.world;
     deposit(world, 10).await;
@@ -178,9 +178,9 @@ async fn a_delivery_that_decides_otherwise_holds_its_key_until_it_is_redriven() 
     world.until_count("select count(*) from due where outcome = 'refused'", 1).await;
     bill(world, 2, 1).await;
     bed.until_settled(6).await;
-    assert_eq!(bed.story(2).await, [paid(1), paid(2)]);
+    assert_eq!(bed.published_versions(2).await, [paid(1), paid(2)]);
 
-    // What is parked to be tried again goes the way of a redrive.
+    // A delivery that is parked for a retry takes the same path as a redrive.
     let redrive = "update mesh.dead_letter set state = 'parked', reason = 'retrying'";
     execute(world.pool(), redrive).await;
     world.until_count("select count(*) from mesh.dead_letter where reason = 'diverged'", 1).await;
@@ -190,12 +190,12 @@ async fn a_delivery_that_decides_otherwise_holds_its_key_until_it_is_redriven() 
     assert_eq!(world.count(BALANCE).await, 4);
     bill(world, 1, 4).await;
     bed.until_settled(8).await;
-    assert_eq!(bed.story(1).await, [paid(1), paid(2)]);
+    assert_eq!(bed.published_versions(1).await, [paid(1), paid(2)]);
     running.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn what_cannot_be_redone_is_listed_and_later_deliveries_of_its_key_are_too() {
+async fn work_that_cannot_be_redone_is_dead_lettered_and_holds_its_key() {
     let (bed, running) = Bed::start().await;
     let replica = bed.lagging().await;
     running.publish(&[Opened { id: Uuid::from_u128(1), n: 0 }]).await.unwrap();
@@ -214,7 +214,7 @@ async fn what_cannot_be_redone_is_listed_and_later_deliveries_of_its_key_are_too
 }
 
 #[tokio::test]
-async fn a_restart_a_failover_without_loss_and_a_dump_raise_no_alarm() {
+async fn a_restart_lossless_failover_or_dump_is_not_reported_as_a_rollback() {
     let (bed, running) = Bed::start().await;
     deposit(&bed.world, 100).await;
     bill(&bed.world, 1, 1).await;
@@ -241,12 +241,12 @@ async fn a_restart_a_failover_without_loss_and_a_dump_raise_no_alarm() {
 
     bed.world.until_acknowledged(8).await;
     assert_eq!(crate::world::count(running.mesh().pool(), NOTICED).await, 0);
-    assert_eq!(bed.story(1).await, [1, 2, 3, 4].map(paid));
+    assert_eq!(bed.published_versions(1).await, [1, 2, 3, 4].map(paid));
     running.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn without_the_stream_requests_go_on_after_a_restart_and_not_after_a_failover() {
+async fn without_nats_requests_resume_after_a_restart_but_not_a_failover() {
     let (bed, running) = Bed::start().await;
     let until_done = async |key| {
         let done = || async {
@@ -269,7 +269,7 @@ async fn without_the_stream_requests_go_on_after_a_restart_and_not_after_a_failo
 }
 
 #[tokio::test]
-async fn a_lost_delivery_that_an_earlier_release_handled_under_an_unscoped_id_is_redone_under_it() {
+async fn a_lost_delivery_with_an_unscoped_id_is_redone_under_that_id() {
     let answering = || service().subscribe(AnswerOpened::always());
     let (bed, running) = Bed::with(answering(), |_| {}).await;
     let replica = bed.lagging().await;
@@ -280,6 +280,9 @@ async fn a_lost_delivery_that_an_earlier_release_handled_under_an_unscoped_id_is
 
     bed.fail_over(replica).await;
     assert_eq!((bed.world.count(NOTICED).await, bed.world.count(LETTERS).await), (1, 0));
-    assert_eq!((bed.world.count("select count(*) from effect").await, bed.story(1).await), (1, vec![paid(1)]));
+    assert_eq!(
+        (bed.world.count("select count(*) from effect").await, bed.published_versions(1).await),
+        (1, vec![paid(1)])
+    );
     running.stop().await.unwrap();
 }

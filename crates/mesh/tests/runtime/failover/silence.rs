@@ -1,4 +1,4 @@
-//! Nothing waits for good on a database that does not answer, or does not write.
+//! A service never waits indefinitely for a database that is unresponsive or read-only.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::wallet::{self, bill, open};
 use crate::probe::{Act, AnswerOpened, Opened, service};
 use crate::world::{PATIENCE, World, config};
 
-/// Within which the work has to go on.
+/// The time within which work must resume.
 const STALL_MAX: Duration = Duration::from_secs(30);
 
 const ANSWERS_SENT: &str = "select count(*) from mesh.outbox_sent where event_type = 'probe.answered.v1'";
@@ -41,7 +41,7 @@ async fn old_connections_that_fall_silent_are_replaced_and_their_locks_released(
     running.publish(&[Opened { id: Uuid::from_u128(99), n: 1 }]).await.unwrap();
     world.until_count("select count(*) from pg_stat_activity where wait_event = 'PgSleep'", 1).await;
 
-    // The transaction stays open at the server, with its claim in the inbox.
+    // The transaction stays open on the server, holding its inbox claim.
     proxy.forget();
     let since = Instant::now();
     world.writer().await.publish(&opened(1..21)).await.unwrap();
@@ -53,10 +53,10 @@ async fn old_connections_that_fall_silent_are_replaced_and_their_locks_released(
 }
 
 #[tokio::test]
-async fn a_replica_that_is_cut_off_leaves_its_leases_and_its_messages_to_the_other() {
+async fn another_replica_takes_the_leases_and_messages_of_a_partitioned_one() {
     let (world, proxy, _postgres) = behind_a_proxy().await;
-    let cut_off = start_through(&world, &proxy, AnswerOpened::always()).await;
-    cut_off.publish(&opened(1..2)).await.unwrap();
+    let partitioned = start_through(&world, &proxy, AnswerOpened::always()).await;
+    partitioned.publish(&opened(1..2)).await.unwrap();
     world.until_count(ANSWERS_SENT, 1).await;
 
     Direction::BOTH.into_iter().for_each(|direction| proxy.blackhole(direction));
@@ -76,18 +76,18 @@ async fn a_replica_that_is_cut_off_leaves_its_leases_and_its_messages_to_the_oth
 
     world.until_count(ANSWERS_SENT, 11).await;
     assert!(since.elapsed() < STALL_MAX, "{:?}", since.elapsed());
-    until_status(cut_off.address(), "/readyz", 503).await;
-    until_status(cut_off.address(), "/livez", 200).await;
+    until_status(partitioned.address(), "/readyz", 503).await;
+    until_status(partitioned.address(), "/livez", 200).await;
     other.stop().await.unwrap();
     proxy.heal().await.unwrap();
-    until_status(cut_off.address(), "/readyz", 200).await;
-    cut_off.publish(&opened(12..13)).await.unwrap();
+    until_status(partitioned.address(), "/readyz", 200).await;
+    partitioned.publish(&opened(12..13)).await.unwrap();
     world.until_count(ANSWERS_SENT, 12).await;
-    cut_off.stop().await.unwrap();
+    partitioned.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_read_only_spell_is_an_outage_that_ends_by_itself() {
+async fn a_read_only_database_is_an_outage_with_automatic_recovery() {
     let (world, _, postgres) = behind_a_proxy().await;
     let running = wallet::start(&world).await;
     postgres.execute("alter database probe set default_transaction_read_only = on").await.unwrap();
@@ -106,7 +106,7 @@ async fn a_read_only_spell_is_an_outage_that_ends_by_itself() {
 }
 
 #[tokio::test]
-async fn a_start_without_its_database_is_live_and_goes_on_when_that_is_back() {
+async fn startup_is_live_without_a_database_and_continues_when_it_returns() {
     let (world, proxy, postgres) = behind_a_proxy().await;
     proxy.refuse().await;
     let mut config = config(&proxy.through(&world.database_url), &world.nats.url());

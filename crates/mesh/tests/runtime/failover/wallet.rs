@@ -18,7 +18,7 @@ use crate::world::{World, execute};
 /// The sum of `effect` is the balance.
 pub(super) const BALANCE: &str = "select coalesce(sum(n), 0)::bigint from effect";
 
-/// Another service asks for money. One that asks for none is only noted.
+/// A bill from another service. A bill for 0 is recorded, but publishes no event.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Billed {
     id: Uuid,
@@ -78,7 +78,7 @@ impl Subscriber for Pay {
     }
 }
 
-/// Pays in 100, and publishes that.
+/// Deposits 100, and publishes `Opened`.
 struct Open;
 
 impl Operation for Open {
@@ -106,7 +106,7 @@ impl Replay for Open {
     }
 }
 
-/// Declines what the table `due` names, and notes there when it may not.
+/// Publishes `Declined` for each id in the table `due`, and records there whether the publish was refused.
 struct Expire;
 
 impl Timer for Expire {

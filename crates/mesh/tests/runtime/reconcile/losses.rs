@@ -1,4 +1,4 @@
-//! What is lost comes back, under its own id, once; what has expired does not.
+//! Lost events are republished once, under their original ids. Expired events are not.
 
 use std::collections::HashSet;
 
@@ -14,7 +14,7 @@ use crate::world::{Stored, World, declare_stream, durable, stream};
 const DAY_NANOS: u64 = 86_400_000_000_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn facts_that_a_restored_stream_has_lost_are_published_again_and_have_no_second_effect() {
+async fn events_lost_in_a_restore_are_republished_with_no_second_effect() {
     let world = World::start().await;
     let subscriber = AnswerOpened::always();
     let running = world.run(service().subscribe(subscriber.clone())).await;
@@ -24,7 +24,7 @@ async fn facts_that_a_restored_stream_has_lost_are_published_again_and_have_no_s
     running.publish(&facts(50..100)).await.unwrap();
     until_settled(&world, 100).await;
     let before = world.stored().await;
-    assert_eq!(before.len(), 200, "a fact and its answer each");
+    assert_eq!(before.len(), 200, "each event and its answer");
     copy.put_back(&world.nats).await.unwrap();
     world.nats.restart().await.unwrap();
 
@@ -35,7 +35,7 @@ async fn facts_that_a_restored_stream_has_lost_are_published_again_and_have_no_s
     world.until_published().await;
     world.until_acknowledged(200).await;
     assert_effects_once(&world, 100).await;
-    assert_eq!(subscriber.entries().len(), 100, "the inbox lets no repeat in");
+    assert_eq!(subscriber.entries().len(), 100, "the inbox filters every duplicate");
     let answer = compare(&world).await;
     assert_eq!((&answer["lost"], &answer["error"]), (&json!(0), &json!(null)), "{answer}");
     assert_eq!(answer["republished_total"], 100);
@@ -45,18 +45,18 @@ async fn facts_that_a_restored_stream_has_lost_are_published_again_and_have_no_s
     running.stop().await.unwrap();
 }
 
-/// Ids, headers of the fact and bodies, whatever their order.
+/// Each event's id, subject, main headers and body, as an unordered set.
 fn bodies(stored: &[Stored]) -> HashSet<(Uuid, String, String, Vec<u8>)> {
-    let fact = |message: &Stored| {
+    let event = |message: &Stored| {
         let headers = [message.header("ce-time"), message.header("ce-sequence"), message.header("ce-type")].join(" ");
         (message.id(), message.subject.clone(), headers, message.body.clone())
     };
-    stored.iter().map(fact).collect()
+    stored.iter().map(event).collect()
 }
 
-/// Facts that were committed during the outage are published at once, before the loss is known.
+/// Events committed during the outage are published at once, before the loss is detected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_lost_comes_after_what_was_stored_meanwhile_and_has_one_effect_all_the_same() {
+async fn lost_events_are_republished_after_newer_ones_and_have_one_effect() {
     let world = World::start().await;
     let running = world.run(service().subscribe(AnswerOpened::always())).await;
     running.publish(&facts(0..20)).await.unwrap();
@@ -73,7 +73,7 @@ async fn what_was_lost_comes_after_what_was_stored_meanwhile_and_has_one_effect_
     until_settled(&world, 80).await;
     ids_once(&after);
     assert_effects_once(&world, 80).await;
-    // What came back is in the order of its key; ce-sequence tells where it belongs.
+    // The republished events are in key order among themselves, and `ce-sequence` gives their original position.
     let lost: HashSet<Uuid> = before[40..].iter().map(Stored::id).collect();
     let mut again: Vec<Stored> = after.into_iter().filter(|message| lost.contains(&message.id())).collect();
     assert_eq!(again.len(), 80);
@@ -94,7 +94,7 @@ async fn what_was_lost_comes_after_what_was_stored_meanwhile_and_has_one_effect_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_was_made_anew_gets_everything_that_it_would_still_keep() {
+async fn a_recreated_stream_gets_all_unexpired_events() {
     let mut aging = stream();
     aging["max_age"] = json!(10 * DAY_NANOS);
     let world = World::declared(&aging, &durable()).await;
@@ -111,7 +111,7 @@ async fn a_stream_that_was_made_anew_gets_everything_that_it_would_still_keep() 
 
     let young: HashSet<Uuid> = before[20..].iter().map(Stored::id).collect();
     let after = until_stored(&world, &young).await;
-    assert_eq!(ids(&after), young, "what is older has expired");
+    assert_eq!(ids(&after), young, "older events have expired");
     ids_once(&after);
     world.until_published().await;
     assert_effects_once(&world, 60).await;
@@ -119,9 +119,9 @@ async fn a_stream_that_was_made_anew_gets_everything_that_it_would_still_keep() 
     running.stop().await.unwrap();
 }
 
-/// What is below the first sequence of the stream was let go for its age, or else it is lost.
+/// An event below the stream's first sequence has either expired or been lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_what_is_below_the_stream_that_comes_back_which_had_time_left() {
+async fn purged_events_are_republished_unless_they_had_expired() {
     let mut aging = stream();
     aging["max_age"] = json!(10 * DAY_NANOS);
     let world = World::declared(&aging, &durable()).await;
@@ -129,13 +129,13 @@ async fn of_what_is_below_the_stream_that_comes_back_which_had_time_left() {
     running.publish(&facts(0..20)).await.unwrap();
     world.until_published().await;
     let before = world.stored().await;
-    // Older than the stream keeps a message by less than the clocks may differ.
+    // These are within a minute of the stream's maximum age, which is less than the allowed clock skew.
     sqlx::query("update mesh.outbox_sent set sent_at = now() - interval '9 days 23:59' where stream_sequence <= 15")
         .execute(world.pool())
         .await
         .unwrap();
     world.jetstream().await.get_stream(mesh::STREAM).await.unwrap().purge().await.unwrap();
-    // A server that has just started does not take them for repeats.
+    // After a restart, the server does not deduplicate them.
     world.nats.restart().await.unwrap();
     let answer = compare(&world).await;
     assert_eq!(answer["lost"], json!(before.len() - 15), "{answer}");

@@ -1,4 +1,4 @@
-//! Another site takes over, as `docs/operate.md` tells: its copy of the stream becomes the stream.
+//! Tests the site failover in `docs/operate.md`: the second site's mirror becomes the stream.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use crate::world::{World, declare_stream, durable};
 
 const PAGE: &str = include_str!("../../../../../docs/operate.md");
 const STREAM: &str = include_str!("../../../../../nats/stream.json");
-/// One of a service without a database.
+/// A bucket of a service without a database.
 const BUCKET: &str = include_str!("../../../../../nats/buckets/inbox_notifications.json");
 
-/// How soon the sites are linked, and the second one has what the first one had. A server tries again after ten seconds.
+/// The timeout for linking the sites and for the mirror to catch up. A server retries after ten seconds.
 const LINKED_WITHIN: Duration = Duration::from_secs(60);
 
 /// A nats-server with a JetStream domain of its own.
@@ -31,16 +31,16 @@ async fn site(domain: &str, home: &Path, leafnodes: Value) -> Nats {
     Nats::start(options).await.unwrap()
 }
 
-/// The first site and, linked to it as the page says, the second.
+/// Starts the first site, and a second one linked to it as the page describes.
 async fn sites(first: &Path, second: &Path) -> (Nats, Nats) {
     let key = KeyPair::new_user();
     let listening = json!({ "host": "127.0.0.1", "port": -1, "authorization": { "nkey": key.public_key() } });
     let one = site("one", first, listening).await;
     let port = one.monitor("/varz").await.unwrap()["leaf"]["port"].as_u64().unwrap();
     let apart = ["evt.>", "mesh.>", "$SRV.>"];
-    for member in ["deny_imports", "deny_exports"] {
-        let told = format!("{member}: [{}]", apart.join(", "));
-        assert!(PAGE.contains(&told), "the page does not say {told}");
+    for field in ["deny_imports", "deny_exports"] {
+        let documented = format!("{field}: [{}]", apart.join(", "));
+        assert!(PAGE.contains(&documented), "the page does not say {documented}");
     }
     let remote = json!({
         "url": format!("nats-leaf://127.0.0.1:{port}"), "nkey": key.seed().unwrap(),
@@ -56,7 +56,7 @@ async fn sites(first: &Path, second: &Path) -> (Nats, Nats) {
     (one, two)
 }
 
-/// One request of the JetStream API.
+/// Sends one request to the JetStream API.
 async fn api(nats: &Nats, subject: &str, body: &Value) -> Value {
     let client = nats.admin().await.unwrap();
     let answer = client.request(format!("$JS.API.{subject}"), body.to_string().into()).await.unwrap();
@@ -73,16 +73,16 @@ fn name(declared: &Value) -> &str {
     declared["name"].as_str().unwrap()
 }
 
-/// What the second site is given for a declared stream: the same one, which takes nothing but what the first site stores.
+/// The second site's configuration for a declared stream: a mirror of the first site's, with no subjects of its own.
 fn copy_of(declared: &Value, copies: u8) -> Value {
     let mut copy = declared.clone();
-    let members = copy.as_object_mut().unwrap();
-    for member in ["subjects", "allow_atomic", "duplicate_window", "subject_delete_marker_ttl"] {
-        members.remove(member);
+    let fields = copy.as_object_mut().unwrap();
+    for field in ["subjects", "allow_atomic", "duplicate_window", "subject_delete_marker_ttl"] {
+        fields.remove(field);
     }
-    members.insert("num_replicas".to_owned(), json!(copies));
+    fields.insert("num_replicas".to_owned(), json!(copies));
     let mirror = json!({ "name": declared["name"], "external": { "api": "$JS.one.API" } });
-    members.insert("mirror".to_owned(), mirror);
+    fields.insert("mirror".to_owned(), mirror);
     copy
 }
 
@@ -95,7 +95,7 @@ async fn until_copied(nats: &Nats, stream: &str, last: u64) {
     .unwrap();
 }
 
-/// What `nats stream edit` does by the options of the page, and `meshctl streams apply` after it.
+/// Promotes the mirror, as the page's `nats stream edit` followed by `meshctl streams apply` does.
 async fn take_over(nats: &Nats, declared: &Value) {
     let mut edited = copy_of(declared, 1);
     edited.as_object_mut().unwrap().remove("mirror");
@@ -106,13 +106,13 @@ async fn take_over(nats: &Nats, declared: &Value) {
 }
 
 #[test]
-fn the_copy_that_the_page_shows_is_that_of_the_declared_stream() {
+fn the_documented_mirror_matches_the_declared_stream() {
     let block = PAGE.split("```").find_map(|part| part.strip_prefix("json\n")).unwrap();
     assert_eq!(declared(block), copy_of(&declared(STREAM), 3));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_copy_at_another_site_becomes_the_stream_and_gets_what_it_lacks() {
+async fn a_promoted_mirror_gets_the_events_that_it_lacks() {
     const ENTRY: &str = "$KV.inbox_notifications.order";
     let [first, second] = [(); 2].map(|()| testkit::scratch::dir("site").unwrap());
     let (one, two) = sites(first.path(), second.path()).await;
@@ -131,7 +131,7 @@ async fn the_copy_at_another_site_becomes_the_stream_and_gets_what_it_lacks() {
     world.nats.admin().await.unwrap().request(ENTRY, "sent".into()).await.unwrap();
     until_copied(&two, name(&stream), 80).await;
     until_copied(&two, name(&bucket), 1).await;
-    // What is said from now on does not reach the second site before the first one is lost.
+    // Events published from now on do not reach the second site before the first is lost.
     two.term().await.unwrap();
     running.publish(&facts(40..60)).await.unwrap();
     until_settled(&world, 60).await;
@@ -154,8 +154,8 @@ async fn the_copy_at_another_site_becomes_the_stream_and_gets_what_it_lacks() {
     world.until_published().await;
     world.until_acknowledged(120).await;
     assert_effects_once(&world, 60).await;
-    assert_eq!(subscriber.entries().len(), 60, "the inbox lets no repeat in");
-    // A fact and its answer each; the others were in the copy, at the places where they were sent to.
+    assert_eq!(subscriber.entries().len(), 60, "the inbox filters every duplicate");
+    // Twenty events and their answers. The rest were in the mirror, at their original sequences.
     assert_eq!(compare(&world).await["republished_total"], 40);
     let entry = json!({ "last_by_subj": ENTRY });
     let entry = api(&world.nats, &format!("STREAM.MSG.GET.{}", name(&bucket)), &entry).await;

@@ -1,4 +1,4 @@
-//! One replica compares for all.
+//! One replica holds the reconcile task, and runs the comparison for all.
 
 use serde_json::json;
 use testkit::{StoreCopy, wait};
@@ -11,7 +11,7 @@ const OWNERS: &str = "select count(*) from mesh.task_lease
                       where task = 'reconcile' and owner is not null and expires_at > clock_timestamp()";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whichever_replica_is_asked_the_one_that_holds_the_task_compares_and_hands_it_on_when_it_stops() {
+async fn the_lease_holder_runs_every_comparison_and_hands_over_on_shutdown() {
     let world = World::start().await;
     let first = world.run(service()).await;
     world.until_count(OWNERS, 1).await;
@@ -32,7 +32,7 @@ async fn whichever_replica_is_asked_the_one_that_holds_the_task_compares_and_han
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_service_that_has_said_nothing_answers_as_well_and_a_wish_that_is_none_is_refused() {
+async fn an_empty_outbox_is_compared_and_an_invalid_request_is_refused() {
     let world = World::start().await;
     let running = world.run(service()).await;
     let answer = compare(&world).await;
@@ -48,9 +48,9 @@ async fn a_service_that_has_said_nothing_answers_as_well_and_a_wish_that_is_none
     running.stop().await.unwrap();
 }
 
-/// The database fails just when the comparison is to begin. When it is back, the stream has grown past where it once was.
+/// The database fails just as the comparison starts. When it recovers, the stream has grown past its old last sequence.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_comparison_that_could_not_begin_is_made_when_it_can() {
+async fn a_comparison_that_failed_to_start_is_retried() {
     let world = World::start().await;
     let running = world.run(service()).await;
     running.publish(&facts(0..20)).await.unwrap();

@@ -1,4 +1,4 @@
-//! What outsiders hear of a loss.
+//! Tests the operational events that report a stream's loss.
 
 use std::collections::HashSet;
 
@@ -11,39 +11,39 @@ use super::{SOON, compare, facts, until_settled};
 use crate::probe::{AnswerOpened, service};
 use crate::world::{Stored, World, declare_stream, durable, stream as declared};
 
-/// Keeps what is told, so that nothing is missed while the servers are down.
-async fn keep_events(world: &World) {
+/// Stores operational events in a stream, so that none is missed while the servers are down.
+async fn store_ops_events(world: &World) {
     let subjects = vec!["mesh.ops.*.events".to_owned()];
     let kept = stream::Config { name: "OPS".to_owned(), subjects, ..stream::Config::default() };
     world.jetstream().await.create_stream(kept).await.unwrap();
 }
 
-/// The events of this name, so far.
-async fn told(world: &World, name: &str) -> Vec<Value> {
+/// The operational events with this name so far.
+async fn reported(world: &World, name: &str) -> Vec<Value> {
     let mut kept = world.jetstream().await.get_stream("OPS").await.unwrap();
     let last = kept.info().await.unwrap().state.last_sequence;
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for sequence in 1..=last {
         let message = kept.get_raw_message(sequence).await.unwrap();
         let event: Value = serde_json::from_slice(&message.payload).unwrap();
         if event["event"] == name {
-            told.push(event);
+            reported.push(event);
         }
     }
-    told
+    reported
 }
 
-/// Waits until so many events of this name were told.
-async fn until_told(world: &World, name: &str, count: usize) -> Vec<Value> {
+/// Waits until exactly `count` operational events with this name were published.
+async fn until_reported(world: &World, name: &str, count: usize) -> Vec<Value> {
     wait::until(name, SOON, || async {
-        let told = told(world, name).await;
-        if told.len() == count { Ok(told) } else { Err(format!("{} instead of {count}", told.len())) }
+        let reported = reported(world, name).await;
+        if reported.len() == count { Ok(reported) } else { Err(format!("{} instead of {count}", reported.len())) }
     })
     .await
     .unwrap()
 }
 
-/// Fact, type, key and place of each, as they were before the loss.
+/// Each event's id, type, key and stream sequence before the loss.
 fn lost_of(stored: &[Stored]) -> HashSet<(Uuid, String, String, u64)> {
     let place = |message: &Stored| {
         let [of_type, key] = ["ce-type", "ce-subject"].map(|name| message.header(name).to_owned());
@@ -52,46 +52,46 @@ fn lost_of(stored: &[Stored]) -> HashSet<(Uuid, String, String, u64)> {
     stored.iter().map(place).collect()
 }
 
-fn lost_in(told: &[Value]) -> HashSet<(Uuid, String, String, u64)> {
+fn lost_in(reported: &[Value]) -> HashSet<(Uuid, String, String, u64)> {
     let place = |event: &Value| {
-        let text = |member: &str| event[member].as_str().unwrap().to_owned();
+        let text = |field: &str| event[field].as_str().unwrap().to_owned();
         let sequence = event["lost_sequence"].as_u64().unwrap();
         (text("event_id").parse().unwrap(), text("event_type"), text("key"), sequence)
     };
-    told.iter().map(place).collect()
+    reported.iter().map(place).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_ends_earlier_than_before_is_told_once_and_each_fact_that_it_lost() {
+async fn a_stream_rollback_is_reported_once_with_each_lost_event() {
     let world = World::start().await;
-    keep_events(&world).await;
+    store_ops_events(&world).await;
     let running = world.run(service().subscribe(AnswerOpened::always())).await;
     running.publish(&facts(0..10)).await.unwrap();
     until_settled(&world, 10).await;
     let copy = StoreCopy::take(&world.nats).await.unwrap();
     running.publish(&facts(10..30)).await.unwrap();
     until_settled(&world, 30).await;
-    // The service has to have seen how far the stream goes before it can see that it goes no longer.
+    // The service can detect that the stream has shrunk only after it has recorded the last sequence.
     world.until_count("select coalesce(last_sequence, 0) from mesh.reconcile_state", 60).await;
     let before = world.stored().await;
     copy.put_back(&world.nats).await.unwrap();
     world.nats.restart().await.unwrap();
 
-    let republished = until_told(&world, "Republished", 40).await;
+    let republished = until_reported(&world, "Republished", 40).await;
     assert_eq!(lost_in(&republished), lost_of(&before[20..]));
     world.until_published().await;
     assert_eq!(compare(&world).await["lost"], 0);
-    let seen = until_told(&world, "StreamRollbackSeen", 1).await;
-    let members = ["kind", "service", "last_sequence_before", "last_sequence", "created_anew"];
+    let seen = until_reported(&world, "StreamRollbackSeen", 1).await;
+    let fields = ["kind", "service", "last_sequence_before", "last_sequence", "created_anew"];
     let expected = [json!("event"), json!("probe"), json!(60), json!(20), json!(false)];
-    assert_eq!(members.map(|member| seen[0][member].clone()), expected);
+    assert_eq!(fields.map(|field| seen[0][field].clone()), expected);
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_was_made_anew_is_told_as_such() {
+async fn a_recreated_stream_is_reported_as_recreated() {
     let world = World::start().await;
-    keep_events(&world).await;
+    store_ops_events(&world).await;
     let running = world.run(service()).await;
     running.publish(&facts(0..10)).await.unwrap();
     world.until_published().await;
@@ -100,10 +100,10 @@ async fn a_stream_that_was_made_anew_is_told_as_such() {
     world.jetstream().await.delete_stream(mesh::STREAM).await.unwrap();
     declare_stream(&world.nats, &declared(), &durable()).await;
 
-    let republished = until_told(&world, "Republished", 10).await;
+    let republished = until_reported(&world, "Republished", 10).await;
     assert_eq!(lost_in(&republished), lost_of(&before));
-    let seen = until_told(&world, "StreamRollbackSeen", 1).await;
-    let members = ["last_sequence_before", "last_sequence", "created_anew"].map(|member| seen[0][member].clone());
-    assert_eq!(members, [json!(10), json!(0), json!(true)]);
+    let seen = until_reported(&world, "StreamRollbackSeen", 1).await;
+    let fields = ["last_sequence_before", "last_sequence", "created_anew"].map(|field| seen[0][field].clone());
+    assert_eq!(fields, [json!(10), json!(0), json!(true)]);
     running.stop().await.unwrap();
 }

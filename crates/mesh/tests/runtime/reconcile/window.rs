@@ -1,4 +1,4 @@
-//! A server that remembers the id of a message that it has lost.
+//! Tests a server whose duplicate window still has the id of a message that it has lost.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use super::{SOON, ask, facts};
 use crate::probe::service;
 use crate::world::{World, durable, elapse, stream};
 
-/// It acknowledges a repeat as a duplicate, at the place where the message was.
+/// The server acknowledges the republished event as a duplicate, with the sequence of the lost message.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_acknowledgement_that_names_the_lost_place_is_none() {
+async fn a_duplicate_ack_that_names_the_lost_sequence_does_not_count() {
     const WINDOW: Duration = Duration::from_secs(15);
     let mut brief = stream();
     brief["duplicate_window"] = json!(u64::try_from(WINDOW.as_nanos()).unwrap());
@@ -31,7 +31,7 @@ async fn an_acknowledgement_that_names_the_lost_place_is_none() {
     elapse(Duration::from_secs(2)).await;
     assert_eq!(world.count("select count(*) from mesh.outbox").await, 1, "the server has not taken it");
 
-    wait::until("the fact on the stream", 2 * SOON, || async {
+    wait::until("the event on the stream", 2 * SOON, || async {
         let sent: Vec<(Uuid, i64)> =
             sqlx::query_as("select event_id, stream_sequence from mesh.outbox_sent where event_id = $1")
                 .bind(id)
@@ -39,9 +39,9 @@ async fn an_acknowledgement_that_names_the_lost_place_is_none() {
                 .await
                 .map_err(|error| error.to_string())?;
         let stored = world.stored().await;
-        let place = stored.iter().find(|message| message.id() == id).map(|message| message.sequence);
-        match (&sent[..], place) {
-            ([(_, recorded)], Some(place)) if u64::try_from(*recorded) == Ok(place) => Ok(()),
+        let sequence = stored.iter().find(|message| message.id() == id).map(|message| message.sequence);
+        match (&sent[..], sequence) {
+            ([(_, recorded)], Some(sequence)) if u64::try_from(*recorded) == Ok(sequence) => Ok(()),
             seen => Err(format!("{seen:?}")),
         }
     })

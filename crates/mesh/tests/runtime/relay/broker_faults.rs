@@ -1,4 +1,4 @@
-//! NATS goes away in every way that it can; what is committed meanwhile is published when it returns.
+//! While NATS is stopped, killed or unresponsive, committed events wait, and are published when it returns.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use super::burst::{assert_ordered, ids_once};
 use crate::probe::{Opened, service};
 use crate::world::{PATIENCE, World, config, elapse};
 
-/// Twenty keys, so that a key has many facts in every round.
+/// Events spread over twenty keys, so that each key has many in every round.
 fn facts(rounds: std::ops::Range<u32>) -> Vec<Opened> {
     rounds.map(|n| Opened { id: Uuid::from_u128(u128::from(n % 20) + 1), n }).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_committed_while_nats_is_down_is_published_within_two_seconds_of_its_return() {
+async fn a_backlog_is_published_within_two_seconds_of_a_nats_outage_ending() {
     let world = World::start().await;
     let running = world.run(service()).await;
     running.publish(&facts(0..20)).await.unwrap();
@@ -42,7 +42,7 @@ async fn what_is_committed_while_nats_is_down_is_published_within_two_seconds_of
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_nats_server_that_is_killed_in_a_burst_costs_neither_a_fact_nor_the_order() {
+async fn killing_nats_during_a_burst_loses_and_reorders_no_event() {
     let world = World::start().await;
     let writer = world.writer().await;
     for start in (0..30_000).step_by(1_000) {
@@ -81,7 +81,7 @@ async fn no_transaction_is_open_while_nats_does_not_answer() {
     running.publish(&facts(20..120)).await.unwrap();
     let silent = Instant::now();
     while silent.elapsed() < Duration::from_secs(3) {
-        // Every transaction is idle for a moment between two of its statements; one that waits for NATS stays so.
+        // Every transaction is briefly idle between statements, but one that waits for NATS would stay idle.
         let open: Vec<String> = sqlx::query_scalar(
             "select application_name || ': ' || query from pg_stat_activity
              where datname = current_database() and application_name like 'probe %' and state like 'idle in transaction%'

@@ -1,4 +1,4 @@
-//! A burst on healthy servers, and what a message looks like on the wire.
+//! Tests the relay under a burst on healthy servers, and the wire format of its messages.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::probe::{AnswerOpened, Opened, service};
 use crate::world::{Stored, World, durable, stream};
 
-/// Each key's facts on the stream are numbered 1, 2, 3 and so on.
+/// Asserts that each key's events on the stream are numbered 1, 2, 3 and so on.
 pub(crate) fn assert_ordered(stored: &[Stored]) {
     let mut last: HashMap<&str, u64> = HashMap::new();
     for message in stored {
@@ -20,7 +20,7 @@ pub(crate) fn assert_ordered(stored: &[Stored]) {
     }
 }
 
-/// The ids on the stream, each there once.
+/// Returns the ids on the stream, and asserts that each occurs once.
 pub(crate) fn ids_once(stored: &[Stored]) -> BTreeSet<Uuid> {
     let ids: BTreeSet<Uuid> = stored.iter().map(Stored::id).collect();
     assert_eq!(ids.len(), stored.len(), "an id is on the stream twice");
@@ -30,7 +30,7 @@ pub(crate) fn ids_once(stored: &[Stored]) -> BTreeSet<Uuid> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_burst_is_published_once_and_in_the_order_of_each_key() {
     const KEYS: u128 = 500;
-    // The server forgets ids at once, so that a second publish of a fact would be seen.
+    // A tiny duplicate window, so that the server would not hide an event that is published twice.
     let mut forgetful = stream();
     forgetful["duplicate_window"] = json!(100_000_000);
     let world = World::declared(&forgetful, &durable()).await;
@@ -40,9 +40,9 @@ async fn a_burst_is_published_once_and_in_the_order_of_each_key() {
         tokio::spawn(async move {
             for round in 0..50_u32 {
                 let at = u128::from(task * 50 + round) * 50;
-                let facts: Vec<Opened> =
+                let events: Vec<Opened> =
                     (0..50).map(|n| Opened { id: Uuid::from_u128((at + n) % KEYS + 1), n: round }).collect();
-                running.publish(&facts).await.unwrap();
+                running.publish(&events).await.unwrap();
             }
         })
     });
@@ -53,7 +53,7 @@ async fn a_burst_is_published_once_and_in_the_order_of_each_key() {
     assert_eq!(stored.len(), 20_000);
     ids_once(&stored);
     assert_ordered(&stored);
-    // What the relay wrote down is where each fact is.
+    // The relay has recorded each event's actual stream sequence.
     let sent: Vec<(i64, Uuid)> = sqlx::query_as("select stream_sequence, event_id from mesh.outbox_sent order by 1")
         .fetch_all(world.pool())
         .await
@@ -63,20 +63,20 @@ async fn a_burst_is_published_once_and_in_the_order_of_each_key() {
     Arc::into_inner(running).unwrap().stop().await.unwrap();
 }
 
-/// A long time of load in small.
+/// A scaled-down soak test.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_outbox_does_not_grow_with_what_was_sent() {
+async fn the_outbox_does_not_grow_with_the_number_of_sent_events() {
     let world = World::start().await;
     let running = world.run(service()).await;
     let mut sizes = Vec::new();
     for round in 0..12_u32 {
         for part in 0..4_u128 {
             let keys = part * 500..(part + 1) * 500;
-            let facts: Vec<Opened> = keys.map(|key| Opened { id: Uuid::from_u128(key + 1), n: round }).collect();
-            running.publish(&facts).await.unwrap();
+            let events: Vec<Opened> = keys.map(|key| Opened { id: Uuid::from_u128(key + 1), n: round }).collect();
+            running.publish(&events).await.unwrap();
         }
         world.until_published().await;
-        // What the server does by itself after 2,000 dead rows, at a time of its own.
+        // Stands in for autovacuum, which would run after 2,000 dead rows, but at an unpredictable time.
         sqlx::raw_sql("vacuum mesh.outbox").execute(world.pool()).await.unwrap();
         sizes.push(world.count("select pg_total_relation_size('mesh.outbox')").await);
     }
@@ -95,7 +95,7 @@ async fn a_message_on_the_wire_has_the_headers_of_the_contract() {
     let stored = world.stored().await;
     let [root, answer] = &stored[..] else { panic!("{stored:?}") };
     let key = id.to_string();
-    // Key 00000000-0000-0000-0000-000000000007 by FNV-1a modulo 64, as computed apart from this code.
+    // The bucket is FNV-1a of the key modulo 64, computed independently of the runtime's code.
     assert_eq!(answer.subject, format!("evt.probe.answered.v1.{}", fnv1a_64_buckets(&key)));
     assert_eq!(answer.body, format!(r#"{{"id":"{key}","n":1}}"#).into_bytes());
     let occurred_at: String = sqlx::query_scalar(

@@ -1,4 +1,4 @@
-//! The database cuts the relay off, or goes away.
+//! Tests the relay when the database terminates its sessions, times out, or is unavailable.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ async fn until_sent(world: &World, least: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_relay_whose_sessions_are_ended_goes_on() {
+async fn a_relay_continues_after_its_sessions_are_terminated() {
     let world = World::start().await;
     let writer = world.writer().await;
     for start in (0..20_000).step_by(1_000) {
@@ -37,7 +37,7 @@ async fn a_relay_whose_sessions_are_ended_goes_on() {
     let running = world.run(service()).await;
     for part in 1..=5 {
         until_sent(&world, part * 2_000).await;
-        // Just after the last time it has none.
+        // Right after the previous termination, the relay may have no session.
         wait::until("sessions of the relay to end", PATIENCE, || async {
             let ended = world
                 .count(
@@ -58,9 +58,9 @@ async fn a_relay_whose_sessions_are_ended_goes_on() {
     writer.stop().await.unwrap();
 }
 
-/// Somebody holds the outbox, and every statement of the relay runs out of time, again and again.
+/// Another session locks the outbox, so that the relay's statements time out repeatedly.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn statements_that_run_out_of_time_leave_nothing_behind() {
+async fn statement_timeouts_lose_and_duplicate_no_event() {
     let world = World::start().await;
     let writer = world.writer().await;
     for start in (0..5_000).step_by(1_000) {
@@ -77,7 +77,7 @@ async fn statements_that_run_out_of_time_leave_nothing_behind() {
         until_sent(&world, part * 500).await;
         let mut held = world.pool().begin().await.unwrap();
         sqlx::raw_sql("lock table mesh.outbox in access exclusive mode").execute(&mut *held).await.unwrap();
-        // Longer than a statement has.
+        // Longer than the statement timeout.
         elapse(Duration::from_secs(3)).await;
         held.rollback().await.unwrap();
     }
@@ -89,9 +89,9 @@ async fn statements_that_run_out_of_time_leave_nothing_behind() {
     writer.stop().await.unwrap();
 }
 
-/// However many of its parts need a connection.
+/// The rate holds for the whole process, however many of its tasks need a connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_database_that_refuses_is_asked_once_a_second_and_found_when_it_is_back() {
+async fn a_refusing_database_is_retried_once_a_second_until_it_returns() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     let world = World::on(&postgres).await;
     let proxy = Proxy::start(postgres.address()).await.unwrap();
@@ -101,7 +101,7 @@ async fn a_database_that_refuses_is_asked_once_a_second_and_found_when_it_is_bac
     running.publish(&facts(0..100)).await.unwrap();
     world.until_count("select count(*) from effect", 100).await;
 
-    // Nobody is let in any more, as long as this session lasts.
+    // A smart shutdown refuses new connections for as long as this session lasts.
     let mut last = world.pool().acquire().await.unwrap();
     postgres.process().term();
     wait::until("a refusal", PATIENCE, || async {
@@ -115,7 +115,7 @@ async fn a_database_that_refuses_is_asked_once_a_second_and_found_when_it_is_bac
     let others = "select pg_terminate_backend(pid) from pg_stat_activity
                   where usename = current_user and pid <> pg_backend_pid()";
     sqlx::raw_sql(others).execute(&mut *last).await.unwrap();
-    // Every part has found out by then, and the pauses have grown.
+    // By then every task has noticed the outage, and the back-off has grown.
     elapse(Duration::from_secs(8)).await;
     let (before, begun) = (proxy.accepted(), Instant::now());
     elapse(Duration::from_secs(8)).await;
@@ -135,7 +135,7 @@ async fn a_database_that_refuses_is_asked_once_a_second_and_found_when_it_is_bac
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_database_that_is_killed_and_comes_back_costs_no_committed_fact() {
+async fn killing_the_database_loses_no_committed_event() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     let world = World::on(&postgres).await;
     let running = world.run(service()).await;
@@ -143,7 +143,7 @@ async fn a_database_that_is_killed_and_comes_back_costs_no_committed_fact() {
     for start in (0..10_000_u32).step_by(100) {
         if start % 3_000 == 2_000 {
             postgres.kill9().await;
-            // What is published now fails, and says so.
+            // A publish now returns an error.
             assert!(running.publish(&facts(start..start + 100)).await.is_err());
             postgres.restart().await.unwrap();
         }
@@ -169,7 +169,7 @@ async fn a_database_that_is_killed_and_comes_back_costs_no_committed_fact() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_relay_stops_in_time_while_its_database_is_away_and_the_next_one_goes_on() {
+async fn a_relay_stops_in_time_during_a_database_outage_and_loses_nothing() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     let world = World::on(&postgres).await;
     let writer = world.writer().await;
@@ -193,9 +193,9 @@ async fn a_relay_stops_in_time_while_its_database_is_away_and_the_next_one_goes_
     running.stop().await.unwrap();
 }
 
-/// After a failover an address may lead to a server that only follows, for as long as somebody stays connected.
+/// After a failover an address may lead to a standby, and an open connection would stay there indefinitely.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_stays_connected_to_a_standby() {
+async fn no_session_stays_connected_to_a_standby() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     let world = World::on(&postgres).await;
     let running = world.run(service()).await;
@@ -219,9 +219,9 @@ async fn nobody_stays_connected_to_a_standby() {
     running.stop().await.unwrap();
 }
 
-/// A start waits for a database that is away: also for one that goes away while it is looked at.
+/// Startup waits for an unavailable database, also when the connection is lost during the startup checks.
 #[tokio::test]
-async fn a_start_that_loses_its_session_goes_on_with_another() {
+async fn startup_reconnects_after_losing_its_session() {
     let world = World::start().await;
     let mut held = world.pool().begin().await.unwrap();
     sqlx::raw_sql("lock table _sqlx_migrations").execute(&mut *held).await.unwrap();

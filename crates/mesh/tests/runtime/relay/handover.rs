@@ -8,7 +8,7 @@ use super::late_commits::insert;
 use crate::probe::{Opened, service};
 use crate::world::World;
 
-/// As another replica commits a key's first event when its hint is lost.
+/// Commits a key's first event as another replica would, with its hint lost.
 async fn commit_first(connection: &mut PgConnection, id: Uuid) {
     let version = sqlx::query("insert into mesh.key_version values ($1, 1)").bind(id.to_string());
     version.execute(&mut *connection).await.unwrap();

@@ -1,5 +1,4 @@
-//! A sequence is drawn before it is visible: what is committed late is published all the same, and what is not committed
-//! holds nothing up.
+//! `seq` is assigned before the commit. A row that commits late is still published, and an uncommitted one blocks nothing.
 
 use std::time::Duration;
 
@@ -13,11 +12,11 @@ use super::burst::{assert_ordered, ids_once};
 use crate::probe::{Opened, service};
 use crate::world::{PATIENCE, World, elapse};
 
-/// Inserts a fact as the commit of a service does, in a transaction that stays open.
+/// Inserts an event as a service's commit does, in a transaction that stays open.
 pub(super) async fn insert(connection: &mut PgConnection, id: Uuid) {
-    let fact = message(&Opened { id, n: 1 }, id).unwrap();
-    let headers: Vec<_> = fact.headers.iter().filter(|(name, _)| name != "ce-time" && name != "ce-sequence").collect();
-    let bucket: i16 = fact.subject.rsplit('.').next().unwrap().parse().unwrap();
+    let event = message(&Opened { id, n: 1 }, id).unwrap();
+    let headers: Vec<_> = event.headers.iter().filter(|(name, _)| name != "ce-time" && name != "ce-sequence").collect();
+    let bucket: i16 = event.subject.rsplit('.').next().unwrap().parse().unwrap();
     sqlx::query(
         "insert into mesh.outbox
              (bucket_group, event_id, subject, event_type, partition_key, key_version, headers, payload)
@@ -25,17 +24,17 @@ pub(super) async fn insert(connection: &mut PgConnection, id: Uuid) {
     )
     .bind(bucket / 4)
     .bind(id)
-    .bind(&fact.subject)
+    .bind(&event.subject)
     .bind(id.to_string())
     .bind(serde_json::to_string(&headers).unwrap())
-    .bind(&fact.body)
+    .bind(&event.body)
     .execute(connection)
     .await
     .unwrap();
 }
 
 #[tokio::test]
-async fn a_fact_that_is_committed_after_later_ones_were_published_is_published_within_a_second() {
+async fn a_late_commit_is_published_within_a_second() {
     let world = World::start().await;
     let running = world.run(service()).await;
     let mut late = world.pool().begin().await.unwrap();
@@ -44,8 +43,8 @@ async fn a_fact_that_is_committed_after_later_ones_were_published_is_published_w
         running.publish(&[Opened { id: Uuid::from_u128(n), n: 1 }]).await.unwrap();
     }
     world.until_published().await;
-    // Long enough for a floor to be raised over it, if the open transaction were overlooked, or given up after the 3 s
-    // that others wait for a gap.
+    // Long enough for the floor to rise past it, if the relay ignored the open transaction or, like other relays, waited only 3
+    // s for a gap.
     elapse(Duration::from_secs(5)).await;
     late.commit().await.unwrap();
     let committed = Instant::now();
@@ -60,10 +59,10 @@ async fn a_fact_that_is_committed_after_later_ones_were_published_is_published_w
 }
 
 #[tokio::test]
-async fn rollbacks_and_idle_transactions_elsewhere_hold_nothing_up() {
+async fn rollbacks_and_unrelated_idle_transactions_do_not_block_the_relay() {
     let world = World::start().await;
     let running = world.run(service()).await;
-    // One session writes another table and then stands still, one has read the outbox, one holds an old snapshot.
+    // One idle session has written another table. Another has read the outbox, and holds an old snapshot.
     let mut writer = world.pool().begin().await.unwrap();
     sqlx::query("insert into effect (event_id, key, n) values (gen_random_uuid(), gen_random_uuid(), 0)")
         .execute(&mut *writer)
@@ -81,7 +80,7 @@ async fn rollbacks_and_idle_transactions_elsewhere_hold_nothing_up() {
         let published = Instant::now();
         running.publish(&[Opened { id: Uuid::from_u128(n), n: 1 }]).await.unwrap();
         world.until_published().await;
-        assert!(published.elapsed() < Duration::from_secs(1), "fact {n} after {:?}", published.elapsed());
+        assert!(published.elapsed() < Duration::from_secs(1), "event {n} after {:?}", published.elapsed());
     }
     assert_eq!(ids_once(&world.stored().await).len(), 20);
     writer.rollback().await.unwrap();
@@ -89,10 +88,10 @@ async fn rollbacks_and_idle_transactions_elsewhere_hold_nothing_up() {
     running.stop().await.unwrap();
 }
 
-/// Sixteen writers whose commits come up to 60 ms after their sequences were drawn, some never; the relay keeps up, so
-/// that its floor is raised all the time.
+/// Sixteen writers commit up to 60 ms after their sequences are assigned, and some roll back. The relay keeps up, so its floor
+/// rises continuously.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_fact_is_missed_however_late_its_commit() {
+async fn no_event_is_missed_however_late_its_commit() {
     let world = World::start().await;
     let running = world.run(service()).await;
     let writers = (0..16_u128).map(|task| {
@@ -127,14 +126,14 @@ async fn no_fact_is_missed_however_late_its_commit() {
 
 /// A claim that began at the first of 50 000 dead rows would read them all, each time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn claims_do_not_read_the_dead_rows_of_the_past() {
+async fn claims_do_not_scan_old_dead_tuples() {
     let world = World::start().await;
     let mut pinned = world.pool().begin().await.unwrap();
     sqlx::raw_sql("set transaction isolation level repeatable read; select 1").execute(&mut *pinned).await.unwrap();
     let running = world.run(service()).await;
     for n in 0..100_u32 {
-        let facts: Vec<Opened> = (0..500).map(|key| Opened { id: Uuid::from_u128(key + 1), n }).collect();
-        running.publish(&facts).await.unwrap();
+        let events: Vec<Opened> = (0..500).map(|key| Opened { id: Uuid::from_u128(key + 1), n }).collect();
+        running.publish(&events).await.unwrap();
     }
     world.until_published().await;
     let per_scan = reads_per_scan(&world, &running).await;
@@ -144,8 +143,8 @@ async fn claims_do_not_read_the_dead_rows_of_the_past() {
     running.stop().await.unwrap();
 }
 
-/// What a claim reads of the index at rest. Sessions report what they read up to ten seconds late, so that the first
-/// windows may count what the burst itself had to read; a claim that begins too early reads too much in every window.
+/// The index entries that a claim reads when the relay is idle. Statistics lag by up to ten seconds, so the first windows may
+/// include the burst's own reads. A claim that starts too low reads too many in every window.
 async fn reads_per_scan(world: &World, running: &Running) -> i64 {
     let mut per_scan = i64::MAX;
     let mut before = index_reads(world, 0).await;
@@ -161,13 +160,13 @@ async fn reads_per_scan(world: &World, running: &Running) -> i64 {
     per_scan
 }
 
-/// What the scans of the outbox's key have read so far.
+/// The scan statistics of the outbox's primary key.
 struct IndexReads {
     scans: i64,
     tuples: i64,
 }
 
-/// The numbers once at least so many scans are counted; sessions report them with a delay.
+/// The statistics, once they count at least `scans_min` scans. Sessions report them with a delay.
 async fn index_reads(world: &World, scans_min: i64) -> IndexReads {
     wait::until("scans of the outbox", PATIENCE, || async {
         let (scans, tuples): (i64, i64) = sqlx::query_as(

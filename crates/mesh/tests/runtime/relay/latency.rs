@@ -1,4 +1,4 @@
-//! How soon a committed fact is stored. Printed, not held: the machine decides.
+//! Measures the latency from commit to stream. It is printed, not asserted, because it depends on the machine.
 
 use uuid::Uuid;
 
@@ -6,7 +6,7 @@ use crate::probe::{Opened, service};
 use crate::world::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_committed_fact_wakes_the_relay() {
+async fn a_committed_event_wakes_the_relay() {
     let world = World::start().await;
     let running = world.run(service()).await;
     for n in 0..100 {

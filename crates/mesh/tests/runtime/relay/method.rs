@@ -1,4 +1,4 @@
-//! How rows travel: a backlog as an atomic batch, a few one by one, and one by one when a batch is refused.
+//! The relay publishes a backlog as an atomic batch, and a few rows, or those of a refused batch, one by one.
 
 use std::collections::HashSet;
 
@@ -9,11 +9,11 @@ use crate::probe::{Opened, service};
 use crate::world::World;
 
 #[tokio::test]
-async fn a_backlog_travels_as_one_atomic_batch_and_a_few_rows_one_by_one() {
+async fn a_backlog_is_published_as_one_atomic_batch_and_a_few_rows_singly() {
     let world = World::start().await;
     let writer = world.writer().await;
-    let facts: Vec<Opened> = (1..=300).map(|n| Opened { id: Uuid::from_u128(n), n: 1 }).collect();
-    writer.publish(&facts).await.unwrap();
+    let events: Vec<Opened> = (1..=300).map(|n| Opened { id: Uuid::from_u128(n), n: 1 }).collect();
+    writer.publish(&events).await.unwrap();
     let running = world.run(service()).await;
     world.until_published().await;
     let stored = world.stored().await;
@@ -21,7 +21,7 @@ async fn a_backlog_travels_as_one_atomic_batch_and_a_few_rows_one_by_one() {
     assert_eq!((stored.len(), batches.len()), (300, 1), "{batches:?}");
     assert!(!batches.contains(""));
 
-    running.publish(&facts[..3]).await.unwrap();
+    running.publish(&events[..3]).await.unwrap();
     world.until_published().await;
     let stored = world.stored().await;
     assert!(stored[300..].iter().all(|message| message.header("Nats-Batch-Id").is_empty()), "three rows");
@@ -30,13 +30,13 @@ async fn a_backlog_travels_as_one_atomic_batch_and_a_few_rows_one_by_one() {
     writer.stop().await.unwrap();
 }
 
-/// The relay died between the acknowledgement and its note of it: the stream knows one id of the backlog.
+/// The relay crashed between an acknowledgement and recording it, so the stream already has one id of the backlog.
 #[tokio::test]
-async fn a_batch_with_an_id_that_the_stream_knows_is_published_row_by_row() {
+async fn a_batch_with_a_duplicate_id_is_published_row_by_row() {
     let world = World::start().await;
     let writer = world.writer().await;
-    let facts: Vec<Opened> = (0..120).map(|n| Opened { id: Uuid::from_u128(n % 40 + 1), n: 1 }).collect();
-    writer.publish(&facts).await.unwrap();
+    let events: Vec<Opened> = (0..120).map(|n| Opened { id: Uuid::from_u128(n % 40 + 1), n: 1 }).collect();
+    writer.publish(&events).await.unwrap();
     let (known, subject): (Uuid, String) =
         sqlx::query_as("select event_id, subject from mesh.outbox order by seq limit 1")
             .fetch_one(world.pool())

@@ -1,4 +1,4 @@
-//! A row that cannot be published holds back its own key, ends among the dead, and returns in its place.
+//! A row that cannot be published blocks only its own key, moves to `outbox_dead`, and keeps its position when retried.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ async fn on_stream(world: &World, key: u128) -> usize {
 }
 
 #[tokio::test]
-async fn a_row_that_cannot_be_sent_dies_alone_and_its_key_waits_until_it_is_redriven() {
+async fn an_unsendable_row_blocks_only_its_key_until_it_is_retried() {
     let world = World::start().await;
     let writer = world.writer().await;
     writer.publish(&[opened(1, 1), opened(2, 1), opened(1, 2), opened(2, 2), opened(1, 3)]).await.unwrap();
@@ -39,19 +39,20 @@ async fn a_row_that_cannot_be_sent_dies_alone_and_its_key_waits_until_it_is_redr
         .fetch_one(world.pool())
         .await
         .unwrap();
-    assert_eq!((attempts, error.as_str()), (10, "the stored header list is no JSON array of pairs"));
+    assert_eq!((attempts, error.as_str()), (10, "the stored header list is not a JSON array of pairs"));
 
     running.publish(&[opened(2, 3), opened(1, 4)]).await.unwrap();
     world.until_count("select count(*) from mesh.outbox_sent", 3).await;
-    // Long enough for the relay to look again at what is dead, and for the floor to pass the dead row.
+    // Long enough for the relay to reread the dead rows, and for the floor to pass the dead row.
     elapse(Duration::from_millis(2_500)).await;
     assert_eq!(on_stream(&world, 2).await, 3);
-    assert_eq!(on_stream(&world, 1).await, 0, "the later facts of the key wait");
+    assert_eq!(on_stream(&world, 1).await, 0, "the later events of the key wait");
     assert_eq!(world.count("select count(*) from mesh.outbox").await, 3);
 
     let operator = Operator::of(&world).await;
     let why = operator.ask("outbox.why", json!({ "key": Uuid::from_u128(1) })).await;
-    let causes: Vec<_> = why["facts"].as_array().unwrap().iter().map(|fact| fact["cause"].as_str().unwrap()).collect();
+    let causes: Vec<_> =
+        why["facts"].as_array().unwrap().iter().map(|event| event["cause"].as_str().unwrap()).collect();
     assert_eq!(causes, ["given_up", "behind_given_up", "behind_given_up", "behind_given_up"], "{why}");
     assert_eq!(why["facts"][3]["held_by"], why["facts"][0]["event_id"]);
     sqlx::query("update mesh.outbox_dead set headers = (select headers from mesh.outbox where seq = 3)")
@@ -73,21 +74,21 @@ async fn a_row_that_cannot_be_sent_dies_alone_and_its_key_waits_until_it_is_redr
     writer.stop().await.unwrap();
 }
 
-/// Whatever keeps it there: a trigger of somebody's, or a policy.
+/// A user's trigger or a policy may prevent the row's deletion.
 #[tokio::test]
-async fn a_published_row_that_does_not_leave_the_outbox_is_not_published_again() {
+async fn a_published_row_that_stays_in_the_outbox_is_not_republished() {
     publish_while_a_row_is_kept("return null").await;
 }
 
-/// It is moved together with others, and neither they nor what is published next may wait for it.
+/// The row is moved in one statement with others, and must block neither them nor later events.
 #[tokio::test]
-async fn a_published_row_that_the_database_refuses_to_move_holds_back_its_own_key_only() {
+async fn a_published_row_that_cannot_be_moved_blocks_only_its_key() {
     publish_while_a_row_is_kept("raise exception 'not this one'").await;
 }
 
-/// Publishes facts of two keys while a trigger answers the deletion of a row of the first one by `answer`.
+/// Publishes events of two keys, while a trigger runs `answer` on the deletion of the first key's rows.
 async fn publish_while_a_row_is_kept(answer: &str) {
-    // The server forgets ids at once, so that a second publish of a fact would be seen.
+    // A tiny duplicate window, so that the server would not hide an event that is published twice.
     let mut forgetful = stream();
     forgetful["duplicate_window"] = json!(100_000_000);
     let world = World::declared(&forgetful, &durable()).await;
@@ -103,7 +104,7 @@ async fn publish_while_a_row_is_kept(answer: &str) {
     world.until_count(noted, 1).await;
     running.publish(&[opened(1, 2), opened(2, 2)]).await.unwrap();
     world.until_count("select count(*) from mesh.outbox_sent", 2).await;
-    // Long enough for several renewals of the leases and for a try to move the row.
+    // Long enough for several lease renewals, and for another attempt to move the row.
     elapse(Duration::from_secs(7)).await;
     assert_eq!(on_stream(&world, 1).await, 1, "published once, and its key waits");
     assert_eq!(on_stream(&world, 2).await, 2, "other keys go on");
@@ -125,18 +126,18 @@ async fn world_with_permissions() -> World {
     World::with(NatsOptions::new().users([probe])).await
 }
 
-/// Keys of one bucket group, so that their rows travel in the order in which they were committed.
+/// Keys of one bucket group, so that their rows are published in commit order.
 fn keys_of_one_group() -> impl Iterator<Item = u128> {
     (1..).filter(|key| envelope::bucket(&Uuid::from_u128(*key).to_string()) < 4)
 }
 
-async fn a_backlog_with_a_forbidden_fact(behind: usize) {
+async fn publish_backlog_with_forbidden_event(behind: usize) {
     let world = world_with_permissions().await;
     let writer = world.writer().await;
     let keys: Vec<u128> = keys_of_one_group().take(40).collect();
     let (forbidden, others) = keys.split_last().unwrap();
-    let facts: Vec<Opened> = others.iter().map(|key| opened(*key, 1)).collect();
-    let (before, after) = facts.split_at(facts.len() - behind);
+    let events: Vec<Opened> = others.iter().map(|key| opened(*key, 1)).collect();
+    let (before, after) = events.split_at(events.len() - behind);
     writer.publish(before).await.unwrap();
     writer.publish(&[Answered { id: Uuid::from_u128(*forbidden), n: 1 }]).await.unwrap();
     if !after.is_empty() {
@@ -157,31 +158,31 @@ async fn a_backlog_with_a_forbidden_fact(behind: usize) {
     assert!(error.to_lowercase().contains("permissions violation for publish to \"evt.probe.answered."), "{error}");
     running.publish(&[opened(others[0], 2)]).await.unwrap();
     world.until_count("select count(*) from mesh.outbox_sent", 40).await;
-    assert_eq!(on_stream(&world, *forbidden).await, 0, "what may be published waits behind what may not");
+    assert_eq!(on_stream(&world, *forbidden).await, 0, "a permitted event waits behind a forbidden one of its key");
     ids_once(&world.stored().await);
     running.stop().await.unwrap();
     writer.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_forbidden_fact_within_a_batch_holds_back_its_own_key_only() {
-    a_backlog_with_a_forbidden_fact(19).await;
+async fn a_forbidden_event_within_a_batch_blocks_only_its_key() {
+    publish_backlog_with_forbidden_event(19).await;
 }
 
 #[tokio::test]
-async fn a_forbidden_fact_that_would_commit_a_batch_holds_back_its_own_key_only() {
-    a_backlog_with_a_forbidden_fact(0).await;
+async fn a_forbidden_event_at_the_end_of_a_batch_blocks_only_its_key() {
+    publish_backlog_with_forbidden_event(0).await;
 }
 
-/// A backlog so deep that its next round is sent ahead while the first one is being stored.
+/// The backlog is so deep that the next batch is pipelined while the first is being stored.
 #[tokio::test]
-async fn a_later_fact_that_was_sent_ahead_is_not_stored_when_the_one_before_it_is_refused() {
+async fn a_pipelined_event_is_not_stored_if_its_predecessor_is_refused() {
     let world = world_with_permissions().await;
     let writer = world.writer().await;
     let forbidden = 1;
     let others = |keys: std::ops::Range<u128>| keys.map(|key| opened(key, 1)).collect::<Vec<_>>();
     writer.publish(&[Answered { id: Uuid::from_u128(forbidden), n: 1 }]).await.unwrap();
-    // A round takes 64 rows of each of the 16 groups: about a hundred of each come between the two facts of the key.
+    // A round takes 64 rows from each of the 16 groups, and about a hundred per group lie between the key's two events.
     writer.publish(&others(2..1_602)).await.unwrap();
     writer.publish(&[opened(forbidden, 2)]).await.unwrap();
     writer.publish(&others(1_602..3_202)).await.unwrap();

@@ -1,4 +1,4 @@
-//! Several relays on one outbox: they share, they take over, they settle nothing that is not theirs.
+//! Several relays share one outbox, take over from each other, and settle only the rows that they hold a lease on.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,8 +21,8 @@ fn facts(rounds: std::ops::Range<u32>) -> Vec<Opened> {
     rounds.map(|n| Opened { id: Uuid::from_u128(u128::from(n % 100) + 1), n }).collect()
 }
 
-/// Commits 100 facts again and again, while at most 1,000 wait: a relay of a slow machine is to be loaded, not buried.
-/// Answers how many when it is told to end.
+/// Commits batches of 100 events until `end` is set, and returns how many events it wrote. It pauses while more than 1,000
+/// wait, so that a relay on a slow machine is loaded but not swamped.
 fn write_on(writer: Arc<Running>, pool: PgPool, end: Arc<AtomicBool>) -> JoinHandle<usize> {
     tokio::spawn(async move {
         let mut written = 0;
@@ -38,7 +38,7 @@ fn write_on(writer: Arc<Running>, pool: PgPool, end: Arc<AtomicBool>) -> JoinHan
     })
 }
 
-/// Waits until the groups are held in these shares.
+/// Waits until the relays hold these numbers of groups.
 async fn until_shares(world: &World, expected: &[i64]) {
     wait::until("shares", PATIENCE, || async {
         let shares: Vec<i64> = sqlx::query_scalar(
@@ -56,7 +56,7 @@ async fn until_shares(world: &World, expected: &[i64]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relays_share_the_groups_under_load_and_publish_nothing_twice() {
-    // The server forgets ids at once, so that a second publish of a fact would be seen.
+    // A tiny duplicate window, so that the server would not hide an event that is published twice.
     let mut forgetful = stream();
     forgetful["duplicate_window"] = json!(100_000_000);
     let world = World::declared(&forgetful, &durable()).await;
@@ -120,7 +120,7 @@ async fn a_relay_that_lost_its_leases_settles_nothing() {
     world.until_published().await;
     proxy.blackhole(Direction::ToClient);
     running.publish(&facts(1..31)).await.unwrap();
-    wait::until("facts on the stream", PATIENCE, || async {
+    wait::until("events on the stream", PATIENCE, || async {
         if world.stored().await.len() == 31 { Ok(()) } else { Err("not yet") }
     })
     .await
@@ -143,9 +143,9 @@ async fn a_relay_that_lost_its_leases_settles_nothing() {
     running.stop().await.unwrap();
 }
 
-/// What it has left says that it lives, and holds everything, for two more hours.
+/// The dead relay's rows make it look alive, and holding every lease, for two more hours.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_relay_that_died_before_the_clock_was_set_back_holds_nothing_up() {
+async fn a_relay_that_died_before_a_clock_step_back_blocks_nothing() {
     let world = World::start().await;
     sqlx::raw_sql(
         "insert into mesh.outbox_relay values (gen_random_uuid(), 'dead', clock_timestamp() + interval '2 hours');
@@ -166,7 +166,7 @@ async fn a_relay_that_died_before_the_clock_was_set_back_holds_nothing_up() {
 }
 
 #[tokio::test]
-async fn a_relay_that_stops_gives_up_its_leases_at_once() {
+async fn a_stopping_relay_releases_its_leases_at_once() {
     let world = World::start().await;
     let running = world.run(service()).await;
     running.publish(&facts(0..50)).await.unwrap();

@@ -1,11 +1,11 @@
-//! Every major of an occurrence is said in one transaction, under ids that follow from the occurrence.
+//! All major versions of an occurrence are published in one transaction, with ids derived from the occurrence.
 
 use envelope::ids;
 use mesh::Verdict;
 use mesh::testing::{TestBed, message};
 use uuid::Uuid;
 
-use super::{CloseOpened, Closed, hear};
+use super::{CloseOpened, Closed, deliver_one};
 use crate::probe::{Opened, service};
 use crate::world::{World, database};
 
@@ -28,36 +28,42 @@ async fn rows(pool: &sqlx::PgPool) -> Vec<Row> {
 }
 
 #[tokio::test]
-async fn the_older_major_is_said_right_before_the_newer_one_under_ids_of_one_occurrence() {
+async fn the_older_version_is_published_just_before_the_newer_one() {
     let database = database().await;
     let bed = TestBed::new(service().subscribe(CloseOpened), database.pool().clone());
     let cause = Uuid::from_u128(0x0198_d2f0_1c2b_u128 << 80 | 5);
     let opened = message(&Opened { id: KEY, n: 1 }, cause).unwrap();
-    assert_eq!(hear(&bed, &opened).await, Verdict::Handled);
+    assert_eq!(deliver_one(&bed, &opened).await, Verdict::Handled);
 
-    // A fact and its twin are one thing told: what is told next keeps the id that it had when there was one major.
-    let told = |ordinal| ids::derive(cause, "probe/close-opened", ordinal);
+    // Both versions share one ordinal, so the next event keeps the id that it had before dual publishing.
+    let occurrence_at = |ordinal| ids::derive(cause, "probe/close-opened", ordinal);
     let row = |event_type: &str, id: Uuid, occurrence: Option<Uuid>, version, body: String| {
         let text = |id: Uuid| id.to_string();
         (event_type.to_owned(), id, occurrence.map(text), Some(text(cause)), version, body)
     };
-    let twin = |major, unit: &str, n, ordinal, version| {
+    let version_row = |major, unit: &str, n, ordinal, version| {
         let body = format!(r#"{{"id":"{KEY}","{unit}":{n}}}"#);
-        row(&format!("probe.closed.v{major}"), ids::of_major(told(ordinal), major), Some(told(ordinal)), version, body)
+        row(
+            &format!("probe.closed.v{major}"),
+            ids::of_major(occurrence_at(ordinal), major),
+            Some(occurrence_at(ordinal)),
+            version,
+            body,
+        )
     };
     let expected = [
-        twin(1, "minutes", 2, 0, 1),
-        twin(2, "seconds", 120, 0, 2),
-        twin(1, "minutes", 3, 1, 3),
-        twin(2, "seconds", 180, 1, 4),
-        row("probe.answered.v1", told(2), None, 5, format!(r#"{{"id":"{KEY}","n":1}}"#)),
+        version_row(1, "minutes", 2, 0, 1),
+        version_row(2, "seconds", 120, 0, 2),
+        version_row(1, "minutes", 3, 1, 3),
+        version_row(2, "seconds", 180, 1, 4),
+        row("probe.answered.v1", occurrence_at(2), None, 5, format!(r#"{{"id":"{KEY}","n":1}}"#)),
     ];
     assert_eq!(rows(database.pool()).await, expected);
-    assert_eq!(expected[0].1, told(0), "the first major keeps the id that it always had");
+    assert_eq!(expected[0].1, occurrence_at(0), "the first major keeps the id that it always had");
 }
 
 #[tokio::test]
-async fn a_flow_may_begin_with_twins() {
+async fn a_flow_may_begin_with_a_dual_published_event() {
     let world = World::start().await;
     let running = world.run(service()).await;
     running.publish(&[Closed { id: KEY, seconds: 60 }, Closed { id: KEY, seconds: 120 }]).await.unwrap();
@@ -70,7 +76,7 @@ async fn a_flow_may_begin_with_twins() {
         assert_eq!(message.header("ce-sequence"), format!("{version:020}"));
         assert_eq!(message.header("ce-occurrenceid"), stored[(version - 1) / 2 * 2].id().to_string());
     }
-    // What follows in the transaction names a fact that is in the stream before it.
+    // The next event in the transaction names as its cause a message that precedes it in the stream.
     assert_eq!(
         stored.iter().map(|message| message.header("ce-causationid")).collect::<Vec<_>>(),
         [String::new(), String::new(), newer.id().to_string(), newer.id().to_string(),]

@@ -1,7 +1,7 @@
-//! The address of a database, read as libpq reads it, with a password that no message shows.
+//! Parses a database URL as libpq does. No message shows its password.
 //!
-//! sqlx passes over parameters that it does not know, and takes some of those that it knows more lightly than libpq. So it is only
-//! given what was understood here: each parameter is honoured, refused, or named in a warning.
+//! sqlx ignores unknown parameters, and is less strict than libpq about some known ones. It therefore gets only the parameters
+//! validated here: each one is honoured, rejected, or named in a warning.
 
 mod parameters;
 mod syntax;
@@ -25,7 +25,7 @@ pub struct DatabaseUrl {
     warnings: Vec<String>,
 }
 
-/// Why an address cannot be used. Neither part holds anything that may be a password.
+/// An invalid URL. Neither field contains anything that may be a password.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Unusable {
     /// The parameter, variable or file.
@@ -36,8 +36,8 @@ pub(super) struct Unusable {
 /// Looks up a variable of the environment.
 pub(super) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// How long a transaction may stand still inside before the server ends it. A process that is stopped or cut off must not
-/// hold the lock of an aggregate for longer than a fact takes to be delivered elsewhere.
+/// How long a transaction may be idle before the server ends it. A stopped or partitioned process must not hold an aggregate's
+/// lock for longer than it takes to redeliver the event to another replica.
 pub(crate) const IDLE_IN_TRANSACTION: Duration = Duration::from_secs(30);
 
 impl DatabaseUrl {
@@ -46,26 +46,26 @@ impl DatabaseUrl {
     pub fn connect_options(&self, application_name: &str) -> PgConnectOptions {
         self.with_current_files(&self.options)
             .application_name(application_name)
-            // The client asks after every statement whether the log wants it. With one filter for lines and one for spans,
-            // a refusal is remembered by the thread and silences the next span, and with it the trace of an order.
+            // sqlx checks after every statement whether logging is enabled. With separate filters for log lines and spans, the
+            // thread caches a negative result, which suppresses the next span and breaks its trace.
             .disable_statement_logging()
             .options([("idle_in_transaction_session_timeout", IDLE_IN_TRANSACTION.as_millis())])
-            // For single statements. Transactions say it themselves, which also passes a pooler.
+            // For single statements. Transactions set the level explicitly, which also works through a pooler.
             .options([("default_transaction_isolation", "read committed")])
     }
 
-    /// The same options with the files of TLS as they are now. sqlx keeps what it has read, for all clones, until a setting of
-    /// TLS is made (sqlx#4242): a process would show its first certificate until that has expired.
+    /// Returns `options` with the TLS files reloaded. sqlx caches them across clones until a TLS setting changes (sqlx#4242),
+    /// so a process would otherwise present its first certificate until that expires.
     pub(crate) fn with_current_files(&self, options: &PgConnectOptions) -> PgConnectOptions {
         self.tls.apply(options.clone())
     }
 
-    /// What the address asks for and does not get in the way that libpq gives it.
+    /// Warnings about parameters that behave differently than with libpq.
     pub(crate) fn warnings(&self) -> &[String] {
         &self.warnings
     }
 
-    /// Reads an address, and the variables of libpq for what it leaves out.
+    /// Parses a URL, falling back to libpq's environment variables for omitted parameters.
     pub(super) fn read(text: &str, environment: Environment<'_>) -> Result<Self, Unusable> {
         let mut parameters = Parameters::of(syntax::parse(text)?, environment)?;
         let options = parameters.connect_options()?;

@@ -1,4 +1,4 @@
-//! libpq's connection parameters, as of PostgreSQL 18, and what becomes of each.
+//! libpq's connection parameters, as of PostgreSQL 18, and how each is handled.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -9,16 +9,16 @@ use sqlx::postgres::PgConnectOptions;
 use super::syntax::{SEVERAL_HOSTS, UNENCODED, Written};
 use super::{Environment, Unusable};
 
-/// What is done with a parameter.
+/// How a parameter is handled.
 #[derive(Debug, Clone, Copy)]
 enum Rule {
     /// Given to sqlx, which does what libpq does.
     Passed,
     /// Decided by [`super::tls`].
     Tls,
-    /// These values ask for what happens anyway. Any other asks for a protection that there is not, and is refused.
+    /// The listed values match the actual behaviour. Any other requests an unsupported protection, and is rejected.
     Only(&'static [&'static str], &'static str),
-    /// These values ask for what happens anyway. Any other protects nothing, and is named in a warning.
+    /// The listed values match the actual behaviour. Any other does not affect security, and causes a warning.
     Ignored(&'static [&'static str]),
 }
 
@@ -53,7 +53,7 @@ const KNOWN: [(&str, &str, Rule); 53] = [
     (
         "ssl_min_protocol_version",
         "PGSSLMINPROTOCOLVERSION",
-        Only(&["TLSv1", "TLSv1.1", "TLSv1.2"], "TLS 1.2 and 1.3 are spoken; have the server insist on 1.3"),
+        Only(&["TLSv1", "TLSv1.1", "TLSv1.2"], "TLS 1.2 and 1.3 are supported; have the server insist on 1.3"),
     ),
     ("require_auth", "PGREQUIREAUTH", Only(&[], "not supported; sslmode=verify-full proves who asks for the password")),
     ("requirepeer", "PGREQUIREPEER", Only(&[], "not supported; protect the folder of the socket")),
@@ -94,8 +94,8 @@ const KNOWN: [(&str, &str, Rule); 53] = [
     ("max_protocol_version", "PGMAXPROTOCOLVERSION", Ignored(&["3.0"])),
 ];
 
-/// A parameter of another driver with one of these in its name asks for a protection.
-const PROTECTING: [&str; 8] = ["ssl", "tls", "cert", "auth", "crypt", "gss", "verif", "secur"];
+/// An unknown parameter whose name contains one of these is assumed to be another driver's security setting.
+const SECURITY_WORDS: [&str; 8] = ["ssl", "tls", "cert", "auth", "crypt", "gss", "verif", "secur"];
 
 /// A value, and the parameter or variable that gave it.
 #[derive(Debug, Clone)]
@@ -104,17 +104,17 @@ pub(super) struct Given {
     pub(super) value: String,
 }
 
-/// What an address and the environment ask for.
+/// The parameters from a URL and the environment.
 #[derive(Debug, Default)]
 pub(super) struct Parameters {
     given: BTreeMap<&'static str, Given>,
-    /// What sqlx writes as `options[name]=value`.
+    /// Server settings in sqlx's syntax, `options[name]=value`.
     settings: Vec<(String, String)>,
     pub(super) warnings: Vec<String>,
 }
 
 impl Parameters {
-    /// The address counts more than the environment, and the last of two mentions more than the first.
+    /// Merges the parameters. The URL overrides the environment, and a later occurrence overrides an earlier one.
     pub(super) fn of(written: Vec<Written>, environment: Environment<'_>) -> Result<Self, Unusable> {
         let mut parameters = Self::default();
         for (name, by, _) in KNOWN.into_iter().filter(|(_, variable, _)| !variable.is_empty()) {
@@ -139,7 +139,7 @@ impl Parameters {
         let bare = |name: &str| name.to_ascii_lowercase().replace(['-', '_'], "");
         let wanted = if name == "ssl-ca" { "sslrootcert".to_owned() } else { bare(&name) };
         if let Some((known, ..)) = KNOWN.into_iter().find(|(known, ..)| bare(known) == wanted) {
-            // Options add up.
+            // Repeated `options` accumulate.
             let earlier = self.given.get(known).filter(|_| known == "options");
             let value = earlier.map(|earlier| format!("{} {value}", earlier.value)).unwrap_or(value);
             self.given.insert(known, Given { by: known, value });
@@ -147,7 +147,7 @@ impl Parameters {
             self.settings.push((setting.to_owned(), value));
         } else if may_be_secret || !wanted.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'.') {
             return Err(UNENCODED.into());
-        } else if PROTECTING.iter().any(|word| wanted.contains(word)) {
+        } else if SECURITY_WORDS.iter().any(|word| wanted.contains(word)) {
             return Err(Unusable::about(name, "not a parameter of libpq; ask for TLS with sslmode=verify-full"));
         } else {
             self.warnings.push(format!("{name} is not a parameter of libpq and has no effect"));
@@ -159,7 +159,7 @@ impl Parameters {
         self.given.get(name)
     }
 
-    /// Where to connect and as whom. By way of a URL, because only then does sqlx look into the password file.
+    /// Builds the options for host and user. They go through a URL, because only then does sqlx read the password file.
     pub(super) fn connect_options(&self) -> Result<PgConnectOptions, Unusable> {
         let mut pairs = Vec::new();
         for (name, ..) in KNOWN.into_iter().filter(|(.., rule)| matches!(rule, Passed)) {
@@ -187,7 +187,7 @@ fn check(name: &str, value: &str) -> Result<(), &'static str> {
     if is_usable { Ok(()) } else { Err(why) }
 }
 
-/// A name, an address, or the folder of a socket.
+/// Accepts a host name, an IP address or a socket directory.
 fn is_host(host: &str) -> bool {
     (host.starts_with('/') && !host.contains(['@', '=']))
         || host.trim_start_matches('[').trim_end_matches(']').parse::<Ipv6Addr>().is_ok()

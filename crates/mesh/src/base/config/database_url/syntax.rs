@@ -1,4 +1,4 @@
-//! Takes a connection URI apart. Unlike in a URL of the web, `#` and `+` stand for themselves.
+//! Splits a connection URI into parameters. Unlike in a web URL, `#` and `+` are literal.
 
 use percent_encoding::percent_decode_str;
 
@@ -7,7 +7,7 @@ use super::Unusable;
 const FORM: &str = "expected postgres://user:password@host:port/database";
 const KEYWORDS: &str = "expected postgres://user:password@host:port/database; the form `host=.. user=..` is not read";
 
-/// For whatever may be a piece of a password that has spilled over, and so must not be quoted.
+/// The error for text that may be part of an unencoded password, and so must not be quoted.
 pub(super) const UNENCODED: &str = "expected postgres://user:password@host:port/database?name=value; percent-encode \
                                     / ? @ & = in a user, a password or a database (%2F %3F %40 %26 %3D)";
 pub(super) const SEVERAL_HOSTS: &str =
@@ -18,13 +18,13 @@ pub(super) const SEVERAL_HOSTS: &str =
 pub(super) struct Written {
     pub(super) name: String,
     pub(super) value: String,
-    /// It stands where the rest of a password would that was not encoded.
+    /// The parameter is at a position where it could be the rest of an unencoded password.
     pub(super) may_be_secret: bool,
 }
 
 /// The parts of the address under libpq's names, then those of its query.
 pub(super) fn parse(text: &str) -> Result<Vec<Written>, Unusable> {
-    // A secret that was made from a file brings the file's mark and last line break along.
+    // A secret created from a file includes the file's byte order mark and final line break.
     let text = text.trim_start_matches('\u{feff}').trim();
     let Some(rest) = text.strip_prefix("postgres://").or_else(|| text.strip_prefix("postgresql://")) else {
         return Err(if text.contains('=') && !text.contains("://") { KEYWORDS } else { FORM }.into());

@@ -68,7 +68,7 @@ fn no_parameter_gives_less_protection_than_it_does_with_libpq() {
 }
 
 #[test]
-fn the_variables_of_libpq_count_where_the_address_is_silent() {
+fn libpq_variables_apply_to_parameters_that_the_url_omits() {
     let address = "postgres://kim@db/orders";
     assert_eq!(mode(&read(address, &[("PGSSLMODE", "require")]).unwrap()), "Require");
     assert_eq!(mode(&read(&format!("{address}?sslmode=disable"), &[("PGSSLMODE", "require")]).unwrap()), "Disable");
@@ -84,7 +84,7 @@ fn the_variables_of_libpq_count_where_the_address_is_silent() {
 }
 
 #[test]
-fn what_cannot_be_honoured_is_refused_by_name() {
+fn unsupported_parameters_are_rejected_by_name() {
     for (query, refusal) in [
         ("sslmode=no-verify", "sslmode: expected disable, allow,"),
         ("sslmode=disable&channel_binding=require", "channel_binding: `require` needs TLS"),
@@ -131,7 +131,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn a_ca_file_is_verified_by_whatever_mode_libpq_verifies_it_and_however_it_was_saved() {
+async fn a_ca_file_is_used_in_every_verifying_mode_even_with_a_bom() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync().mutual_tls()).await.unwrap();
     postgres.create_role_database("orders", "orders").await.unwrap();
     let (ours, folder) = (postgres.tls_files().unwrap(), testkit::scratch::dir("marked").unwrap());

@@ -1,7 +1,7 @@
-//! TLS with the database: never weaker than what libpq makes of the same parameters.
+//! Chooses the TLS mode for the database. It is never weaker than libpq's for the same parameters.
 //!
-//! sqlx trusts the public authorities beside the file that it is given. Without a look at the name, anybody's certificate would
-//! do. So wherever libpq verifies the server at all, the name is verified too.
+//! sqlx trusts the public CAs in addition to the given CA file, so without a host name check any public certificate would pass.
+//! Wherever libpq verifies the server at all, the host name is therefore verified too.
 
 use std::path::{Path, PathBuf};
 
@@ -72,7 +72,7 @@ impl Tls {
         Ok(Self { mode, authority, client: client(parameters)? })
     }
 
-    /// Sets all of it, over what sqlx has found in the environment.
+    /// Applies all TLS settings, overriding those that sqlx read from the environment.
     pub(super) fn apply(&self, options: PgConnectOptions) -> PgConnectOptions {
         let options = options.ssl_mode(self.mode);
         let options = match self.authority.as_ref().map_or(Pem::Inline(String::new()), Pem::readable) {
@@ -107,7 +107,7 @@ fn asked_mode(parameters: &Parameters) -> Result<Option<PgSslMode>, Unusable> {
     Ok(mode)
 }
 
-/// What requires channel binding, if anything does. It is there to prove who the server is, which a certificate does too.
+/// Returns the setting that requires channel binding, if any. Binding authenticates the server, as a verified certificate does.
 fn binds_channel(parameters: &Parameters) -> Result<Option<&'static str>, Unusable> {
     let Some(Given { by, value }) = parameters.get("channel_binding") else { return Ok(None) };
     match value.as_str() {
@@ -151,7 +151,7 @@ impl Pem {
         Err(Unusable::about(about, why))
     }
 
-    /// As sqlx can read it: it finds nothing behind a byte order mark.
+    /// Converts to a form that sqlx can read: it cannot parse a file with a byte order mark.
     fn readable(&self) -> Self {
         match self {
             Self::File(path) => text_file::read_if_marked(path).map_or_else(|| self.clone(), Self::Inline),

@@ -16,7 +16,7 @@ fn faults_are_read() {
 }
 
 #[test]
-fn what_cannot_be_read_is_named() {
+fn a_parse_error_names_the_invalid_part() {
     let error = |faults: &str| faults.parse::<Faults>().unwrap_err();
     assert_eq!(error("relay.after_claim"), FaultError::Form("relay.after_claim".to_owned()));
     assert_eq!(error("relay.after_claim=3"), FaultError::Form("relay.after_claim=3".to_owned()));

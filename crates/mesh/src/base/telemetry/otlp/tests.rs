@@ -52,7 +52,7 @@ async fn spans_arrive_at_the_collector_when_the_process_ends() {
 }
 
 #[tokio::test]
-async fn a_collector_that_is_away_costs_a_service_nothing_but_spans() {
+async fn an_unavailable_collector_only_loses_spans() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}/v1/traces", listener.local_addr().unwrap());
     drop(listener);
@@ -60,7 +60,7 @@ async fn a_collector_that_is_away_costs_a_service_nothing_but_spans() {
     tracing::subscriber::with_default(registry().with(log::spans(&provider)), || {
         tracing::info_span!("deliver").in_scope(|| {});
     });
-    // It says so and returns; the last export may fail within it or before.
+    // Shutdown must return. The last export may fail during it or before, so its result is ignored.
     let _ = provider.shutdown();
 }
 

@@ -67,7 +67,7 @@ fn the_schedule_counts_from_the_end_of_the_last_comparison() {
 }
 
 #[test]
-fn a_clock_that_was_set_back_puts_nothing_off() {
+fn a_clock_that_was_set_back_delays_nothing() {
     let before = Reconciliation { now: at(-3_600), ..compared() };
     assert_eq!(due(&before, look(50), QUIET), Some(Cause::Schedule));
     let failed = Moment { pause: Some(Duration::from_secs(20)), ..QUIET };
@@ -75,7 +75,7 @@ fn a_clock_that_was_set_back_puts_nothing_off() {
 }
 
 #[test]
-fn what_was_put_back_is_looked_at_again_and_holds_no_other_cause_up() {
+fn republished_events_are_rechecked_without_delaying_other_causes() {
     let again = Moment { again_after: Some(Duration::from_secs(20)), ..QUIET };
     assert_eq!(due(&compared(), look(50), again), Some(Cause::Again));
     let early = Reconciliation { now: at(129), ..compared() };

@@ -9,21 +9,21 @@ fn sent(stream_sequence: i64, stream_created: OffsetDateTime) -> Sent {
 }
 
 #[test]
-fn the_ends_of_the_stream_decide_without_a_question() {
+fn sequences_outside_the_stream_need_no_lookup() {
     let look = Look { created: CREATED, first_sequence: 10, last_sequence: 20, max_age: None, only_ages: true };
     let (young, old) = (CREATED, CREATED + time::Duration::SECOND);
     let other = CREATED + time::Duration::SECOND;
-    assert_eq!(judge(look, young, &sent(21, CREATED)), Some(false), "the stream has not come that far");
+    assert_eq!(judge(look, young, &sent(21, CREATED)), Some(false), "beyond the end of the stream");
     assert_eq!(judge(look, old, &sent(9, CREATED)), Some(true), "expired, which is no loss");
-    assert_eq!(judge(look, young, &sent(9, CREATED)), Some(false), "it had time left");
+    assert_eq!(judge(look, young, &sent(9, CREATED)), Some(false), "removed before its expiry");
     let full = Look { only_ages: false, ..look };
     assert_eq!(
         judge(full, young, &sent(9, CREATED)),
         Some(true),
-        "it made room for another: back it would push out one more"
+        "evicted for space: republishing it would evict another"
     );
     for expired in [young, old] {
-        assert_eq!(judge(look, expired, &sent(9, other)), Some(false), "the number of another stream");
+        assert_eq!(judge(look, expired, &sent(9, other)), Some(false), "a sequence of another stream");
         for sequence in [10, 20] {
             assert_eq!(judge(look, expired, &sent(sequence, CREATED)), None);
             assert_eq!(

@@ -5,7 +5,7 @@ use super::*;
 use crate::postgres::schema;
 
 #[test]
-fn stretches_grow_where_little_was_sent_and_shrink_where_much_was() {
+fn ranges_grow_in_quiet_periods_and_shrink_in_busy_ones() {
     let minute = Duration::from_secs(60);
     assert_eq!(next_length(minute, 0), 2 * minute);
     assert_eq!(next_length(minute, 5_000), minute);
@@ -13,7 +13,7 @@ fn stretches_grow_where_little_was_sent_and_shrink_where_much_was() {
     assert_eq!(next_length(SHORTEST, 50_000), SHORTEST);
 }
 
-/// A thousand facts a second for a minute, and none since. Returns the end of that minute.
+/// Inserts a thousand sent events per second for one minute. Returns the end of that minute.
 async fn busy_minute(pool: &PgPool) -> OffsetDateTime {
     sqlx::query(
         "insert into mesh.outbox_sent (bucket_group, seq, event_id, subject, event_type, partition_key, key_version, headers,
@@ -28,18 +28,18 @@ async fn busy_minute(pool: &PgPool) -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp(1_769_850_060).unwrap()
 }
 
-/// Vacuum has not seen yet what a relay has just published.
+/// Rows that the relay has just published are not vacuumed yet.
 #[tokio::test]
-async fn a_stretch_is_read_without_what_was_sent_after_it() {
+async fn reading_a_range_does_not_scan_later_rows() {
     let database = schema::migrated().await;
     let from = busy_minute(database.pool()).await - Duration::from_secs(60);
-    // One session in one transaction, which knows how many rows it has read.
+    // Use one session and one transaction, whose statistics count the rows read.
     let pool = PgPoolOptions::new().max_connections(1).connect(database.url()).await.unwrap();
     sqlx::raw_sql("begin; set local max_parallel_workers_per_gather = 0").execute(&pool).await.unwrap();
 
-    let outage = Stretch { from: from - Duration::from_secs(3_600), until: from };
+    let outage = TimeRange { from: from - Duration::from_secs(3_600), until: from };
     assert!(!sent::are_more_than(&pool, ROWS_MAX, outage).await.unwrap());
-    assert_eq!(sent::within(&pool, Stretch { from, until: from + SHORTEST }, 1).await.unwrap().len(), 1_000);
+    assert_eq!(sent::within(&pool, TimeRange { from, until: from + SHORTEST }, 1).await.unwrap().len(), 1_000);
 
     let read = "select sum(seq_tup_read + idx_tup_fetch)::bigint from pg_stat_xact_user_tables";
     let read: i64 = sqlx::query_scalar(read).fetch_one(&pool).await.unwrap();
@@ -47,17 +47,17 @@ async fn a_stretch_is_read_without_what_was_sent_after_it() {
 }
 
 #[tokio::test]
-async fn a_busy_time_behind_a_quiet_one_is_taken_in_pieces() {
+async fn a_busy_period_next_to_a_quiet_one_is_split() {
     let database = schema::migrated().await;
     let busy_until = busy_minute(database.pool()).await;
-    let back_from = |until: OffsetDateTime| move |length: Duration| Stretch { from: until - length, until };
+    let back_from = |until: OffsetDateTime| move |length: Duration| TimeRange { from: until - length, until };
     let fitting = async |until, seconds, sampled| {
         super::fitting(database.pool(), Duration::from_secs(seconds), sampled, back_from(until))
             .await
             .unwrap()
             .as_secs()
     };
-    assert_eq!(fitting(busy_until, 64, 1).await, 16, "16,000 facts, where 32 s hold 32,000");
+    assert_eq!(fitting(busy_until, 64, 1).await, 16, "16,000 events, where 32 s hold 32,000");
     assert_eq!(fitting(busy_until, 64, 3).await, 64, "20,000 of 60,000 are looked at");
     assert_eq!(fitting(busy_until + Duration::from_secs(3_600), 4_096, 1).await, 2_048, "the quiet time comes first");
 }

@@ -23,7 +23,7 @@ async fn a_round_reads_its_rows_and_not_the_backlog() {
     round_reads_its_own_rows(&database).await;
 }
 
-/// The usual state of an outbox when the broker goes away: it has pages, and the statistics say that there is nothing in them.
+/// The usual state of an outbox when the broker becomes unavailable: it has pages, but the statistics show them as empty.
 #[tokio::test]
 async fn a_backlog_is_not_read_whole_where_vacuum_found_the_outbox_empty() {
     let database = schema::migrated().await;
@@ -59,11 +59,11 @@ async fn round_reads_its_own_rows(database: &TestDatabase) {
     let rows = above(&mut *tx, &[range], &in_flight, &held, 100).await.unwrap();
     assert_eq!(rows.iter().map(|row| row.seq).collect::<Vec<_>>(), (1_001..=1_100).collect::<Vec<_>>());
 
-    // Those in flight, those wanted, and not the backlog.
+    // The claim reads the rows in flight and the requested ones, but not the backlog.
     let read = rows_read(&mut tx).await;
     assert!(read <= 1_200, "{read} rows were read");
 
-    // The same for the statements that look for them and move them.
+    // The same holds for the statements that find and move them.
     let owner = Uuid::from_u128(1);
     sqlx::query("update mesh.outbox_lease set owner = $1, epoch = 1").bind(owner).execute(&mut *tx).await.unwrap();
     let acknowledged = |row: &Row| {
@@ -90,9 +90,9 @@ async fn rows_read(tx: &mut PgConnection) -> i64 {
     .unwrap()
 }
 
-/// Compiling a statement takes longer than any of the relay's statements; a refused plan costs enough to begin with it.
+/// JIT compilation takes longer than any of the relay's statements, and the cost of a disabled plan type is enough to trigger it.
 #[tokio::test]
-async fn no_statement_is_compiled() {
+async fn no_statement_is_jit_compiled() {
     let database = schema::migrated().await;
     let pool = relay_pool(&database).await;
     let plan: Vec<String> = sqlx::query_scalar("explain analyze select f from generate_series(1, 3) f order by f desc")

@@ -13,9 +13,9 @@ use crate::postgres::schema;
 
 const EPOCH: i64 = 7;
 
-/// Until the keys behind dead rows are read anew, nothing but the relay's own note keeps the later facts of the key back.
+/// Until the keys with dead rows are reloaded, only the relay's in-memory state blocks the key's later events.
 #[tokio::test]
-async fn the_key_of_a_row_that_was_put_aside_is_held_though_the_answer_is_lost() {
+async fn a_dead_row_blocks_its_key_even_if_the_database_reply_is_lost() {
     let database = schema::migrated().await;
     let context = ServiceContext::new("orders", "test", Arc::new(crate::base::clock::System));
     sqlx::query(
@@ -44,13 +44,13 @@ async fn the_key_of_a_row_that_was_put_aside_is_held_though_the_answer_is_lost()
     let broker = Broker::connect(nowhere, Arc::clone(&context)).await.unwrap();
     let mut relay =
         Relay::new(pool, context, broker, crate::outbox::handover::Handover::new().1, CancellationToken::new());
-    // From the second time on the statement is prepared: the first answer that is lost is that of its execution.
+    // The first call prepares the statement, so the reply lost in the second is that of its execution.
     relay.refuse(&rows[0], "never").await.unwrap();
     proxy.cut_after(Direction::ToClient, 0);
     relay.refuse(&rows[1], "never").await.unwrap_err();
 
     let dead: i64 =
         sqlx::query_scalar("select count(*) from mesh.outbox_dead").fetch_one(database.pool()).await.unwrap();
-    assert_eq!(dead, 2, "it was put aside all the same");
+    assert_eq!(dead, 2, "the row moved to outbox_dead anyway");
     assert!(relay.reader.blocked.is_held(&rows[1].key, Instant::now()));
 }

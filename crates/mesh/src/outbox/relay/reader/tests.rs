@@ -20,19 +20,19 @@ fn reader_of(pool: &PgPool) -> Reader {
     reader
 }
 
-/// Facts of group 0; the first of them gets the next `seq`.
-async fn insert(connection: impl Executor<'_, Database = Postgres>, facts: i64) {
+/// Inserts events into group 0; the first gets the next `seq`.
+async fn insert(connection: impl Executor<'_, Database = Postgres>, events: i64) {
     sqlx::query(
         "insert into mesh.outbox (bucket_group, event_id, subject, event_type, partition_key, key_version, headers, payload)
          select 0, gen_random_uuid(), 'evt.a.b.v1.0', 'a.b.v1', 'key ' || n, 1, '[]', '{}' from generate_series(1, $1) n",
     )
-    .bind(facts)
+    .bind(events)
     .execute(connection)
     .await
     .unwrap();
 }
 
-/// Gathers what can be proven now: a proof that has to wait for writers takes two looks.
+/// Advances the floors as far as can be proven now. A proof that waits for writers takes two rounds.
 async fn prove(reader: &mut Reader) {
     look(reader).await;
     look(reader).await;
@@ -64,16 +64,16 @@ async fn a_row_that_commits_late_is_read_although_later_ones_are_in_flight() {
 }
 
 #[tokio::test]
-async fn what_is_final_and_in_flight_is_not_come_upon_again() {
+async fn proven_rows_in_flight_are_not_scanned_again() {
     let (database, mut reader) = reader().await;
     insert(database.pool(), 3 * ROUND).await;
     prove(&mut reader).await;
     assert_eq!(claimed(&mut reader).await, (1..=ROUND).collect::<Vec<_>>());
-    // As after their move, which this test leaves out: nothing is read again for it.
+    // Settle the rows without moving them, to show that the next claim does not read them again.
     reader.settled(1..=ROUND);
     assert_eq!(claimed(&mut reader).await, (ROUND + 1..=2 * ROUND).collect::<Vec<_>>());
     assert_eq!(reader.groups[0].range().after, 2 * ROUND);
-    assert_eq!(reader.in_flight_behind_the_taken(), Vec::<i64>::new());
+    assert_eq!(reader.in_flight_in_claim_range(), Vec::<i64>::new());
 }
 
 #[tokio::test]
@@ -96,7 +96,7 @@ async fn the_rows_of_a_key_that_was_held_are_read_when_it_is_free() {
     assert_eq!(claimed(&mut reader).await, [1, 3]);
     reader.set_dead_keys(Vec::new());
     assert_eq!(claimed(&mut reader).await, [2]);
-    // The same for one whose time has come, which nobody tells the reader.
+    // The same holds for a key whose back-off ends, of which the reader is not notified.
     insert(database.pool(), 2).await;
     prove(&mut reader).await;
     reader.blocked.failed("key 1", Instant::now(), 1.0);
@@ -105,9 +105,9 @@ async fn the_rows_of_a_key_that_was_held_are_read_when_it_is_free() {
     assert_eq!(claimed(&mut reader).await, [4]);
 }
 
-/// The server recovers under its old start time, and its sequence goes on from what was flushed.
+/// The server recovers with its old start time, and its sequence resumes from the last flushed value.
 #[tokio::test]
-async fn what_was_proven_before_the_server_crashed_hides_nothing_afterwards() {
+async fn a_floor_from_before_a_server_crash_hides_no_rows() {
     let options = PostgresOptions::new().setting("wal_writer_delay", "10s");
     let postgres = testkit::Postgres::start(options).await.unwrap();
     postgres.create_role_database("mesh", "mesh").await.unwrap();
@@ -123,11 +123,11 @@ async fn what_was_proven_before_the_server_crashed_hides_nothing_afterwards() {
     let session = rustix::process::Pid::from_raw(session).unwrap();
     rustix::process::kill_process(session, rustix::process::Signal::KILL).unwrap();
     drop(lost);
-    // Its session ends with all others, in a moment.
+    // The reader's session ends shortly, with all the others.
     while reader.claim().await.is_ok() {}
     let recovered = || async { pool.acquire().await.map(drop).map_err(|error| error.to_string()) };
     wait::until("the recovery of the server", Duration::from_secs(20), recovered).await.unwrap();
-    // Nobody is left who could have been waited for.
+    // The writer that the proof was waiting for is gone.
     look(&mut reader).await;
     insert(&pool, 600).await;
     prove(&mut reader).await;

@@ -7,7 +7,7 @@ use crate::postgres::schema;
 const OWNER: Uuid = Uuid::from_u128(1);
 const EPOCH: i64 = 7;
 
-/// Three facts in group 0, which [`OWNER`] holds at [`EPOCH`].
+/// Three events in group 0, which [`OWNER`] holds at [`EPOCH`].
 async fn outbox() -> TestDatabase {
     let database = schema::migrated().await;
     sqlx::query(
@@ -53,7 +53,7 @@ async fn acknowledged_rows_leave_only_under_the_lease_under_which_they_were_read
     assert_eq!(move_sent(pool, Uuid::from_u128(2), identity, &current).await.unwrap(), 0, "another owner");
     assert_eq!(move_sent(pool, OWNER, identity, &stale).await.unwrap(), 0, "the same owner in an earlier epoch");
     assert_eq!(count(&database, "select count(*) from mesh.outbox_sent").await, 0);
-    assert!(stayed(pool, OWNER, identity, &stale).await.unwrap().is_empty(), "they are another's now");
+    assert!(stayed(pool, OWNER, identity, &stale).await.unwrap().is_empty(), "they belong to another lease now");
     assert_eq!(count(&database, "select count(*) from mesh.outbox where last_error is null").await, 3);
     let kept = stayed(pool, OWNER, identity, &current[..2]).await.unwrap();
     let mut kept: Vec<_> = kept.iter().map(|row| (row.acknowledged.stream_sequence, row.key.as_str())).collect();
@@ -70,7 +70,7 @@ async fn acknowledged_rows_leave_only_under_the_lease_under_which_they_were_read
 }
 
 #[tokio::test]
-async fn refusals_are_counted_and_rows_put_aside_under_their_lease_only() {
+async fn refusals_and_dead_rows_are_recorded_only_under_their_lease() {
     let database = outbox().await;
     let pool = database.pool();
     let (current, stale) = (rows(&database, EPOCH).await, rows(&database, EPOCH - 1).await);
@@ -87,10 +87,10 @@ async fn refusals_are_counted_and_rows_put_aside_under_their_lease_only() {
     assert_eq!(dead_keys(pool).await.unwrap(), ["key 1"]);
 }
 
-/// After a failover that lost its last commits the sequences of lost facts are given to others, while what became of the lost
-/// ones is still being written down.
+/// After a failover that lost the last commits, new events reuse the sequences of lost ones, whose outcomes the relay may still
+/// be recording.
 #[tokio::test]
-async fn a_fact_under_the_sequence_of_a_lost_one_is_not_taken_for_it() {
+async fn an_event_reusing_a_lost_sequence_is_not_mistaken_for_the_lost_one() {
     let database = outbox().await;
     let pool = database.pool();
     let identity = StreamIdentity { created: OffsetDateTime::UNIX_EPOCH };
@@ -105,7 +105,7 @@ async fn a_fact_under_the_sequence_of_a_lost_one_is_not_taken_for_it() {
 }
 
 #[tokio::test]
-async fn a_claim_leaves_out_what_is_below_what_is_in_flight_and_what_is_held() {
+async fn a_claim_skips_rows_below_the_floor_in_flight_or_of_held_keys() {
     let database = outbox().await;
     let claim = async |after, in_flight: &[i64], held: &[String]| -> Vec<i64> {
         let range = Range { bucket_group: 0, epoch: EPOCH, after };

@@ -40,7 +40,7 @@ async fn a_schema_named_like_the_role_gets_no_second_history() {
     execute(&database, "create schema role").await;
     let refused = refusal(migrate_service(&options, "orders", &service(2)).await);
     assert!(refused.starts_with("the tables are in the schema public, and migrations would create theirs in role"));
-    // An upgrade of the runtime alone has no business with the path.
+    // Upgrading only the runtime does not depend on the path.
     execute(&database, "drop table mesh.service; delete from mesh._sqlx_migrations where version = 11").await;
     migrate_service(&options, "orders", &service(1)).await.unwrap();
     start(&options, "orders", &service(1)).await.unwrap();

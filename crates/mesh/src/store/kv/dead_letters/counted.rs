@@ -1,44 +1,44 @@
-//! How many letters wait, for the gauges.
+//! Counts dead letters for the gauges.
 
 use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::{Letters, pattern};
 use crate::delivery::dead_letter::State;
-use crate::delivery::dead_letter::refusal::GOING_ON;
+use crate::delivery::dead_letter::refusal::AUTO_RETRIED;
 use crate::nats::bucket::KvError;
 
-/// What is parked has to be read to be told apart. Whoever has read rests for so many times as long, however much there is.
-const REST: u32 = 20;
+/// Parked entries must be read to be classified. To bound that cost, a count is followed by a pause this many times as long.
+const PAUSE_FACTOR: u32 = 20;
 
-/// How many letters there are of each kind.
+/// The number of dead letters of each kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
-    /// Parked, and needing a person.
+    /// Parked, and waiting for an operator.
     pub(crate) parked: u64,
-    /// Parked, and going on by themselves.
+    /// Parked, and retried automatically.
     pub(crate) going_on: u64,
     pub(crate) dead: u64,
 }
 
-/// What the last look has found.
+/// The cached result of the last count.
 #[derive(Debug, Default)]
 pub(crate) struct Counted {
     counts: Counts,
-    /// The last write to the bucket before it: as long as that stays, so do the letters.
+    /// The bucket's last sequence before the count. While it is unchanged, so are the dead letters.
     last_write: Option<u64>,
-    /// The next look comes no sooner.
+    /// The earliest time of the next count.
     rests_until: Option<Instant>,
 }
 
-/// As much of a parked letter as tells what it needs.
+/// The only field of a parked entry that is needed to classify it.
 #[derive(Debug, Deserialize)]
 struct Parked {
     reason: String,
 }
 
 impl Letters {
-    /// How many letters wait, as far as anything has changed since the `last` look.
+    /// Counts the dead letters, reusing the `last` result if it is recent or nothing has changed.
     pub(crate) async fn count(&self, last: &mut Counted) -> Result<Counts, KvError> {
         let begun = Instant::now();
         if last.rests_until.is_some_and(|until| begun < until) {
@@ -49,13 +49,13 @@ impl Letters {
             return Ok(last.counts);
         }
         let parked = self.0.read_all::<Parked>(&pattern(State::Parked.as_str())).await?;
-        let going_on = parked.iter().filter(|letter| GOING_ON.contains(&letter.value.reason.as_str())).count();
+        let going_on = parked.iter().filter(|letter| AUTO_RETRIED.contains(&letter.value.reason.as_str())).count();
         let counts = Counts {
             parked: (parked.len() - going_on) as u64,
             going_on: going_on as u64,
             dead: self.0.count(&pattern(State::Dead.as_str())).await?,
         };
-        let rests_until = Some(Instant::now() + begun.elapsed() * REST);
+        let rests_until = Some(Instant::now() + begun.elapsed() * PAUSE_FACTOR);
         *last = Counted { counts, last_write: Some(last_write), rests_until };
         Ok(counts)
     }
@@ -76,9 +76,9 @@ mod tests {
     use crate::nats::bucket::Bucket;
     use crate::nats::{Broker, BrokerOptions};
 
-    /// One mailbox that is full for a day wakes nobody.
+    /// Deliveries that retry automatically, as for a mailbox that is full for a day, must not alert an operator.
     #[tokio::test]
-    async fn letters_that_go_on_by_themselves_are_told_from_those_that_need_a_person() {
+    async fn automatic_retries_are_counted_apart_from_manual_ones() {
         let nats = Nats::start(NatsOptions::new()).await.unwrap();
         let jetstream = jetstream::new(nats.admin().await.unwrap());
         let config = jetstream::kv::Config { bucket: "dead_post".to_owned(), ..jetstream::kv::Config::default() };
@@ -106,7 +106,7 @@ mod tests {
             store.put(place, format!(r#"{{"reason":"{reason}"}}"#).into()).await.unwrap();
         }
         until(Counts { parked: 1, going_on: 2, dead: 1 }).await;
-        // The next build cannot read it.
+        // The next build cannot decode the event.
         store.put("parked.mail.a.1", r#"{"reason":"bad_body"}"#.into()).await.unwrap();
         until(Counts { parked: 2, going_on: 1, dead: 1 }).await;
     }

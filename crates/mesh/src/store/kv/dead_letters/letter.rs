@@ -1,4 +1,4 @@
-//! One letter.
+//! The stored form of one dead letter.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use uuid::Uuid;
 use super::{Message, name_of};
 use crate::delivery::dead_letter::refusal::Failed;
 use crate::delivery::dead_letter::{DeadLetter, State};
-use crate::nats::bucket::Placed;
+use crate::nats::bucket::StoredEntry;
 use crate::store::kv::entry::{self, FailedAttempt};
 
-/// A kept delivery, in the members of the table `mesh.dead_letter`.
+/// A dead letter, with the same fields as the table `mesh.dead_letter`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::store::kv) struct Letter {
     pub(in crate::store::kv) subscriber: String,
@@ -32,10 +32,10 @@ pub(in crate::store::kv) struct Letter {
     pub(in crate::store::kv) stream_sequence: u64,
     pub(in crate::store::kv) build: String,
     pub(in crate::store::kv) message: Message,
-    /// Of a letter that was written again: what its first write said by itself.
+    /// The revision and time of the first write, once the dead letter has been rewritten.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::store::kv) first: Option<First>,
-    /// The wait before it is tried again by itself, from this write on.
+    /// The delay before the automatic retry, counted from this write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::store::kv) retry_after_millis: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -49,7 +49,7 @@ pub(in crate::store::kv) struct First {
     kept_at: Timestamp,
 }
 
-/// When, by whom and why a letter was given up for good.
+/// When, by whom and why a dead letter was discarded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::store::kv) struct Discarded {
     pub(in crate::store::kv) at: Timestamp,
@@ -57,10 +57,10 @@ pub(in crate::store::kv) struct Discarded {
     pub(in crate::store::kv) reason: String,
 }
 
-/// The state of a letter that blocks nobody.
+/// The state of a discarded dead letter, which no longer blocks its key.
 pub(in crate::store::kv) const DISCARDED: &str = "discarded";
 
-/// A detail is kept up to here, so that a letter stays below what the server takes.
+/// Details are truncated to this length, so that a dead letter stays below the server's `max_payload`.
 const DETAIL_CHARS_MAX: usize = 20_000;
 
 impl Letter {
@@ -86,7 +86,7 @@ impl Letter {
         }
     }
 
-    /// The end of its place in the bucket, which stays the same whatever becomes of it.
+    /// The suffix of its bucket key, which is the same in every state.
     pub(in crate::store::kv) fn name(&self) -> String {
         name_of(&self.subscriber, &self.partition_key, self.event_id)
     }
@@ -95,10 +95,10 @@ impl Letter {
         self.state == DISCARDED
     }
 
-    /// Whether it waits for nobody but an earlier one of its key, or for its time.
-    pub(in crate::store::kv) fn goes_on(&self) -> bool {
+    /// Whether it is retried automatically, after its predecessor or its back-off.
+    pub(in crate::store::kv) fn is_auto_retried(&self) -> bool {
         self.state == State::Parked.as_str()
-            && crate::delivery::dead_letter::refusal::GOING_ON.contains(&self.reason.as_str())
+            && crate::delivery::dead_letter::refusal::AUTO_RETRIED.contains(&self.reason.as_str())
     }
 
     pub(in crate::store::kv) fn retry_after(&self) -> Duration {
@@ -106,8 +106,8 @@ impl Letter {
     }
 }
 
-impl Placed<Letter> {
-    /// What operators call it by: the number of its first write, which no other write of the bucket has.
+impl StoredEntry<Letter> {
+    /// The id that operators use: the revision of its first write, which is unique in the bucket.
     pub(in crate::store::kv) fn id(&self) -> i64 {
         i64::try_from(self.first().id).unwrap_or(i64::MAX)
     }
@@ -121,7 +121,7 @@ impl Placed<Letter> {
         self.first().kept_at.as_offset()
     }
 
-    /// Its place in the order of its key.
+    /// Its position in the order of its key.
     pub(in crate::store::kv) fn order(&self) -> (u64, i64) {
         (self.value.stream_sequence, self.id())
     }
@@ -132,12 +132,12 @@ impl Placed<Letter> {
         Candidate { id: self.id(), subscriber, reason, state, event_type, key: partition_key, flow, event_id }
     }
 
-    /// The same letter, to be written again.
+    /// Returns a copy for rewriting, which preserves the id and time of the first write.
     fn again(&self) -> Letter {
         Letter { first: Some(self.first()), ..self.value.clone() }
     }
 
-    /// The letter after it failed again. A discarded one stays discarded.
+    /// Returns the dead letter after another failure. A discarded one stays discarded.
     pub(in crate::store::kv) fn failed(&self, failure: FailedAttempt, failed: &Failed) -> Letter {
         let mut letter = self.again();
         letter.attempts = failure.attempt;
@@ -151,7 +151,7 @@ impl Placed<Letter> {
         letter
     }
 
-    /// The letter once it is given up for good.
+    /// Returns the dead letter after a discard.
     pub(in crate::store::kv) fn discarded(&self, discarded: Discarded) -> Letter {
         let discarded = Some(discarded);
         Letter { state: DISCARDED.to_owned(), discarded, retry_after_millis: None, ..self.again() }

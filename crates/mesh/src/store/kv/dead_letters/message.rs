@@ -1,4 +1,4 @@
-//! The bytes of a message in a letter.
+//! Stores the raw message of a dead letter, split into parts if necessary.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -8,19 +8,19 @@ use uuid::Uuid;
 
 use super::Letters;
 use crate::delivery::dead_letter::DeadLetter;
-use crate::nats::bucket::{KvError, Lifetime, Placed};
+use crate::nats::bucket::{KvError, Lifetime, StoredEntry};
 
-/// The longest text of a message that goes into the letter itself. A longer one is cut into parts of this size, since a
-/// message may be as large as the server takes, and a letter is larger than its message.
+/// The longest encoded message that is stored inline. A longer one is split into parts of this size, since a message may be as
+/// large as `max_payload`, and a dead letter is larger than its message.
 const PART_CHARS: usize = 256 * 1024;
 
 /// Where the bytes of the message are.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::store::kv) enum Message {
-    /// Here.
+    /// In the dead letter itself.
     Inline(Bytes),
-    /// In so many entries `part.<event id>.<subscriber>.<index>`, the text of the same JSON.
+    /// The same JSON, split over this many entries `part.<event id>.<subscriber>.<index>`.
     Parts(usize),
 }
 
@@ -33,9 +33,9 @@ pub(in crate::store::kv) struct Bytes {
     payload: String,
 }
 
-/// What is kept is no message.
+/// The stored message cannot be reassembled.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::store::kv) enum Spoilt {
+pub(in crate::store::kv) enum CorruptMessage {
     #[error("a part of the message is gone")]
     PartGone,
     #[error("the message cannot be put together")]
@@ -52,16 +52,16 @@ impl From<&RawMessage> for Bytes {
 }
 
 impl TryFrom<Bytes> for RawMessage {
-    type Error = Spoilt;
+    type Error = CorruptMessage;
 
-    fn try_from(bytes: Bytes) -> Result<Self, Spoilt> {
+    fn try_from(bytes: Bytes) -> Result<Self, CorruptMessage> {
         let Bytes { subject, headers, payload } = bytes;
         Ok(Self { subject, headers, body: BASE64_STANDARD.decode(payload)? })
     }
 }
 
 impl Letters {
-    /// The message as it goes into the letter; its parts are written before the letter that names them.
+    /// Encodes a dead letter's message. Its parts are written before the dead letter that refers to them.
     pub(super) async fn message(&self, letter: &DeadLetter<'_>) -> Result<Message, KvError> {
         let bytes = Bytes::from(letter.raw);
         let text = serde_json::to_string(&bytes).unwrap_or_default();
@@ -79,16 +79,16 @@ impl Letters {
         Ok(Message::Parts(parts.len()))
     }
 
-    /// The message of a letter as it was received.
+    /// Reads a dead letter's message as it was received.
     ///
     /// # Errors
-    /// The outer one is of the bucket, the inner one of what it holds.
+    /// The outer error is a bucket failure; the inner one means that the stored data is corrupt.
     pub(in crate::store::kv) async fn raw(
         &self,
         event_id: Uuid,
         subscriber: &str,
         message: &Message,
-    ) -> Result<Result<RawMessage, Spoilt>, KvError> {
+    ) -> Result<Result<RawMessage, CorruptMessage>, KvError> {
         let count = match message {
             Message::Inline(bytes) => return Ok(bytes.clone().try_into()),
             Message::Parts(count) => *count,
@@ -97,13 +97,13 @@ impl Letters {
         for index in 0..count {
             match self.0.read::<String>(&part_key(event_id, subscriber, index)).await? {
                 Some(part) => text.push_str(&part.value),
-                None => return Ok(Err(Spoilt::PartGone)),
+                None => return Ok(Err(CorruptMessage::PartGone)),
             }
         }
-        Ok(serde_json::from_str::<Bytes>(&text).map_err(Spoilt::from).and_then(RawMessage::try_from))
+        Ok(serde_json::from_str::<Bytes>(&text).map_err(CorruptMessage::from).and_then(RawMessage::try_from))
     }
 
-    /// Takes the parts of a message away whose letter is gone.
+    /// Removes the message parts of a removed dead letter.
     pub(super) async fn remove_parts(
         &self,
         event_id: Uuid,
@@ -113,7 +113,7 @@ impl Letters {
         let Message::Parts(count) = message else { return Ok(()) };
         for index in 0..*count {
             let key = part_key(event_id, subscriber, index);
-            if let Some(Placed { revision, .. }) = self.0.read::<String>(&key).await? {
+            if let Some(StoredEntry { revision, .. }) = self.0.read::<String>(&key).await? {
                 self.0.remove(&key, revision).await?;
             }
         }

@@ -12,14 +12,14 @@ fn claimed(attempt: u32, instance: Uuid) -> Begin {
 }
 
 #[test]
-fn a_first_delivery_is_begun_without_a_look() {
+fn a_first_delivery_begins_regardless_of_the_entry() {
     for found in [None, Some(entry(State::Settled, 3, OTHER)), Some(entry(State::Claimed, 3, OTHER))] {
         assert_eq!(begin(found.as_ref(), Next::First, ME, true), Begin::Go(1));
     }
 }
 
 #[test]
-fn every_entry_meets_every_redelivery() {
+fn a_redelivery_is_decided_for_every_entry_state() {
     use State::{Claimed, Failed, Kept, Settled};
     let go = Begin::Go;
     let write = |attempt| claimed(attempt, ME);
@@ -45,7 +45,7 @@ fn every_entry_meets_every_redelivery() {
 }
 
 #[test]
-fn only_a_claim_of_this_execution_lets_it_in() {
+fn only_its_own_claim_admits_an_execution() {
     use State::{Claimed, Failed, Kept, Settled};
     assert_eq!(claim(None, 1, ME), Claim::Write(entry(Claimed, 1, ME)));
     for (state, attempt, instance, expected) in [
@@ -95,87 +95,91 @@ fn an_entry_stays_small_whatever_fails_however_often() {
     assert!(serde_json::to_vec(&found).unwrap().len() < 100_000);
 }
 
-const MENDED: Redrive = Redrive::Operation(Uuid::from_u128(7));
+const OPERATION: Redrive = Redrive::Operation(Uuid::from_u128(7));
 
 fn redriven(attempt: u32, instance: Uuid, redrive: Redrive) -> Entry {
     Entry { redrive: Some(redrive), ..entry(State::Claimed, attempt, instance) }
 }
 
 #[test]
-fn every_entry_meets_a_redrive() {
+fn a_redrive_is_decided_for_every_entry_state() {
     use State::{Claimed, Failed, Kept, Settled};
     let write = |attempt, redrive| Requeue::Write(redriven(attempt, ME, redrive));
     let other = Redrive::Operation(Uuid::from_u128(8));
-    // the entry, what an operation meets before and after a claim has lapsed, and what meets it that goes on by itself
+    // the entry, what an operation gets before and after a claim has lapsed, what an automatic retry gets likewise
     let table = [
         (None, [Requeue::Forgotten, Requeue::Forgotten], [Requeue::Forgotten, Requeue::Forgotten]),
         (
             Some(entry(Kept, 3, OTHER)),
-            [write(4, MENDED), write(4, MENDED)],
+            [write(4, OPERATION), write(4, OPERATION)],
             [write(4, Redrive::Itself), write(4, Redrive::Itself)],
         ),
-        // The letter was written and not marked.
+        // The dead letter was written, but the entry was not marked.
         (
             Some(entry(Failed, 3, OTHER)),
-            [write(4, MENDED), write(4, MENDED)],
+            [write(4, OPERATION), write(4, OPERATION)],
             [write(4, Redrive::Itself), write(4, Redrive::Itself)],
         ),
         (
             Some(entry(Claimed, 3, OTHER)),
-            [Requeue::Elsewhere, write(4, MENDED)],
+            [Requeue::Elsewhere, write(4, OPERATION)],
             [Requeue::Elsewhere, write(4, Redrive::Itself)],
         ),
         (Some(entry(Settled, 3, OTHER)), [Requeue::Settled, Requeue::Settled], [Requeue::Settled, Requeue::Settled]),
-        (Some(redriven(3, ME, MENDED)), [Requeue::Ours(3), Requeue::Ours(3)], [Requeue::Ours(3), Requeue::Ours(3)]),
+        (Some(redriven(3, ME, OPERATION)), [Requeue::Ours(3), Requeue::Ours(3)], [Requeue::Ours(3), Requeue::Ours(3)]),
         (
-            Some(redriven(3, OTHER, MENDED)),
-            [Requeue::Elsewhere, Requeue::CutOff(3)],
+            Some(redriven(3, OTHER, OPERATION)),
+            [Requeue::Elsewhere, Requeue::Interrupted(3)],
             [Requeue::Elsewhere, write(4, Redrive::Itself)],
         ),
-        // A person asked for it anew.
+        // An operator started a new operation.
         (
             Some(redriven(3, OTHER, other)),
-            [Requeue::Elsewhere, write(4, MENDED)],
+            [Requeue::Elsewhere, write(4, OPERATION)],
             [Requeue::Elsewhere, write(4, Redrive::Itself)],
         ),
         (
             Some(redriven(3, OTHER, Redrive::Itself)),
-            [Requeue::Elsewhere, write(4, MENDED)],
+            [Requeue::Elsewhere, write(4, OPERATION)],
             [Requeue::Elsewhere, write(4, Redrive::Itself)],
         ),
     ];
     for (found, operation, itself) in table {
-        for (redrive, expected) in [(MENDED, operation), (Redrive::Itself, itself)] {
+        for (redrive, expected) in [(OPERATION, operation), (Redrive::Itself, itself)] {
             let got = [false, true].map(|lapsed| requeue(found.as_ref(), 0, ME, redrive, lapsed));
             assert_eq!(got, expected, "{found:?} for {redrive:?}");
         }
     }
-    assert_eq!(requeue(Some(&entry(Kept, 0, OTHER)), 5, ME, MENDED, false), write(6, MENDED), "what the letter knows");
-    assert_eq!(requeue_renamed(None, 5, ME, MENDED, false), write(6, MENDED));
-    assert_eq!(requeue_renamed(Some(&entry(Settled, 1, OTHER)), 5, ME, MENDED, false), Requeue::Settled);
+    assert_eq!(
+        requeue(Some(&entry(Kept, 0, OTHER)), 5, ME, OPERATION, false),
+        write(6, OPERATION),
+        "the dead letter's attempt count applies"
+    );
+    assert_eq!(requeue_renamed(None, 5, ME, OPERATION, false), write(6, OPERATION));
+    assert_eq!(requeue_renamed(Some(&entry(Settled, 1, OTHER)), 5, ME, OPERATION, false), Requeue::Settled);
 }
 
 #[test]
-fn a_message_of_what_is_being_redriven_is_a_repeat() {
-    let claim_of_a_letter = redriven(4, OTHER, MENDED);
+fn a_redelivery_during_a_redrive_is_a_duplicate() {
+    let claim_of_a_letter = redriven(4, OTHER, OPERATION);
     assert_eq!(claim(Some(&claim_of_a_letter), 1, ME), Claim::Duplicate);
     assert_eq!(begin(Some(&claim_of_a_letter), Next::Count, ME, true), Begin::Go(4));
     assert_eq!(failed(Some(&claim_of_a_letter), &failure(1, "late"), ME), None);
 }
 
 #[test]
-fn an_effect_that_was_lost_leaves_the_claim_that_it_had() {
+fn a_lost_effect_restores_its_claim() {
     let redrive = Redrive::Operation(Uuid::from_u128(7));
     let mut retried = entry(State::Claimed, 3, ME);
     remember(&mut retried.history, failure(2, "no paper"));
-    // A plain delivery, one that had failed before, a letter, and one whose claim the server has lost as well.
+    // A plain delivery, one that had failed before, a dead letter, and one whose claim the server has lost as well.
     for claim in [entry(State::Claimed, 3, ME), retried, redriven(3, ME, redrive)] {
         let settled = Entry::settled(3, ME, Some("replayed")).over(Some(&claim));
         assert!(settled.is_concluded());
         assert_eq!(entry(State::Claimed, 3, ME).over(Some(&settled)), claim);
     }
     assert_eq!(entry(State::Claimed, 3, ME).over(None), entry(State::Claimed, 3, ME));
-    // The letter is run again by this process, under the same number.
+    // This process reruns the dead letter under the same attempt number.
     let again =
         entry(State::Claimed, 3, ME).over(Some(&Entry::settled(3, ME, None).over(Some(&redriven(3, ME, redrive)))));
     assert_eq!(requeue(Some(&again), 2, ME, redrive, false), Requeue::Ours(3));

@@ -1,7 +1,7 @@
 //! Previews operations and runs them, one member after the other, recording each outcome.
 //!
-//! A replica has two tasks: one follows operations at their rate, and one releases parked deliveries. Neither reads the bucket
-//! while nobody has written to it and nothing is known to wait.
+//! A replica has two tasks: one runs operations at their rate, and one releases parked deliveries. Neither reads the bucket's
+//! entries while it is unchanged and nothing is known to be waiting.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -23,22 +23,22 @@ use crate::base::clock::jittered;
 use crate::delivery::dead_letter::plan::{Known, Plan};
 use crate::delivery::{Delivery, Registry};
 use crate::handler::kv::Kv;
-use crate::nats::bucket::{KvError, Placed};
+use crate::nats::bucket::{KvError, StoredEntry};
 use crate::store::kv::KvInbox;
 use crate::store::kv::dead_letters::Letter;
 use crate::store::kv::entry::{Entry, Redrive};
 use crate::store::operation::{OperationError, validate};
 use crate::store::{DeadLetterStore, Records};
 
-/// How often a process says that it still works on an operation; well within the time after which another takes over.
+/// How often a process renews its lease on an operation; well below [`LEASE`].
 const RENEW: Duration = Duration::from_secs(3);
 
-/// The wait before a letter that somebody else has in work is looked at again, or a bucket that did not answer.
+/// The retry delay when a dead letter is busy elsewhere or the bucket is unavailable.
 const AGAIN: Duration = Duration::from_millis(500);
 
 /// An operation that this process works on.
 struct Work {
-    held: Placed<Operation>,
+    held: StoredEntry<Operation>,
     written: Instant,
 }
 
@@ -53,10 +53,10 @@ impl KvRedriver {
         Ok(done.progress())
     }
 
-    /// Works on an operation to its end, to ours, or until another process has it; how it stands then.
+    /// Runs an operation until it ends, this process stops, or another process takes it over. Returns its state at that point.
     pub(super) async fn work_on(
         &self,
-        held: Placed<Operation>,
+        held: StoredEntry<Operation>,
         soft: &CancellationToken,
     ) -> Result<Operation, KvError> {
         let members = self.operations.members(&held.value).await?;
@@ -76,7 +76,7 @@ impl KvRedriver {
                 continue;
             }
             let place = work.held.value.done;
-            match self.do_to(member, &mut work).await {
+            match self.apply_to(member, &mut work).await {
                 Ok(End::Outcome(outcome)) => self.conclude(&mut work, (place, member), &outcome, soft).await?,
                 Ok(End::Again) => drop(soft.run_until_cancelled(tokio::time::sleep(AGAIN)).await),
                 Err(error) if soft.is_cancelled() => return Err(error),
@@ -101,8 +101,8 @@ impl KvRedriver {
         self.delivery().context.clock.now()
     }
 
-    /// Does it to one member. A handler may take longer than others wait, so the operation is renewed meanwhile.
-    async fn do_to(&self, member: &Member, work: &mut Work) -> Result<End, KvError> {
+    /// Applies the operation to one member. A handler may outlast the lease, so the lease is renewed meanwhile.
+    async fn apply_to(&self, member: &Member, work: &mut Work) -> Result<End, KvError> {
         let operation = work.held.value.clone();
         if operation.action == Action::Discard {
             return self.discard_one(member, &operation).await;
@@ -117,7 +117,7 @@ impl KvRedriver {
             tokio::select! {
                 end = &mut running => return end,
                 () = tokio::time::sleep(RENEW) => {
-                    // Whatever it says: the letter goes on to its end.
+                    // The handler runs to completion even if the renewal fails.
                     if let Err(error) = self.renew(work).await {
                         tracing::debug!(%error, "an operation could not be renewed");
                     }
@@ -136,14 +136,14 @@ impl KvRedriver {
         Ok(())
     }
 
-    /// The operation as it is now; one that is gone is as it was, and nobody's.
-    async fn read_again(&self, held: &Placed<Operation>) -> Result<Placed<Operation>, KvError> {
+    /// Rereads the operation. If it is gone, returns the last known state without an owner.
+    async fn read_again(&self, held: &StoredEntry<Operation>) -> Result<StoredEntry<Operation>, KvError> {
         let found = self.operations.find(held.value.operation_id).await?;
-        let gone = || Placed { value: held.value.owned_by(None), ..held.clone() };
+        let gone = || StoredEntry { value: held.value.owned_by(None), ..held.clone() };
         Ok(found.unwrap_or_else(gone))
     }
 
-    /// Writes down what became of a member: once, even when nobody knows whether the first write arrived.
+    /// Records a member's outcome exactly once, even if the result of the first write is unknown.
     async fn conclude(
         &self,
         work: &mut Work,
@@ -151,7 +151,7 @@ impl KvRedriver {
         outcome: &Outcome,
         soft: &CancellationToken,
     ) -> Result<(), KvError> {
-        // Another process that took the operation over finds what became of the letter by itself.
+        // A process that takes the operation over determines this member's outcome on its own.
         while work.held.value.done == place && self.is_owned_here(&work.held.value) {
             let mut concluded = work.held.value.clone();
             concluded.conclude(member, outcome, self.now());
@@ -163,7 +163,7 @@ impl KvRedriver {
                 Err(KvError::Conflict { .. }) => {}
                 Err(error) if soft.is_cancelled() => return Err(error),
                 Err(error) => {
-                    tracing::warn!(%error, letter = member.id, "what became of a letter could not be written down yet");
+                    tracing::warn!(%error, letter = member.id, "a dead letter's outcome could not be recorded yet");
                     soft.run_until_cancelled(tokio::time::sleep(AGAIN)).await;
                 }
             }
@@ -176,8 +176,8 @@ impl KvRedriver {
         Ok(())
     }
 
-    /// Leaves it to whoever asks next.
-    async fn resign(&self, held: Placed<Operation>) -> Result<Operation, KvError> {
+    /// Releases the operation, so that any replica can take it.
+    async fn resign(&self, held: StoredEntry<Operation>) -> Result<Operation, KvError> {
         Ok(self.operations.write(&held, held.value.owned_by(None)).await?.value)
     }
 }
@@ -188,30 +188,30 @@ fn pace(per_second: u16) -> Interval {
     pace
 }
 
-/// Letters that one operation takes at most: its set is one entry of the bucket.
+/// The maximum number of dead letters in one operation. Its set is stored as one bucket entry.
 const MEMBERS_MAX: usize = 1_000;
 
 impl KvRedriver {
-    /// Finds what agrees with `filter`, adds what has to go with it, and remembers the set under a token.
+    /// Finds the dead letters that match `filter`, adds those that must go with them, and stores the set under a token.
     pub(super) async fn plan(&self, action: Action, filter: &Filter) -> Result<Preview, KvError> {
         let mut letters = self.letters().all().await?;
-        let is_picked = |letter: &Placed<Letter>| filter.takes(&letter.candidate());
+        let is_picked = |letter: &StoredEntry<Letter>| filter.takes(&letter.candidate());
         let surplus = letters.iter().enumerate().filter(|(_, letter)| is_picked(letter)).nth(MEMBERS_MAX);
         let mut more = surplus.is_some();
         if let Some((index, _)) = surplus {
             letters.truncate(index);
         }
-        let picked: HashSet<i64> = letters.iter().filter(|letter| is_picked(letter)).map(Placed::id).collect();
+        let picked: HashSet<i64> = letters.iter().filter(|letter| is_picked(letter)).map(StoredEntry::id).collect();
         let missing = filter.ids.as_ref().map_or(0, |ids| ids.len().saturating_sub(picked.len()));
         let rows = self.known(&letters, &picked).await?;
         let mut plan = Plan::of(action, &rows, &self.subscribers());
         if plan.members.len() > MEMBERS_MAX {
-            // What is before a letter is before it in the set, too: any beginning of it can be done.
+            // The set lists each dead letter after its predecessors, so any prefix is valid.
             more = true;
             plan.members.truncate(MEMBERS_MAX);
             plan.included = plan.included.min(MEMBERS_MAX);
         }
-        let by_id: HashMap<i64, &Placed<Letter>> = letters.iter().map(|letter| (letter.id(), letter)).collect();
+        let by_id: HashMap<i64, &StoredEntry<Letter>> = letters.iter().map(|letter| (letter.id(), letter)).collect();
         let members: Vec<Member> =
             plan.members.iter().filter_map(|id| by_id.get(id)).map(|letter| Member::from(*letter)).collect();
         let token = if members.is_empty() {
@@ -224,18 +224,18 @@ impl KvRedriver {
         Ok(plan.preview(action, token, missing, more))
     }
 
-    /// The letters that were picked and all others of their keys that wait, in the order of the stream.
-    async fn known(&self, letters: &[Placed<Letter>], picked: &HashSet<i64>) -> Result<Vec<Known>, KvError> {
-        let key = |letter: &Placed<Letter>| (letter.value.subscriber.clone(), letter.value.partition_key.clone());
-        let is_picked = |letter: &Placed<Letter>| picked.contains(&letter.id());
+    /// Returns the picked dead letters and all undiscarded ones of their keys, in stream order.
+    async fn known(&self, letters: &[StoredEntry<Letter>], picked: &HashSet<i64>) -> Result<Vec<Known>, KvError> {
+        let key = |letter: &StoredEntry<Letter>| (letter.value.subscriber.clone(), letter.value.partition_key.clone());
+        let is_picked = |letter: &StoredEntry<Letter>| picked.contains(&letter.id());
         let keys: HashSet<(String, String)> = letters.iter().filter(|letter| is_picked(letter)).map(key).collect();
-        let goes_with = |letter: &&Placed<Letter>| {
+        let goes_with = |letter: &&StoredEntry<Letter>| {
             is_picked(letter) || (!letter.value.is_discarded() && keys.contains(&key(letter)))
         };
-        let letters: Vec<&Placed<Letter>> = letters.iter().filter(goes_with).collect();
-        let delivery = |letter: &&Placed<Letter>| (letter.value.event_id, letter.value.subscriber.clone());
+        let letters: Vec<&StoredEntry<Letter>> = letters.iter().filter(goes_with).collect();
+        let delivery = |letter: &&StoredEntry<Letter>| (letter.value.event_id, letter.value.subscriber.clone());
         let entries = self.inbox().entries(letters.iter().map(delivery).collect()).await?;
-        let known = |letter: &&Placed<Letter>| {
+        let known = |letter: &&StoredEntry<Letter>| {
             let Letter { subscriber, partition_key, state, reason, attempts, event_id, .. } = &letter.value;
             let entry: Option<&Entry> = entries.get(&(*event_id, subscriber.clone()));
             Known {
@@ -318,16 +318,16 @@ impl DeadLetterStore for KvRedriver {
     }
 }
 
-/// How often it is looked whether there is something to do: other replicas take requests, too.
+/// The polling interval for new work. Polling is needed because other replicas accept requests too.
 const POLL: Duration = Duration::from_secs(1);
 
-/// An operation that its process has not written to for so long has none any more.
+/// An operation that its owner has not written for this long can be taken over.
 const LEASE: Duration = Duration::from_secs(10);
 
-/// What the next look goes by.
+/// The state that one poll leaves for the next.
 #[derive(Debug, Default)]
 struct Seen {
-    /// The last write to the bucket before the last look; none if that found something that may go on without a write.
+    /// The bucket's last sequence before the last poll; `None` if that poll found work that can become due without a write.
     last_write: Option<u64>,
 }
 
@@ -342,7 +342,7 @@ impl KvRedriver {
         }
     }
 
-    /// Lets go what is free until `soft`.
+    /// Retries parked deliveries that are due, until `soft` is cancelled.
     pub(crate) async fn follow_releases(self: Arc<Self>, soft: CancellationToken) {
         let (mut seen, mut at_work) = (Seen::default(), JoinSet::new());
         while !soft.is_cancelled() {
@@ -350,7 +350,7 @@ impl KvRedriver {
             self.delivery().context.background.record("releases", looked);
             self.rest(&self.released, &soft).await;
         }
-        // Each key ends with the letter that it has in hand.
+        // Each key finishes its in-flight dead letter.
         while at_work.join_next().await.is_some() {}
     }
 
@@ -398,8 +398,8 @@ impl KvRedriver {
         Ok(())
     }
 
-    /// The operations that run and that nobody does while they answer, the oldest first.
-    pub(super) async fn running(&self) -> Result<Vec<Placed<Operation>>, KvError> {
+    /// Returns the running operations, oldest first, except those that a request in this process is running inline.
+    pub(super) async fn running(&self) -> Result<Vec<StoredEntry<Operation>>, KvError> {
         let mut running = Vec::new();
         for id in self.operations.ids().await? {
             let is_of_interest = {
@@ -418,8 +418,8 @@ impl KvRedriver {
         Ok(running)
     }
 
-    /// Takes the oldest operation that nobody works on.
-    async fn take(&self) -> Result<Option<Placed<Operation>>, KvError> {
+    /// Takes the oldest operation that has no live owner.
+    async fn take(&self) -> Result<Option<StoredEntry<Operation>>, KvError> {
         let instance = self.delivery().context.instance;
         let running = self.running().await?;
         self.memory().foreign.keep_only(|id| running.iter().any(|operation| operation.value.operation_id == *id));

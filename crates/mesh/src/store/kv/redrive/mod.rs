@@ -1,12 +1,12 @@
-//! Dead letters of a service without a database as an operator has to do with them: looked at, run again, discarded.
+//! Lists, redrives and discards the dead letters of a service without a database.
 //!
-//! What goes with what, what a letter says after it failed again, and when an operation stops by itself is decided as for
-//! every service, in [`crate::store::postgres::dead_letter`]. What differs is the memory. An operation is an entry beside the letters, which
-//! one process works on at a time. A letter is run under a claim in the inbox, and taken away when that has become a
-//! settlement: a process that ends before leaves the letter, one that ends after leaves a letter that the next look finds
-//! settled. As for every delivery without a database, an effect whose record could not be written may happen again.
+//! The rules are those of every service, in [`crate::store::postgres::dead_letter`]: which dead letters go together, what a
+//! repeated failure records, and when an operation stops automatically. Only the storage differs. An operation is an entry in
+//! the dead-letter bucket, and one process works on it at a time. A dead letter runs under a claim in the inbox, and is removed
+//! once that claim is settled. A crash before the settlement leaves the dead letter; a crash after it leaves one that the next
+//! run finds settled. As for every delivery without a database, an effect whose record could not be written may be repeated.
 //!
-//! An operation takes its members one by one. What goes on by itself does so for several keys at a time.
+//! An operation processes its members one by one. Automatic retries run for several keys at a time.
 
 mod act;
 mod operation;

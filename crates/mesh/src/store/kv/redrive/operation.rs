@@ -1,4 +1,4 @@
-//! One operation and how far it is. Pure.
+//! The stored state and progress of one operation. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,11 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::delivery::dead_letter::refusal::FAILURES_IN_ROW_MAX;
-use crate::nats::bucket::Placed;
+use crate::nats::bucket::StoredEntry;
 use crate::store::kv::dead_letters::Letter;
 use crate::store::operation::{TROUBLES_MAX, words};
 
-/// What is done to the members of a set, in the members of the table `mesh.operation`. The set is beside it, in the preview
-/// whose token it is.
+/// A redrive or discard, with the same fields as the table `mesh.operation`. Its members are in the preview with the same token.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Operation {
     pub(super) operation_id: Uuid,
@@ -33,33 +32,33 @@ pub(super) struct Operation {
     troubles: Vec<Trouble>,
     failures_in_row: i32,
     last_signature: Option<String>,
-    /// The process that works on it. It says so again and again; when it does not any more, another one takes over.
+    /// The process that works on the operation. It renews its lease regularly; if it stops, another process takes over.
     pub(super) owner: Option<Uuid>,
 }
 
-/// How an operation is.
+/// The state of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum State {
     Running,
     Finished,
-    /// Before its end.
+    /// Stopped before all members were done.
     Stopped,
 }
 
-/// A letter as it was shown.
+/// A dead letter as it was previewed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Member {
     pub(super) id: i64,
     pub(super) place: String,
-    /// It is still what was shown as long as it has this one.
+    /// The previewed revision. Any other means that the dead letter has changed.
     pub(super) revision: u64,
     pub(super) name: String,
     pub(super) event_id: Uuid,
     pub(super) subscriber: String,
 }
 
-/// What became of a member.
+/// The outcome for one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Outcome {
     Redriven,
@@ -70,13 +69,13 @@ pub(super) enum Outcome {
         detail: String,
         signature: String,
     },
-    /// An earlier letter of its key has to go first.
+    /// An earlier dead letter of its key must go first.
     Waits(String),
     Refused(String),
 }
 
-impl From<&Placed<Letter>> for Member {
-    fn from(letter: &Placed<Letter>) -> Self {
+impl From<&StoredEntry<Letter>> for Member {
+    fn from(letter: &StoredEntry<Letter>) -> Self {
         let Letter { subscriber, event_id, .. } = &letter.value;
         Self {
             id: letter.id(),
@@ -112,12 +111,12 @@ impl Operation {
         }
     }
 
-    /// Whether this is what is asked for again.
+    /// Whether `order` repeats the request that started this operation.
     pub(super) fn is(&self, order: &StartRequest, action: Action) -> bool {
         self.token == order.token && self.action == action
     }
 
-    /// The same in the hands of another process, or of none.
+    /// Returns a copy with another owner, or with none.
     pub(super) fn owned_by(&self, owner: Option<Uuid>) -> Self {
         Self { owner, ..self.clone() }
     }
@@ -126,7 +125,7 @@ impl Operation {
         self.state == State::Running
     }
 
-    /// Writes down what became of the next member; stops when one thing fails again and again.
+    /// Records the next member's outcome. Stops the operation if the same failure keeps recurring.
     pub(super) fn conclude(&mut self, member: &Member, outcome: &Outcome, now: Timestamp) {
         self.done += 1;
         *self.outcomes.entry(outcome.code().to_owned()).or_default() += 1;
@@ -229,7 +228,7 @@ mod tests {
         let order = StartRequest {
             token: Uuid::from_u128(1),
             operation_id: Uuid::from_u128(2),
-            reason: "mended".to_owned(),
+            reason: "fixed".to_owned(),
             who: "kim".to_owned(),
             rate_per_second: None,
         };
@@ -274,11 +273,11 @@ mod tests {
         operation.conclude(&member(), &Outcome::Redriven, now());
         for _ in 0..4 {
             operation.conclude(&member(), &failed("a"), now());
-            assert!(operation.is_running(), "what went through has begun the count anew");
+            assert!(operation.is_running(), "a success resets the count");
         }
         operation.conclude(&member(), &failed("a"), now());
         assert_eq!(operation.overview().stop_reason.as_deref(), Some("5 failures in a row: a"));
-        // Its last member ends what is stopped already.
+        // Concluding the last member leaves a stopped operation stopped.
         operation.done = 19;
         operation.conclude(&member(), &Outcome::Settled, now());
         assert_eq!(operation.state, State::Stopped);

@@ -1,5 +1,5 @@
-//! Previews and operations in the bucket of the dead letters: `preview.<token>` and `operation.<id>`, of two tokens, where
-//! nothing looks for letters.
+//! Stores previews and operations in the dead-letter bucket, as `preview.<token>` and `operation.<id>`. These keys have two
+//! tokens, so no dead-letter pattern matches them.
 
 use std::time::Duration;
 
@@ -9,23 +9,23 @@ use uuid::Uuid;
 
 use super::operation::{Member, Operation, State};
 use crate::base::context::ServiceContext;
-use crate::nats::bucket::{Bucket, Found, KvError, Lifetime, Placed};
+use crate::nats::bucket::{Bucket, Found, KvError, Lifetime, StoredEntry};
 use crate::store::operation::{LISTED_MAX, OperationError, RETENTION_DAYS, words};
 
-/// Writes that are tried again because somebody else wrote first.
+/// How often a write is retried after a revision conflict.
 const RACES_MAX: u32 = 5;
 
 /// The previews and operations of a service. Clones share them.
 #[derive(Debug, Clone)]
 pub(super) struct Operations(Bucket);
 
-/// A set that was shown.
+/// A previewed set of dead letters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Details {
     action: Action,
     /// In the order of the work.
     members: Vec<Member>,
-    /// The operation that is done to it: no other may be.
+    /// The operation that has used this preview. No other may use it.
     used_by: Option<Uuid>,
 }
 
@@ -41,8 +41,7 @@ impl Operations {
         self.0.create(&preview_key(token), &shown, lives).await.map(drop)
     }
 
-    /// Writes the operation down, over a set that still is what was shown, once. The second value tells whether this began
-    /// it.
+    /// Records the operation once, if its set still matches the preview. The second value is whether this call started it.
     ///
     /// # Errors
     /// [`OperationError`]; nothing has been done then.
@@ -51,14 +50,14 @@ impl Operations {
         order: &StartRequest,
         action: Action,
         context: &ServiceContext,
-    ) -> Result<(Placed<Operation>, bool), OperationError> {
+    ) -> Result<(StoredEntry<Operation>, bool), OperationError> {
         if let Some(known) = self.find(order.operation_id).await? {
             return same(known, order, action);
         }
         let key = preview_key(order.token);
         let shown = self.0.get::<Details>(&key).await?.filter(|shown| shown.value.action == action);
         let Some(Found { value: shown, revision }) = shown else { return Err(OperationError::UnknownToken(action)) };
-        // An operation of the same id that was not written down had its process end in between.
+        // If the same id has used the preview, its process died before recording the operation.
         if shown.used_by.is_some_and(|id| id != order.operation_id) {
             return Err(OperationError::UnknownToken(action));
         }
@@ -71,7 +70,7 @@ impl Operations {
             Err(KvError::Conflict { .. }) => return Err(OperationError::UnknownToken(action)),
             used => used?,
         };
-        // A discard is done by who answers, a redrive by whoever comes to it.
+        // A discard runs in the process that serves the request; a redrive in whichever replica takes it.
         let owner = (action == Action::Discard).then_some(context.instance);
         let operation = Operation::new(order, action, total, context.clock.now(), owner);
         match self.0.create(&operation_key(order.operation_id), &operation, Lifetime::OfBucket).await {
@@ -87,7 +86,7 @@ impl Operations {
                     members = total,
                     reason = words(&order.reason),
                     who = words(&order.who),
-                    "an operation was asked for"
+                    "an operation was requested"
                 );
                 let placed = self.find(order.operation_id).await?;
                 Ok((placed.ok_or(OperationError::Unknown(order.operation_id))?, true))
@@ -95,7 +94,7 @@ impl Operations {
         }
     }
 
-    /// Whether every letter still has the revision under which it was shown.
+    /// Whether every dead letter still has its previewed revision.
     async fn is_as_shown(&self, members: &[Member]) -> Result<bool, KvError> {
         let places = members.iter().map(|member| member.place.clone()).collect();
         let now = self.0.read_each::<serde_json::Value>(places).await?;
@@ -104,7 +103,7 @@ impl Operations {
         Ok(members.iter().all(is_there))
     }
 
-    pub(super) async fn find(&self, operation_id: Uuid) -> Result<Option<Placed<Operation>>, KvError> {
+    pub(super) async fn find(&self, operation_id: Uuid) -> Result<Option<StoredEntry<Operation>>, KvError> {
         self.0.read(&operation_key(operation_id)).await
     }
 
@@ -133,18 +132,18 @@ impl Operations {
         self.0.last_write().await
     }
 
-    /// Writes how far an operation is, over what was read. What has ended is remembered for a while.
+    /// Writes an operation's progress over the revision that was read. An ended operation expires after the retention period.
     pub(super) async fn write(
         &self,
-        read: &Placed<Operation>,
+        read: &StoredEntry<Operation>,
         operation: Operation,
-    ) -> Result<Placed<Operation>, KvError> {
+    ) -> Result<StoredEntry<Operation>, KvError> {
         let lives = if operation.is_running() { Lifetime::OfBucket } else { retained() };
         let revision = self.0.update(&read.key, &operation, read.revision, lives).await?;
-        Ok(Placed { key: read.key.clone(), value: operation, revision, written_at: read.written_at })
+        Ok(StoredEntry { key: read.key.clone(), value: operation, revision, written_at: read.written_at })
     }
 
-    /// Ends a running operation where it is; how it stands then.
+    /// Stops a running operation, and returns its state.
     ///
     /// # Errors
     /// When there is none of that id.
@@ -176,12 +175,12 @@ impl Operations {
     }
 }
 
-/// The operation that goes by this id has to be this one.
+/// Checks that the existing operation with this id matches the request.
 fn same(
-    known: Placed<Operation>,
+    known: StoredEntry<Operation>,
     order: &StartRequest,
     action: Action,
-) -> Result<(Placed<Operation>, bool), OperationError> {
+) -> Result<(StoredEntry<Operation>, bool), OperationError> {
     if known.value.is(order, action) { Ok((known, false)) } else { Err(OperationError::Taken(order.operation_id)) }
 }
 

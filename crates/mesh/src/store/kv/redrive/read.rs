@@ -1,41 +1,44 @@
-//! Letters as an operator looks at them.
+//! Lists and shows dead letters for operators.
 
 use control::dead::{Details, Filter, Page, Payload, Summary};
 use envelope::RawMessage;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
-use crate::nats::bucket::{KvError, Placed};
+use crate::nats::bucket::{KvError, StoredEntry};
 use crate::store::kv::KvInbox;
 use crate::store::kv::dead_letters::Letter;
 use crate::store::operation::BEHIND_MAX;
 
-/// Reads a page, the last kept first; `cursor` is the id of the last letter of the page before.
+/// Reads a page, newest first. `cursor` is the id of the last dead letter on the previous page.
 pub(crate) async fn list(inbox: &KvInbox, filter: &Filter, cursor: Option<i64>, limit: u16) -> Result<Page, KvError> {
     let mut letters = inbox.letters().all().await?;
     letters.retain(|letter| filter.takes(&letter.candidate()) && cursor.is_none_or(|cursor| letter.id() < cursor));
     letters.sort_unstable_by_key(|letter| std::cmp::Reverse(letter.id()));
     let more = letters.len() > usize::from(limit);
     letters.truncate(usize::from(limit));
-    let next_cursor = letters.last().filter(|_| more).map(Placed::id);
+    let next_cursor = letters.last().filter(|_| more).map(StoredEntry::id);
     Ok(Page { letters: letters.iter().map(summary).collect(), next_cursor })
 }
 
-/// Reads one letter; nothing when there is none of that id.
+/// Reads one dead letter; `None` if there is none with that id.
 pub(crate) async fn show(inbox: &KvInbox, id: i64) -> Result<Option<Details>, KvError> {
     let letters = inbox.letters().all().await?;
     let Some(letter) = letters.iter().find(|letter| letter.id() == id) else { return Ok(None) };
     let Letter { event_id, subscriber, message, history, build, .. } = &letter.value;
     let is_remembered = inbox.state(*event_id, subscriber).await?.is_some();
     let raw = inbox.letters().raw(*event_id, subscriber, message).await?;
-    let raw =
-        raw.unwrap_or_else(|spoilt| RawMessage { subject: spoilt.to_string(), headers: Vec::new(), body: Vec::new() });
-    let is_of_key = |other: &&Placed<Letter>| {
+    let raw = raw.unwrap_or_else(|corrupt| RawMessage {
+        subject: corrupt.to_string(),
+        headers: Vec::new(),
+        body: Vec::new(),
+    });
+    let is_of_key = |other: &&StoredEntry<Letter>| {
         other.value.subscriber == *subscriber
             && other.value.partition_key == letter.value.partition_key
             && !other.value.is_discarded()
     };
-    let of_key: Vec<&Placed<Letter>> = letters.iter().filter(is_of_key).collect();
+    let of_key: Vec<&StoredEntry<Letter>> = letters.iter().filter(is_of_key).collect();
     let before = of_key.iter().rfind(|other| other.order() < letter.order());
     let behind = of_key.iter().filter(|other| other.order() > letter.order() && !letter.value.is_discarded());
     let behind: Vec<_> = behind.map(|other| other.value.event_id).collect();
@@ -53,7 +56,7 @@ pub(crate) async fn show(inbox: &KvInbox, id: i64) -> Result<Option<Details>, Kv
     }))
 }
 
-fn summary(letter: &Placed<Letter>) -> Summary {
+fn summary(letter: &StoredEntry<Letter>) -> Summary {
     let Letter { subscriber, event_id, event_type, partition_key, correlation_id, state, reason, detail, .. } =
         &letter.value;
     let discarded = letter.value.discarded.as_ref();
@@ -78,7 +81,7 @@ fn summary(letter: &Placed<Letter>) -> Summary {
     }
 }
 
-/// By the clock of the server. Each process waits by itself, so this is when the first of them may try.
-fn retry_at(letter: &Placed<Letter>) -> OffsetDateTime {
+/// The earliest retry time, by the server's clock. Each process times the wait on its own.
+fn retry_at(letter: &StoredEntry<Letter>) -> OffsetDateTime {
     letter.written_at + letter.value.retry_after()
 }

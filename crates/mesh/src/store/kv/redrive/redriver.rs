@@ -1,5 +1,5 @@
-//! One letter, run again: the failed handler and no other, with the original bytes, through the decoding, the claim and the
-//! settlement of every delivery.
+//! Reruns one dead letter: only the failed handler, with the original bytes, through the same decoding, claim and settlement as
+//! any delivery.
 //!
 //! Dead letters of different keys run concurrently, so that a slow one delays no other. Those of one key run in turn.
 //!
@@ -29,57 +29,57 @@ use crate::delivery::{
 };
 use crate::handler::failure::Failure;
 use crate::handler::kv::Kv;
-use crate::nats::bucket::{KvError, Placed};
+use crate::nats::bucket::{KvError, StoredEntry};
 use crate::store::kv::KvInbox;
-use crate::store::kv::dead_letters::{Discarded, Letter, Letters, place_of_key};
+use crate::store::kv::dead_letters::{Discarded, Letter, Letters, subscriber_key};
 use crate::store::kv::entry::{FailedAttempt, Redrive, Requeue, State};
 use crate::store::kv::inbox::Requeued;
-use crate::store::kv::standing::Standing;
+use crate::store::kv::standing::RevisionAges;
 
-/// Runs letters again: those of operations, and those that waited behind one that is out of the way.
+/// Reruns dead letters: the members of operations, and parked ones whose predecessor is resolved.
 pub(crate) struct KvRedriver {
     registry: Registry<Kv>,
     delivery: Delivery<KvInbox>,
     pub(super) operations: Operations,
     pub(super) memory: Mutex<Memory>,
-    /// Raised when an operation has been written down.
+    /// Notified when an operation has been recorded.
     pub(super) asked: Notify,
-    /// Raised when a letter has gone out of the way of others.
+    /// Notified when a dead letter no longer blocks its key.
     pub(super) released: Notify,
 }
 
-/// What this process knows beside the bucket.
+/// In-memory state in addition to the bucket.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     /// Operations that others work on.
-    pub(super) foreign: Standing<Uuid>,
-    /// Letters that wait for their time.
-    pub(super) waiting: Standing<String>,
-    /// Keys whose first letter does, and until when nobody looks at them.
-    pub(super) left_alone: HashMap<String, Instant>,
-    /// Keys of which a letter is being run.
+    pub(super) foreign: RevisionAges<Uuid>,
+    /// Dead letters that wait for their retry time.
+    pub(super) waiting: RevisionAges<String>,
+    /// Keys whose first dead letter waits for its retry time, and until when they are skipped.
+    pub(super) skip_until: HashMap<String, Instant>,
+    /// Keys that have a dead letter running.
     pub(super) at_work: HashSet<String>,
     /// Operations that have ended: there is nothing to read about them any more.
     pub(super) ended: HashSet<Uuid>,
-    /// Operations that are being done by who answers.
+    /// Operations that a request in this process is running inline.
     pub(super) answering: HashSet<Uuid>,
 }
 
-/// What became of one look at a letter.
+/// The result of trying to run a dead letter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum End {
     Outcome(Outcome),
-    /// It has to be looked at again.
+    /// It must be tried again.
     Again,
 }
 
-/// A letter that is being run.
+/// A dead letter that is being run.
 pub(super) struct Run<'a> {
-    pub(super) held: &'a Placed<Letter>,
+    pub(super) held: &'a StoredEntry<Letter>,
     pub(super) subscriber: &'a Arc<dyn ErasedSubscriber<Kv>>,
     redrive: Redrive,
     incoming: Arc<Incoming>,
-    /// This execution counts already.
+    /// The attempt number, which includes this execution.
     pub(super) attempt: u32,
 }
 
@@ -93,7 +93,7 @@ impl Run<'_> {
     }
 }
 
-/// So young a letter is remembered by the inbox, whose settled entries live for days at least.
+/// The inbox cannot have expired a dead letter younger than this: its settled entries live for days at least.
 const REMEMBERED: Duration = Duration::from_secs(24 * 3_600);
 
 impl KvRedriver {
@@ -126,25 +126,24 @@ impl KvRedriver {
         &self.delivery
     }
 
-    /// There may be something to do.
+    /// Wakes both tasks to look for work.
     pub(super) fn wake(&self) {
-        self.memory().left_alone.clear();
+        self.memory().skip_until.clear();
         self.asked.notify_one();
         self.released.notify_one();
     }
 
     pub(super) fn memory(&self) -> std::sync::MutexGuard<'_, Memory> {
-        // It is whole between any two statements, so a panic elsewhere does not spoil it.
+        // The state is consistent between any two statements, so a poisoned lock is safe to use.
         self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs the letter of this name, if it can be run now. What goes on by itself is looked at once more: only `is_free`
-    /// letters are run then.
+    /// Runs the dead letter with this name, if it can run now. It is reread first, and runs only if `is_free` still accepts it.
     pub(super) async fn run_letter(
         &self,
         name: &str,
         redrive: Redrive,
-        is_free: impl Fn(&Placed<Letter>) -> bool,
+        is_free: impl Fn(&StoredEntry<Letter>) -> bool,
     ) -> Result<End, KvError> {
         let key = name.rsplit_once('.').map_or(name, |(key, _)| key);
         let Some(_at_work) = self.enter(key.to_owned()) else { return Ok(End::Again) };
@@ -163,8 +162,8 @@ impl KvRedriver {
             return Ok(waits(earlier.value.event_id));
         }
         let (incoming, read_as) = self.incoming(&held).await?;
-        // A build that reads what the one before could not finds another key than the one under which it was kept.
-        let read_key = place_of_key(subscriber.name(), incoming.key());
+        // A build that can decode what the previous one could not may find a different key from the stored one.
+        let read_key = subscriber_key(subscriber.name(), incoming.key());
         let entered = (read_key != key).then(|| self.enter(read_key));
         if matches!(entered, Some(None)) {
             return Ok(End::Again);
@@ -174,7 +173,7 @@ impl KvRedriver {
 
     async fn claim_and_run(
         &self,
-        held: &Placed<Letter>,
+        held: &StoredEntry<Letter>,
         subscriber: &Arc<dyn ErasedSubscriber<Kv>>,
         redrive: Redrive,
         incoming: Arc<Incoming>,
@@ -183,14 +182,14 @@ impl KvRedriver {
         let (event_id, counted, name) = (held.value.event_id, held.value.attempts, subscriber.name());
         let requeued = Requeued { subscriber: name, event_id, read_as, counted, redrive };
         let run = |attempt| Run { held, subscriber, redrive, incoming, attempt };
-        // Held until the letter has its end.
-        let mut turn = None;
+        // The permit is held until the run has ended.
+        let mut permit = None;
         let admits = |attempt: u32| {
             let past = Attempts { begun: attempt.saturating_sub(1), ended: counted };
-            // Asked again after a race, it must not be in its own way.
-            drop(turn.take());
-            turn = self.delivery.suspects.turn(past, subscriber.policy().attempts_max);
-            turn.is_some()
+            // A retry after a conflict must not be blocked by its own earlier permit.
+            drop(permit.take());
+            permit = self.delivery.suspects.turn(past, subscriber.policy().attempts_max);
+            permit.is_some()
         };
         match self.inbox().requeue(requeued, admits).await? {
             Requeue::Settled => {
@@ -198,13 +197,14 @@ impl KvRedriver {
                 Ok(End::Outcome(Outcome::Settled))
             }
             Requeue::Elsewhere => Ok(End::Again),
-            // The letter is written before its mark in the inbox, which may wait for the message to come again.
+            // A dead letter is written before its mark in the inbox, and the mark may be missing until the message is
+            // redelivered.
             Requeue::Forgotten if redrive == Redrive::Itself && self.is_fresh(held) => Ok(End::Again),
             Requeue::Forgotten => {
                 let forgotten = anyhow!("the inbox does not remember this delivery any more");
                 self.failed(&run(counted + 1), read_as, Refusal::Failed(Failure::Reject(forgotten))).await
             }
-            Requeue::CutOff(attempt) => self.cut_off(&run(attempt), read_as).await,
+            Requeue::Interrupted(attempt) => self.record_interruption(&run(attempt), read_as).await,
             Requeue::Write(entry) => {
                 failpoints::hit("redrive.after_requeue");
                 self.execute(&run(entry.attempt), read_as).await
@@ -240,8 +240,9 @@ impl KvRedriver {
                 self.failed(run, read_as, Refusal::Parked(reason, crate::base::errors::describe(&error))).await
             }
             Ended::Failed(failure) => {
-                // A handler that took too long goes on for up to a minute, and may settle it after all. Without an operation, which
-                // others see at work, they would take the claim for one that was left behind: then its failure is written now.
+                // A timed-out handler continues for up to a minute, and may still settle the delivery. Without an operation,
+                // whose lease shows other processes that this one is alive, they would take the claim as abandoned. In that
+                // case the failure is recorded now.
                 if run.operation().is_some() {
                     let has_ended = self.delivery.until_ended(incoming, name).await;
                     if !has_ended || self.inbox().state(read_as, name).await? == Some(State::Settled) {
@@ -253,20 +254,19 @@ impl KvRedriver {
         }
     }
 
-    /// Whether the inbox cannot have forgotten the letter yet.
-    fn is_fresh(&self, held: &Placed<Letter>) -> bool {
+    /// Whether the dead letter is too young for its inbox entry to have expired.
+    fn is_fresh(&self, held: &StoredEntry<Letter>) -> bool {
         self.delivery.context.clock.now().as_offset() - held.kept_at() < REMEMBERED
     }
 
-    /// The settlement stands, so the letter is not needed any more. A process that ends before this line leaves a letter
-    /// that the next look finds settled.
+    /// Removes the dead letter of a settled delivery. A crash before that leaves a dead letter that the next run finds settled.
     async fn settled(&self, run: &Run<'_>, read_as: Uuid, verdict: &Verdict) -> Result<End, KvError> {
         let (letter, name) = (&run.held.value, run.subscriber.name());
         if read_as != letter.event_id {
             self.inbox().settle_as_well(name, letter.event_id).await?;
         }
         self.letters().remove(&letter.name()).await?;
-        // What goes on by itself is followed by the next of its key as it is.
+        // An automatic retry continues with its key's next dead letter, so it needs no wake-up.
         if run.operation().is_some() {
             self.released.notify_one();
         }
@@ -288,34 +288,34 @@ impl KvRedriver {
             attempt = run.attempt,
             "redriven"
         );
-        self.tell(OpsEvent::redriven(name, letter.event_id, run.operation()));
+        self.emit(OpsEvent::redriven(name, letter.event_id, run.operation()));
         Ok(End::Outcome(Outcome::Redriven))
     }
 
-    pub(super) fn tell(&self, event: OpsEvent) {
+    pub(super) fn emit(&self, event: OpsEvent) {
         let context = &self.delivery.context;
         context.ops.emit(context.clock.now(), event);
     }
 }
 
 fn waits(event: Uuid) -> End {
-    End::Outcome(Outcome::Waits(format!("{event} of the same key is still kept")))
+    End::Outcome(Outcome::Waits(format!("{event} of the same key is still dead-lettered")))
 }
 
-/// A key of which a letter is at work here, until this is dropped. So what this process has claimed and does not run is what an
-/// outage left.
+/// Marks a key as having a dead letter running in this process, until dropped. Any other claim of this process was left by an
+/// outage.
 pub(super) struct AtWork<'a> {
     redriver: &'a KvRedriver,
     key: String,
 }
 
 impl KvRedriver {
-    /// Whether a letter of this subscriber and key is at work here.
+    /// Whether this process is running a dead letter of this subscriber and key.
     pub(super) fn is_at_work(&self, key: &str) -> bool {
         self.memory().at_work.contains(key)
     }
 
-    /// Begins with a letter of this subscriber and key; none while another one is at work here.
+    /// Locks a subscriber and key for one run; `None` while this process runs another of its dead letters.
     pub(super) fn enter(&self, key: String) -> Option<AtWork<'_>> {
         let is_free = self.memory().at_work.insert(key.clone());
         is_free.then(|| AtWork { redriver: self, key })
@@ -329,8 +329,8 @@ impl Drop for AtWork<'_> {
 }
 
 impl Member {
-    /// Whether the letter was discarded after it was shown. A redrive of one that was shown as discarded is meant to undo that.
-    pub(super) fn was_discarded_since(&self, letter: &Placed<Letter>) -> bool {
+    /// Whether the dead letter was discarded after the preview. Redriving one that was previewed as discarded undoes the discard.
+    pub(super) fn was_discarded_since(&self, letter: &StoredEntry<Letter>) -> bool {
         letter.value.is_discarded() && letter.key != self.place
     }
 }
@@ -344,7 +344,7 @@ fn refused(why: &str) -> End {
 }
 
 impl KvRedriver {
-    /// Discards a letter that still is what was shown.
+    /// Discards a dead letter if it still matches the preview.
     pub(super) async fn discard_one(&self, member: &Member, operation: &Operation) -> Result<End, KvError> {
         let Some(letter) = self.letters().find(&member.name).await? else { return Ok(End::Outcome(Outcome::Settled)) };
         let (_, read_as) = self.incoming(&letter).await?;
@@ -361,7 +361,7 @@ impl KvRedriver {
                 written => written?,
             }
         }
-        // Also after a process that ended before it took the letter from its old place.
+        // Also cleans up after a process that died before it removed the old entry.
         self.letters().forget_waiting(&member.name).await?;
         if self.is_running(&letter.value, read_as).await? {
             return Ok(End::Again);
@@ -376,11 +376,11 @@ impl KvRedriver {
 
     async fn is_running(&self, letter: &Letter, read_as: Uuid) -> Result<bool, KvError> {
         let Some(&subscriber) = self.subscribers().get(letter.subscriber.as_str()) else { return Ok(false) };
-        let is_running_here = self.is_at_work(&place_of_key(subscriber, &letter.partition_key));
+        let is_running_here = self.is_at_work(&subscriber_key(subscriber, &letter.partition_key));
         self.inbox().is_being_redriven(read_as, subscriber, is_running_here).await
     }
 
-    /// Gives the claim back when the letter was discarded before it was written.
+    /// Releases the claim if the dead letter was discarded before the claim was written.
     pub(super) async fn yields_to_discard(&self, run: &Run<'_>, read_as: Uuid) -> Result<bool, KvError> {
         let name = run.subscriber.name();
         if run.held.value.is_discarded() || self.inbox().is_unrecorded(read_as, name) {
@@ -389,13 +389,13 @@ impl KvRedriver {
         let now = self.letters().find(&run.held.value.name()).await?;
         let is_discarded = now.is_some_and(|letter| letter.value.is_discarded());
         if is_discarded {
-            self.inbox().keep_on(name, read_as, run.attempt, run.attempt.saturating_sub(1)).await?;
+            self.inbox().release_claim(name, read_as, run.attempt, run.attempt.saturating_sub(1)).await?;
         }
         Ok(is_discarded)
     }
 
-    /// The message of a letter, and the id under which this build claims it.
-    pub(super) async fn incoming(&self, held: &Placed<Letter>) -> Result<(Arc<Incoming>, Uuid), KvError> {
+    /// Returns a dead letter's message, and the id under which this build claims it.
+    pub(super) async fn incoming(&self, held: &StoredEntry<Letter>) -> Result<(Arc<Incoming>, Uuid), KvError> {
         let Letter { event_id, subscriber, message, stream_sequence, .. } = &held.value;
         let raw = self.letters().raw(*event_id, subscriber, message).await?.unwrap_or_else(|spoilt| {
             tracing::error!(%spoilt, letter = held.id(), "the message of a dead letter cannot be put together");
@@ -403,43 +403,43 @@ impl KvRedriver {
         });
         let incoming = Incoming::new(raw, *stream_sequence, Timestamp::from_offset(held.kept_at()), true);
         let incoming = incoming.recorded_as(*event_id).unwrap_or(incoming);
-        // Without an envelope it has the id of its bytes, which went by the time at which they were stored.
+        // Without an envelope, the id was derived from the bytes and their storage time, so the stored id is used.
         let read_as = if incoming.metadata().is_ok() { incoming.id() } else { *event_id };
         Ok((Arc::new(incoming), read_as))
     }
 }
 
-/// Writes that are tried again because somebody else wrote first.
+/// How often a write is retried after a revision conflict.
 const RACES_MAX: u32 = 5;
 
 impl KvRedriver {
-    /// Nothing can be said about the letter: it is looked at again, and no attempt is used up. A claim under which nothing
-    /// happened is given back; one whose effect could not be recorded stays until it can.
+    /// Handles an outage: the dead letter is tried again, and no attempt is used up. A claim without an effect is released; one
+    /// whose effect could not be recorded stays until it can be.
     pub(super) async fn outage(&self, run: &Run<'_>, read_as: Uuid, why: &str) -> Result<End, KvError> {
-        tracing::warn!(why, letter = run.held.id(), "what a redrive needs did not answer");
+        tracing::warn!(why, letter = run.held.id(), "a dependency of the redrive is unavailable");
         let name = run.subscriber.name();
         if !self.inbox().is_unrecorded(read_as, name) {
-            self.inbox().keep_on(name, read_as, run.attempt, run.attempt.saturating_sub(1)).await?;
+            self.inbox().release_claim(name, read_as, run.attempt, run.attempt.saturating_sub(1)).await?;
         }
         Ok(End::Again)
     }
 
     pub(super) async fn failed(&self, run: &Run<'_>, read_as: Uuid, refusal: Refusal) -> Result<End, KvError> {
         let (letter, name, policy) = (&run.held.value, run.subscriber.name(), run.subscriber.policy());
-        let mut failed = refusal.as_kept(name, &letter.reason, run.attempt, policy);
+        let mut failed = refusal.to_failed(name, &letter.reason, run.attempt, policy);
         failed.retry_after = failed.retry_after.map(|after| jittered(after, &*self.delivery().context.clock));
-        self.keep_failure(run, read_as, failed).await
+        self.record_failure(run, read_as, failed).await
     }
 
-    /// Writes down that the process that ran the letter has ended in the middle. Whether its effect happened is not known.
-    pub(super) async fn cut_off(&self, run: &Run<'_>, read_as: Uuid) -> Result<End, KvError> {
+    /// Records that the process running the dead letter died mid-run. Whether its effect happened is unknown.
+    pub(super) async fn record_interruption(&self, run: &Run<'_>, read_as: Uuid) -> Result<End, KvError> {
         let error = "the process ended in the middle of it".to_owned();
         let (signature, reason) = (signature("-", &error), DeadReason::AttemptsExhausted.code());
         let failed = Failed { state: "dead", reason, detail: error, retry_after: None, signature };
-        self.keep_failure(run, read_as, failed).await
+        self.record_failure(run, read_as, failed).await
     }
 
-    async fn keep_failure(&self, run: &Run<'_>, read_as: Uuid, failed: Failed) -> Result<End, KvError> {
+    async fn record_failure(&self, run: &Run<'_>, read_as: Uuid, failed: Failed) -> Result<End, KvError> {
         let (letter, name, context) = (&run.held.value, run.subscriber.name(), &self.delivery().context);
         tracing::warn!(
             letter = run.held.id(),
@@ -460,12 +460,12 @@ impl KvRedriver {
             operation,
         };
         self.write_failure(&letter.name(), &failure, &failed).await?;
-        self.inbox().keep_on(name, read_as, run.attempt, run.attempt).await?;
-        self.tell(OpsEvent::redrive_failed(name, letter.event_id, operation, &failed.detail));
+        self.inbox().release_claim(name, read_as, run.attempt, run.attempt).await?;
+        self.emit(OpsEvent::redrive_failed(name, letter.event_id, operation, &failed.detail));
         Ok(End::Outcome(Outcome::Failed { detail: failed.detail, signature: failed.signature }))
     }
 
-    /// It may have been discarded meanwhile.
+    /// Records a failure in the dead letter, rereading it first: it may have been discarded meanwhile.
     async fn write_failure(&self, name: &str, failure: &FailedAttempt, failed: &Failed) -> Result<(), KvError> {
         let mut races = 0;
         while let Some(held) = self.letters().find(name).await? {

@@ -1,8 +1,8 @@
-//! Many deliveries in one transaction: one claim, the handlers one after the other, one insert of their facts, one commit.
-//! Once a handler has failed, each has a savepoint ([`savepoints`]).
+//! Runs many deliveries in one transaction: one claim, the handlers in sequence, one insert of their events, one commit. Once a
+//! handler has failed, each gets a savepoint ([`savepoints`]).
 //!
-//! A shortcut for first deliveries, and never a verdict of its own: what fails here is taken back without a trace, counts
-//! as no attempt, and is delivered alone, where everything about it is found out.
+//! This is a fast path for first deliveries, and never decides on a failure. A delivery that fails here is rolled back without
+//! a trace, uses no attempt, and is delivered alone, which determines its outcome.
 
 pub(crate) mod parts;
 pub(crate) mod savepoints;
@@ -26,51 +26,51 @@ use parts::{Handler, Part, parts};
 /// How a part ended that did not end the transaction.
 pub(crate) enum Ran {
     Handled(Vec<Handled>),
-    /// It failed and was taken back.
+    /// The handler failed and was rolled back.
     Failed,
-    /// It gave up on a row that another transaction holds, and was taken back.
+    /// The handler timed out on a row lock, and was rolled back.
     Blocked,
 }
 
-/// Why a shared transaction came to nothing.
+/// The reason why a shared transaction failed as a whole.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Broken {
     #[error(transparent)]
     Database(#[from] sqlx::Error),
     #[error("a handler took longer than {0:?}")]
     TimedOut(Duration),
-    /// Without savepoints it has taken everything with it.
+    /// A handler failed, and without savepoints that aborts the whole transaction.
     #[error("a handler failed: {0}")]
     Failed(Failure),
 }
 
 impl Broken {
     /// Whether savepoints would tell which delivery is at fault, and save the others.
-    fn may_lie_with_a_handler(&self) -> bool {
+    fn needs_savepoints(&self) -> bool {
         match self {
             Self::Database(error) => !is_outage(error),
             Self::Failed(_) => true,
-            // Its company has waited long enough.
+            // Do not rerun the batch after a timeout: its other deliveries have already waited.
             Self::TimedOut(_) => false,
         }
     }
 }
 
-/// What a handler that fails takes back with it.
+/// How much is rolled back when a handler fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Undo {
-    /// What it did itself, to its savepoint.
+    /// Only the handler's own work, to its savepoint.
     Part,
     /// The transaction.
     All,
 }
 
 pub(crate) async fn transaction(inbox: &SqlInbox, units: &[Unit]) -> Result<Vec<Option<Verdict>>, Broken> {
-    if !inbox.care.is_due() {
+    if !inbox.savepoints.is_due() {
         match attempt(inbox, units, Undo::All).await {
-            Err(broken) if broken.may_lie_with_a_handler() => {
-                tracing::debug!(error = %broken, "a shared transaction is taken back and runs again with savepoints");
-                inbox.care.failed();
+            Err(broken) if broken.needs_savepoints() => {
+                tracing::debug!(error = %broken, "a shared transaction is rolled back and rerun with savepoints");
+                inbox.savepoints.failed();
             }
             ended => return ended,
         }
@@ -114,8 +114,8 @@ async fn in_transaction(
         claims::unclaim(tx, &open).await?;
     }
     match (undo, open.is_empty()) {
-        (Undo::Part, true) => inbox.care.went_well(),
-        (Undo::Part, false) => inbox.care.failed(),
+        (Undo::Part, true) => inbox.savepoints.went_well(),
+        (Undo::Part, false) => inbox.savepoints.failed(),
         (Undo::All, _) => {}
     }
     let without = |(index, handled): (usize, &Option<Handled>)| match handled {
@@ -146,7 +146,8 @@ async fn run_all(tx: &mut Tx, units: &[Unit], claimed: &[bool], undo: Undo) -> R
                 about.into_iter().zip(handled).for_each(|(index, handled)| all[index] = Some(handled));
             }
             Ran::Failed => {}
-            // Whoever has the row may wait for one of ours: a commit frees it, and more waiting would only hold it longer.
+            // The lock's holder may be waiting for one of our rows. Committing frees it, while more waiting would only hold it
+            // longer.
             Ran::Blocked => break,
         }
     }
@@ -161,34 +162,34 @@ pub(crate) async fn run(tx: &mut Tx, part: Part, units: &[Unit], undo: Undo) -> 
         Handler::One(_) => first.incoming.metadata().map_or(Origin::Batch, Origin::from),
         Handler::Many(_) => Origin::Batch,
     };
-    tx.turn_to(name, origin).instrument(first.span.clone()).await?;
+    tx.begin_handler(name, origin).instrument(first.span.clone()).await?;
     let handled = async {
         match part.handler {
             Handler::One(prepared) => prepared.run(tx).await.map(|handled| vec![handled]),
             Handler::Many(prepared) => prepared.run(tx).await,
         }
     };
-    // A handler that takes too long is left where it is, and the transaction ends with it: the other deliveries wait
-    // only for a statement that it has begun. Nothing else of the transaction is ever left half-way.
+    // A handler that times out is abandoned, and the transaction ends with it: the other deliveries wait only for a statement
+    // that it has begun. No other part of the transaction is ever cancelled.
     let timeout = first.subscriber.policy().timeout;
     let Ok(handled) = tokio::time::timeout(timeout, handled.instrument(first.span.clone())).await else {
         return Err(Broken::TimedOut(timeout));
     };
-    match (undo, keep(tx, handled, undo).await?) {
+    match (undo, accept_part(tx, handled, undo).await?) {
         (_, Ok(handled)) => Ok(Ran::Handled(handled)),
         (Undo::All, Err(failure)) => Err(Broken::Failed(failure)),
         (Undo::Part, Err(failure)) => {
             tracing::debug!(subscriber = name, error = %failure, "a handler failed in a shared transaction; it runs alone");
-            tx.take_back_part().await?;
+            tx.roll_back_part().await?;
             let blocked = database_error(failure.error()).is_some_and(is_locked);
             Ok(if blocked { Ran::Blocked } else { Ran::Failed })
         }
     }
 }
 
-/// Keeps the part of a handler that succeeded, unless a statement failed whose error the handler swallowed. Without a
-/// savepoint such an error shows in the next statement, whoever makes it, and at the latest in the insert of the facts.
-async fn keep(
+/// Accepts the work of a successful handler, unless it swallowed a statement's error. Without a savepoint, such an error shows
+/// in the next statement, at the latest in the insert of the events.
+async fn accept_part(
     tx: &mut Tx,
     handled: Result<Vec<Handled>, Failure>,
     undo: Undo,

@@ -1,4 +1,4 @@
-//! The calls of handlers that a shared transaction makes: one for each delivery, or one for all that a subscriber takes at once.
+//! Splits a shared transaction into handler calls: one per delivery, or one per batch subscriber.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::delivery::registry::{Prepared, PreparedBatch};
 
 /// One call of a handler.
 pub(crate) struct Part {
-    /// The units that it is about.
+    /// The indexes of the units that the call handles.
     pub(super) units: Vec<usize>,
     pub(super) handler: Handler,
 }
@@ -19,7 +19,7 @@ pub(crate) enum Handler {
     Many(Box<dyn PreparedBatch>),
 }
 
-/// The calls to make for the claimed units. What cannot be decoded is left out, and so delivered alone.
+/// Returns the calls for the claimed units. Undecodable units are left out, and so are delivered alone.
 pub(crate) fn parts(units: &[Unit], claimed: &[bool]) -> Vec<Part> {
     let mut parts = Vec::new();
     let mut batches: HashMap<&'static str, Vec<usize>> = HashMap::new();

@@ -1,20 +1,20 @@
-//! Whether handlers that share a transaction have a savepoint each. Pure.
+//! Decides whether the handlers in a shared transaction get savepoints. No I/O.
 //!
-//! A savepoint costs every handler a round trip and a subtransaction, and only the few that fail need one. So handlers
-//! share a transaction without any while nothing fails. The first failure takes the whole transaction back; all of it runs
-//! again with savepoints, as do the next transactions, until enough of them have shown that nothing fails any more.
+//! A savepoint costs every handler a round trip and a subtransaction, and only the few that fail need one. So there are none
+//! while nothing fails. The first failure rolls the whole transaction back. It is rerun with savepoints, as are the next
+//! transactions, until enough of them have succeeded.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Transactions with savepoints after a failure. Rare failures cost one more run of their company each; where failures are
-/// frequent, savepoints stay.
+/// How many transactions use savepoints after a failure. Rare failures each cost one rerun of their batch; with frequent
+/// failures, savepoints stay on.
 const TRANSACTIONS: u32 = 32;
 
-/// What the transactions of one service have shown.
+/// The number of transactions that will still use savepoints.
 #[derive(Debug, Default)]
-pub(crate) struct Care(AtomicU32);
+pub(crate) struct SavepointPolicy(AtomicU32);
 
-impl Care {
+impl SavepointPolicy {
     /// Whether the next transaction has savepoints.
     pub(super) fn is_due(&self) -> bool {
         self.0.load(Ordering::Relaxed) > 0
@@ -25,9 +25,9 @@ impl Care {
         self.0.store(TRANSACTIONS, Ordering::Relaxed);
     }
 
-    /// In a transaction with savepoints nothing failed.
+    /// Records a transaction with savepoints in which nothing failed.
     pub(super) fn went_well(&self) {
-        // Two that end at once count as two; at none left it stays there.
+        // An atomic decrement that stops at zero.
         let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
     }
 }
@@ -37,18 +37,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn care_is_taken_from_a_failure_on_until_nothing_has_failed_for_long() {
-        let care = Care::default();
-        assert!(!care.is_due(), "nothing has failed yet");
-        care.went_well();
-        assert!(!care.is_due());
-        care.failed();
-        (1..TRANSACTIONS).for_each(|_| care.went_well());
-        assert!(care.is_due());
-        care.failed();
-        (1..TRANSACTIONS).for_each(|_| care.went_well());
-        assert!(care.is_due(), "counted anew from the last failure");
-        care.went_well();
-        assert!(!care.is_due());
+    fn savepoints_stay_on_after_a_failure_until_enough_successes() {
+        let policy = SavepointPolicy::default();
+        assert!(!policy.is_due(), "nothing has failed yet");
+        policy.went_well();
+        assert!(!policy.is_due());
+        policy.failed();
+        (1..TRANSACTIONS).for_each(|_| policy.went_well());
+        assert!(policy.is_due());
+        policy.failed();
+        (1..TRANSACTIONS).for_each(|_| policy.went_well());
+        assert!(policy.is_due(), "counted anew from the last failure");
+        policy.went_well();
+        assert!(!policy.is_due());
     }
 }

@@ -1,7 +1,7 @@
 use super::*;
 use crate::postgres::schema;
 
-/// Two messages that tell one occurrence are one delivery, in whatever company they come.
+/// Two messages of one occurrence are one delivery, even within one batch.
 #[tokio::test]
 async fn of_two_claims_of_one_delivery_in_one_transaction_the_first_is_ours() {
     let database = schema::migrated().await;

@@ -1,4 +1,4 @@
-//! The claim of a kept delivery, inside the transaction of its handler.
+//! Claims a dead letter inside its handler's transaction.
 
 use anyhow::anyhow;
 use sqlx::PgConnection;
@@ -9,11 +9,11 @@ use crate::delivery::Incoming;
 use crate::handler::failure::Failure;
 use crate::store::postgres::claims::Claim;
 
-/// A letter that is being run again.
+/// A dead letter that is being rerun.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Letter {
     pub(super) id: i64,
-    /// The place in an operation; none when the letter goes on by itself.
+    /// Its position in an operation; `None` for an automatic retry.
     pub(super) item: Option<Item>,
 }
 
@@ -24,7 +24,7 @@ pub(super) struct Item {
     pub(super) position: i32,
 }
 
-/// What the lock on a letter yields.
+/// The fields of a locked dead letter.
 struct Locked {
     key: String,
     stream_sequence: i64,
@@ -32,15 +32,15 @@ struct Locked {
 }
 
 impl Letter {
-    /// A letter that is run outside of any operation.
+    /// A dead letter that is run outside any operation.
     pub(crate) fn alone(id: i64) -> Self {
         Self { id, item: None }
     }
 
-    /// Takes the letter and its row in the inbox away and claims the delivery in their place, all if this transaction commits.
+    /// Replaces the dead letter and its inbox row with a new claim. This takes effect only if the transaction commits.
     ///
     /// # Errors
-    /// A rejection when the inbox does not remember the delivery any more: nothing would tell a repeat from the first.
+    /// A rejection if the inbox row has expired, because a duplicate could not be detected.
     pub(crate) async fn claim(
         &self,
         connection: &mut PgConnection,
@@ -53,7 +53,7 @@ impl Letter {
         if locked.is_discarded && !self.is_asked_for(connection).await? {
             return Ok(Claim::Elsewhere);
         }
-        // A build that reads what the one before could not finds another key than the one under which it was kept.
+        // A build that can decode what the previous one could not may find a different key from the stored one.
         let keys = [locked.key, incoming.key().to_owned()];
         if let Some(event) = self.earlier(connection, subscriber, &keys, locked.stream_sequence).await? {
             return Ok(Claim::Behind(event));
@@ -68,7 +68,7 @@ impl Letter {
         }
     }
 
-    /// Nothing when another transaction has it, or it is gone.
+    /// Locks the dead letter; `None` if it is gone or another transaction holds it.
     async fn lock(&self, connection: &mut PgConnection) -> sqlx::Result<Option<Locked>> {
         sqlx::query_as!(
             Locked,
@@ -82,7 +82,7 @@ impl Letter {
         .await
     }
 
-    /// Whether an operation still wants it. A discard takes the letter out of those before it, so this one came after.
+    /// Whether an operation still has this item open. A discard withdraws it from earlier operations, so this one came later.
     async fn is_asked_for(&self, connection: &mut PgConnection) -> sqlx::Result<bool> {
         let Some(Item { operation_id, position }) = self.item else { return Ok(false) };
         sqlx::query_scalar!(
@@ -103,7 +103,7 @@ impl Letter {
             .await
     }
 
-    /// The letter right before this one in the order of its key, which is that of the stream.
+    /// Returns the event of the preceding dead letter of the same key, in stream order.
     async fn earlier(
         &self,
         connection: &mut PgConnection,
@@ -128,7 +128,7 @@ impl Letter {
         .await
     }
 
-    /// Returns whether the inbox still said that the delivery is kept.
+    /// Removes the dead letter, and returns whether the inbox still marked the delivery as dead-lettered.
     async fn remove(&self, connection: &mut PgConnection) -> sqlx::Result<bool> {
         let marks = sqlx::query!(
             r#"
@@ -145,7 +145,7 @@ impl Letter {
         Ok(marks.rows_affected() == 1)
     }
 
-    /// Tells the operation, in the transaction of the handler: it is redriven if and only if the operation says so.
+    /// Records the outcome in the handler's transaction, so that the operation reports a redrive if and only if it committed.
     pub(crate) async fn settle(&self, connection: &mut PgConnection) -> sqlx::Result<()> {
         let Some(Item { operation_id, position }) = self.item else { return Ok(()) };
         sqlx::query!(

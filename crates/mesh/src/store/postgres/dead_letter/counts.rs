@@ -1,10 +1,10 @@
-//! How many deliveries are kept as dead letters, by subscriber.
+//! Counts dead letters by subscriber.
 
 use sqlx::PgPool;
 
 use crate::base::ops::Kept;
 
-/// Counting stops here: a number that large says everything, and counting on would be work for nothing.
+/// Counting stops here, because an exact number beyond this is not worth its cost.
 const COUNT_MAX: i64 = 10_000;
 
 /// Takes the numbers, up to ten thousand deliveries in all.

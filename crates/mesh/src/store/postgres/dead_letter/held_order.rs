@@ -7,7 +7,7 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::claim::Letter;
-use crate::delivery::dead_letter::refusal::GOING_ON;
+use crate::delivery::dead_letter::refusal::AUTO_RETRIED;
 use crate::store::postgres::held::PUBLISHES_ON_HELD_KEY;
 
 /// A dead letter *holds* when the stream has events of its lost transaction; their keys then count as its own.
@@ -58,7 +58,7 @@ impl Letter {
     pub(super) async fn wait_for_held(self, pool: &PgPool) -> sqlx::Result<Option<Uuid>> {
         let earlier = waits_for(pool, self.id).await?;
         if let Some(event) = earlier {
-            sqlx::query(JOIN_HELD).bind(self.id).bind(event).bind(&GOING_ON[..]).execute(pool).await?;
+            sqlx::query(JOIN_HELD).bind(self.id).bind(event).bind(&AUTO_RETRIED[..]).execute(pool).await?;
         }
         Ok(earlier)
     }

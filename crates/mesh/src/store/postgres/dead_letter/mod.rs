@@ -1,8 +1,8 @@
-//! Deliveries that were given up or parked: kept with their bytes, looked at, run again, discarded.
+//! Dead and parked deliveries: stored with their bytes, listed, redriven and discarded.
 //!
-//! A delivery is kept in a transaction of its own, since a failed statement has poisoned the one in which the handler ran. It
-//! is redriven in one transaction with the removal of its letter and of its row in the inbox: whatever is cut off in
-//! between leaves it kept. A discarded letter stays too; it only blocks nobody any more.
+//! A delivery is dead-lettered in a separate transaction, since a failed statement has aborted the handler's. A redrive removes
+//! the dead letter and its inbox row in the handler's transaction, so an interruption leaves it dead-lettered. A discarded dead
+//! letter stays in the table, but no longer blocks its key.
 
 pub(crate) mod claim;
 pub(crate) mod counts;
@@ -25,9 +25,9 @@ pub(crate) use operation::submit;
 pub(crate) use preview::insert_preview;
 pub(crate) use redrive::Redriver;
 
-/// Keeps a delivery, and claims it in the inbox by the same statement: a delivery is either settled or kept, never both.
-/// Returns whether it was kept; if not, it was settled or kept before, or by somebody else just now. The history of its
-/// attempts moves along.
+/// Dead-letters a delivery and claims it in the inbox with one statement, so that it is never both settled and dead-lettered.
+/// Its attempt history moves to the dead letter. Returns false if it was already settled or dead-lettered, possibly by a
+/// concurrent transaction.
 pub(crate) async fn keep(executor: impl PgExecutor<'_>, letter: &DeadLetter<'_>) -> sqlx::Result<bool> {
     let headers = serde_json::to_string(&letter.raw.headers).map_err(|error| sqlx::Error::Encode(error.into()))?;
     let kept = sqlx::query!(
@@ -75,7 +75,7 @@ pub(crate) async fn keep(executor: impl PgExecutor<'_>, letter: &DeadLetter<'_>)
     Ok(kept.rows_affected() == 1)
 }
 
-/// The key is indexed, and a message that breaks the contract may carry one that no index entry holds.
+/// The key is indexed, and a message that breaks the contract may have one that is too long for an index entry.
 const KEY_CHARS_MAX: usize = 256;
 
 /// PostgreSQL text holds no NUL. The header list is JSON, where it is escaped, and the body is bytes: both stay exact.

@@ -1,4 +1,4 @@
-//! What an operation would do, before it does it: the exact set, and a token that is good for that set only.
+//! Previews an operation: the exact set of dead letters, and a token that is valid for that set only.
 
 use std::collections::HashSet;
 
@@ -10,10 +10,10 @@ use uuid::Uuid;
 
 use crate::delivery::dead_letter::plan::{Known, Plan};
 
-/// Letters that one operation takes at most.
+/// The maximum number of dead letters that one operation picks.
 const PICKED_MAX: i64 = 10_000;
 
-/// Finds what agrees with `filter`, adds what has to go with it, and remembers the set under a token.
+/// Finds the dead letters that match `filter`, adds those that must go with them, and stores the set under a token.
 pub(crate) async fn preview(
     pool: &PgPool,
     action: Action,
@@ -35,7 +35,7 @@ pub(crate) async fn preview(
     Ok(plan.preview(action, token, missing, more))
 }
 
-/// The letters that agree with `filter`, and all others of their keys that wait, in the order of the stream.
+/// Returns the dead letters that match `filter` and all undiscarded ones of their keys, in stream order.
 async fn known(pool: &PgPool, filter: &Filter) -> sqlx::Result<Vec<Known>> {
     sqlx::query_as!(
         Known,
@@ -81,7 +81,7 @@ async fn known(pool: &PgPool, filter: &Filter) -> sqlx::Result<Vec<Known>> {
     .await
 }
 
-/// What is known of the members, so that it can be told whether they are still what was shown.
+/// Hashes the members' state, so that a change since the preview can be detected.
 fn digest(rows: &[Known], members: &[i64]) -> Vec<u8> {
     let members: HashSet<i64> = members.iter().copied().collect();
     let mut lines: Vec<String> = rows
@@ -100,7 +100,7 @@ fn line(id: i64, state: &str, reason: &str, attempts: i32) -> String {
 /// The same digest, of the members as they are now; locks them until the end of the transaction when `lock` is set.
 pub(crate) async fn digest_now(connection: &mut PgConnection, members: &[i64], lock: bool) -> sqlx::Result<Vec<u8>> {
     if lock {
-        // One order for everybody, so that two who discard the same letters do not wait for each other.
+        // Lock in a fixed order, so that concurrent discards of the same dead letters cannot deadlock.
         sqlx::query!("select id from mesh.dead_letter where id = any ($1) order by id for update", members)
             .fetch_all(&mut *connection)
             .await?;

@@ -1,4 +1,4 @@
-//! Letters as an operator looks at them.
+//! Lists and shows dead letters for operators.
 
 use control::dead::{Details, Filter, Page, Payload, Summary};
 use serde_json::Value;
@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::held_order;
 use crate::store::operation::BEHIND_MAX;
 
-/// Reads a page; `cursor` is the id of the last letter of the page before.
+/// Reads a page. `cursor` is the id of the last dead letter on the previous page.
 pub(crate) async fn list(pool: &PgPool, filter: &Filter, cursor: Option<i64>, limit: u16) -> sqlx::Result<Page> {
     let mut letters = sqlx::query_as!(
         Summary,
@@ -43,7 +43,7 @@ pub(crate) async fn list(pool: &PgPool, filter: &Filter, cursor: Option<i64>, li
     Ok(Page { letters, next_cursor })
 }
 
-/// Reads one letter; nothing when there is none of that id.
+/// Reads one dead letter; `None` if there is none with that id.
 pub(crate) async fn show(pool: &PgPool, id: i64) -> sqlx::Result<Option<Details>> {
     let row = sqlx::query!(
         r#"
@@ -98,7 +98,7 @@ pub(crate) async fn show(pool: &PgPool, id: i64) -> sqlx::Result<Option<Details>
     }))
 }
 
-/// The later letters of the key, the first of them by fact, each with the number of all.
+/// Returns the event ids of the first dead letters that wait behind `id`, each with the total count.
 async fn behind(pool: &PgPool, id: i64) -> sqlx::Result<Vec<(Uuid, i64)>> {
     let rows = sqlx::query!(
         r#"

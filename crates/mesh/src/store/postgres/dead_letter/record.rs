@@ -1,21 +1,21 @@
-//! What is written down before and after a letter is run again. What is written when it goes through is in the transaction of
-//! the handler, see [`super::claim`].
+//! Records the start and the failure of a dead letter's rerun. Success is recorded in the handler's transaction; see
+//! [`super::claim`].
 
 use sqlx::PgPool;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::claim::{Item, Letter};
-use crate::delivery::dead_letter::refusal::{FAILURES_IN_ROW_MAX, Failed, GOING_ON};
+use crate::delivery::dead_letter::refusal::{AUTO_RETRIED, FAILURES_IN_ROW_MAX, Failed};
 
-/// A letter as it was received, in front of its next execution.
+/// A dead letter with its original message, loaded for its next execution.
 #[derive(Debug)]
 pub(super) struct Kept {
     pub(super) event_id: Uuid,
     pub(super) subscriber: String,
     pub(super) key: String,
     pub(super) reason: String,
-    /// This execution counts already.
+    /// The attempt count, which includes this execution.
     pub(super) attempts: i32,
     pub(super) subject: String,
     pub(super) headers: String,
@@ -24,26 +24,26 @@ pub(super) struct Kept {
     pub(super) kept_at: OffsetDateTime,
 }
 
-/// Whether a letter can be run now.
+/// Whether a dead letter can be run now.
 #[derive(Debug)]
 pub(super) enum Begun {
     Kept(Box<Kept>),
     /// Settled: nothing is left to do.
     Gone,
-    /// An earlier letter of its key has to go first.
+    /// An earlier dead letter of its key must go first.
     Waits(Uuid),
     /// This build has no such subscriber.
-    Unheard(String),
+    NoSubscriber(String),
     /// Another transaction has it.
     Elsewhere,
 }
 
 impl Letter {
-    /// Counts the execution before it begins, so that a letter that ends the process is counted too. `counted` when it was
-    /// counted before and met an outage.
+    /// Counts the execution before it begins, so that a dead letter that crashes the process is counted too. `counted` is true
+    /// if it was already counted and then hit an outage.
     ///
-    /// Without an operation it has to be one that goes on by itself, still: it may have been discarded, given up or put off since it
-    /// was looked for. `longest_wait` is in seconds.
+    /// Without an operation, the dead letter must still be due for an automatic retry: it may have been discarded, exhausted or
+    /// postponed since it was found. `longest_wait` is in seconds.
     pub(super) async fn begin(
         self,
         pool: &PgPool,
@@ -83,7 +83,7 @@ impl Letter {
             counted,
             self.item.map(|item| item.operation_id),
             self.item.map(|item| item.position),
-            &GOING_ON.map(str::to_owned),
+            &AUTO_RETRIED.map(str::to_owned),
             longest_wait,
         )
         .fetch_optional(pool)
@@ -110,13 +110,13 @@ impl Letter {
         .await?;
         Ok(match row {
             None => Begun::Gone,
-            Some(row) if !subscribers.contains(&row.subscriber) => Begun::Unheard(row.subscriber),
+            Some(row) if !subscribers.contains(&row.subscriber) => Begun::NoSubscriber(row.subscriber),
             Some(row) => row.waits_for.map_or(Begun::Elsewhere, Begun::Waits),
         })
     }
 
-    /// Keeps the failure with the letter and tells the operation, which stops when one thing fails again and again. Returns
-    /// false when the letter is gone or somebody else has it.
+    /// Records the failure in the dead letter and in its operation, which stops if the same failure keeps recurring. Returns
+    /// false if the dead letter is gone or another transaction holds it.
     pub(super) async fn fail(self, pool: &PgPool, failed: &Failed, build: &str) -> sqlx::Result<bool> {
         let recorded = sqlx::query_scalar!(
             r#"
@@ -165,8 +165,8 @@ impl Letter {
         Ok(recorded)
     }
 
-    /// Takes away a letter whose delivery turned out to be settled, under the id by which it was kept or by which it is read
-    /// now, with its row in the inbox.
+    /// Removes a dead letter and its inbox row if the delivery turned out to be settled, under either its stored id or the id
+    /// that it is read as now.
     pub(super) async fn remove_settled(self, pool: &PgPool, event_id: Uuid) -> sqlx::Result<()> {
         sqlx::query!(
             r#"
@@ -189,7 +189,7 @@ impl Letter {
         Ok(())
     }
 
-    /// Tells the operation what became of a member that was not run.
+    /// Records the outcome of an operation's member that was not run.
     pub(super) async fn conclude(self, pool: &PgPool, outcome: &str, detail: Option<&str>) -> sqlx::Result<()> {
         let Some(Item { operation_id, position }) = self.item else { return Ok(()) };
         sqlx::query!(

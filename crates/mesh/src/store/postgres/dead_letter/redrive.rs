@@ -1,5 +1,5 @@
-//! One letter, run again: the failed handler and no other, with the original bytes, through the decoding, the claim and
-//! the commit of every delivery.
+//! Reruns one dead letter: only the failed handler, with the original bytes, through the same decoding, claim and commit as any
+//! delivery.
 
 use std::collections::HashSet;
 use std::future::Future;
@@ -35,29 +35,29 @@ use crate::store::operation::OperationError;
 use crate::store::postgres::SqlInbox;
 use crate::store::{DeadLetterStore, Records};
 
-/// Runs letters again: those of operations, and those that waited behind one that is out of the way.
+/// Reruns dead letters: the members of operations, and parked ones whose predecessor is resolved.
 pub(crate) struct Redriver {
     pub(super) pool: PgPool,
     registry: Registry,
     delivery: Delivery<SqlInbox>,
-    /// Raised when an operation has been written down.
+    /// Notified when an operation has been recorded.
     pub(super) operations: Notify,
-    /// Raised when a letter has gone out of the way of others.
+    /// Notified when a dead letter no longer blocks its key.
     pub(super) released: Notify,
-    /// Letters that go on by themselves and whose execution counts and has no end, because of an outage and not of a crash.
+    /// Automatic retries whose counted execution was interrupted by an outage, not by a crash.
     unended: Mutex<HashSet<i64>>,
 }
 
-/// What became of one letter.
+/// The result of trying to run a dead letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
     /// It is settled.
     Settled,
     /// It stays, with its new failure.
     Failed,
-    /// It was not run: an earlier letter has to go first, or nobody hears it.
+    /// It was not run: an earlier dead letter must go first, or this build lacks its subscriber.
     Stays,
-    /// It has to be looked at again; `counted` when this execution counts already.
+    /// It must be tried again. `counted` is true if this execution is already counted.
     Again { counted: bool },
 }
 
@@ -78,7 +78,7 @@ impl Redriver {
         self.registry.iter().map(|subscriber| subscriber.name()).collect()
     }
 
-    /// There may be something to do.
+    /// Wakes both tasks to look for work.
     pub(crate) fn wake(&self) {
         self.operations.notify_one();
         self.released.notify_one();
@@ -89,11 +89,11 @@ impl Redriver {
     }
 
     pub(super) fn unended(&self) -> MutexGuard<'_, HashSet<i64>> {
-        // The set is whole between any two statements, so a panic elsewhere does not spoil it.
+        // The set is consistent between any two statements, so a poisoned lock is safe to use.
         self.unended.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// In seconds; no letter is put off for longer by any subscriber of this build.
+    /// An upper bound on the retry delay of every subscriber of this build, in seconds.
     pub(super) fn longest_wait(&self) -> f64 {
         let waits = self.registry.iter().map(|subscriber| subscriber.policy().backoff.longest);
         // Twice, so that a clock that was corrected by a little changes nothing.
@@ -104,13 +104,13 @@ impl Redriver {
         &self.delivery
     }
 
-    /// The turn of a letter of this subscriber; none while it has to wait for it.
+    /// Acquires the permit to run a dead letter of this subscriber; `None` while it has to wait.
     pub(super) fn turn(&self, subscriber: &str, past: Attempts) -> Option<Turn> {
         let policy = self.registry.iter().find(|known| known.name() == subscriber)?.policy();
         self.delivery.suspects.turn(past, policy.attempts_max)
     }
 
-    /// Runs a letter, if it can be run now.
+    /// Runs a dead letter, if it can be run now.
     pub(super) async fn run_letter(&self, letter: Letter, counted: bool) -> sqlx::Result<End> {
         let kept = match letter.begin(&self.pool, &self.names(), counted, self.longest_wait()).await? {
             Begun::Kept(kept) => *kept,
@@ -119,7 +119,7 @@ impl Redriver {
                 return Ok(End::Settled);
             }
             Begun::Waits(event) => return self.waits(letter, &event.to_string()).await,
-            Begun::Unheard(name) => {
+            Begun::NoSubscriber(name) => {
                 let detail = format!("{} has no subscriber `{name}`", self.delivery.context.build);
                 letter.conclude(&self.pool, "refused", Some(&detail)).await?;
                 return Ok(End::Stays);
@@ -127,11 +127,11 @@ impl Redriver {
             Begun::Elsewhere => return Ok(End::Again { counted }),
         };
         let named = self.registry.iter().find(|subscriber| subscriber.name() == kept.subscriber);
-        // `begin` takes letters of our own subscribers only.
+        // `begin` accepts only dead letters of this build's subscribers.
         let Some(subscriber) = named else { return Ok(End::Stays) };
         let (name, policy) = (subscriber.name(), subscriber.policy());
         let refusal = match incoming(&kept) {
-            // Nobody looks on while it goes on by itself, so it must not end one process after the other.
+            // Automatic retries are unattended, so a dead letter must not be allowed to crash one process after another.
             Ok(_) if is_spent(&kept.reason, kept.attempts.unsigned_abs(), policy) => {
                 Refusal::Failed(anyhow!(SPENT).into())
             }
@@ -158,7 +158,7 @@ impl Redriver {
             Ended::Settled(verdict) => {
                 report(letter, kept, subscriber.name(), &verdict);
                 let operation = letter.item.map(|item| item.operation_id);
-                self.tell(OpsEvent::redriven(subscriber.name(), kept.event_id, operation));
+                self.emit(OpsEvent::redriven(subscriber.name(), kept.event_id, operation));
                 self.released.notify_one();
                 Ok(End::Settled)
             }
@@ -173,8 +173,8 @@ impl Redriver {
                 self.failed(letter, kept, (subscriber.name(), subscriber.policy()), refusal).await
             }
             Ended::Failed(failure) => {
-                // A handler that took too long still has the letter, and may settle it after all. Its failure could not be
-                // written before, and it would be run again and again without being counted.
+                // A timed-out handler still locks the dead letter, and may yet settle it. Wait for it: until then the failure
+                // cannot be recorded, and the dead letter would be rerun repeatedly without being counted.
                 if !self.delivery.until_ended(incoming, subscriber.name()).await {
                     return Ok(End::Again { counted: true });
                 }
@@ -184,7 +184,7 @@ impl Redriver {
     }
 
     async fn waits(&self, letter: Letter, event: &str) -> sqlx::Result<End> {
-        let detail = format!("{event} of the same key is still kept");
+        let detail = format!("{event} of the same key is still dead-lettered");
         letter.conclude(&self.pool, "waits", Some(&detail)).await?;
         Ok(End::Stays)
     }
@@ -196,7 +196,7 @@ impl Redriver {
         (name, policy): (&'static str, Policy),
         refusal: Refusal,
     ) -> sqlx::Result<End> {
-        let mut failed = refusal.as_kept(name, &kept.reason, kept.attempts.unsigned_abs(), policy);
+        let mut failed = refusal.to_failed(name, &kept.reason, kept.attempts.unsigned_abs(), policy);
         failed.retry_after = failed.retry_after.map(|after| jittered(after, &*self.delivery.context.clock));
         tracing::warn!(
             letter = letter.id,
@@ -212,18 +212,17 @@ impl Redriver {
         }
         metrics::redrive_failed(name);
         let operation = letter.item.map(|item| item.operation_id);
-        self.tell(OpsEvent::redrive_failed(name, kept.event_id, operation, &failed.detail));
+        self.emit(OpsEvent::redrive_failed(name, kept.event_id, operation, &failed.detail));
         Ok(End::Failed)
     }
 
-    fn tell(&self, event: OpsEvent) {
+    fn emit(&self, event: OpsEvent) {
         let context = &self.delivery.context;
         context.ops.emit(context.clock.now(), event);
     }
 
-    /// Writes down that the process that ran the letter has ended in the middle. Nothing is lost by it: its transaction is
-    /// gone with it.
-    pub(super) async fn cut_off(&self, letter: Letter) -> sqlx::Result<End> {
+    /// Records that the process running the dead letter died mid-run. Nothing is lost, since its transaction was rolled back.
+    pub(super) async fn record_interruption(&self, letter: Letter) -> sqlx::Result<End> {
         let error = "the process ended in the middle of it".to_owned();
         let signature = signature("-", &error);
         let reason = DeadReason::AttemptsExhausted.code();
@@ -241,9 +240,9 @@ impl Redriver {
     }
 }
 
-/// Nothing can be said about the letter: it is looked at again, and the execution that counts is this one.
+/// Handles an outage: the dead letter is tried again, under the attempt that is already counted.
 fn outage(letter: Letter, why: &dyn std::fmt::Display) -> End {
-    tracing::warn!(%why, letter = letter.id, "what a redrive needs did not answer");
+    tracing::warn!(%why, letter = letter.id, "a dependency of the redrive is unavailable");
     End::Again { counted: true }
 }
 
@@ -338,16 +337,16 @@ impl DeadLetterStore for Redriver {
     }
 }
 
-/// How often it is looked whether there is something to do: other replicas take requests, too.
+/// The polling interval for new work. Polling is needed because other replicas accept requests too.
 const POLL: Duration = Duration::from_secs(1);
 
-/// The wait before a letter that somebody else has in work is looked at again, or a database that did not answer.
+/// The retry delay when a dead letter is busy elsewhere or the database is unavailable.
 const AGAIN: Duration = Duration::from_millis(500);
 
 impl Redriver {
     /// Works on operations until `soft`.
     pub(crate) async fn follow_operations(self: Arc<Self>, soft: CancellationToken) {
-        // The letter whose execution counts and has no end, because of an outage and not of a crash.
+        // The dead letter whose counted execution was interrupted by an outage, not by a crash.
         let mut counted = None;
         while !soft.is_cancelled() {
             if !self.tried("operations", self.work_on_one(&soft, &mut counted)).await {
@@ -356,7 +355,7 @@ impl Redriver {
         }
     }
 
-    /// What there was to do. An error is nothing: the next look comes after the rest.
+    /// Runs `work` and records its health. An error yields the default value, so the caller pauses before it polls again.
     pub(super) async fn tried<T: Default>(&self, task: &'static str, work: impl Future<Output = sqlx::Result<T>>) -> T {
         let context = &self.delivery().context;
         context.background.record(task, context.links.bound(work).await).unwrap_or_default()
@@ -370,8 +369,8 @@ impl Redriver {
         }
     }
 
-    /// Takes an operation and works on it to its end, to ours, or until another replica has it. Returns whether there was
-    /// one.
+    /// Takes an operation and runs it until it ends, this process stops, or another replica takes it over. Returns whether
+    /// there was one.
     async fn work_on_one(&self, soft: &CancellationToken, counted: &mut Option<(i64, bool)>) -> sqlx::Result<bool> {
         let owner = self.delivery().context.instance;
         let Some(leased) = Leased::take(&self.pool, owner).await? else { return Ok(false) };
@@ -393,12 +392,12 @@ impl Redriver {
         Ok(true)
     }
 
-    /// Runs one member. Returns its letter when it has to be looked at again, with whether it counts already.
+    /// Runs one member. If it must be tried again, returns its dead letter's id and whether the attempt is already counted.
     async fn work_on(&self, next: Next, counted: Option<(i64, bool)>) -> Option<(i64, bool)> {
         let letter = Letter { id: next.letter, item: Some(next.item) };
         let is_ours = counted.filter(|(id, _)| *id == next.letter);
         let ended = match is_ours {
-            None if next.is_begun => self.cut_off(letter).await,
+            None if next.is_begun => self.record_interruption(letter).await,
             _ => self.run_letter(letter, is_ours.is_some_and(|(_, counted)| counted)).await,
         };
         match self.delivery().context.background.record("operations", ended) {

@@ -1,6 +1,5 @@
-//! What goes on by itself: letters that were kept only because of an earlier one of their key, once nothing is before them,
-//! and those that have attempts left, when their time has come. The earlier one was redriven or discarded, or it went just
-//! when they were put behind it.
+//! Retries parked deliveries when their predecessor is resolved or their back-off ends. The predecessor may have been redriven
+//! or discarded, possibly just as they were parked behind it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,21 +11,21 @@ use tokio_util::sync::CancellationToken;
 use super::claim::Letter;
 use super::redrive::{End, Redriver};
 use crate::delivery::Attempts;
-use crate::delivery::dead_letter::refusal::GOING_ON;
+use crate::delivery::dead_letter::refusal::AUTO_RETRIED;
 
-/// Keys that one look finds.
+/// The maximum number of keys that one poll returns.
 const KEYS_MAX: i64 = 100;
 
 /// The name of the task.
-const FREE: &str = "releases";
+const TASK_NAME: &str = "releases";
 
-/// The first letter of a key.
+/// The first dead letter of a key.
 #[derive(Debug)]
 struct First {
     id: i64,
     subscriber: String,
     key: String,
-    /// It goes on by itself, it is due, and no operation is about to run it.
+    /// It is due for an automatic retry, and no operation is about to run it.
     is_free: bool,
     /// As in [`Attempts`].
     begun: i32,
@@ -34,7 +33,8 @@ struct First {
 }
 
 impl Redriver {
-    /// Lets go what is free until `soft`, that of each subscriber by itself: one that is slow or fails holds up no other.
+    /// Retries due deliveries until `soft` is cancelled. Each subscriber has its own task, so a slow or failing one delays no
+    /// other.
     pub(crate) async fn follow_releases(self: Arc<Self>, soft: CancellationToken) {
         let mut at_work: HashMap<String, JoinHandle<()>> = HashMap::new();
         while !soft.is_cancelled() {
@@ -42,9 +42,10 @@ impl Redriver {
             let idle: Vec<String> = self.names().into_iter().filter(|name| !at_work.contains_key(name)).collect();
             let mut found: HashMap<String, Vec<First>> = HashMap::new();
             let looked = self.delivery().context.links.bound(self.free(&idle)).await;
-            // A look that finds letters is no success yet: running them may fail each time.
+            // A poll that finds dead letters is not a success yet: running them may fail each time.
             let is_work_left = looked.as_ref().is_ok_and(|free| !free.is_empty() || !at_work.is_empty());
-            let free = if is_work_left { looked.ok() } else { self.delivery().context.background.record(FREE, looked) };
+            let free =
+                if is_work_left { looked.ok() } else { self.delivery().context.background.record(TASK_NAME, looked) };
             for first in free.unwrap_or_default() {
                 found.entry(first.subscriber.clone()).or_default().push(first);
             }
@@ -54,33 +55,33 @@ impl Redriver {
             }
             self.rest(&self.released, &soft).await;
         }
-        // They end with the letter that they have in hand.
+        // Each task finishes its in-flight dead letter.
         join_all(at_work.into_values()).await;
     }
 
-    /// Runs letters of one subscriber, and what becomes free meanwhile, for as long as any of them goes out of the way.
+    /// Runs one subscriber's dead letters, and those that become due meanwhile, for as long as there is progress.
     async fn release(self: Arc<Self>, mut letters: Vec<First>, soft: CancellationToken) {
         loop {
             let Some(subscriber) = letters.first().map(|first| first.subscriber.clone()) else { return };
             let mut has_moved = false;
             for first in letters {
-                has_moved |= self.tried(FREE, self.release_key(first, &soft)).await;
+                has_moved |= self.tried(TASK_NAME, self.release_key(first, &soft)).await;
             }
             if !has_moved || soft.is_cancelled() {
                 return;
             }
-            letters = self.tried(FREE, self.free(&[subscriber])).await;
+            letters = self.tried(TASK_NAME, self.free(&[subscriber])).await;
         }
     }
 
-    /// Runs the letters of a key in their order, up to one that has to wait. Returns whether any has an end.
+    /// Runs a key's dead letters in order, until one has to wait. Returns whether any was settled or failed.
     async fn release_key(&self, first: First, soft: &CancellationToken) -> sqlx::Result<bool> {
         let mut has_moved = false;
         let mut next = Some(first);
         while let Some(first) = next.filter(|first| first.is_free && !soft.is_cancelled()) {
             let past = Attempts { begun: first.begun.unsigned_abs(), ended: first.ended.unsigned_abs() };
             let past = if self.unended().contains(&first.id) { past.before(past.begun) } else { past };
-            let Some(_turn) = self.turn(&first.subscriber, past) else { return Ok(has_moved) };
+            let Some(_permit) = self.turn(&first.subscriber, past) else { return Ok(has_moved) };
             let is_counted = self.unended().remove(&first.id);
             let ended = self.run_letter(Letter { id: first.id, item: None }, is_counted).await;
             // An outage uses up no attempt: the next execution is this one.
@@ -94,9 +95,9 @@ impl Redriver {
             }
             next = match ended? {
                 End::Settled => self.first_of(&first.subscriber, &first.key).await?,
-                // It has its time to be tried again.
+                // The dead letter now waits for its next retry time.
                 End::Failed => return Ok(true),
-                // An earlier one has come before it, or it is at work elsewhere, or what it needs does not answer.
+                // An earlier dead letter blocks it, it is running elsewhere, or a dependency is unavailable.
                 End::Stays | End::Again { .. } => return Ok(has_moved),
             };
             has_moved = true;
@@ -104,10 +105,10 @@ impl Redriver {
         Ok(has_moved)
     }
 
-    /// The letters of these subscribers that nothing is before, the one that has been due for the longest time first. One that
-    /// fails is behind the others then: in the order of the stream it would keep them waiting until its attempts are used up.
+    /// Returns these subscribers' due dead letters that have no predecessor, the longest overdue first. One that fails thus
+    /// moves behind the others; in stream order it would keep them waiting until its retries are exhausted.
     ///
-    /// A time to be tried again that is later than any wait was written before the clock of the database was set back, and has come.
+    /// A retry time beyond the longest possible delay was written before the database's clock was set back, and counts as due.
     async fn free(&self, subscribers: &[String]) -> sqlx::Result<Vec<First>> {
         sqlx::query_as!(
             First,
@@ -133,7 +134,7 @@ impl Redriver {
         .await
     }
 
-    /// The letter that is first in a key now.
+    /// Returns the current first dead letter of a key.
     async fn first_of(&self, subscriber: &str, key: &str) -> sqlx::Result<Option<First>> {
         sqlx::query_as!(
             First,
@@ -153,7 +154,7 @@ impl Redriver {
             "#,
             subscriber,
             key,
-            &GOING_ON.map(str::to_owned),
+            &AUTO_RETRIED.map(str::to_owned),
             self.longest_wait(),
         )
         .fetch_optional(&self.pool)
@@ -172,7 +173,7 @@ mod tests {
     use crate::store::postgres::SqlInbox;
 
     #[tokio::test]
-    async fn whose_time_came_first_is_looked_at_first_and_no_key_out_of_its_order() {
+    async fn the_longest_overdue_comes_first_and_key_order_holds() {
         let database = schema::migrated().await;
         // A hundred that have just failed once more are earlier in the stream than one that has waited for an hour.
         sqlx::raw_sql(

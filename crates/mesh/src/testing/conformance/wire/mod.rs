@@ -1,7 +1,7 @@
-//! The wire between a subscriber and its database: it reads along, and fails a statement that has run.
+//! A proxy between a subscriber and its database. It records statements, and can fail one after it has run.
 //!
-//! A statement that is failed here has had its effect inside the transaction, and the server knows of no error. That is
-//! the hardest case for a handler: nothing but its own answer keeps the transaction from being committed.
+//! A statement that is failed here has had its effect inside the transaction, and the server knows of no error. That is the
+//! hardest case for a handler: only its return value keeps the transaction from being committed.
 
 mod frames;
 mod plan;
@@ -19,7 +19,7 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use plan::Plan;
 
-/// What happens to a statement after it has run.
+/// The fault that is injected after a statement has run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
     /// The client is told that it failed.
@@ -74,7 +74,7 @@ impl Wire {
         &self.pool
     }
 
-    /// Writes down the statements of the next transaction.
+    /// Records the statements of the next transaction.
     pub(super) fn watch(&self) {
         *self.plan.lock() = Plan::default();
     }

@@ -1,4 +1,4 @@
-//! Which statement fails, and which were seen.
+//! Records a transaction's statements, and decides which one fails.
 
 use super::Fault;
 
@@ -10,7 +10,7 @@ const SHOWN_MAX: usize = 120;
 pub(super) struct Plan {
     armed: Option<(usize, Fault)>,
     begun: bool,
-    /// What was sent after the begin.
+    /// The statements sent after `begin`.
     pub(super) statements: Vec<String>,
     /// The statement that met the fault.
     pub(super) fired: Option<String>,
@@ -21,7 +21,7 @@ impl Plan {
         Self { armed: Some((number, fault)), ..Self::default() }
     }
 
-    /// Notes a statement on its way to the server; tells what becomes of it afterwards.
+    /// Records a statement on its way to the server, and returns the fault to inject after it, if any.
     pub(super) fn pass(&mut self, sql: &str) -> Option<Fault> {
         if !self.begun {
             self.begun = sql.trim_start().get(..5).is_some_and(|word| word.eq_ignore_ascii_case("begin"));

@@ -1,4 +1,4 @@
-//! One connection: messages pass both ways, and the answer to a statement may be another one.
+//! Proxies one connection, and replaces the response to a statement that must fail.
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use super::frames::Frame;
 use super::{Fault, SharedPlan};
 
-/// What becomes of the answers, in the order of the requests: the server ends each with "ready for query".
+/// The fault for each pending response, in request order. The server ends each response with "ready for query".
 type Answers = Arc<Mutex<VecDeque<Option<Fault>>>>;
 
 /// Passes messages until one side ends.
@@ -58,7 +58,7 @@ async fn requests(
 struct Statements {
     prepared: HashMap<String, String>,
     bound: String,
-    /// What the requests since the last "sync" have coming.
+    /// The fault for the requests since the last "sync".
     fault: Option<Fault>,
 }
 
@@ -115,7 +115,7 @@ async fn replies(
                 Frame::error("this statement is made to fail after it has run").write(&mut client).await?;
                 frame.write(&mut client).await?;
             }
-            // What it answered is not passed on.
+            // Drop the server's real response.
             Some(_) => {}
         }
     }

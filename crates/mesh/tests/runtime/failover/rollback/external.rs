@@ -1,4 +1,4 @@
-//! A program in another language consumes beside `meshctl relay`. The test plays that program.
+//! Tests rollback recovery for a program in another language that consumes beside `meshctl relay`. The test plays that program.
 
 use async_nats::jetstream::Message;
 use serde_json::Value;
@@ -52,7 +52,7 @@ async fn deliveries_that_an_external_program_lost_are_noticed_and_delivered_agai
 }
 
 #[tokio::test]
-async fn an_external_program_repeats_a_lost_transaction_only_with_the_event_that_the_stream_holds() {
+async fn an_external_program_must_redo_a_lost_transaction_with_the_same_event() {
     let (bed, running) = Bed::with(service().with_external_consumer(), |_| {}).await;
     let (world, replica) = (&bed.world, bed.lagging().await);
     bill(world, 1, 0).await;

@@ -1,4 +1,4 @@
-//! Deliveries that are in flight during a failover keep nobody waiting, and hide no loss.
+//! Deliveries in flight during a failover neither delay recovery nor hide a loss.
 
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex};
@@ -55,7 +55,7 @@ impl Slow {
         (slow, bed, running)
     }
 
-    /// Twelve requests, whose events start three calls and leave nine waiting.
+    /// Sends twelve requests, whose events start three calls and leave nine waiting.
     async fn fill(&self, bed: &Bed, running: &Running) {
         for key in 0..12 {
             assert_eq!(open(running, &format!("key-{key}")).await.0, 200);
@@ -114,12 +114,12 @@ async fn after_a_loss_the_backlog_of_calls_is_left_to_the_consumer() {
 }
 
 #[tokio::test]
-async fn a_lost_delivery_that_the_count_in_flight_hides_is_made_once_the_floor_has_passed_it() {
+async fn a_lost_delivery_hidden_by_one_in_flight_is_redone_after_the_ack_floor() {
     let (bed, running) = Bed::start().await;
     running.stop().await.unwrap();
     bill(&bed.world, 1, 0).await;
     bill(&bed.world, 2, 0).await;
-    // As a process leaves it that dies with the primary: the first is committed and not acknowledged, the second the reverse.
+    // The state after a process dies with the primary: the first is committed but not acknowledged, the second the reverse.
     let messages = pull(&bed.world, 2).await;
     let claim = sqlx::query("insert into mesh.inbox (event_id, subscriber) values ($1, 'pay')");
     claim.bind(bed.world.stored().await[0].id()).execute(bed.world.pool()).await.unwrap();

@@ -1,4 +1,4 @@
-//! Rollbacks that are easy to misjudge: older than the stream, half loaded, after a crash, or behind an unreadable message.
+//! Tests rollbacks that are easy to misjudge: older than the stream, half loaded, after a crash, or behind an unreadable message.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::world::{PATIENCE, World, config, count, execute};
 
 const UNCHECKED: &str = "select count(unchecked_until) from mesh.history";
 
-/// Waits until the status that `doctor` shows has this text, or no longer has it.
+/// Waits until the status that `doctor` shows contains this text, or, unless `is_reported`, no longer does.
 async fn until_reported(world: &World, text: &str, is_reported: bool) {
     let client = world.nats.admin().await.unwrap();
     wait::until(text, PATIENCE, || async {
@@ -34,7 +34,7 @@ async fn until_reported(world: &World, text: &str, is_reported: bool) {
     .unwrap();
 }
 
-/// Waits until the service has created its partitions, and returns the name of the inbox's last.
+/// Waits until the service has created its partitions, and returns the name of the inbox's last one.
 async fn last_partition(world: &World) -> String {
     let name = "select to_regclass('mesh.inbox_' || to_char((now() at time zone 'UTC')::date + 7, 'YYYYMMDD'))::text";
     wait::until("the partitions", PATIENCE, || async {
@@ -50,7 +50,7 @@ fn shell(script: &str, arguments: &[&str]) {
 }
 
 #[tokio::test]
-async fn a_restore_older_than_the_stream_is_reported_with_its_span_until_a_person_clears_it() {
+async fn a_restore_older_than_the_stream_is_reported_until_it_is_cleared() {
     let (bed, running) = Bed::start().await;
     let (world, replica) = (&bed.world, bed.lagging().await);
     let backed_up = sqlx::query_scalar("select checkpoint_at from mesh.history").fetch_one(world.pool()).await;
@@ -77,7 +77,7 @@ async fn a_restore_older_than_the_stream_is_reported_with_its_span_until_a_perso
 }
 
 #[tokio::test]
-async fn a_lost_event_is_redone_also_when_it_is_older_than_the_retention_of_sent_events() {
+async fn a_lost_event_older_than_the_outbox_retention_is_redone() {
     let (bed, running) = Bed::with(wallet(), |config| config.retention.outbox_sent = Duration::from_millis(1)).await;
     let replica = bed.lagging().await;
     open(&running, "old").await;
@@ -97,7 +97,7 @@ async fn recovery_waits_until_a_dump_is_loaded_and_has_its_keys() {
     let (programs, dump) = (bed.postgres.programs().to_str().unwrap(), folder.path().join("dump"));
     let dump = dump.to_str().unwrap();
     deposit(world, 100).await;
-    // As in a dump of yesterday.
+    // A dump from yesterday would lack the newest partition.
     execute(world.pool(), format!("drop table {}", last_partition(world).await)).await;
     shell(r#""$0/pg_dump" -Fc --exclude-table-data=effect -f "$1" "$2""#, &[programs, dump, &world.database_url]);
     bill(world, 1, 60).await;
@@ -128,7 +128,7 @@ async fn recovery_waits_until_a_dump_is_loaded_and_has_its_keys() {
 }
 
 #[tokio::test]
-async fn commits_that_a_crash_loses_under_a_living_postmaster_are_redone() {
+async fn commits_lost_in_a_crash_that_the_postmaster_survives_are_redone() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync().asynchronous_commit()).await.unwrap();
     let world = World::on(&postgres).await;
     let running = start(&world).await;
@@ -148,8 +148,8 @@ async fn commits_that_a_crash_loses_under_a_living_postmaster_are_redone() {
     running.stop().await.unwrap();
 }
 
-/// Passes the requests of the JetStream domain `faulty` on to the server. While `fails`, it answers each read of a message as
-/// JetStream answers a failure to load one.
+/// Forwards the requests of the JetStream domain `faulty` to the server. While `fails` is set, each read of a message gets the
+/// error that JetStream returns when it cannot load one.
 async fn forward(client: async_nats::Client, mut requests: async_nats::Subscriber, fails: Arc<AtomicBool>) {
     const NOT_FOUND: &str = r#"{"error":{"code":404,"err_code":10037,"description":"no message found"}}"#;
     while let Some(request) = requests.next().await {
@@ -163,7 +163,7 @@ async fn forward(client: async_nats::Client, mut requests: async_nats::Subscribe
 }
 
 #[tokio::test]
-async fn a_message_that_the_server_fails_to_load_is_not_taken_for_the_end_of_the_stream() {
+async fn an_unreadable_message_is_not_mistaken_for_the_end_of_the_stream() {
     let (bed, running) = Bed::start().await;
     let (world, replica) = (&bed.world, bed.lagging().await);
     open(&running, "lost").await;

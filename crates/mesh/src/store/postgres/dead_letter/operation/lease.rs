@@ -1,13 +1,13 @@
-//! Which replica works on an operation, and what comes next. A lease only keeps replicas out of each other's way: what is
-//! done is decided by the locks on the letters.
+//! Leases an operation to one replica, and finds its next member. The lease only avoids contention: the row locks on the dead
+//! letters decide what is done.
 
 use sqlx::PgPool;
 use uuid::Uuid;
 
 use crate::store::postgres::dead_letter::claim::Item;
 
-/// How long a replica that has ended holds up its operation. One that seems to hold it for more than twice as long did so before
-/// the clock of the database was set back.
+/// How long a dead replica delays its operation. A lease with more than twice this time left was written before the database's
+/// clock was set back.
 const LEASE_SECONDS: f64 = 10.0;
 
 /// An operation that this replica works on.
@@ -22,12 +22,12 @@ pub(crate) struct Leased {
 pub(crate) struct Next {
     pub(in super::super) item: Item,
     pub(in super::super) letter: i64,
-    /// The work on it began, and no end of it is written down.
+    /// Work on it has begun, and no outcome is recorded.
     pub(in super::super) is_begun: bool,
 }
 
 impl Leased {
-    /// Takes the oldest operation that nobody works on.
+    /// Takes the oldest operation that no other replica holds.
     pub(in super::super) async fn take(pool: &PgPool, owner: Uuid) -> sqlx::Result<Option<Self>> {
         let row = sqlx::query!(
             r#"
@@ -88,7 +88,7 @@ impl Leased {
         }))
     }
 
-    /// Every member has its outcome.
+    /// Marks the operation as finished, once every member has its outcome.
     pub(in super::super) async fn finish(&self, pool: &PgPool) -> sqlx::Result<()> {
         sqlx::query!(
             r#"
@@ -102,7 +102,7 @@ impl Leased {
         Ok(())
     }
 
-    /// Leaves it to whoever asks next.
+    /// Releases the lease, so that any replica can take the operation.
     pub(in super::super) async fn resign(&self, pool: &PgPool, owner: Uuid) -> sqlx::Result<()> {
         sqlx::query!(
             "update mesh.operation set owner = null, expires_at = '-infinity' where operation_id = $1 and owner = $2",

@@ -1,5 +1,5 @@
-//! What operators had done: written down before the first member is touched, idempotent by its id, observable while it
-//! runs.
+//! Operators' operations. Each is recorded before its first member is touched, is idempotent by its id, and can be observed
+//! while it runs.
 
 pub(crate) mod lease;
 pub(crate) mod status;

@@ -1,4 +1,4 @@
-//! How far an operation is.
+//! Reads the progress of operations.
 
 use control::operation::{Overview, Progress, Trouble};
 use sqlx::PgPool;
@@ -50,7 +50,7 @@ pub(crate) async fn latest(pool: &PgPool) -> sqlx::Result<Vec<Overview>> {
     .await
 }
 
-/// By outcome; none for what is not done.
+/// Counts members by outcome; `None` counts those that are not done.
 async fn counts(pool: &PgPool, operation_id: Uuid) -> sqlx::Result<Vec<(Option<String>, i64)>> {
     let rows = sqlx::query!(
         r#"

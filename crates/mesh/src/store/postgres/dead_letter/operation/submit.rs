@@ -1,4 +1,4 @@
-//! The beginning of an operation: the token against the set as it is now, then the record, then the work.
+//! Starts an operation: records it, checks its token against the current set, and applies it.
 
 use control::operation::{Action, Progress, StartRequest};
 use sqlx::{PgConnection, PgPool};
@@ -39,7 +39,7 @@ struct Submission<'a>(&'a StartRequest);
 
 impl Submission<'_> {
     async fn in_transaction(&self, connection: &mut PgConnection, action: Action) -> Result<bool, OperationError> {
-        // One at a time: a discard has to see every redrive that found its letters undiscarded.
+        // Serialize submissions: a discard must see every redrive that found its dead letters undiscarded.
         sqlx::query!("select from pg_advisory_xact_lock(hashtextextended($1, 0))", LOCK)
             .execute(&mut *connection)
             .await?;
@@ -80,7 +80,7 @@ impl Submission<'_> {
         Ok(inserted.rows_affected() == 1)
     }
 
-    /// The operation that goes by this id has to be this one.
+    /// Checks that the existing operation with this id matches the request.
     async fn compare(&self, connection: &mut PgConnection, action: Action) -> Result<(), OperationError> {
         let same = sqlx::query_scalar!(
             r#"
@@ -114,12 +114,12 @@ impl Submission<'_> {
             members = members.len(),
             reason = words(&self.0.reason),
             who = words(&self.0.who),
-            "an operation was asked for"
+            "an operation was requested"
         );
         Ok(())
     }
 
-    /// Uses the token up, and holds the set against what was shown.
+    /// Consumes the token, and checks that the set still matches the preview.
     async fn take_members(&self, connection: &mut PgConnection, action: Action) -> Result<Vec<i64>, OperationError> {
         let preview = sqlx::query!(
             r#"
@@ -136,7 +136,7 @@ impl Submission<'_> {
             return Err(OperationError::Expired);
         }
         let now = match action {
-            // What is redriven is locked one by one.
+            // A redrive locks its members later, one by one.
             Action::Redrive => digest_now(connection, &preview.members, false).await?,
             Action::Discard => digest_now(connection, &preview.members, true).await?,
             Action::Retry => retry::digest_now(connection, &preview.members).await?,
@@ -183,7 +183,7 @@ impl Submission<'_> {
         Ok(())
     }
 
-    /// A letter has one end: redrives that have not come to it yet lose it.
+    /// Discards the members and withdraws them from pending redrives, so that each dead letter has one outcome.
     async fn discard(&self, connection: &mut PgConnection, members: &[i64]) -> sqlx::Result<()> {
         sqlx::query!(
             r#"

@@ -1,9 +1,9 @@
 use super::*;
 use crate::postgres::schema;
 
-/// Between the moment in which letters are looked for and their turn, others may have run, discarded or given them up.
+/// Between the poll and the run, another process may have run, discarded or exhausted a dead letter.
 #[tokio::test]
-async fn what_went_on_by_itself_and_does_not_any_more_is_not_run() {
+async fn an_automatic_retry_that_is_no_longer_due_is_not_run() {
     let database = schema::migrated().await;
     let ids: Vec<i64> = sqlx::query_scalar(
         "insert into mesh.dead_letter (subscriber, event_id, event_type, partition_key, state, reason, detail, attempts, subject,
@@ -22,6 +22,6 @@ async fn what_went_on_by_itself_and_does_not_any_more_is_not_run() {
         let begun = Letter { id, item: None }.begin(database.pool(), &["s".to_owned()], false, 60.0).await.unwrap();
         run.push(matches!(begun, Begun::Kept(_)));
     }
-    // Later than any wait is a time that was written before the clock of the database was set back.
+    // A retry time beyond the longest delay was written before the database's clock was set back.
     assert_eq!(run, [true, true, false, true, false, false, false]);
 }
