@@ -1,4 +1,4 @@
-//! The operating-system account that runs PostgreSQL, which refuses to be run by root.
+//! The operating-system account that runs PostgreSQL, which refuses to run as root.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::error::{Error, Result};
 
-/// An account of the system, by its numbers.
+/// A system account with its user and group id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Account {
     pub(crate) name: String,
@@ -34,7 +34,7 @@ pub(crate) fn for_postgres() -> Result<Option<Account>> {
     })
 }
 
-/// Reads one line of `/etc/passwd`; root under another name is no choice.
+/// Parses one line of `/etc/passwd`, and skips any account with uid 0.
 fn parse(line: &str) -> Option<Account> {
     let mut fields = line.split(':');
     let name = fields.next()?.to_owned();
@@ -43,7 +43,7 @@ fn parse(line: &str) -> Option<Account> {
     (uid != 0).then_some(Account { name, uid, gid })
 }
 
-/// Whether every account may pass through `path`; what does not exist yet will be made so.
+/// Whether every account may traverse `path`. Directories that do not exist yet are ignored: they will be created accessible.
 pub(crate) fn anyone_may_enter(path: &Path) -> bool {
     directories(path).all(|directory| directory.mode() & 0o001 != 0)
 }

@@ -1,16 +1,16 @@
-//! Bodies of requests that no client of good will sends, made from one that it does.
+//! Generates malformed and hostile request bodies from a valid one.
 //!
-//! `values.txt` holds what has ever broken a parser or a table, one JSON text in each line. Add what breaks yours.
+//! `values.txt` holds values that have broken a parser or a table, one JSON text per line. Add any that break yours.
 
 use serde_json::Value;
 
 const VALUES: &str = include_str!("bodies/values.txt");
 
-/// Stands where another text comes. No good body holds it.
+/// A placeholder for substituted text. No valid body contains it.
 const HERE: &str = "\u{e000}here\u{e000}";
 
-/// `good` with each value of the corpus in each of its places, with each of its members left out, there twice, and under
-/// another name, and cut off everywhere. The same for the same body.
+/// Variations of `good`: each corpus value at each position, each field omitted, duplicated and renamed, and the text truncated
+/// at every byte. The result is deterministic.
 pub fn variations(good: &Value) -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     let mut places = vec![String::new()];
@@ -34,15 +34,15 @@ pub fn variations(good: &Value) -> Vec<Vec<u8>> {
         let of_parent = |change: &dyn Fn(&mut serde_json::Map<String, Value>)| {
             with(good, parent, |old| old.as_object_mut().into_iter().for_each(change))
         };
-        all.push(of_parent(&|members| drop(members.remove(name))).into_bytes());
-        let renamed = of_parent(&|members| {
-            let value = members.remove(name);
-            members.insert(HERE.to_owned(), value.unwrap_or_default());
+        all.push(of_parent(&|fields| drop(fields.remove(name))).into_bytes());
+        let renamed = of_parent(&|fields| {
+            let value = fields.remove(name);
+            fields.insert(HERE.to_owned(), value.unwrap_or_default());
         });
         all.extend(["", "__proto__", "\\u0000"].map(|other| renamed.replace(HERE, other).into_bytes()));
-        let twice = of_parent(&|members| {
-            let value = members.get(name).cloned().unwrap_or_default();
-            members.insert(HERE.to_owned(), value);
+        let twice = of_parent(&|fields| {
+            let value = fields.get(name).cloned().unwrap_or_default();
+            fields.insert(HERE.to_owned(), value);
         });
         all.push(twice.replace(HERE, name).into_bytes());
     }
@@ -55,7 +55,7 @@ pub fn variations(good: &Value) -> Vec<Vec<u8>> {
 /// The pointers to all values in `value`.
 fn find_places(value: &Value, pointer: &str, places: &mut Vec<String>) {
     let inside: Vec<(String, &Value)> = match value {
-        Value::Object(members) => members.iter().map(|(name, value)| (name.clone(), value)).collect(),
+        Value::Object(fields) => fields.iter().map(|(name, value)| (name.clone(), value)).collect(),
         Value::Array(items) => items.iter().enumerate().map(|(index, value)| (index.to_string(), value)).collect(),
         _ => Vec::new(),
     };
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_value_comes_to_each_place() {
+    fn each_value_is_substituted_at_each_position() {
         let all = variations(&json!({ "lines": [{ "quantity": 1 }] }));
         let has = |body: &str| assert!(all.iter().any(|found| found == body.as_bytes()), "{body}");
         has("1e400");

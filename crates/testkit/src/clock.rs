@@ -1,4 +1,4 @@
-//! The clock that one program goes by, and that can be put wrong while it runs.
+//! Skews the wall clock of one running program, using libfaketime.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -7,19 +7,19 @@ use std::path::PathBuf;
 use crate::error::{Error, Result};
 use crate::process::Program;
 
-/// What answers for the time instead of the kernel, below the directory of an architecture: the build that bears threads.
+/// The thread-safe build of libfaketime, relative to an architecture's library directory.
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 
-/// A clock that is right until it is [put](AdjustableClock::put) wrong, for programs that ask the C library for the time.
+/// A clock that is correct until it is [skewed](AdjustableClock::put), for programs that get the time from the C library.
 #[derive(Debug)]
 pub struct AdjustableClock {
     library: PathBuf,
-    /// How far it is ahead.
+    /// The file that holds the offset.
     file: PathBuf,
 }
 
 impl AdjustableClock {
-    /// Keeps what the clock says in this file.
+    /// Creates a clock that stores its offset in this file.
     ///
     /// # Errors
     /// [`Error::Unavailable`] names the command that installs libfaketime; those of [`put`](AdjustableClock::put).
@@ -34,12 +34,12 @@ impl AdjustableClock {
         Ok(clock)
     }
 
-    /// Puts it wrong by so many seconds; every process sees it within two.
+    /// Sets the offset in seconds. Every process sees it within two seconds.
     ///
     /// # Errors
     /// [`Error::Io`] when its file cannot be written.
     pub fn put(&self, seconds_ahead: i64) -> Result<()> {
-        // Nobody reads half of a number, and the program may run as somebody else.
+        // Rename, so that no reader sees a partial number. World-readable, because the program may run as another user.
         let next = self.file.with_extension("next");
         fs::write(&next, format!("{seconds_ahead:+}\n"))
             .and_then(|()| fs::set_permissions(&next, Permissions::from_mode(0o644)))
@@ -47,7 +47,7 @@ impl AdjustableClock {
             .map_err(Error::io("put a clock"))
     }
 
-    /// The program, going by this clock. Pauses and time-outs are measured by another, as on a machine whose clock is set.
+    /// Makes the program use this clock. Sleeps and timeouts still use the monotonic clock, as when a machine's time is set.
     pub fn given_to(&self, program: Program) -> Program {
         program
             .env("LD_PRELOAD", &self.library)

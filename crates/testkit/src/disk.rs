@@ -1,4 +1,4 @@
-//! Disks that go wrong, seen from one server: slow, failing, or full.
+//! Injects disk faults into one server: slow flushes, failing flushes, or a full disk.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -10,30 +10,30 @@ use crate::error::{Error, Result};
 use crate::process::{ChildProcess, Program};
 use crate::wait;
 
-/// How long the tracer may take to attach, and to let go.
+/// The timeout for the tracer to attach or detach.
 const TRACER_LIMIT: Duration = Duration::from_secs(10);
 /// How long a mount may take.
 const MOUNT_LIMIT: Duration = Duration::from_secs(10);
-/// What a disk is filled with, at a time: a page of memory.
+/// The unit in which a disk is filled: one memory page.
 const PAGE: [u8; 4_096] = [0; 4_096];
 
-/// Spoils every flush of one process, of all its threads, and of all that it has made and will make, for as long as it is there.
-/// Dropping it lets go of the process at once.
+/// Delays or fails every flush of one process, its threads and its current and future children. Dropping it detaches from the
+/// process at once.
 #[derive(Debug)]
 pub struct BadFlushes {
     tracer: ChildProcess,
 }
 
 impl BadFlushes {
-    /// Each takes so much longer.
+    /// Delays each flush by `delay`.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] names the command that installs the tracer; [`Error::Unusable`] shows why it was not admitted.
+    /// [`Error::Unavailable`] names the command that installs the tracer; [`Error::Unusable`] shows why it could not attach.
     pub async fn slow(server: &ChildProcess, delay: Duration) -> Result<BadFlushes> {
         Self::attach(server, &format!("delay_exit={}", delay.as_micros())).await
     }
 
-    /// Each fails with `EIO`, after the writes before it have succeeded.
+    /// Fails each flush with `EIO`, after the preceding writes have succeeded.
     ///
     /// # Errors
     /// Those of [`slow`](BadFlushes::slow).
@@ -46,7 +46,7 @@ impl BadFlushes {
         let program = Program::new("strace", "strace").args(["-f", "-e", "trace=fsync,fdatasync", "-e", &inject, "-p"]);
         let pids = std::iter::once(server.pid().to_string()).chain(server.children());
         let tracer = ChildProcess::spawn(program.args([pids.collect::<Vec<_>>().join(",")]))?;
-        if says(&tracer, "attached", TRACER_LIMIT).await? {
+        if wait_for_output(&tracer, "attached", TRACER_LIMIT).await? {
             return Ok(BadFlushes { tracer });
         }
         if is_missing(&tracer) {
@@ -60,7 +60,7 @@ impl BadFlushes {
         self.tracer.log_tail(usize::MAX).contains("(INJECTED)")
     }
 
-    /// Lets go of the process.
+    /// Detaches from the process.
     ///
     /// # Errors
     /// [`Error::NotReady`] when the tracer does not end.
@@ -70,11 +70,11 @@ impl BadFlushes {
     }
 }
 
-/// A disk of a fixed size, in memory, that one server sees and no other process: it is mounted in a namespace of its own, and
-/// gone when this value is, or this process.
+/// A fixed-size disk in memory, mounted in its own namespace so that only one server sees it. It disappears when this value is
+/// dropped or this process ends.
 #[derive(Debug)]
 pub struct SmallDisk {
-    /// Lives in the namespace, and keeps it.
+    /// The process that keeps the namespace alive.
     holder: ChildProcess,
     directory: PathBuf,
 }
@@ -84,12 +84,12 @@ impl SmallDisk {
     pub(crate) async fn mount(directory: &Path, bytes: u64) -> Result<SmallDisk> {
         const MOUNT: &str = r#"mount -t tmpfs -o "size=$1" tmpfs "$2" && echo mounted && exec sleep infinity"#;
         fs::create_dir_all(directory).map_err(Error::io(format!("make {}", directory.display())))?;
-        // Who is not root becomes so within a namespace of users.
+        // A non-root user becomes root inside a user namespace.
         let own_users: &[&str] = if account::is_root() { &[] } else { &["--user", "--map-root-user"] };
         let program = Program::new("small-disk", "unshare").args(own_users.iter().copied());
         let program = program.args(["--mount", "sh", "-c", MOUNT, "sh"]).arg(bytes.to_string()).arg(directory);
         let holder = ChildProcess::spawn(program)?;
-        if says(&holder, "mounted", MOUNT_LIMIT).await? {
+        if wait_for_output(&holder, "mounted", MOUNT_LIMIT).await? {
             return Ok(SmallDisk { holder, directory: directory.to_owned() });
         }
         if is_missing(&holder) {
@@ -99,34 +99,34 @@ impl SmallDisk {
         Err(Error::Unusable(format!("a small disk cannot be mounted ({why}): run this as root, with CAP_SYS_ADMIN")))
     }
 
-    /// Where the server finds the disk.
+    /// The disk's path as the server sees it.
     pub(crate) fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// Where everybody else does.
+    /// The disk's path as other processes see it.
     pub(crate) fn seen_from_outside(&self) -> PathBuf {
         let root = PathBuf::from(format!("/proc/{}/root", self.holder.pid()));
         root.join(self.directory.strip_prefix("/").unwrap_or(&self.directory))
     }
 
-    /// The program, run where it sees the disk.
+    /// Wraps the program so that it runs in the disk's namespace.
     pub(crate) fn seen_by(&self, mut program: Program) -> Program {
         let namespaces = format!("/proc/{}/ns", self.holder.pid());
         let mut arguments = vec![format!("--mount={namespaces}/mnt")];
         if !account::is_root() {
             arguments.extend([format!("--user={namespaces}/user"), "--preserve-credentials".to_owned()]);
         } else if let Some(account) = program.take_account() {
-            // Only root may enter: whoever the program is to run as, it becomes inside.
+            // Only root may enter the namespace, so switch to the program's account inside it.
             arguments.extend([format!("--setuid={}", account.uid), format!("--setgid={}", account.gid)]);
         }
         program.started_by("nsenter", arguments)
     }
 
-    /// Takes all the room that is left.
+    /// Fills all remaining space.
     ///
     /// # Errors
-    /// [`Error::Io`] when something else than a full disk is in the way.
+    /// [`Error::Io`] for any error other than a full disk.
     pub fn fill(&self) -> Result<()> {
         let filler = self.filler();
         let attempt = || Error::io(format!("fill {}", filler.display()));
@@ -140,10 +140,10 @@ impl SmallDisk {
         }
     }
 
-    /// Gives the room back that [`fill`](SmallDisk::fill) took.
+    /// Frees the space that [`fill`](SmallDisk::fill) took.
     ///
     /// # Errors
-    /// [`Error::Io`] when there is nothing to give back.
+    /// [`Error::Io`] when the disk was not filled.
     pub fn free(&self) -> Result<()> {
         fs::remove_file(self.filler()).map_err(Error::io("free a full disk"))
     }
@@ -153,20 +153,20 @@ impl SmallDisk {
     }
 }
 
-/// Waits until a program says a word; not, when it ends before.
-async fn says(program: &ChildProcess, word: &str, limit: Duration) -> Result<bool> {
-    let awaited = format!("{} to say \"{word}\"", program.name());
-    let said = wait::until(&awaited, limit, || async {
+/// Waits until a program prints `word`. Returns false if it exits first.
+async fn wait_for_output(program: &ChildProcess, word: &str, limit: Duration) -> Result<bool> {
+    let awaited = format!("{} to print \"{word}\"", program.name());
+    let printed = wait::until(&awaited, limit, || async {
         match program.exit_status() {
             Some(_) => Ok(false),
             None if program.log_tail(usize::MAX).contains(word) => Ok(true),
             None => Err(program.log_tail(1)),
         }
     });
-    Ok(said.await?)
+    Ok(printed.await?)
 }
 
-/// What the shell says about a program that is not there.
+/// Whether the shell exited with "command not found".
 fn is_missing(program: &ChildProcess) -> bool {
     program.exit_status().and_then(|status| status.code()) == Some(127)
 }

@@ -1,4 +1,4 @@
-//! What can go wrong while servers are found, started and driven.
+//! The errors of finding, starting and controlling test servers.
 
 use std::fmt;
 use std::io;
@@ -6,7 +6,7 @@ use std::process::ExitStatus;
 
 use crate::wait::TimedOut;
 
-/// A failure of the test bed itself, never of what is tested.
+/// A failure of the test bed itself, never of the code under test.
 ///
 /// `Debug` prints the same text as `Display`, with the causes, so that an `unwrap` in a test shows readable lines.
 #[derive(thiserror::Error)]
@@ -15,9 +15,9 @@ pub enum Error {
     /// An operation on files, sockets or processes was refused by the operating system.
     #[error("cannot {attempt}")]
     Io {
-        /// What was tried, as a verb phrase.
+        /// The attempted operation, as a verb phrase.
         attempt: String,
-        /// The system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
     /// A server program is missing and could not be installed; the text is one sentence that names the remedy.
@@ -41,7 +41,7 @@ pub enum Error {
     NotReady {
         /// The name that the process was given.
         name: String,
-        /// What was awaited, and what was seen last.
+        /// The awaited state and the last observed one.
         source: TimedOut,
         /// The end of its output.
         log: String,
@@ -49,7 +49,7 @@ pub enum Error {
     /// PostgreSQL refused a statement of the test bed.
     #[error("cannot {attempt}")]
     Database {
-        /// What was tried, as a verb phrase.
+        /// The attempted operation, as a verb phrase.
         attempt: String,
         /// The client's error.
         source: sqlx::Error,
@@ -65,7 +65,7 @@ pub enum Error {
     /// The NATS server or its client refused an operation of the test bed.
     #[error("cannot {attempt}")]
     Nats {
-        /// What was tried, as a verb phrase.
+        /// The attempted operation, as a verb phrase.
         attempt: String,
         /// The client's error.
         source: Box<dyn std::error::Error + Send + Sync>,
@@ -80,7 +80,7 @@ pub enum Error {
         /// The text of the answer.
         description: String,
     },
-    /// A wait ran out.
+    /// A wait timed out.
     #[error(transparent)]
     TimedOut(#[from] TimedOut),
 }

@@ -1,22 +1,22 @@
 //! Throwaway PostgreSQL and NATS servers, child processes that cannot be left behind, a chaos proxy, and waits.
 //!
-//! Everything here starts real servers in private directories on private ports of 127.0.0.1, and takes them away again:
-//! when the value is dropped, and also when the test that holds it is killed (see [`process`]). The programs come from the
-//! `PATH`, or are installed once (see [`install`]).
+//! Servers are real, and run in private directories on private ports of 127.0.0.1. They are cleaned up when their value is
+//! dropped, and also when the test is killed (see [`process`]). The programs come from the `PATH`, or are installed once (see
+//! [`install`]).
 //!
-//! | | for |
+//! | Item | Provides |
 //! |---|---|
-//! | [`database()`] | a database of one test, cloned in milliseconds from a template with the migrations |
-//! | [`Postgres`] | a server of one's own, to be killed and restarted |
-//! | [`Pooler`] | a PgBouncer before it |
-//! | [`Nats`], [`NatsCluster`] | one nats-server or three, with users, streams and consumers from files |
-//! | [`StoreCopy`] | a nats-server that comes back with an older history |
-//! | [`BadFlushes`], [`SmallDisk`] | a server whose disk is slow, fails, or is full |
-//! | [`AdjustableClock`] | a program whose machine has the wrong time |
-//! | [`ChildProcess`] | any program, with its output kept, to be stopped, killed, asked to finish |
+//! | [`database()`] | a database for one test, cloned in milliseconds from a migrated template |
+//! | [`Postgres`] | a private server that can be killed and restarted |
+//! | [`Pooler`] | a PgBouncer in front of it |
+//! | [`Nats`], [`NatsCluster`] | one nats-server or three, with users, and streams and consumers from files |
+//! | [`StoreCopy`] | a backup of a nats-server's store, to restore an older history |
+//! | [`BadFlushes`], [`SmallDisk`] | a slow, failing or full disk for one server |
+//! | [`AdjustableClock`] | clock skew for one program |
+//! | [`ChildProcess`] | any program, with captured output, that can be paused, terminated or killed |
 //! | [`Proxy`] | a link that is slow, silent, cut or refused |
-//! | [`bodies::variations`] | request bodies that are wrong in every place |
-//! | [`wait::until`] | waiting on a predicate, with an error that says what was seen last |
+//! | [`bodies::variations`] | request bodies that are malformed at every position |
+//! | [`wait::until`] | waiting on a predicate, with an error that shows the last observed state |
 //!
 //! ```no_run
 //! use std::time::Duration;

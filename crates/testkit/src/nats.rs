@@ -54,11 +54,11 @@ pub use tokens::Operator;
 
 /// How long a server may take to stop.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
-/// How long a server may take to read its configuration again.
+/// The timeout for a server to reload its configuration.
 const RELOAD_LIMIT: Duration = Duration::from_secs(30);
 
-/// A private nats-server on 127.0.0.1 with JetStream in files. Dropping it ends it, and removes its streams unless the
-/// caller chose the place.
+/// A private nats-server on 127.0.0.1 with file-based JetStream. Dropping it stops it, and removes its streams unless the
+/// caller chose the directory.
 ///
 /// It may be stopped, killed and restarted; its ports and its URL stay the same.
 #[derive(Debug)]
@@ -71,8 +71,8 @@ impl Nats {
     /// Starts a server and waits until JetStream answers.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] and [`Error::Unusable`] name the remedy; [`Error::Exited`] and [`Error::NotReady`] show what
-    /// the server said.
+    /// [`Error::Unavailable`] and [`Error::Unusable`] name the remedy; [`Error::Exited`] and [`Error::NotReady`] show the
+    /// server's log.
     pub async fn start(options: NatsOptions) -> Result<Nats> {
         let program = program(&options).await?;
         let home = Home::open(options.home.as_deref(), "nats")?;
@@ -157,7 +157,7 @@ impl Nats {
         keys::find(&self.launcher.identities, user)?.file()
     }
 
-    /// What a client needs for TLS, when the server asks for it.
+    /// The files that a client needs when the server requires TLS.
     pub fn tls_files(&self) -> Option<&TlsFiles> {
         self.launcher.tls.as_ref()
     }
@@ -171,7 +171,7 @@ impl Nats {
         options.connect(self.url()).await.map_err(Error::nats(format!("connect to NATS as {user}")))
     }
 
-    /// Connects as one who may do everything: as anybody to an open server, else as a user that is there for this.
+    /// Connects with all permissions: anonymously to an open server, otherwise as the test bed's admin user.
     ///
     /// # Errors
     /// [`Error::Nats`] when the server does not answer.
@@ -192,15 +192,15 @@ impl Nats {
         }
     }
 
-    /// A member of the configuration as the server has it; null when it has none.
+    /// A field of the server's configuration; null when it is not set.
     pub fn setting(&self, name: &str) -> Value {
         config::build(&self.launcher)[name].clone()
     }
 
-    /// Changes a member of the configuration, and returns when the server has read it again, without a restart.
+    /// Changes a field of the configuration, and returns once the server has reloaded it, without a restart.
     ///
     /// # Errors
-    /// [`Error::NotReady`], with what the server said, when it refuses.
+    /// [`Error::NotReady`], with the server's log, when it rejects the change.
     pub async fn reconfigure(&self, name: &str, value: Value) -> Result<()> {
         let before = self.monitor("/varz").await?["config_load_time"].clone();
         let server = self.process();
@@ -215,8 +215,8 @@ impl Nats {
         reloaded.await.map_err(|timed_out| server.not_ready(timed_out))
     }
 
-    /// Creates the stream of `directory/stream.json` and the consumers of `directory/consumers/*.json`: files that hold
-    /// exactly the configuration of the JetStream API, except that one copy is kept. What exists with the same
+    /// Creates the stream of `directory/stream.json` and the consumers of `directory/consumers/*.json`. The files hold
+    /// JetStream API configurations, used as they are except that there is one replica. Anything that exists with the same
     /// configuration is left alone.
     ///
     /// # Errors
@@ -225,12 +225,12 @@ impl Nats {
         apply::apply(&self.admin().await?, directory.as_ref(), 1).await.map(drop)
     }
 
-    /// The server process: its number, its log, its signals.
+    /// The server process, for its pid, its log and signals.
     pub fn process(&self) -> Arc<ChildProcess> {
         Arc::clone(&self.server.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The number of the server process.
+    /// The server's process id.
     pub fn pid(&self) -> u32 {
         self.process().pid()
     }
@@ -250,8 +250,8 @@ impl Nats {
         server.wait_exit(STOP_LIMIT).await.map(drop)
     }
 
-    /// Has the server tell its clients that it goes away, as the official chart does before it stops one: lame duck mode. It
-    /// cuts off who has stayed after `lame_duck_grace_period`, and ends. Until then SIGTERM is nothing to it, SIGINT ends it
+    /// Puts the server into lame duck mode, as the official Helm chart does before stopping one. It notifies its clients,
+    /// disconnects the remaining ones after `lame_duck_grace_period`, and exits. Until then it ignores SIGTERM; SIGINT ends it
     /// at once.
     pub fn retire(&self) {
         self.process().user_signal();

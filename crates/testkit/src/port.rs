@@ -1,9 +1,8 @@
-//! Ports that stay ours while a server is down.
+//! Reserves ports, so that they stay available while a server is down.
 //!
-//! A port that the kernel hands out is free to anyone once its socket is closed: to the next test, and to any outgoing
-//! connection of the machine. These come from below the range of outgoing connections, and each is claimed by a UDP socket
-//! of the same number, which keeps it from every other process that takes its ports here. The kernel ends the claim with
-//! the process.
+//! A port that the kernel assigns can be taken as soon as its socket is closed, by the next test or by any outgoing connection.
+//! These ports come from below the ephemeral range, and each is claimed by a UDP socket with the same number, which keeps other
+//! processes that use this module away from it. The kernel releases the claim when the process ends.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -11,10 +10,10 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use crate::error::{Error, Result};
 
 const FIRST: u16 = 15_000;
-/// Ends below 32768, where the outgoing connections of Linux begin.
+/// The range ends below 32768, where Linux's ephemeral ports begin.
 const COUNT: u16 = 17_000;
 
-/// A TCP port of 127.0.0.1 that nobody else is given.
+/// A reserved TCP port of 127.0.0.1.
 #[derive(Debug)]
 pub(crate) struct Port {
     number: u16,
@@ -33,12 +32,12 @@ impl Port {
             .ok_or_else(|| Error::Unusable("no free port was found between 15000 and 31999 on 127.0.0.1".to_owned()))
     }
 
-    /// Takes the port that the caller asked for, whoever has it; or reserves one.
+    /// Uses the given port, even if it is claimed elsewhere, or else reserves one.
     pub(crate) fn given_or_reserved(given: Option<u16>) -> Result<Port> {
         given.map_or_else(Port::reserve, |number| Ok(Port { number, _claim: claim(number) }))
     }
 
-    /// Reserves this port, if nobody has claimed it and nobody listens on it.
+    /// Reserves this port if it is neither claimed nor listened on.
     fn claim(number: u16) -> Option<Port> {
         let claim = claim(number)?;
         TcpListener::bind((Ipv4Addr::LOCALHOST, number)).ok()?;
@@ -73,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_somebody_listens_on_is_passed_over() {
+    fn a_port_with_a_listener_is_skipped() {
         let port = Port::reserve().unwrap();
         let number = port.number();
         let _listener = TcpListener::bind((Ipv4Addr::LOCALHOST, number)).unwrap();

@@ -43,10 +43,10 @@ pub use replica::PostgresReplica;
 
 /// How long a server may take to stop.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
-/// How long a server may take to replay its log after it has died by itself.
+/// The timeout for WAL replay after the server has crashed.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 
-/// A private PostgreSQL server on 127.0.0.1. Dropping it stops it, and removes its data unless the caller chose the place.
+/// A private PostgreSQL server on 127.0.0.1. Dropping it stops it, and removes its data unless the caller chose the directory.
 ///
 /// It may be stopped, killed and restarted; its port and its URLs stay the same.
 #[derive(Debug)]
@@ -60,8 +60,8 @@ impl Postgres {
     /// Starts a server.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] and [`Error::Unusable`] name the remedy; [`Error::Exited`] and [`Error::NotReady`] show what
-    /// the server said.
+    /// [`Error::Unavailable`] and [`Error::Unusable`] name the remedy; [`Error::Exited`] and [`Error::NotReady`] show the
+    /// server's log.
     pub async fn start(options: PostgresOptions) -> Result<Postgres> {
         let programs = match (options.mutual_tls, options.major) {
             (true, _) => install::postgres_with_tls().await?,
@@ -70,7 +70,7 @@ impl Postgres {
         };
         let mut launcher = Launcher::prepare(programs, options).await?;
         let server = Mutex::new(Arc::new(launcher.launch_anywhere().await?));
-        // A random word that happens to be at hand.
+        // An nkey is a convenient source of a random string.
         let password = nkeys::KeyPair::new_user().public_key();
         let postgres = Postgres { server, launcher, password };
         postgres.execute(&format!("alter role {SUPERUSER} password '{}'", postgres.password)).await?;
@@ -102,7 +102,7 @@ impl Postgres {
         format!("postgres://{role}:{}@{}/{database}", self.password, self.address())
     }
 
-    /// What a role needs for TLS, when the server asks for it.
+    /// The files that a client needs when the server requires TLS.
     pub fn tls_files(&self) -> Option<&TlsFiles> {
         self.launcher.tls.as_ref()
     }
@@ -121,10 +121,10 @@ impl Postgres {
         disk.ok_or_else(|| Error::Unusable("this PostgreSQL server has no disk of its own".to_owned()))
     }
 
-    /// Puts the clock of the server wrong by so many seconds, ahead or behind. Its sessions see that within two seconds.
+    /// Skews the server's clock by this many seconds, ahead or behind. Its sessions see that within two seconds.
     ///
     /// # Errors
-    /// [`Error::Unusable`] when it was not given one that can be put.
+    /// [`Error::Unusable`] when the server has no adjustable clock.
     pub fn put_clock(&self, seconds_ahead: i64) -> Result<()> {
         let clock = self.launcher.clock.as_ref();
         let clock = clock
@@ -132,12 +132,12 @@ impl Postgres {
         clock.put(seconds_ahead)
     }
 
-    /// The server process: its number, its log, its signals.
+    /// The server process, for its pid, its log and signals.
     pub fn process(&self) -> Arc<ChildProcess> {
         Arc::clone(&self.server.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The number of the server process.
+    /// The server's process id.
     pub fn pid(&self) -> u32 {
         self.process().pid()
     }
@@ -164,8 +164,8 @@ impl Postgres {
             .fetch_one(&mut connection)
             .await
             .map_err(Error::database("look for the role"))?;
-        let verb = if role_exists { "alter" } else { "create" };
-        run(&mut connection, &format!("{verb} role {quoted_role} login password '{}'", self.password)).await?;
+        let command = if role_exists { "alter" } else { "create" };
+        run(&mut connection, &format!("{command} role {quoted_role} login password '{}'", self.password)).await?;
         let database_exists: bool = sqlx::query_scalar("select exists (select from pg_database where datname = $1)")
             .bind(database)
             .fetch_one(&mut connection)
@@ -181,8 +181,8 @@ impl Postgres {
         self.launcher.connect().await.map_err(Error::database("reach the server"))
     }
 
-    /// Kills the server and all its sessions with SIGKILL, and returns when they are gone: nothing is flushed, nothing said,
-    /// and no session commits any more. (Of the postmaster alone the sessions would learn when they next wait.)
+    /// Kills the server and all its sessions with SIGKILL, and returns when they are gone: nothing is flushed, no client is
+    /// notified and no session commits any more. (If only the postmaster died, sessions would not notice until they next wait.)
     pub async fn kill9(&self) {
         tree::kill_with_children(&self.process()).await;
     }
@@ -197,7 +197,7 @@ impl Postgres {
         server.wait_exit(STOP_LIMIT).await.map(drop)
     }
 
-    /// Stops in order: sessions are cut, what they committed is checkpointed.
+    /// Shuts down cleanly: sessions are disconnected and a checkpoint is written.
     ///
     /// # Errors
     /// [`Error::NotReady`] when the server does not end.
@@ -207,14 +207,14 @@ impl Postgres {
         server.wait_exit(STOP_LIMIT).await.map(drop)
     }
 
-    /// Waits until the server answers after something that it may have died of, and starts it again when it has: one that
-    /// could not write its log ends, or recovers by itself.
+    /// Waits until the server answers after a fault that may have crashed it, and restarts it if it exited. A server that
+    /// cannot write its WAL either exits or recovers automatically.
     ///
     /// # Errors
     /// Those of [`start`](Postgres::start).
     pub async fn recovered(&self) -> Result<()> {
         let server = self.process();
-        // It answers for a moment longer than it lives, but says first what it dies of.
+        // A crashing server still answers for a moment, but it logs the PANIC first.
         let over = wait::until("the recovery of PostgreSQL", RECOVERY_LIMIT, || async {
             let log = server.log_tail(usize::MAX);
             let recovers = log.rfind("PANIC:") > log.rfind("ready to accept connections");

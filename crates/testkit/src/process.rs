@@ -39,8 +39,8 @@ pub(crate) mod tree;
 pub use program::Program;
 use reaper::Reaper;
 
-/// Waits for the word that the guard knows this process, then becomes the program under the same number. When the parent
-/// dies before it gives the word, the pipe ends and the program never runs.
+/// Waits for a line that confirms registration with the guard, then execs the program under the same pid. If the parent dies
+/// first, the pipe closes and the program never runs.
 const GATE: &str = r#"read -r _ && exec "$@" </dev/null"#;
 /// How long a dropped process may take to end its own children before it is killed.
 const QUIT_GRACE: Duration = Duration::from_secs(3);
@@ -62,7 +62,7 @@ pub struct ChildProcess {
     log: PathBuf,
     /// Where the output of this process begins in a file that others may have written before.
     log_start: u64,
-    /// Holds the log when the caller chose no place for it.
+    /// Holds the log when the caller did not choose a file.
     _log_dir: Option<TempDir>,
 }
 
@@ -100,7 +100,7 @@ impl ChildProcess {
         &self.name
     }
 
-    /// The number of the program itself; there is no wrapper in between.
+    /// The pid of the program itself; there is no wrapper in between.
     pub fn pid(&self) -> u32 {
         self.pid.as_raw_nonzero().get().unsigned_abs()
     }
@@ -125,12 +125,12 @@ impl ChildProcess {
         self.reaper.signal(Signal::INT);
     }
 
-    /// Sends SIGTERM to the processes that this one has made, and not to itself: to the first of a container, for instance.
+    /// Sends SIGTERM to this process's children but not to the process itself: to a container's first process, for instance.
     pub fn term_children(&self) {
         tree::signal_children(self.pid, Signal::TERM);
     }
 
-    /// The numbers of the processes that this one has made.
+    /// The pids of this process's children.
     pub(crate) fn children(&self) -> impl Iterator<Item = String> {
         tree::children(self.pid).into_iter().map(|child| child.as_raw_nonzero().to_string())
     }
@@ -140,7 +140,7 @@ impl ChildProcess {
         self.reaper.signal(Signal::HUP);
     }
 
-    /// Sends SIGUSR2, which means what the program makes of it.
+    /// Sends SIGUSR2, whose meaning depends on the program.
     pub(crate) fn user_signal(&self) {
         self.reaper.signal(Signal::USR2);
     }
@@ -155,7 +155,7 @@ impl ChildProcess {
         self.reaper.signal(Signal::STOP);
     }
 
-    /// Whether nothing of the process runs after [`stop`](ChildProcess::stop), or after it has stopped itself.
+    /// Whether all threads have stopped, after [`stop`](ChildProcess::stop) or after the process stopped itself.
     pub fn is_stopped(&self) -> bool {
         tree::is_stopped(self.pid)
     }
@@ -171,7 +171,7 @@ impl ChildProcess {
         self.reaper.ended().await;
     }
 
-    /// Waits for the process to end by itself.
+    /// Waits for the process to exit.
     ///
     /// # Errors
     /// [`Error::NotReady`], with the last lines of output, when it still runs after `timeout`.
@@ -187,7 +187,7 @@ impl ChildProcess {
         })
     }
 
-    /// Asks the process to finish, and kills it when it has not after `grace`; how it ended.
+    /// Sends SIGTERM, then SIGKILL if the process still runs after `grace`. Returns its exit status.
     pub async fn shutdown(&self, grace: Duration) -> ExitStatus {
         self.term();
         if tokio::time::timeout(grace, self.reaper.ended()).await.is_err() {
@@ -215,7 +215,7 @@ impl ChildProcess {
         Error::Exited { name: self.name.clone(), status, log: self.log_tail(ERROR_LINES) }
     }
 
-    /// The error for a process that runs and is not what it should be.
+    /// The error for a running process that did not reach the awaited state.
     pub(crate) fn not_ready(&self, source: TimedOut) -> Error {
         Error::NotReady { name: self.name.clone(), source, log: self.log_tail(ERROR_LINES) }
     }
@@ -225,7 +225,7 @@ impl Drop for ChildProcess {
     fn drop(&mut self) {
         if self.end_signal != Signal::KILL && self.is_running() {
             self.reaper.signal(self.end_signal);
-            // A stopped process acts on a signal only when it goes on.
+            // A stopped process handles a signal only once it is continued.
             self.reaper.signal(Signal::CONT);
             if self.reaper.block_until_reaped(QUIT_GRACE) {
                 return;

@@ -45,11 +45,11 @@ pub struct Proxy {
     links: Arc<Links>,
     /// `None` while connections are refused.
     accepting: Mutex<Option<JoinHandle<()>>>,
-    /// Sent for each reset: how many of the first connections it spares. All end when the proxy is gone.
+    /// Sent on each reset, with the number of earliest connections to spare. All connections end when the proxy is dropped.
     resets: watch::Sender<u64>,
 }
 
-/// What the tasks of a proxy share.
+/// The state that the tasks of a proxy share.
 #[derive(Debug)]
 struct Links {
     server: SocketAddr,
@@ -57,7 +57,7 @@ struct Links {
     to_client: Lane,
     accepted: AtomicU64,
     open: AtomicU64,
-    /// How many of the first connections are silent for good.
+    /// The number of earliest connections that are permanently silent.
     forgotten: watch::Sender<u64>,
 }
 
@@ -103,13 +103,13 @@ impl Proxy {
         url.replace(&self.links.server.to_string(), &self.address().to_string())
     }
 
-    /// Lets everything arrive `delay` later. The throughput stays.
+    /// Delays all data by `delay`, without lowering the throughput.
     pub fn delay(&self, direction: Direction, delay: Duration) {
         self.lane(direction).change(|faults| faults.delay = delay);
     }
 
-    /// Lets nothing arrive, and says nothing: connections stay open, and new ones are made. As on a network that drops
-    /// packets, what was sent arrives after [`heal`](Proxy::heal); after [`reset`](Proxy::reset) it is lost.
+    /// Silently holds back all data: connections stay open, and new ones are accepted. As on a network that drops packets, the
+    /// data arrives after [`heal`](Proxy::heal); after [`reset`](Proxy::reset) it is lost.
     pub fn blackhole(&self, direction: Direction) {
         self.lane(direction).change(|faults| faults.silent = true);
     }
@@ -119,13 +119,13 @@ impl Proxy {
         self.links.forgotten.send_replace(self.accepted());
     }
 
-    /// Lets so many bytes per second arrive, per connection.
+    /// Limits the throughput of each connection.
     pub fn throttle(&self, direction: Direction, bytes_per_second: u64) {
         self.lane(direction).change(|faults| faults.bytes_per_second = Some(bytes_per_second));
     }
 
-    /// Lets the next `bytes` bytes arrive and resets the connection that carried the last of them; the others go on. With
-    /// 0 the next byte does not arrive any more.
+    /// Passes the next `bytes` bytes and resets the connection that carried the last of them; other connections continue. With
+    /// 0, the next byte is already lost.
     pub fn cut_after(&self, direction: Direction, bytes: u64) {
         self.lane(direction).set_budget(Some(bytes));
     }
@@ -135,7 +135,7 @@ impl Proxy {
         self.reset_after(0);
     }
 
-    /// The same for those that were accepted after the first `spared`.
+    /// Resets the connections that were accepted after the first `spared`.
     pub fn reset_after(&self, spared: u64) {
         self.resets.send_replace(spared);
     }
@@ -150,7 +150,7 @@ impl Proxy {
         }
     }
 
-    /// Removes all faults. Connections that exist go on, with what was held back.
+    /// Removes all faults. Existing connections continue, and deliver the data that was held back.
     ///
     /// # Errors
     /// [`Error::Io`] when connections were refused and the port cannot be opened again.
@@ -191,7 +191,7 @@ impl Proxy {
         let listener = TcpListener::bind(address).await.map_err(Error::io(format!("listen on {address}")))?;
         let (links, mut resets) = (Arc::clone(&self.links), self.resets.subscribe());
         let task = tokio::spawn(async move {
-            // An error here is about one connection that was gone before it was taken.
+            // An error here concerns one connection that closed before it was accepted.
             loop {
                 if let Ok((client, _)) = listener.accept().await {
                     let earlier = links.accepted.fetch_add(1, Ordering::Relaxed);
@@ -214,7 +214,7 @@ impl Drop for Proxy {
 }
 
 impl Links {
-    /// Carries one connection, which came after so many `earlier` ones, to its end.
+    /// Proxies one connection until it ends. `earlier` is the number of connections accepted before it.
     async fn carry(self: Arc<Links>, mut client: TcpStream, earlier: u64, mut resets: watch::Receiver<u64>) {
         self.open.fetch_add(1, Ordering::Relaxed);
         if let Ok(mut server) = TcpStream::connect(self.server).await {
@@ -247,6 +247,6 @@ impl Links {
 
 /// Has a connection end with RST instead of FIN when it is dropped: what is in flight is lost, the peer learns it at once.
 fn reset(stream: &TcpStream) {
-    // A connection that its peer has reset already refuses, and needs no more.
+    // This fails if the peer has already reset the connection, which is fine.
     let _ = stream.set_zero_linger();
 }

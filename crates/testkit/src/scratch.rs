@@ -17,7 +17,7 @@ pub fn dir(prefix: &str) -> Result<TempDir> {
     dir_in(&guard::scratch()?.disk, prefix)
 }
 
-/// The same in memory, where the machine has enough of it.
+/// Like [`dir`], but in memory if the machine has enough.
 pub(crate) fn dir_in_memory(prefix: &str) -> Result<TempDir> {
     let scratch = guard::scratch()?;
     dir_in(scratch.memory.as_ref().unwrap_or(&scratch.disk), prefix)
@@ -31,7 +31,7 @@ fn dir_in(root: &Path, prefix: &str) -> Result<TempDir> {
         .map_err(Error::io(format!("make a directory in {}", root.display())))
 }
 
-/// Where a server keeps its state: in a scratch directory, or in one that the caller owns and that is used again.
+/// A server's state directory: a scratch directory, or a reusable one that the caller owns.
 #[derive(Debug)]
 pub(crate) enum Home {
     Scratch(TempDir),

@@ -1,4 +1,4 @@
-//! A private mail server that keeps what it takes.
+//! A private SMTP server that records the mails it accepts.
 //!
 //! ```no_run
 //! # async fn example() -> testkit::Result<()> {
@@ -39,7 +39,7 @@ pub struct Smtp {
     libraries: std::ffi::OsString,
 }
 
-/// A mail as the server took it.
+/// A mail as the server accepted it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mail {
     /// The sender that the client named.
@@ -48,20 +48,20 @@ pub struct Mail {
     pub to: Vec<String>,
     /// Headers and text.
     pub content: String,
-    /// How long the server waited before it said so; `None` when it hung up instead.
+    /// How long the server waited before confirming the mail; `None` when it hung up instead.
     pub answered_after: Option<Duration>,
 }
 
-/// What a server does with a mail, in place of taking it and saying so at once.
+/// A fault that the server applies to a mail, instead of accepting and confirming it at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conduct {
-    /// Says nothing to the recipient for so long, before it has the text.
+    /// Delays its reply to RCPT, before it has the content.
     Stalls(Duration),
-    /// Takes the mail, and says so after so long.
+    /// Accepts the mail and delays the confirmation.
     AnswersAfter(Duration),
-    /// Takes the mail, and hangs up without saying so.
+    /// Accepts the mail and hangs up without confirming it.
     HangsUp,
-    /// Has the text, and refuses it with these words after so long.
+    /// Receives the content, and refuses it with this reply after the delay.
     RefusesAfter(Duration, &'static str),
 }
 
@@ -98,7 +98,7 @@ impl Smtp {
         Smtp::start_in(scratch::dir("smtp")?).await
     }
 
-    /// Starts one that takes no mail before STARTTLS, with the files of the authority that signed its certificate.
+    /// Starts a server that requires STARTTLS. Also returns the files of the CA that signed its certificate.
     ///
     /// # Errors
     /// Those of [`start`](Smtp::start).
@@ -121,13 +121,13 @@ impl Smtp {
         format!("smtp://{}", self.port.address())
     }
 
-    /// Kills it without a word. What it took is kept.
+    /// Kills the server with SIGKILL. Accepted mails are kept.
     pub async fn kill9(&self) {
         let process = Arc::clone(&self.process.lock().unwrap_or_else(PoisonError::into_inner));
         process.kill9().await;
     }
 
-    /// Starts it again on its port, with what it took.
+    /// Restarts the server on the same port, keeping the accepted mails.
     ///
     /// # Errors
     /// Whatever keeps it from starting.
@@ -138,7 +138,7 @@ impl Smtp {
         Ok(())
     }
 
-    /// Answers every recipient like this, `550 no such mailbox` for instance; takes them again with `None`.
+    /// Sets the reply to every recipient, such as `550 no such mailbox`. `None` accepts recipients again.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -151,7 +151,7 @@ impl Smtp {
         }
     }
 
-    /// Takes so many mails in all, and answers every recipient after them like this.
+    /// Accepts `mails` mails in total, and answers every later recipient with `reply`.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -159,27 +159,27 @@ impl Smtp {
         self.answer_recipients(Some(&format!("{reply}\n{mails}")))
     }
 
-    /// Does this with every mail from now on; nothing but take it and say so with `None`.
+    /// Applies this fault to every mail from now on. `None` restores normal behaviour.
     ///
     /// # Errors
     /// When the file cannot be written.
     pub fn behave(&self, conduct: Option<Conduct>) -> Result<()> {
         let (file, next) = (self.home.path().join("conduct"), self.home.path().join("conduct.next"));
-        let told = match conduct {
-            // The server never reads half of it.
+        let written = match conduct {
+            // Rename, so that the server never reads a partial file.
             Some(conduct) => fs::write(&next, conduct.json().to_string()).and_then(|()| fs::rename(&next, &file)),
             None if file.exists() => fs::remove_file(&file),
             None => Ok(()),
         };
-        told.map_err(Error::io("tell the mail server how to behave"))
+        written.map_err(Error::io("tell the mail server how to behave"))
     }
 
-    /// How many conversations have met a [`Conduct`] so far.
+    /// The number of sessions to which a [`Conduct`] has been applied.
     pub fn mishandled(&self) -> u64 {
         fs::metadata(self.home.path().join("mishandled")).map_or(0, |file| file.len())
     }
 
-    /// Everything that it took, in order.
+    /// All accepted mails, in order.
     ///
     /// # Errors
     /// When the file cannot be read.

@@ -1,4 +1,4 @@
-//! Certificates of one throwaway server: an authority that lives as long as the test, and what it signed.
+//! Certificates for a throwaway server, signed by a CA that lives as long as the test.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -65,7 +65,7 @@ impl TlsFiles {
         self.sign_for(&[subject])
     }
 
-    /// The same for several, of which the first is the subject.
+    /// Signs a certificate for several names, of which the first is the subject.
     fn sign_for(&self, names: &[&str]) -> Result<Signed> {
         let own = fs::read_to_string(&self.authority_key).map_err(Error::io("read the key of the authority"))?;
         let issuer = Issuer::new(authority(), made(KeyPair::from_pem(&own))?);
@@ -91,7 +91,7 @@ fn authority() -> CertificateParams {
     params
 }
 
-/// Who is called like its authority passes for one that signed itself.
+/// A distinguished name. Each certificate needs its own: one with its CA's name would look self-signed.
 fn named(name: &str) -> DistinguishedName {
     let mut named = DistinguishedName::new();
     named.push(DnType::CommonName, name);

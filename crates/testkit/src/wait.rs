@@ -1,6 +1,6 @@
 //! Waiting on predicates instead of sleeping.
 //!
-//! A wait that runs out says what was awaited and what was seen last, so that a red test explains itself:
+//! A wait that times out reports the awaited and the last observed state, so that a failing test explains itself:
 //!
 //! ```
 //! # use std::time::Duration;
@@ -29,15 +29,15 @@ const PAUSE_MIN: Duration = Duration::from_millis(2);
 /// The longest pause between two polls.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
-/// A wait that ran out.
+/// A wait that timed out.
 ///
 /// `Debug` prints the same text as `Display`, so that an `unwrap` in a test is readable.
 #[derive(Clone, thiserror::Error)]
 #[error("waited {} ms for {awaited}; last seen: {last_seen}", .waited.as_millis())]
 pub struct TimedOut {
-    /// What was awaited.
+    /// A description of the awaited state.
     pub awaited: String,
-    /// What the last completed poll saw instead, or that no poll completed.
+    /// The state that the last completed poll observed, or a note that no poll completed.
     pub last_seen: String,
     /// How long the wait took.
     pub waited: Duration,
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_wait_that_runs_out_tells_what_it_saw_last() {
+    async fn a_timeout_reports_the_last_observed_state() {
         let start = Instant::now();
         let limit = Duration::from_millis(120);
         let error = until("five orders", limit, || async { Err::<(), _>("4 orders") }).await.unwrap_err();

@@ -17,7 +17,7 @@ pub(crate) fn directory() -> Result<PathBuf> {
         make_enterable(&directory)?;
     }
     let owner = fs::metadata(&directory).map_err(Error::io(format!("look at {}", directory.display())))?.uid();
-    // Programs are run from here: nobody else may have laid them out.
+    // Programs are run from here, so no other user may own the directory.
     if owner != rustix::process::geteuid().as_raw() && owner != 0 {
         return Err(Error::Unusable(format!(
             "the cache {} belongs to another user: set TESTKIT_CACHE to a directory of yours",
@@ -51,8 +51,8 @@ pub(crate) fn existing(name: &str) -> Option<PathBuf> {
     Some(directory().ok()?.join(name)).filter(|place| place.exists())
 }
 
-/// Makes `cache/name` once, whichever process comes first: `fill` builds it under another name, and a rename that cannot
-/// be seen half-done puts it in place. The others wait.
+/// Creates `cache/name` once across all processes: `fill` builds it under another name, and an atomic rename puts it in place.
+/// Other processes wait.
 pub(crate) fn once(name: &str, fill: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     once_in(&directory()?, name, fill)
 }

@@ -1,4 +1,4 @@
-//! The browser of the tests of web pages.
+//! Finds or installs the browser for the tests of web pages.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -44,7 +44,7 @@ impl Origin for Headless {
             })?;
             write_launcher(partial).map_err(Error::io("write the launcher of Chromium"))?;
             open_to_all(partial)?;
-            // What does not run here must not get into the cache.
+            // A program that does not run here must not get into the cache.
             Version::of(&partial.join(LAUNCHER)).map(drop)
         })?;
         Ok(place.join(LAUNCHER))
@@ -60,7 +60,7 @@ fn download(root: &Path) -> Result<(), String> {
     apt.unpack(&packages, root)
 }
 
-/// A script that shows the browser the libraries and the font that were unpacked with it.
+/// Writes a script that points the browser at the libraries and the font that were unpacked with it.
 fn write_launcher(root: &Path) -> std::io::Result<()> {
     let system = format!("{}-linux-gnu", std::env::consts::ARCH);
     let script = format!(

@@ -8,12 +8,12 @@ use super::origin::{self, Origin};
 use super::{cache, path_search};
 use crate::error::{Error, Result};
 
-/// They take the same arguments; the quickest comes first.
+/// Installers that take the same arguments, fastest first.
 const INSTALLERS: [&str; 3] = ["micromamba", "mamba", "conda"];
 
 /// One version of a package of conda-forge.
 pub(super) struct Forge<'a> {
-    /// What people call it.
+    /// The product's name in messages.
     pub(super) product: &'static str,
     pub(super) package: &'static str,
     /// `15` stands for the newest `15.*`.

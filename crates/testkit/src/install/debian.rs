@@ -18,7 +18,7 @@ const JIT_LIBRARIES: [&str; 2] = ["libllvm", "libz3"];
 /// Root's apt would hand a download to an account that cannot enter our directories.
 const AS_CALLER: [&str; 2] = ["-o", "APT::Sandbox::User=root"];
 
-/// `apt-get`, with the machine's lists of packages or with lists of its own.
+/// `apt-get`, with the machine's package lists or with private ones.
 pub(super) struct Apt {
     own_lists: Option<TempDir>,
 }
@@ -40,15 +40,15 @@ impl Apt {
     /// The packages that installing `package` would add to this machine.
     pub(super) fn missing(&self, package: &str) -> Result<Vec<String>, String> {
         let simulate = || run(self.get().args(["install", "--simulate", "--no-install-recommends", package]));
-        let said = simulate().or_else(|_| {
+        let plan = simulate().or_else(|_| {
             // A fresh machine has no list of packages yet.
             run(self.get().args(["--quiet", "update"]))?;
             simulate()
         })?;
-        Ok(said.lines().filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next()).map(str::to_owned).collect())
+        Ok(plan.lines().filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next()).map(str::to_owned).collect())
     }
 
-    /// Lays the files of these packages out under `root`.
+    /// Extracts these packages under `root`.
     pub(super) fn unpack(&self, packages: &[String], root: &Path) -> Result<(), String> {
         let downloads = tempfile::tempdir().map_err(|error| format!("no directory for the download: {error}"))?;
         run(self.get().args(AS_CALLER).arg("download").args(packages).current_dir(downloads.path()))?;
@@ -92,7 +92,7 @@ impl Origin for Postgres {
             })?;
             write_launchers(partial, major).map_err(Error::io("write the launchers of PostgreSQL"))?;
             open_to_all(partial)?;
-            // What does not run here must not get into the cache, where it would hide the next source.
+            // A program that does not run here must not get into the cache, where it would hide the next source.
             ["postgres", "initdb"].iter().try_for_each(|name| Version::of(&partial.join("bin").join(name)).map(drop))
         })?;
         Ok(place.join("bin/postgres"))
@@ -130,7 +130,7 @@ fn default_major() -> Result<u32, String> {
     major.ok_or_else(|| "the package names no server".to_owned())
 }
 
-/// A script in `root/bin` for each program, which shows it the libraries that were unpacked with it.
+/// Writes a script in `root/bin` for each program, which points it at the libraries that were unpacked with it.
 fn write_launchers(root: &Path, major: u32) -> std::io::Result<()> {
     let processor = std::env::consts::ARCH;
     let programs = format!("usr/lib/postgresql/{major}/bin");

@@ -13,11 +13,11 @@ use crate::process::Program;
 pub(super) struct Packaged {
     pub(super) package: &'static str,
     pub(super) program: &'static str,
-    /// The oldest version that the tests were run with. Distributions keep theirs for years, and none keeps one for all.
+    /// The oldest version that the tests were run with. It is a minimum, because distributions ship different versions for years.
     pub(super) oldest: Version,
     /// Whether it needs libraries that a machine may not have.
     pub(super) links: bool,
-    /// Where else it is to be had.
+    /// Another source of the program, for error messages.
     pub(super) elsewhere: &'static str,
 }
 
@@ -39,7 +39,7 @@ impl Tool {
         command
     }
 
-    /// The same as a process of a test.
+    /// The tool as a [`Program`] for a test to spawn.
     pub(crate) fn program(&self, name: &str) -> Program {
         let program = Program::new(name, &self.program);
         if self.libraries.is_dir() { program.env("LD_LIBRARY_PATH", &self.libraries) } else { program }
@@ -83,7 +83,7 @@ impl Packaged {
 
     /// Whether a program is new enough.
     fn check(&self, tool: &Tool) -> Result<()> {
-        let (version, oldest) = (Version::told_by(tool.command())?, self.oldest);
+        let (version, oldest) = (Version::of_command(tool.command())?, self.oldest);
         if version >= oldest {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Files that a program carries within itself, as a folder.
+//! Writes files that are embedded in a program to a folder in the cache.
 
 use std::collections::BTreeMap;
 use std::fs;

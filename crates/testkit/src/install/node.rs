@@ -72,6 +72,6 @@ fn run(install: &mut Command) -> Result<()> {
     if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(unavailable(said.lines().find(|line| !line.trim().is_empty()).unwrap_or("nothing was said")))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    Err(unavailable(stderr.lines().find(|line| !line.trim().is_empty()).unwrap_or("no error output")))
 }

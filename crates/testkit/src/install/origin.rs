@@ -1,21 +1,21 @@
-//! The places that a program can be installed from, and the choice among them.
+//! The sources that a program can be installed from, and the choice among them.
 
 use std::path::PathBuf;
 use std::process::Command;
 
 use crate::error::{Error, Result};
 
-/// One program as one source has it.
+/// One source of one program.
 pub(super) trait Origin {
     /// The program, if an earlier run has installed it.
     fn cached(&self) -> Option<PathBuf>;
 
-    /// Whether this machine has what installs it.
+    /// Whether this machine has the installer for this source.
     fn is_available(&self) -> bool {
         true
     }
 
-    /// Installs the program into the cache. `why` says what was wrong with those that the machine has.
+    /// Installs the program into the cache. `why` explains why the machine's own versions were not used.
     fn install(&self, why: Option<&str>) -> Result<PathBuf>;
 }
 
@@ -44,12 +44,12 @@ pub(super) fn announce(product: &str, source: &str, why: Option<&str>) {
     eprintln!("testkit: installing {product} from {source} into the cache, once{why}");
 }
 
-/// Runs a step of an installation and returns its standard output. The error is the last line that it complained with.
+/// Runs an installation step and returns its standard output. The error is the last line of its standard error.
 pub(super) fn run(command: &mut Command) -> Result<String, String> {
     let output = command.output().map_err(|_| format!("{} is missing", command.get_program().display()))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("nothing was said").trim().to_owned())
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    Err(stderr.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("no error output").trim().to_owned())
 }

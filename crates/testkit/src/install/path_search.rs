@@ -17,7 +17,7 @@ pub(super) enum Found {
 }
 
 impl Found {
-    /// What the search finds, unless only pinned programs are wanted.
+    /// The program that the search finds, unless only pinned programs are wanted.
     pub(super) fn unless_pinned(search: impl FnOnce() -> Found) -> Found {
         if pinned_only() { Found::Nothing { why: Some("TESTKIT_SERVERS is \"pinned\"".to_owned()) } } else { search() }
     }
@@ -40,7 +40,7 @@ pub(super) fn any_of(programs: &[&str], oldest: Version) -> Found {
     first_usable(programs.iter().flat_map(|program| links_on_path(program)).collect(), oldest, |_, _| None)
 }
 
-/// A program of the same major version as `oldest`, which tells its version when it is given `arguments`.
+/// A program of the same major version as `oldest`. `arguments` make it print its version.
 pub(super) fn same_major(program: &str, arguments: &[&str], oldest: Version) -> Found {
     let ask = |path: &Path| {
         let mut command = Command::new(path);
@@ -126,7 +126,7 @@ fn first_usable_by(
                 None => return Found::Program { path, version },
                 Some(why) => why,
             },
-            Err(error) => format!("does not tell its version ({error})"),
+            Err(error) => format!("does not report its version ({error})"),
         };
         let reason = format!("{} {why}", path.display());
         if !passed_over.contains(&reason) {
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn passes_over_an_old_program_and_says_so() {
+    fn skips_an_old_program_and_reports_why() {
         let dir = tempfile::tempdir().unwrap();
         let (old, new) = (dir.path().join("old"), dir.path().join("new"));
         program(&old, "nats-server: v2.9.25");

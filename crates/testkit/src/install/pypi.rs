@@ -14,7 +14,7 @@ const WHEELS: &str = include_str!("pypi/wheels.sha256");
 
 /// One version of a server on PyPI.
 pub(super) struct Package<'a> {
-    /// What people call it.
+    /// The product's name in messages.
     pub(super) product: &'static str,
     /// Its name on PyPI.
     pub(super) package: &'static str,
@@ -73,7 +73,7 @@ impl Package<'_> {
             "run `sudo apt-get install -y python3-pip` and try again".to_owned()
         } else {
             let other = self.remedy.map_or("put one on the PATH".to_owned(), |command| format!("run `{command}`"));
-            format!("{other}, or run `python3 -m pip download --no-deps {requirement}` and mend what it reports")
+            format!("{other}, or run `python3 -m pip download --no-deps {requirement}` and fix what it reports")
         };
         Error::Unavailable(format!(
             "no usable {} was found and {requirement} could not be installed from PyPI ({why}): {remedy}",

@@ -42,6 +42,6 @@ fn run(what: &str, command: &mut Command) -> Result<Vec<u8>> {
     if output.status.success() {
         return Ok(output.stdout);
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(unavailable(said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("nothing was said")))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    Err(unavailable(stderr.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("no error output")))
 }

@@ -42,7 +42,7 @@ fn mirror() -> Result<String, String> {
     listed.lines().next().map(str::to_owned).ok_or_else(|| "apt knows no archive of Debian".to_owned())
 }
 
-/// An apt program that sees only the sources in `state`, and takes no package for installed.
+/// An apt command that sees only the sources in `state`, and treats no package as installed.
 fn apt(program: &str, state: &Path) -> Command {
     let mut command = Command::new(program);
     for (setting, name) in [

@@ -30,14 +30,14 @@ impl Version {
     /// # Errors
     /// [`Error::Io`] when it does not run, [`Error::Unusable`] when its answer holds no version.
     pub(crate) fn of(program: &Path) -> Result<Version> {
-        Version::told_by(Command::new(program))
+        Version::of_command(Command::new(program))
     }
 
-    /// The same for a program that needs more than its path to run.
+    /// Like [`of`](Version::of), for a program that needs more than its path to run.
     ///
     /// # Errors
     /// Those of [`of`](Version::of).
-    pub(crate) fn told_by(mut command: Command) -> Result<Version> {
+    pub(crate) fn of_command(mut command: Command) -> Result<Version> {
         command.arg("--version");
         Version::printed_by(command)
     }

@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 
 use crate::error::{Error, Result};
 
-/// What has been created.
+/// The resources that `apply` created.
 #[derive(Debug)]
 pub(super) struct Applied {
     /// The name of the stream that the consumers read.
     stream: String,
-    /// Subjects of it, and of the streams that hold the buckets.
+    /// The subjects of all created streams, including those that hold buckets.
     subjects: Vec<String>,
     consumers: Vec<String>,
 }
@@ -46,8 +46,8 @@ pub(super) async fn apply(client: &Client, directory: &Path, replicas: usize) ->
 }
 
 impl Applied {
-    /// Whether the stream and its consumers can be reached from where `client` is connected: word of who leads them travels
-    /// through a cluster for a moment, and until then there is nobody to answer. What is asked changes nothing.
+    /// Whether the stream and its consumers are reachable through `client`'s node. Leadership takes a moment to propagate
+    /// through a cluster, and until then requests have no responders. The probes change nothing.
     pub(super) async fn reachable_from(&self, client: &Client) -> Result<(), String> {
         for subject in &self.subjects {
             // Refused, since the name is not the stream's.

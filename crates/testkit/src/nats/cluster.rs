@@ -15,7 +15,7 @@ use crate::port::Port;
 use crate::scratch::Home;
 use crate::wait;
 
-/// How long a cluster may take to elect a leader of its metadata and to have everybody follow it.
+/// The timeout for a cluster to elect a meta leader and for every node to follow it.
 const QUORUM_LIMIT: Duration = Duration::from_secs(60);
 
 /// A cluster of nats-servers on 127.0.0.1 with the same users. Each node can be stopped, killed and restarted.
@@ -73,7 +73,7 @@ impl NatsCluster {
                 advertised: options.advertised.clone(),
                 home,
             };
-            // Nobody is ready before there are enough of them.
+            // Do not wait here: no node is ready until there is a quorum.
             let server = Mutex::new(Arc::new(launcher.spawn()?));
             nodes.push(Nats { server, launcher });
         }
@@ -109,7 +109,7 @@ impl NatsCluster {
         Ok(())
     }
 
-    /// The nodes that run and have not caught up with the leader of the metadata, by its own account.
+    /// The running nodes that the meta leader reports as not caught up.
     async fn behind(&self, leader: &str) -> Result<Vec<&str>, String> {
         let node = self.nodes.iter().find(|node| node.launcher.name == leader);
         let node = node.ok_or_else(|| format!("{leader} leads and is not of this cluster"))?;
@@ -137,7 +137,7 @@ impl NatsCluster {
         &self.nodes
     }
 
-    /// The node that leads the metadata, and its number; `None` during an election.
+    /// The index of the meta leader; `None` during an election.
     ///
     /// # Errors
     /// [`Error::Io`](crate::Error::Io) when no running node answers.
@@ -145,7 +145,7 @@ impl NatsCluster {
         self.leader_in("/jsz", |state| state["meta_cluster"]["leader"].as_str().map(str::to_owned)).await
     }
 
-    /// The number of the node that leads a stream; `None` during an election.
+    /// The index of the node that leads a stream; `None` during an election.
     ///
     /// # Errors
     /// [`Error::Io`](crate::Error::Io) when no running node answers.
@@ -172,15 +172,15 @@ impl NatsCluster {
         Ok(None)
     }
 
-    /// Creates what a directory declares. A cluster that has just come together may take a node for offline for a moment longer,
-    /// and then has no place for three copies.
+    /// Creates the resources that a directory declares. A newly formed cluster may briefly consider a node offline, and then
+    /// cannot place three replicas.
     async fn place(&self, client: &Client, directory: &Path) -> Result<Applied> {
         /// `JSClusterNoPeersErrF` of nats-server.
         const NO_PEERS: u64 = 10005;
         let attempt = wait::until("a place for every copy", QUORUM_LIMIT, || async {
             match apply::apply(client, directory, self.nodes.len()).await {
                 Err(Error::JetStream { code: NO_PEERS, description, .. }) => Err(description),
-                // A busy cluster may have done it, or not: asking again for what is there changes nothing.
+                // A busy cluster may or may not have applied the request. Creation is idempotent, so retry.
                 Err(Error::Nats { source, .. }) if is_unanswered(&*source) => Err(source.to_string()),
                 applied => Ok(applied),
             }
@@ -188,19 +188,19 @@ impl NatsCluster {
         attempt.await?
     }
 
-    /// Lets nothing pass between a node and the others until it is [rejoined](NatsCluster::rejoin). Clients reach it all the
-    /// same. The cluster has to be [linked](NatsOptions::linked).
+    /// Blocks all traffic between a node and the others until it is [rejoined](NatsCluster::rejoin). Clients can still reach
+    /// it. The cluster must be [linked](NatsOptions::linked).
     pub fn isolate(&self, index: usize) {
         self.links.silence(index);
     }
 
-    /// Lets nothing pass from a node to the others until it is [rejoined](NatsCluster::rejoin), and everything from them to it.
-    /// The cluster has to be [linked](NatsOptions::linked).
+    /// Blocks traffic from a node to the others, but not to it, until it is [rejoined](NatsCluster::rejoin). The cluster must
+    /// be [linked](NatsOptions::linked).
     pub fn mute(&self, index: usize) {
         self.links.mute(index);
     }
 
-    /// Connects a node with the others again that was [isolated](NatsCluster::isolate) or [muted](NatsCluster::mute).
+    /// Reconnects a node that was [isolated](NatsCluster::isolate) or [muted](NatsCluster::mute).
     ///
     /// # Errors
     /// [`Error::Io`] when a proxy cannot go on.
@@ -213,8 +213,8 @@ impl NatsCluster {
         self.nodes.iter().map(Nats::url).collect::<Vec<_>>().join(",")
     }
 
-    /// Creates the stream and the consumers of a directory, as [`Nats::apply`] does, with a copy on every node. Returns when
-    /// they can be reached through each node that runs.
+    /// Creates the stream and the consumers of a directory, as [`Nats::apply`] does, with a replica on every node. Returns when
+    /// they are reachable through each running node.
     ///
     /// # Errors
     /// [`Error::JetStream`](crate::Error::JetStream) with the server's reason.

@@ -8,7 +8,7 @@ use super::keys::Identity;
 use super::launcher::Launcher;
 use crate::port::Port;
 
-/// An address at which nobody listens.
+/// An address with no listener.
 pub(super) const NOWHERE: &str = "127.0.0.1:1";
 
 /// How a node finds the others of its cluster.
@@ -32,7 +32,7 @@ pub(super) fn build(node: &Launcher) -> Value {
     });
     if !node.default_sync {
         config["jetstream"]["sync_interval"] = json!("always");
-        // What a stream may ask for by `placement`.
+        // A tag that a stream's `placement` can require.
         config["server_tags"] = json!(["sync:always"]);
     }
     if let Some(tls) = &node.tls {
@@ -45,7 +45,7 @@ pub(super) fn build(node: &Launcher) -> Value {
     }
     let users: Vec<Value> = node.identities.iter().filter_map(Identity::entry).collect();
     if !users.is_empty() {
-        // In seconds. The server's own two are less than a client may wait for a core beside other tests.
+        // In seconds. The default of two is too short for a client that competes with other tests for a core.
         config["authorization"] = json!({ "users": users, "timeout": 20 });
     }
     if let Some(Routes { port, peers, advertised }) = &node.routes {
@@ -55,7 +55,7 @@ pub(super) fn build(node: &Launcher) -> Value {
             "host": host,
             "port": port.number(),
             "routes": routes,
-            // Clients are not told of the other nodes: a proxy in front of one would be walked round.
+            // Do not advertise the other nodes to clients, which would bypass a proxy in front of one.
             "no_advertise": node.advertised.is_none(),
         });
         if let Some(advertised) = advertised {
@@ -67,7 +67,7 @@ pub(super) fn build(node: &Launcher) -> Value {
     }
     for (name, value) in node.settings().iter() {
         match name.split_once('/') {
-            Some((block, member)) => config[block][member] = value.clone(),
+            Some((block, field)) => config[block][field] = value.clone(),
             None => config[name] = value.clone(),
         }
     }

@@ -108,7 +108,7 @@ impl Identity {
         })
     }
 
-    /// The entry of the server's configuration; one who has a token needs none.
+    /// The user's entry in the server's configuration; a user with a token needs none.
     pub(super) fn entry(&self) -> Option<Value> {
         let mut permissions = json!({
             "publish": allowed(&self.user.publish),
@@ -145,7 +145,7 @@ pub(super) fn seed(file: &Path, make: impl FnOnce() -> KeyPair) -> Result<KeyPai
     Ok(pair)
 }
 
-/// Puts the file in place whole: a server that dies here leaves no half of a seed for the next one.
+/// Writes the file atomically, so that a crash leaves no partial seed for the next server.
 fn write_secret(file: &Path, text: &str) -> Result<()> {
     let partial = file.with_extension("partial");
     let write = || {

@@ -1,4 +1,4 @@
-//! Starting a server, again and again.
+//! Starts and restarts a nats-server.
 
 use std::fs;
 use std::path::PathBuf;
@@ -22,14 +22,14 @@ use crate::wait;
 
 /// How long a server may take until JetStream answers, recovery included.
 const READY_LIMIT: Duration = Duration::from_secs(60);
-/// How long a restart is tried again while a stranger is on the port.
+/// How long a restart is retried while another process holds the port.
 const RETRY_LIMIT: Duration = Duration::from_secs(15);
 /// How many ports the first start tries.
 const PORTS_MAX: usize = 5;
 /// The directory of the streams.
 const STORE: &str = "jetstream";
 
-/// All that it takes to start the server.
+/// Everything that is needed to start the server.
 #[derive(Debug)]
 pub(super) struct Launcher {
     pub(super) name: String,
@@ -41,21 +41,21 @@ pub(super) struct Launcher {
     pub(super) identities: Vec<Identity>,
     pub(super) default_sync: bool,
     pub(super) tls: Option<TlsFiles>,
-    /// Members of the configuration that win over all that is made of the rest.
+    /// Configuration fields that override the generated ones.
     pub(super) settings: Mutex<Map<String, Value>>,
     pub(super) disk: Option<SmallDisk>,
-    /// What a member of a cluster tells clients to be its address.
+    /// The address that a cluster node advertises to clients.
     pub(super) advertised: Option<String>,
     pub(super) home: Home,
 }
 
 impl Launcher {
-    /// Where the server keeps its streams, as it sees it.
+    /// The store directory, as the server sees it.
     pub(super) fn store(&self) -> PathBuf {
         self.disk.as_ref().map_or(self.home.path(), SmallDisk::directory).join(STORE)
     }
 
-    /// The same directory, as everybody else sees it.
+    /// The store directory, as other processes see it.
     pub(super) fn store_seen_from_outside(&self) -> PathBuf {
         self.disk.as_ref().map_or_else(|| self.home.path().to_owned(), SmallDisk::seen_from_outside).join(STORE)
     }
@@ -64,7 +64,7 @@ impl Launcher {
         self.settings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts the server for the first time; takes other ports when somebody was faster.
+    /// Starts the server for the first time, and picks other ports if they have been taken.
     pub(super) async fn launch_anywhere(&mut self) -> Result<ChildProcess> {
         for _ in 1..PORTS_MAX {
             match self.attempt().await {
@@ -120,7 +120,7 @@ impl Launcher {
 
     /// Waits until the server answers.
     pub(super) async fn ready(&self, server: &ChildProcess) -> Result<()> {
-        // A member alone has no quorum, and is up all the same.
+        // A cluster node is up even while it has no quorum.
         let path = if self.routes.is_some() { "/healthz?js-server-only=true" } else { "/healthz" };
         let answer = wait::until("an answer from nats-server", READY_LIMIT, || async {
             if let Some(status) = server.exit_status() {
@@ -133,7 +133,7 @@ impl Launcher {
     }
 }
 
-/// Whether a start failed because of a stranger on one of our ports.
+/// Whether a start failed because another process holds one of the ports.
 fn port_is_taken(log: &str) -> bool {
     log.contains("address already in use")
 }
@@ -146,7 +146,7 @@ mod tests {
     use crate::install;
 
     #[tokio::test]
-    async fn a_first_start_takes_other_ports_when_somebody_was_faster() {
+    async fn a_first_start_picks_other_ports_when_one_is_taken() {
         let mut launcher = Launcher {
             name: "nats".to_owned(),
             program: install::nats_server().await.unwrap(),
@@ -165,7 +165,7 @@ mod tests {
         let server = launcher.launch_anywhere().await.unwrap();
         assert_ne!(launcher.port.address(), client_port.local_addr().unwrap());
 
-        // A restart stays, and comes up as soon as the stranger leaves.
+        // A restart keeps its ports, and succeeds as soon as the other listener is gone.
         let stranger = TcpListener::bind(Port::reserve().unwrap().address()).unwrap();
         launcher.monitor_port = Port::given_or_reserved(Some(stranger.local_addr().unwrap().port())).unwrap();
         drop(server);

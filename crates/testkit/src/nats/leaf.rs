@@ -12,12 +12,12 @@ use crate::wait;
 const LINK_LIMIT: Duration = Duration::from_secs(30);
 
 impl NatsOptions {
-    /// Calls the server's JetStream the domain `hub`, and lets [leaf nodes](Nats::start_leaf) connect.
+    /// Gives the server's JetStream the domain `hub`, and lets [leaf nodes](Nats::start_leaf) connect.
     pub fn hub(self) -> NatsOptions {
         self.jetstream("domain", json!("hub")).setting("leafnodes", json!({ "host": Ipv4Addr::LOCALHOST, "port": -1 }))
     }
 
-    /// Sets a member of `jetstream` in the server's configuration, beside the others.
+    /// Sets one field of the configuration's `jetstream` block, and keeps the others.
     pub fn jetstream(self, name: &str, value: serde_json::Value) -> NatsOptions {
         self.setting(format!("jetstream/{name}"), value)
     }

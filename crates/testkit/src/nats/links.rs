@@ -1,12 +1,11 @@
-//! The links between the nodes of a cluster, to be cut.
+//! Proxies between the nodes of a cluster, for network partitions.
 
 use super::config::NOWHERE;
 use crate::error::Result;
 use crate::port::Port;
 use crate::proxy::{Direction, Proxy};
 
-/// A proxy for each node in front of each other one. The nodes tell each other only the address [`NOWHERE`], so that none finds
-/// a way round.
+/// A proxy from each node to every other. The nodes advertise only the address [`NOWHERE`], so that none can bypass the proxies.
 #[derive(Debug, Default)]
 pub(super) struct Links(Vec<Link>);
 
@@ -38,14 +37,14 @@ impl Links {
         (!self.0.is_empty()).then_some(NOWHERE)
     }
 
-    /// Lets nothing pass between a node and the others, without a word.
+    /// Silently blocks all traffic between a node and the others.
     pub(super) fn silence(&self, node: usize) {
         for link in self.of(node) {
             Direction::BOTH.into_iter().for_each(|direction| link.blackhole(direction));
         }
     }
 
-    /// Lets nothing pass from a node to the others, which it hears all the same.
+    /// Blocks traffic from a node to the others; it still receives theirs.
     pub(super) fn mute(&self, node: usize) {
         for link in &self.0 {
             if link.from == node {
@@ -56,7 +55,8 @@ impl Links {
         }
     }
 
-    /// Ends what [`silence`](Links::silence) or [`mute`](Links::mute) has begun. What was held back is lost, as on a network that drops packets.
+    /// Undoes [`silence`](Links::silence) or [`mute`](Links::mute). Data that was held back is lost, as on a network that drops
+    /// packets.
     pub(super) async fn heal(&self, node: usize) -> Result<()> {
         for link in self.of(node) {
             link.reset();

@@ -1,4 +1,4 @@
-//! The monitoring endpoint of nats-server, asked with as little HTTP as it takes.
+//! A minimal HTTP client for the monitoring endpoint of nats-server.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! What a NATS server of a test may be asked to be.
+//! Options and users of a test NATS server.
 
 use std::path::PathBuf;
 
@@ -46,14 +46,13 @@ impl NatsOptions {
         self
     }
 
-    /// Admits these users and nobody else; without users everyone may do everything.
+    /// Admits only these users. A server without users allows everything.
     pub fn users(mut self, users: impl IntoIterator<Item = NatsUser>) -> NatsOptions {
         self.users.extend(users);
         self
     }
 
-    /// Admits the users by signed tokens: their files are `.creds` files, which every client takes as they are. A cluster
-    /// knows nothing of it.
+    /// Authenticates users by signed JWTs in standard `.creds` files. A cluster ignores this option.
     pub fn tokens(mut self) -> NatsOptions {
         self.tokens = true;
         self
@@ -71,21 +70,20 @@ impl NatsOptions {
         self
     }
 
-    /// Has the members of a cluster tell clients this address of theirs, `host:port`, whatever is there. Without it they tell
-    /// none.
+    /// Makes the nodes of a cluster advertise this `host:port` to clients, whether or not it is theirs. By default they
+    /// advertise none.
     pub fn advertise(mut self, address: impl Into<String>) -> NatsOptions {
         self.advertised = Some(address.into());
         self
     }
 
-    /// Admits only who speaks TLS and shows a certificate; see [`Nats::tls_files`](super::Nats::tls_files). A cluster knows
-    /// nothing of it.
+    /// Requires TLS with a client certificate; see [`Nats::tls_files`](super::Nats::tls_files). A cluster ignores this option.
     pub fn mutual_tls(mut self) -> NatsOptions {
         self.mutual_tls = true;
         self
     }
 
-    /// Sets a member of the server's configuration, whatever the other options make of it.
+    /// Sets a field of the server's configuration, overriding the other options.
     pub fn setting(mut self, name: impl Into<String>, value: Value) -> NatsOptions {
         self.settings.insert(name.into(), value);
         self
@@ -105,7 +103,7 @@ impl NatsOptions {
     }
 }
 
-/// How a user proves who it is.
+/// A user's authentication method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NatsIdentity {
     /// A key pair made for the server; the seed is in [`Nats::creds_file`](super::Nats::creds_file).
@@ -121,11 +119,11 @@ pub enum NatsIdentity {
 pub struct NatsUser {
     /// The name, which also names the file of its seed.
     pub name: String,
-    /// How the user proves who it is.
+    /// The user's authentication method.
     pub identity: NatsIdentity,
-    /// The subjects that it may publish to; none is nothing.
+    /// The subjects that it may publish to; an empty list allows none.
     pub publish: Vec<String>,
-    /// The subjects that it may subscribe to; none is nothing.
+    /// The subjects that it may subscribe to; an empty list allows none.
     pub subscribe: Vec<String>,
     /// Whether it may answer requests, on whatever inbox they name.
     pub allow_responses: bool,
@@ -146,7 +144,7 @@ impl NatsUser {
         }
     }
 
-    /// Sets how the user proves who it is.
+    /// Sets the user's authentication method.
     pub fn identity(mut self, identity: NatsIdentity) -> NatsUser {
         self.identity = identity;
         self

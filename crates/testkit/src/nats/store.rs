@@ -1,4 +1,4 @@
-//! The directory of a server's streams, copied and put back: a server that comes back with an older history.
+//! Backs up and restores a server's store directory, so that it restarts with an older history.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +16,7 @@ pub struct StoreCopy {
 }
 
 impl StoreCopy {
-    /// Copies what a server has on disk. One that runs is stopped for it, and started again.
+    /// Copies a server's store. A running server is stopped for the copy and restarted.
     ///
     /// # Errors
     /// When the server cannot be stopped or started, or its files cannot be copied.

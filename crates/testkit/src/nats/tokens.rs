@@ -1,4 +1,4 @@
-//! Users that a server admits by a signed token, as in a `.creds` file, in place of a list in its configuration.
+//! JWT authentication: users present a signed token from a `.creds` file instead of being listed in the configuration.
 
 use std::path::Path;
 
@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 use super::{NatsOptions, NatsUser, keys};
 use crate::error::{Error, Result};
 
-/// When every token was issued, in seconds since 1970, and when a revocation took place: later, whatever the clock says.
+/// Fixed Unix times for issue and revocation, so that a revocation is always later, regardless of the clock.
 const ISSUED: u64 = 1_700_000_000;
 const REVOKED: u64 = 1_700_000_001;
 
-/// The member of the configuration that says what the account is, revoked users included.
+/// The configuration field that holds the account JWTs, including their revocations.
 const ACCOUNTS: &str = "resolver_preload";
 
-/// Who signs for a server: an operator with one account for everybody, and one for the server itself.
+/// A NATS operator with one account for all users and a system account.
 #[derive(Debug)]
 pub struct Operator {
     own: KeyPair,
@@ -32,8 +32,7 @@ impl Operator {
         Operator { own: KeyPair::new_operator(), account: KeyPair::new_account(), system: KeyPair::new_account() }
     }
 
-    /// With the keys in `directory`, made if need be. Streams belong to the account, so that it has to outlive the server
-    /// where they do.
+    /// Loads or creates the keys in `directory`. Streams belong to the account, so its key must persist as long as they do.
     pub(super) fn kept_in(directory: &Path) -> Result<Operator> {
         let key = |name, make: fn() -> KeyPair| keys::seed(&directory.join(name), make);
         Ok(Operator {
@@ -43,7 +42,7 @@ impl Operator {
         })
     }
 
-    /// Has a server admit those for whom this operator signed, and nobody else.
+    /// Configures a server to admit only the users that this operator has signed.
     ///
     /// # Errors
     /// [`Error::Nats`] when a token cannot be signed.
@@ -56,7 +55,7 @@ impl Operator {
             .setting(ACCOUNTS, self.accounts(&[])?))
     }
 
-    /// The name and the new value of the setting that cuts these users off, by their public keys.
+    /// The name and the new value of the setting that revokes these users, given by their public keys.
     ///
     /// # Errors
     /// [`Error::Nats`] when a token cannot be signed.

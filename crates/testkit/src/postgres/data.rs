@@ -14,7 +14,7 @@ use crate::tls::TlsFiles;
 /// The superuser of every server that is made here.
 pub(super) const SUPERUSER: &str = "postgres";
 
-/// Who may connect: over TCP with a password, over the socket, which lies in a closed directory, without.
+/// Access rules: TCP needs a password; the socket, which is in a private directory, does not.
 const HBA: &str = "local all all trust\nlocal replication all trust\nhost all all 127.0.0.1/32 password\n";
 
 /// The same, with TLS and a certificate for every role but the one of the test bed.
@@ -49,7 +49,7 @@ pub(super) fn prepare(
         }
         Err(_) => {
             let template = template(programs, account)?;
-            // Copied under another name: what was interrupted is never taken for a data directory.
+            // Copy under another name, so that an interrupted copy is never mistaken for a data directory.
             let partial = data.with_extension("partial");
             let _ = fs::remove_dir_all(&partial);
             copy(&template, &partial, account)
@@ -61,10 +61,10 @@ pub(super) fn prepare(
     fs::write(&hba, if mutual_tls { HBA_WITH_TLS } else { HBA }).map_err(Error::io(format!("write {}", hba.display())))
 }
 
-/// Removes what a killed server leaves outside its data directory and the next one on it would have removed: the shared
-/// memory by which it is known to be running, of which a machine can hold a few thousand.
+/// Removes the System V shared memory segment that a killed server leaks. Only the next server on the same data would remove
+/// it, and a machine can hold just a few thousand.
 pub(super) fn remove_remains(data: &Path) {
-    // A server that ended in order has removed this file.
+    // A server that shut down cleanly has removed this file.
     let Ok(left) = fs::read_to_string(data.join("postmaster.pid")) else { return };
     let segment = left.lines().nth(6).and_then(|line| line.split_whitespace().nth(1));
     if let Some(segment) = segment {
@@ -88,8 +88,8 @@ fn template(programs: &PostgresPrograms, account: Option<&Account>) -> Result<Pa
         if output.status.success() {
             return Ok(());
         }
-        let said = String::from_utf8_lossy(&output.stderr);
-        Err(Error::Unusable(format!("initdb in {} failed: {}", partial.display(), said.trim())))
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        Err(Error::Unusable(format!("initdb in {} failed: {}", partial.display(), stderr.trim())))
     })
 }
 
@@ -116,7 +116,7 @@ pub(super) fn own(directory: &Path, account: Option<&Account>) -> std::io::Resul
     chown_to(directory, account)
 }
 
-/// Makes certificates for a server that runs as `account`, which takes no key that others could read.
+/// Makes certificates for a server that runs as `account`. PostgreSQL rejects a key that others can read.
 pub(super) fn certificates(directory: &Path, account: Option<&Account>) -> Result<TlsFiles> {
     let files = TlsFiles::make(directory)?;
     fs::set_permissions(&files.server_key, Permissions::from_mode(0o600))

@@ -112,7 +112,7 @@ where
         let _ = DROPPED.send(name);
         return Err(Error::Prepare { template: template.to_owned(), source: source.into() });
     }
-    // A template cannot be copied while somebody is connected, and pools end their sessions lazily.
+    // A template cannot be copied while it has connections, and pools end their sessions lazily.
     let closed = format!("alter database {} allow_connections false", quoted(&name));
     server.execute(&closed).await?;
     let rest = format!("select pg_terminate_backend(pid, 5000) from pg_stat_activity where datname = '{name}'");

@@ -1,4 +1,4 @@
-//! Starting a server, again and again.
+//! Starts and restarts a PostgreSQL server.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -24,14 +24,14 @@ use crate::wait;
 
 /// How long a server may take until it answers, recovery included.
 const READY_LIMIT: Duration = Duration::from_secs(60);
-/// How long a restart is tried again while the remains of the server before, or a stranger on the port, are in the way.
+/// How long a restart is retried while the previous server's children or another process on the port block it.
 const RETRY_LIMIT: Duration = Duration::from_secs(15);
 /// How many ports the first start tries.
 const PORTS_MAX: usize = 5;
 /// The data directory, on its disk or in the home.
 const DATA: &str = "data";
 
-/// All that it takes to start the server.
+/// Everything that is needed to start the server.
 #[derive(Debug)]
 pub(super) struct Launcher {
     pub(super) programs: PostgresPrograms,
@@ -83,7 +83,7 @@ impl Launcher {
         Ok(launcher)
     }
 
-    /// The data directory, as everybody but the server sees it.
+    /// The data directory, as processes other than the server see it.
     pub(super) fn data(&self) -> PathBuf {
         self.disk.as_ref().map_or_else(|| self.home.path().to_owned(), SmallDisk::seen_from_outside).join(DATA)
     }
@@ -103,7 +103,7 @@ impl Launcher {
             "log_min_messages=warning".to_owned(),
         ];
         if self.options.without_fsync {
-            // What is kept in memory is kept small.
+            // The data is in memory, so keep the WAL small.
             settings.extend(["min_wal_size=32MB".to_owned(), "max_wal_size=64MB".to_owned()]);
         }
         if self.programs.version.major >= 16 {
@@ -135,14 +135,14 @@ impl Launcher {
         }
         let Some(disk) = &self.disk else { return program };
         if !account::is_root() {
-            // Who mounts a disk without being root is root where it is seen, and PostgreSQL refuses to be run by root.
+            // A non-root user who mounts a disk is root inside its namespace, and PostgreSQL refuses to run as root.
             let somebody = ["--user", "--map-user=1000", "--map-group=1000"];
             program = program.started_by("unshare", somebody.map(str::to_owned).into());
         }
         disk.seen_by(program)
     }
 
-    /// Starts the server for the first time. Unless the caller chose the port, another one is taken when somebody was faster.
+    /// Starts the server for the first time. If the port has been taken and the caller did not choose it, picks another.
     pub(super) async fn launch_anywhere(&mut self) -> Result<ChildProcess> {
         for _ in 1..PORTS_MAX {
             match self.attempt().await {
@@ -189,7 +189,7 @@ impl Launcher {
         answer.await.map_err(|timed_out| server.not_ready(timed_out))?
     }
 
-    /// Connects as superuser over the socket, which is surely ours, whoever listens on the port.
+    /// Connects as superuser over the Unix socket, which is always ours, even if another process holds the port.
     pub(super) async fn connect(&self) -> sqlx::Result<PgConnection> {
         let options = PgConnectOptions::new_without_pgpass()
             .socket(self.socket.path())
@@ -208,7 +208,7 @@ impl Drop for Launcher {
     }
 }
 
-/// Whether a start failed because of a stranger on our port.
+/// Whether a start failed because another process holds the port.
 fn port_is_taken(log: &str) -> bool {
     log.contains("could not bind")
 }
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_first_start_takes_another_port_when_somebody_was_faster() {
+    async fn a_first_start_picks_another_port_when_its_own_is_taken() {
         let (mut launcher, stranger) = launcher(PostgresOptions::new().without_fsync()).await;
         let _server = launcher.launch_anywhere().await.unwrap();
         assert_ne!(launcher.port.number(), stranger.local_addr().unwrap().port());

@@ -1,4 +1,4 @@
-//! What a PostgreSQL server of a test may be asked to be.
+//! Options of a test PostgreSQL server.
 
 use std::path::PathBuf;
 
@@ -67,7 +67,7 @@ impl PostgresOptions {
         self
     }
 
-    /// Has the server go by a clock that can be [put wrong](super::Postgres::put_clock). It takes libfaketime.
+    /// Gives the server a clock that can be [skewed](super::Postgres::put_clock). Requires libfaketime.
     pub fn adjustable_clock(mut self) -> PostgresOptions {
         self.adjustable_clock = true;
         self

@@ -1,4 +1,4 @@
-//! PgBouncer, as it stands before databases in production.
+//! Runs PgBouncer in front of a test server, as in production.
 
 use std::fs::{self, Permissions};
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ use crate::{account, install, scratch, wait};
 
 const READY_LIMIT: Duration = Duration::from_secs(60);
 
-/// A PgBouncer on 127.0.0.1 before one server. Dropping it ends it.
+/// A PgBouncer on 127.0.0.1 in front of one server. Dropping it stops it.
 #[derive(Debug)]
 pub struct Pooler {
     server: SocketAddr,
@@ -59,7 +59,7 @@ impl Pooler {
             users.display(),
         );
         let write = |name: &str, text: String| fs::write(home.path().join(name), text);
-        // Like PostgreSQL it refuses to be run by root, so that another account has to read this.
+        // Like PostgreSQL, PgBouncer refuses to run as root, so another account must be able to read these files.
         write("settings", settings)
             .and_then(|()| write("users", format!("\"{role}\" \"{}\"\n", postgres.password)))
             .and_then(|()| fs::set_permissions(home.path(), Permissions::from_mode(0o755)))

@@ -48,7 +48,7 @@ impl Postgres {
         Ok(PostgresReplica(Postgres { server, launcher, password: self.password.clone() }))
     }
 
-    /// Waits until the replica has all that is committed now, and then lets it get no more.
+    /// Waits until the replica has replayed everything committed so far, then stops replication.
     ///
     /// # Errors
     /// [`Error::Database`], or [`Error::NotReady`] when it does not catch up.

@@ -1,7 +1,7 @@
 //! The guard: a shell that outlives this process and cleans up after it.
 //!
 //! `Drop` does not run when a test is killed, and a parent-death signal follows the *thread* that forked, which the test
-//! harness ends long before the process. A pipe has neither flaw: its end is seen whenever and however this process goes.
+//! harness ends long before the process. A pipe has neither flaw: it closes whenever and however this process ends.
 
 use std::fs::{self, Permissions};
 use std::io::{self, Write};
@@ -26,7 +26,7 @@ const MEMORY_MIN_BYTES: u64 = 2 << 30;
 static GUARD: Mutex<Option<Guard>> = Mutex::new(None);
 
 struct Guard {
-    /// Its end is what the guard waits for. Never closed by us: the kernel does it when this process is gone.
+    /// The guard waits for this pipe to close. Only the kernel closes it, when this process ends.
     pipe: ChildStdin,
     scratch: Scratch,
 }
@@ -45,7 +45,7 @@ pub(crate) fn scratch() -> Result<Scratch> {
     with(|guard| Ok(guard.scratch.clone())).map_err(Error::io("start the guard that removes scratch directories"))
 }
 
-/// Has `pid` ended when this process ends: by `signal`, and shortly after by SIGKILL to its process group.
+/// Registers `pid` to be ended when this process ends: by `signal`, and shortly after by SIGKILL to its process group.
 pub(super) fn hold(pid: Pid, signal: Signal) -> Result<()> {
     let signal = if signal == Signal::QUIT { "QUIT" } else { "KILL" };
     with(|guard| guard.pipe.write_all(format!("hold {} {signal}\n", pid.as_raw_nonzero()).as_bytes()))

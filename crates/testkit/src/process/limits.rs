@@ -1,4 +1,4 @@
-//! Limits that the kernel sets to a process while it runs. They take no rights and no tools.
+//! Sets resource limits on a running process. They need no privileges and no tools.
 
 use std::collections::BTreeSet;
 
@@ -8,17 +8,17 @@ use super::ChildProcess;
 use crate::error::{Error, Result};
 
 impl ChildProcess {
-    /// Has every write of the process to a file fail, as on a disk that is broken or full, its log included; or no longer.
-    /// Sockets go on.
+    /// Makes every file write of the process fail, including to its log, as on a broken or full disk. `false` removes the
+    /// limit. Sockets are unaffected.
     ///
     /// # Errors
     /// [`Error::Io`] when the process is gone.
     pub fn fail_writes(&self, fail: bool) -> Result<()> {
-        // No file may grow beyond nothing.
+        // A file size limit of zero.
         self.limit(Resource::Fsize, fail.then_some(0))
     }
 
-    /// Lets the process open no file and no connection beyond those that it has; or as many as before.
+    /// Prevents the process from opening more files or connections. `false` restores the previous limit.
     ///
     /// # Errors
     /// [`Error::Io`] when the process is gone.
@@ -29,21 +29,21 @@ impl ChildProcess {
                 .collect();
             Ok((0..).zip(&open).take_while(|(number, open)| number == *open).count() as u64)
         };
-        // What is opened next gets the lowest number that is free.
+        // A new descriptor gets the lowest free number.
         let most = limited.then(first_free).transpose();
         self.limit(Resource::Nofile, most.map_err(Error::io(format!("count the files of {}", self.name)))?)
     }
 
-    /// Lets the process get no more memory from the system than it has now, of which most programs die; or as much as before.
+    /// Prevents the process from getting more memory, which kills most programs. `false` restores the previous limit.
     ///
     /// # Errors
     /// [`Error::Io`] when the process is gone.
     pub fn limit_memory(&self, limited: bool) -> Result<()> {
-        // Linux takes a limit of nothing for none.
+        // Linux treats a limit of zero as unlimited.
         self.limit(Resource::Data, limited.then_some(1))
     }
 
-    /// Without a number, the limit is that of this process, which its children begin with.
+    /// Sets a limit. `None` restores that of this process, which its children inherit.
     fn limit(&self, resource: Resource, most: Option<u64>) -> Result<()> {
         let own = getrlimit(resource);
         let limit = Rlimit { current: most.or(own.current), maximum: own.maximum };

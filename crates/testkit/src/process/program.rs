@@ -1,4 +1,4 @@
-//! What to run, and how it is to be ended.
+//! Describes a program to run, and how to end it.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -73,10 +73,10 @@ impl Program {
         self
     }
 
-    /// Has another program start this one and become it, as `nsenter` does.
+    /// Starts the program through a wrapper that execs it, such as `nsenter`.
     pub(crate) fn started_by(mut self, starter: &str, arguments: Vec<String>) -> Program {
         let program = std::mem::replace(&mut self.path, starter.into());
-        // The starter may begin somewhere else. What is only a name is looked for in the `PATH`.
+        // The wrapper may change directory, so make the path absolute. A bare name is looked up in the `PATH`.
         let named = program.components().count() == 1;
         let program = if named { program } else { std::path::absolute(&program).unwrap_or(program) };
         let own = std::mem::take(&mut self.args);
@@ -89,12 +89,12 @@ impl Program {
         self
     }
 
-    /// Whom the program is to run as; from now on somebody else has to see to it.
+    /// Removes and returns the account to run as; the caller must then switch to it.
     pub(crate) fn take_account(&mut self) -> Option<Account> {
         self.account.take()
     }
 
-    /// Ends the program with SIGQUIT before SIGKILL, for one that has children of its own to take along.
+    /// Sends SIGQUIT before SIGKILL, for a program that must end its own children.
     pub(crate) fn end_with_quit(mut self) -> Program {
         self.end_signal = Signal::QUIT;
         self

@@ -1,4 +1,4 @@
-//! One thread per child: waits for its end, so that a signal is never sent to a number that another process has taken.
+//! Reaps each child on its own thread, so that no signal is sent to a pid that another process has reused.
 
 use std::process::{Child, ExitStatus};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -9,11 +9,11 @@ use tokio::sync::watch;
 
 use super::guard;
 
-/// The end of one child, awaited by a thread and shown to everyone.
+/// Waits for one child on a thread, and publishes its exit status.
 #[derive(Debug)]
 pub(super) struct Reaper {
     pid: Pid,
-    /// `Some` once the child is reaped, after which its number means nothing.
+    /// `Some` once the child is reaped, after which its pid may be reused.
     status: Mutex<Option<ExitStatus>>,
     reaped: Condvar,
     announced: watch::Sender<Option<ExitStatus>>,
@@ -33,13 +33,13 @@ impl Reaper {
     }
 
     fn run(&self, mut child: Child) {
-        // Seen first and reaped under the lock: between the two the number is still the child's.
+        // Wait without reaping, then reap under the lock: until then the pid still belongs to the child.
         while let Err(rustix::io::Errno::INTR) =
             rustix::process::waitid(WaitId::Pid(self.pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)
         {}
         let mut status = self.lock();
         let _ = rustix::process::kill_process_group(self.pid, Signal::KILL);
-        // `wait` fails only for a child that somebody else reaped; then there is no status to tell.
+        // `wait` fails only if the child was reaped elsewhere; then there is no status to report.
         *status = Some(child.wait().unwrap_or_default());
         guard::free(self.pid);
         self.announced.send_replace(*status);
@@ -57,7 +57,7 @@ impl Reaper {
     /// Sends `signal` unless the child has ended.
     pub(super) fn signal(&self, signal: Signal) {
         if self.lock().is_none() {
-            // The child exists, if only as a zombie, and it is ours: there is nothing that could be refused.
+            // The child is ours and exists, if only as a zombie, so this cannot fail.
             let _ = rustix::process::kill_process(self.pid, signal);
         }
     }

@@ -1,4 +1,4 @@
-//! The children of a process that is not ours to wait for, as Linux lists them.
+//! Finds and signals the children of another process, through `/proc`.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +16,7 @@ struct Entry {
 
 /// Kills a server together with the processes that it has made, and returns when all of them are gone.
 pub(crate) async fn kill_with_children(server: &ChildProcess) {
-    // A stopped server makes no more children, and buries none: their numbers stay theirs.
+    // A stopped server neither forks nor reaps, so its children's pids cannot be reused.
     server.stop();
     let children = signal_children(server.pid, Signal::KILL);
     server.kill9().await;
@@ -24,11 +24,11 @@ pub(crate) async fn kill_with_children(server: &ChildProcess) {
         let alive = children.iter().filter(|child| is_alive(**child)).count();
         if alive == 0 { Ok(()) } else { Err(alive) }
     });
-    // What the kernel cannot end in this time it will end some time: the next start waits for it as well.
+    // The kernel will end any stragglers eventually, and the next start waits for them too.
     let _ = gone.await;
 }
 
-/// Signals the children of a process, and says which those were.
+/// Signals the children of a process, and returns their pids.
 pub(super) fn signal_children(parent: Pid, signal: Signal) -> Vec<Pid> {
     let children = children(parent);
     for child in &children {
@@ -44,7 +44,7 @@ pub(super) fn children(parent: Pid) -> Vec<Pid> {
     numbers.filter(|number| entry(*number).is_some_and(|entry| entry.parent == parent.as_raw_nonzero().get())).collect()
 }
 
-/// One that is dead and only waits to be buried is not alive.
+/// Whether a process exists and is not a zombie.
 fn is_alive(number: Pid) -> bool {
     entry(number).is_some_and(|entry| entry.state != 'Z')
 }

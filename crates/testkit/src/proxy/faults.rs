@@ -1,4 +1,4 @@
-//! What is wrong with a link at the moment.
+//! The faults that currently apply to each direction of a proxy.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -37,7 +37,7 @@ pub(super) struct Lane {
     passed_bytes: AtomicU64,
 }
 
-/// How much of some bytes may pass.
+/// How many bytes of a chunk may pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Grant {
     All,

@@ -13,7 +13,7 @@ use super::faults::{Grant, Lane};
 
 /// How much is read at once.
 const CHUNK_BYTES: usize = 16 << 10;
-/// How many chunks wait for their time; more are left to the sender's and the receiver's system.
+/// The maximum number of delayed chunks; further data stays in the kernel's socket buffers.
 const CHUNKS_WAITING: usize = 64;
 /// How often a throttled direction passes something.
 const THROTTLE_STEP: Duration = Duration::from_millis(20);
@@ -45,7 +45,7 @@ async fn read_all(mut from: ReadHalf<'_>, queue: mpsc::Sender<(Instant, Vec<u8>)
             Ok(_) => {}
             Err(error) => {
                 // A reset is a packet as well.
-                spoken(lane).await;
+                wait_while_silent(lane).await;
                 return Err(error);
             }
         }
@@ -63,7 +63,7 @@ async fn write_all(
 ) -> io::Result<()> {
     while let Some((due, chunk)) = waiting.recv().await {
         tokio::time::sleep_until(due).await;
-        spoken(lane).await;
+        wait_while_silent(lane).await;
         match lane.take(chunk.len()) {
             Grant::All => write_slowly(&mut into, &chunk, lane).await?,
             Grant::ThenCut(bytes) => {
@@ -73,12 +73,12 @@ async fn write_all(
         }
     }
     // The end of a stream is a packet as well.
-    spoken(lane).await;
+    wait_while_silent(lane).await;
     into.shutdown().await
 }
 
 /// Waits while the direction is silent.
-async fn spoken(lane: &Lane) {
+async fn wait_while_silent(lane: &Lane) {
     let mut faults = lane.faults.subscribe();
     // It cannot fail: the sender lives in the lane.
     let _ = faults.wait_for(|faults| !faults.silent).await;

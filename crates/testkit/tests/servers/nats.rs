@@ -54,7 +54,7 @@ async fn a_server_syncs_always_and_keeps_streams_and_ports_over_a_kill() {
 }
 
 #[tokio::test]
-async fn a_server_comes_back_with_the_history_of_its_copy_as_often_as_that_is_put_back() {
+async fn a_store_copy_can_be_restored_repeatedly() {
     let nats = Nats::start(NatsOptions::new()).await.unwrap();
     nats.apply(declared(STREAM).path()).await.unwrap();
     assert_eq!(publish(&nats, "evt.orders.a").await, 1);
@@ -82,7 +82,7 @@ async fn users_may_do_what_is_listed_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn so_may_users_with_tokens() {
+async fn token_users_may_do_what_is_listed_and_nothing_else() {
     let creds = users_do(NatsOptions::new().tokens(), NatsIdentity::Generated).await;
     assert!(creds.starts_with("-----BEGIN NATS USER JWT-----"));
 }
@@ -161,9 +161,9 @@ async fn a_server_whose_writes_fail_acknowledges_nothing_until_it_is_restarted()
 }
 
 #[tokio::test]
-async fn a_leader_that_is_cut_off_is_replaced_and_follows_when_it_is_back() {
+async fn a_partitioned_leader_is_replaced_and_rejoins_as_a_follower() {
     let cluster = NatsCluster::start(3, NatsOptions::new().linked()).await.unwrap();
-    // Also one that still hears the others, and that they do not hear.
+    // Also covers a one-way partition, in which the leader receives but cannot send.
     let ways: [fn(&NatsCluster, usize); 2] = [NatsCluster::isolate, NatsCluster::mute];
     for cut_off in ways {
         let leader = cluster.meta_leader().await.unwrap().unwrap();
@@ -195,7 +195,7 @@ async fn three_nodes_replicate_and_one_may_die() {
 
     let leader = cluster.stream_leader("EVT").await.unwrap().unwrap();
     cluster.node(leader).kill9().await;
-    wait::until("a fact to be stored by the other two", Duration::from_secs(30), publish).await.unwrap();
+    wait::until("an event to be stored by the other two", Duration::from_secs(30), publish).await.unwrap();
     wait::until("the others to agree on a new leader", Duration::from_secs(30), || async {
         let now = cluster.stream_leader("EVT").await.map_err(|error| format!("{error:?}"))?;
         if now.is_some_and(|now| now != leader) { Ok(()) } else { Err(format!("{now:?}")) }

@@ -19,7 +19,7 @@ async fn a_server_is_durable_unless_asked_otherwise_and_recovers_from_a_kill() {
     for name in ["fsync", "synchronous_commit", "full_page_writes"] {
         assert_eq!(setting(&mut connection, name).await, "on", "{name}");
     }
-    // A killed server would leave the other kinds in the machine.
+    // With the other types, a killed server would leak its shared memory.
     assert_eq!(setting(&mut connection, "dynamic_shared_memory_type").await, "mmap");
     sqlx::raw_sql("create table kept (n int); insert into kept values (7)").execute(&mut connection).await.unwrap();
 
@@ -61,7 +61,7 @@ async fn a_killed_server_commits_nothing_more() {
     assert!(state.is_empty() || state.contains(") Z "), "the session outlived the server: {state}");
     assert!(busy.await.unwrap());
 
-    // What it left outside its directory goes with the value.
+    // Dropping the value removes the leaked shared memory segment.
     let left = std::fs::read_to_string(postgres.data_directory().join("postmaster.pid")).unwrap();
     let segment = left.lines().nth(6).unwrap().split_whitespace().nth(1).unwrap().to_owned();
     let segments = || std::fs::read_to_string("/proc/sysvipc/shm").unwrap();
@@ -136,7 +136,7 @@ async fn a_directory_of_the_caller_is_used_again() {
 }
 
 #[tokio::test]
-async fn a_wrong_setting_fails_at_once_with_what_the_server_said() {
+async fn a_wrong_setting_fails_at_once_with_the_server_log() {
     let started = Postgres::start(PostgresOptions::new().setting("no_such_parameter", "1")).await;
     let Err(Error::Exited { log, .. }) = started else { panic!("{started:?}") };
     assert!(log.contains("no_such_parameter"), "{log}");
@@ -145,7 +145,7 @@ async fn a_wrong_setting_fails_at_once_with_what_the_server_said() {
 async fn prepared() -> TestDatabase {
     testkit::database("one table", |url| async move {
         let pool = PgPool::connect(&url).await?;
-        sqlx::raw_sql("create table facts (n int); insert into facts values (1)").execute(&pool).await?;
+        sqlx::raw_sql("create table events (n int); insert into events values (1)").execute(&pool).await?;
         // The pool is not closed: a template is copied all the same.
         std::mem::forget(pool);
         Ok::<_, sqlx::Error>(())
@@ -157,10 +157,10 @@ async fn prepared() -> TestDatabase {
 #[tokio::test]
 async fn databases_are_copies_that_do_not_see_each_other_and_go_when_dropped() {
     let (first, second) = tokio::join!(prepared(), prepared());
-    sqlx::raw_sql("insert into facts values (2)").execute(first.pool()).await.unwrap();
+    sqlx::raw_sql("insert into events values (2)").execute(first.pool()).await.unwrap();
     let count = |database: &TestDatabase| {
         let pool = database.pool().clone();
-        async move { sqlx::query("select count(*) from facts").fetch_one(&pool).await.unwrap().get::<i64, _>(0) }
+        async move { sqlx::query("select count(*) from events").fetch_one(&pool).await.unwrap().get::<i64, _>(0) }
     };
     assert_eq!((count(&first).await, count(&second).await), (2, 1));
 
@@ -180,10 +180,10 @@ async fn databases_are_copies_that_do_not_see_each_other_and_go_when_dropped() {
 
 #[tokio::test]
 async fn a_template_that_cannot_be_prepared_is_an_error_and_is_tried_again() {
-    let broken = testkit::database("mended", |_| async { Err("no such migration") }).await;
+    let broken = testkit::database("retried", |_| async { Err("no such migration") }).await;
     let shown = format!("{:?}", broken.unwrap_err());
-    assert_eq!(shown, "cannot prepare the template database \"mended\": no such migration");
-    testkit::database("mended", |_| async { Ok::<_, String>(()) }).await.unwrap();
+    assert_eq!(shown, "cannot prepare the template database \"retried\": no such migration");
+    testkit::database("retried", |_| async { Ok::<_, String>(()) }).await.unwrap();
 }
 
 #[tokio::test]

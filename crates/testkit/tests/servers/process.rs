@@ -11,14 +11,14 @@ use sqlx::{Connection, PgConnection};
 use testkit::{ChildProcess, Error, Nats, NatsOptions, Postgres, PostgresOptions, Program, wait};
 
 const LIMIT: Duration = Duration::from_secs(10);
-/// What a killed test may leave for how long. On a busy disk, removing a database takes seconds.
+/// The timeout for cleaning up after a killed test. On a busy disk, removing a database takes seconds.
 const GONE_WITHIN: Duration = Duration::from_secs(30);
 
 fn shell(script: &str) -> Program {
     Program::new("script", "sh").args(["-c", script])
 }
 
-/// The state letter of a process; `None` when it is gone. One that nobody reaps is gone for our purpose.
+/// The state of a process in `/proc`; `None` when it is gone or a zombie.
 fn state(pid: u32) -> Option<char> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     stat.rsplit_once(") ")?.1.chars().next().filter(|state| *state != 'Z')
@@ -69,7 +69,7 @@ async fn signals_stop_continue_end_and_kill() {
     .unwrap();
     assert_eq!(state(child.pid()), Some('T'));
     child.term();
-    assert!(child.is_running(), "a stopped process does not even hear SIGTERM");
+    assert!(child.is_running(), "a stopped process does not handle SIGTERM");
     child.cont();
     assert!(child.wait_exit(LIMIT).await.unwrap().success());
     assert!(!child.is_stopped());
@@ -85,13 +85,13 @@ async fn signals_stop_continue_end_and_kill() {
 async fn a_process_can_be_left_without_files_and_without_memory() {
     let opens = shell("while :; do (: </dev/null) && echo opened || echo refused; sleep 0.01; done");
     let child = ChildProcess::spawn(opens).unwrap();
-    let says = async |word: &str| {
+    let wait_for_line = async |word: &str| {
         let last = || async { if child.log_tail(1) == word { Ok(()) } else { Err(child.log_tail(1)) } };
         wait::until(word, LIMIT, last).await.unwrap();
     };
     for (limited, answer) in [(false, "opened"), (true, "refused"), (false, "opened")] {
         child.limit_files(limited).unwrap();
-        says(answer).await;
+        wait_for_line(answer).await;
     }
 
     let grows = "more=$(seq 10000); while :; do text=$text$more; echo grown; sleep 0.01; done";
@@ -144,7 +144,7 @@ async fn a_log_of_the_caller_grows_and_each_process_shows_its_own_part() {
 /// Tells a run of this test binary how it is to end, after it has started servers.
 const VICTIM: &str = "TESTKIT_TEST_VICTIM";
 
-/// Starts servers, says on standard output what must be gone later, and ends as it is told.
+/// Starts servers, prints the pids and directories that must be cleaned up, and ends as `end` specifies.
 async fn be_the_victim(end: &str) {
     let postgres = Postgres::start(PostgresOptions::new()).await.unwrap();
     let nats = Nats::start(NatsOptions::new()).await.unwrap();

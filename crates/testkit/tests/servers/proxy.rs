@@ -1,4 +1,4 @@
-//! The proxy: each fault does what it says, to one direction only, and heals.
+//! The proxy: each fault has its documented effect, applies to one direction only, and can be healed.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -34,7 +34,7 @@ async fn ping(stream: &mut TcpStream) -> std::io::Result<Duration> {
     Ok(start.elapsed())
 }
 
-async fn hears(stream: &mut TcpStream) -> bool {
+async fn receives(stream: &mut TcpStream) -> bool {
     tokio::time::timeout(SILENCE, stream.read_exact(&mut [0; 4])).await.is_ok()
 }
 
@@ -91,14 +91,14 @@ async fn a_black_hole_swallows_one_direction_until_it_is_healed() {
     proxy.blackhole(Direction::ToClient);
 
     stream.write_all(b"ping").await.unwrap();
-    assert!(!hears(&mut stream).await);
+    assert!(!receives(&mut stream).await);
     assert_eq!(proxy.passed_bytes(Direction::ToServer), 8, "the request arrived all the same");
     let mut second = TcpStream::connect(proxy.address()).await.unwrap();
     second.write_all(b"ping").await.unwrap();
-    assert!(!hears(&mut second).await, "a new connection is as deaf");
+    assert!(!receives(&mut second).await, "a new connection receives nothing either");
 
     proxy.heal().await.unwrap();
-    assert!(hears(&mut stream).await && hears(&mut second).await, "what was held back arrives");
+    assert!(receives(&mut stream).await && receives(&mut second).await, "what was held back arrives");
 
     // Held back and then reset is lost.
     proxy.blackhole(Direction::ToServer);
@@ -110,7 +110,7 @@ async fn a_black_hole_swallows_one_direction_until_it_is_healed() {
 }
 
 #[tokio::test]
-async fn a_reset_cuts_what_exists_and_not_what_comes() {
+async fn a_reset_cuts_existing_connections_but_not_new_ones() {
     let proxy = Proxy::start(echo().await).await.unwrap();
     let mut before = TcpStream::connect(proxy.address()).await.unwrap();
     ping(&mut before).await.unwrap();
@@ -123,7 +123,7 @@ async fn a_reset_cuts_what_exists_and_not_what_comes() {
 }
 
 #[tokio::test]
-async fn refusing_keeps_strangers_out_and_friends_in() {
+async fn refusing_rejects_new_connections_and_keeps_existing_ones() {
     let proxy = Proxy::start(echo().await).await.unwrap();
     let mut inside = TcpStream::connect(proxy.address()).await.unwrap();
     ping(&mut inside).await.unwrap();

@@ -1,4 +1,4 @@
-//! The subscriber of the guide, which takes part with nothing but the documents.
+//! Tests the guide's Python subscriber, which joins the mesh using only the published contracts.
 
 use std::path::{Path, PathBuf};
 
@@ -35,7 +35,7 @@ print(json.dumps({
 }))
 "#;
 
-/// Prints how the inbox ends for a fact, the same again, one without an id, and one whose effect is refused once.
+/// Prints the inbox's result for an event, its duplicate, one without an id, and one whose effect fails once.
 const SETTLED: &str = r#"
 import json, sqlite3, subscriber, sys
 inbox = subscriber.Inbox(sys.argv[1])
@@ -47,8 +47,8 @@ def ended(occurrence, key):
 print(json.dumps([ended("a", "k"), ended("a", "k"), ended(None, "k"), ended("b", None), ended("b", "k")]))
 "#;
 
-/// Runs the subscriber with a timer that is late, so that the server is the first to say that nothing came.
-/// Left alone, the two are 0.1 ms apart.
+/// Runs the subscriber with a delayed client timeout, so that the server ends an empty fetch first. Normally the two are 0.1 ms
+/// apart.
 const LATE_TIMER: &str = r#"
 import subscriber
 from nats.aio.subscription import Subscription
@@ -94,7 +94,7 @@ async fn publish(nats: &Nats, case: &Value, n: usize) {
     assert!(!ack.await.unwrap().duplicate);
 }
 
-/// The subscriber of the guide as an audit, until nothing comes any more.
+/// The guide's subscriber as the consumer `audit`, running until it is idle.
 async fn audit(nats: &Nats, state: &Path) -> Command {
     audit_by(&["docs/guides/subscriber.py"], nats, state).await
 }
@@ -107,14 +107,14 @@ async fn audit_by(program: &[&str], nats: &Nats, state: &Path) -> Command {
     subscriber
 }
 
-/// The durable of an audit as the guide declares it.
+/// The durable consumer `audit`, as the guide declares it.
 fn durable() -> String {
     let guide = std::fs::read_to_string(root().join("docs/guides/subscriber-in-python.md")).unwrap();
     let (_, rest) = guide.split_once("```json\n").unwrap();
     rest.split_once("```").unwrap().0.to_owned()
 }
 
-/// A server with the stream of the shop and that durable.
+/// Starts a server with the shop's stream and that durable consumer.
 async fn nats(options: NatsOptions) -> Nats {
     let nats = Nats::start(options).await.unwrap();
     let declared = testkit::scratch::dir("declared").unwrap();
@@ -136,20 +136,20 @@ async fn the_reader_of_the_guide_comes_to_the_verdict_of_every_hostile_message()
 }
 
 #[tokio::test]
-async fn the_subscriber_of_the_guide_settles_facts_once_and_parks_what_it_cannot_read() {
+async fn the_guide_subscriber_handles_events_once_and_parks_unreadable_ones() {
     let nats = nats(NatsOptions::new()).await;
     let plain = read("events/hostile/body-plain.json");
     let broken = read("events/hostile/body-truncated.json");
     let samples = ["customer", "deadline", "out-of-stock", "payment-declined"];
     let bodies = samples.map(|name| read(&format!("events/schemas/orders.order_cancelled/v1/samples/{name}.json")));
     for (body, n) in bodies.iter().zip(1..) {
-        let mut fact = plain.clone();
-        let headers = fact["headers"].as_array_mut().unwrap();
+        let mut event = plain.clone();
+        let headers = event["headers"].as_array_mut().unwrap();
         let id = headers.iter_mut().find(|header| header[0] == "ce-id").unwrap();
         id[1] = json!(format!("01999c3e-5a40-8d77-b0a1-00000000000{n}"));
-        fact["body"] = json!(body.to_string());
-        publish(&nats, &fact, n).await;
-        publish(&nats, &fact, 10 + n).await;
+        event["body"] = json!(body.to_string());
+        publish(&nats, &event, n).await;
+        publish(&nats, &event, 10 + n).await;
     }
     publish(&nats, &broken, 20).await;
 
@@ -160,8 +160,9 @@ async fn the_subscriber_of_the_guide_settles_facts_once_and_parks_what_it_cannot
     let held = output(python().await.args(["-c", STATE]).arg(&file)).await;
     assert_eq!(held["settled"], json!([[4]]));
     let effects: Vec<Value> = held["effects"].as_array().unwrap().clone();
-    let said: Vec<Value> = effects.iter().map(|row| serde_json::from_str(row[1].as_str().unwrap()).unwrap()).collect();
-    assert_eq!(said, bodies);
+    let handled: Vec<Value> =
+        effects.iter().map(|row| serde_json::from_str(row[1].as_str().unwrap()).unwrap()).collect();
+    assert_eq!(handled, bodies);
     let bytes: String = broken["body"].as_str().unwrap().bytes().map(|byte| format!("{byte:02X}")).collect();
     assert_eq!(held["parked"], json!([[broken["verdict"], broken["subject"], bytes]]));
     let stream = jetstream::new(nats.admin().await.unwrap()).get_stream_no_info("EVT").await.unwrap();
@@ -169,7 +170,7 @@ async fn the_subscriber_of_the_guide_settles_facts_once_and_parks_what_it_cannot
     assert_eq!((info.num_pending, info.num_ack_pending), (0, 0), "everything is acknowledged");
 }
 
-/// nats-py raises another error then than when its own timer is the first.
+/// nats-py raises a different error in this case than when its own timeout fires first.
 #[tokio::test]
 async fn the_subscriber_of_the_guide_outlives_a_fetch_that_the_server_ends_empty() {
     let nats = nats(NatsOptions::new()).await;
@@ -177,16 +178,16 @@ async fn the_subscriber_of_the_guide_outlives_a_fetch_that_the_server_ends_empty
     output(&mut audit_by(&["-c", LATE_TIMER], &nats, &state.path().join("audit.db")).await).await;
 }
 
-/// What a broken constraint says is looked at: only the id that is there already is a repeat.
+/// Only a conflict on the id is a duplicate; other constraint violations are errors.
 #[tokio::test]
-async fn the_inbox_of_the_guide_takes_nothing_for_a_repeat_that_is_none() {
+async fn the_guide_inbox_treats_only_a_repeated_id_as_a_duplicate() {
     let state = testkit::scratch::dir("audit").unwrap();
     let ended = output(python().await.args(["-c", SETTLED]).arg(state.path().join("audit.db"))).await;
     let refused = "SQLITE_CONSTRAINT_NOTNULL";
     assert_eq!(ended, json!([true, false, refused, refused, true]));
 }
 
-/// With the permissions that a reader of its own durable needs, and no others.
+/// The user has only the permissions needed to read its own durable consumer.
 #[tokio::test]
 async fn the_subscriber_of_the_guide_is_admitted_with_its_creds_file() {
     let user = NatsUser::new("audit")

@@ -27,7 +27,7 @@ fn root_takes_the_system_cache_when_its_own_is_closed() {
 }
 
 #[test]
-fn many_at_once_fill_a_place_once_and_all_find_it_whole() {
+fn concurrent_callers_fill_an_entry_once_and_all_see_it_complete() {
     let cache = tempfile::tempdir().unwrap();
     let fills = AtomicU32::new(0);
     let fill = |partial: &Path| {
@@ -49,7 +49,7 @@ fn many_at_once_fill_a_place_once_and_all_find_it_whole() {
 }
 
 #[test]
-fn what_was_left_half_done_does_not_count_and_does_not_stay() {
+fn a_partial_entry_is_ignored_and_removed() {
     let cache = tempfile::tempdir().unwrap();
     let failed = once_in(cache.path(), "server", |partial| {
         fs::write(partial.join("half"), "a program").unwrap();
