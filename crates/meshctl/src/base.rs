@@ -1,4 +1,4 @@
-//! Terminal output, exit codes, prompts, the clock and JSON files. Knows nothing of a mesh.
+//! Terminal output, exit codes, prompts, the clock and JSON files. Nothing here depends on a mesh.
 
 pub(crate) mod clock;
 pub mod confirm;

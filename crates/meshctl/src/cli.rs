@@ -91,7 +91,7 @@ enum Verb {
     /// Generate the keys, NATS users and certificates of a mesh on Kubernetes, as Secrets for `kubectl apply`
     #[command(subcommand)]
     Secrets(secrets::Verb),
-    /// What the Helm charts run in their pods
+    /// Subcommands that the Helm charts run in their pods
     #[command(subcommand, hide = true)]
     Pod(pod::Verb),
     /// Check a running mesh and suggest fixes; exits 1 if a check fails
@@ -141,19 +141,19 @@ impl Cli {
             #[cfg(feature = "shop")]
             Verb::Load(load) => load.run(&selection, format).await,
             Verb::Relay(relay) => relay.run(),
-            Verb::Outbox(verb) => outbox::run(verb, &selection.resolve()?, format).await,
-            Verb::Dead(verb) => dead::run(verb, &selection.resolve()?, format).await,
+            Verb::Outbox(command) => outbox::run(command, &selection.resolve()?, format).await,
+            Verb::Dead(command) => dead::run(command, &selection.resolve()?, format).await,
             Verb::Reconcile(reconcile) => reconcile.run(&selection.resolve()?, format).await,
-            Verb::Flows(verb) => verb.run_in(&selection.resolve()?, selection.project()?.as_ref(), format).await,
+            Verb::Flows(command) => command.run_in(&selection.resolve()?, selection.project()?.as_ref(), format).await,
             Verb::Observer(config) => crate::commands::observer::run(&config, &selection, format).await,
             Verb::Capture(capture) => capture.run(&selection, format).await,
             Verb::Replay(replay) => replay.run(&selection, format).await,
             Verb::Graph(draw) => draw.run_for(&selection, format).await,
-            Verb::Contracts(verb) => verb.run_for(&selection, format).await,
+            Verb::Contracts(command) => command.run_for(&selection, format).await,
             Verb::Streams(streams) => streams.run(&selection.resolve()?, selection.project()?.as_ref(), format).await,
-            Verb::Nats(verb) => verb.run_for(&selection, format).await,
-            Verb::Secrets(verb) => verb.run(&selection),
-            Verb::Pod(verb) => verb.run(&selection).await,
+            Verb::Nats(command) => command.run_for(&selection, format).await,
+            Verb::Secrets(command) => command.run(&selection),
+            Verb::Pod(command) => command.run(&selection).await,
             Verb::Doctor(doctor) => doctor.run(&selection, format).await,
             Verb::Completions { shell } => {
                 clap_complete::generate(shell, &mut Self::command(), "meshctl", &mut std::io::stdout());
@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_coherent() {
+    fn the_clap_definition_is_valid() {
         Cli::command().debug_assert();
     }
 }

@@ -1,4 +1,4 @@
-//! One module for each subcommand: its arguments, its work and its report.
+//! The subcommands of `meshctl`. Each module has one subcommand's arguments, implementation and output.
 
 pub mod capture;
 pub(crate) mod contracts;

@@ -1,5 +1,4 @@
-//! Where a command gets its declarations when no flag names them: from the running mesh, else from the project, else from the
-//! shop.
+//! Resolves a command's declarations when no flag names them: from the running mesh, else the project, else the shop.
 //!
 //! [`of_mesh`] serves the commands that read a mesh, `Sources` those that also work without one, and `Submission` those that
 //! compare a mesh with what an owner declares.
@@ -27,7 +26,7 @@ use crate::project::contracts::files::ContractFiles;
 use crate::project::permissions;
 use crate::project::{self, Project, shop};
 
-/// What is declared about the events of a mesh, by all of its owners together.
+/// The event declarations of a mesh, merged from all of its owners.
 #[derive(Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Declarations {
@@ -39,8 +38,8 @@ pub struct Declarations {
 
 /// The declarations of a running mesh.
 ///
-/// They are what `streams apply` installed there. The project stands in when nothing is installed, and adds its services where
-/// they run without having been installed. The shop comes last, with a line on standard error.
+/// Uses the declarations that `streams apply` installed. The project is the fallback when nothing is installed, and also adds
+/// services that run without having been installed. The last fallback is the shop, with a notice on standard error.
 ///
 /// # Errors
 /// When the mesh does not answer, or a declaration cannot be read.
@@ -54,18 +53,18 @@ pub async fn of_mesh(broker: &Broker, project: Option<&Project>) -> anyhow::Resu
         say("no catalogue is installed in this mesh: run `meshctl streams apply` in each project");
     }
     let mut declarations = Declarations::of(&all)?;
-    // A field that was marked since the last `streams apply` is personal all the same.
+    // A field marked as personal since the last `streams apply` counts too.
     declarations.personal_fields.extend(own.map(|own| own.personal_fields()).transpose()?.unwrap_or_default());
     Ok(declarations)
 }
 
 impl Declarations {
-    /// The kinds of flows, as timelines are derived with them.
+    /// The kinds of flows, for deriving timelines.
     pub fn kinds(&self) -> flows::Kinds {
         flows::Kinds::new(&self.catalogue.services, &self.catalogue.flows, self.personal_fields.clone())
     }
 
-    /// Of two declarations of one service or flow, the earlier counts.
+    /// Merges contracts. If a service or flow is declared twice, the first declaration wins.
     pub(crate) fn of(all: &[ContractFiles]) -> anyhow::Result<Self> {
         let mut joined = Self::default();
         for files in all {
@@ -86,8 +85,8 @@ fn files_of(project: &Project) -> anyhow::Result<ContractFiles> {
     ContractFiles::read(&project.name, &project.contracts)
 }
 
-/// The installed contracts, and those of services that run here although nobody installed them: a mesh may have been set up
-/// by an earlier release, or by a chart that has the NATS declarations only.
+/// The installed contracts, plus those of services that run in the mesh without being installed. A mesh may have been set up by
+/// an earlier release, or by a chart that has only the NATS declarations.
 async fn running(
     broker: &Broker,
     installed: &Installed,
@@ -102,7 +101,7 @@ async fn running(
     if let Ok(shop) = shop::contracts()
         && adds_a_consumer(broker, &shop, &all).await?
     {
-        say_once("the shop runs in this mesh and has installed no declarations: using the built-in ones");
+        notify_once("the shop runs in this mesh and has installed no declarations: using the built-in ones");
         all.push(shop);
     }
     Ok(all)
@@ -119,7 +118,7 @@ async fn adds_a_consumer(broker: &Broker, candidate: &ContractFiles, known: &[Co
     Ok(false)
 }
 
-/// The name alone would not do: many projects have a service `payments`.
+/// Whether the service's consumer exists with matching filters. The name is not enough: many projects have a `payments`.
 async fn has_consumer(broker: &Broker, entry: &ServiceEntry) -> bool {
     let Ok(info) = broker.api(&format!("CONSUMER.INFO.{STREAM}.{}", entry.service), &json!({})).await else {
         return false;
@@ -131,18 +130,18 @@ async fn has_consumer(broker: &Broker, entry: &ServiceEntry) -> bool {
     live == permissions::filters(entry)
 }
 
-/// Takes a declaration of the shop for want of any other, and says so.
+/// Loads one of the shop's declarations as the last resort, and prints a notice.
 fn fall_back<T>(of_shop: fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
     let declared = of_shop()?;
-    say_once(&format!(
+    notify_once(&format!(
         "there is no {} here or above, and no mesh with installed declarations: using the shop's",
         project::FILE
     ));
     Ok(declared)
 }
 
-/// A command may resolve its declarations many times, as `demo` does while it waits.
-fn say_once(line: &str) {
-    static SAID: Once = Once::new();
-    SAID.call_once(|| say(line));
+/// Prints only the first notice, because a command may resolve its declarations many times, as `demo` does while it waits.
+fn notify_once(line: &str) {
+    static PRINTED: Once = Once::new();
+    PRINTED.call_once(|| say(line));
 }

@@ -1,4 +1,4 @@
-//! Entry point.
+//! The entry point of `meshctl`.
 
 use std::process::ExitCode;
 

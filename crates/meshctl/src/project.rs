@@ -45,7 +45,7 @@ pub struct Project {
     pub nats: PathBuf,
     /// Its services, sorted by name.
     pub services: Vec<Service>,
-    /// What `meshctl demo` does.
+    /// The configuration of `meshctl demo`.
     pub demo: Demo,
 }
 
@@ -63,13 +63,13 @@ pub struct Service {
     pub database: bool,
     /// Whether `meshctl relay` runs beside it, because it publishes through SQL.
     pub relay: bool,
-    /// Variables of its own.
+    /// Its environment variables.
     pub env: BTreeMap<String, String>,
     /// Variables that override `env` in a replay.
     pub replay_env: BTreeMap<String, String>,
 }
 
-/// What runs a service.
+/// The program that runs a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Program {
@@ -105,7 +105,7 @@ impl Project {
         if let Some(project) = Self::find(chosen)? {
             return Ok(project);
         }
-        Self::shop().inspect(|_| say(format_args!("there is no {FILE} here or above: taking the shop")))
+        Self::shop().inspect(|_| say(format_args!("there is no {FILE} here or above: using the example shop")))
     }
 
     /// The example shop.
@@ -153,7 +153,7 @@ impl Project {
         Ok(self)
     }
 
-    /// Who publishes and consumes what; empty for a project that has no catalogue yet.
+    /// The events that each service publishes and consumes; empty for a project that has no catalogue yet.
     ///
     /// # Errors
     /// A usage error when a file cannot be read.

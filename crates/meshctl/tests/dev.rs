@@ -1,4 +1,4 @@
-//! A whole mesh from the command line: started, used, ended, killed.
+//! Starts, uses, stops and kills a whole mesh from the command line.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 mod browser;
@@ -21,17 +21,17 @@ use uuid::Uuid;
 
 use browser::{Browser, Entry};
 
-/// How long the end of a process may take to be seen. Each look at a service that stands still takes ten seconds.
+/// How long to wait for a process to disappear. Each query of a suspended service takes ten seconds.
 const GONE_WITHIN: Duration = Duration::from_secs(40);
 
-/// A state directory and the program that works on it. Ends what runs there when the test fails.
+/// A state directory to run `meshctl` on. Stops the run on drop, also when the test fails.
 struct Bench {
-    /// Closed to other accounts, like the home of a user.
+    /// Inaccessible to other accounts, like a home directory.
     _parent: tempfile::TempDir,
     state: PathBuf,
 }
 
-/// The demonstration builds the services, and shows that it does; the other tests then take them as they are.
+/// The output of `meshctl demo`, which builds the services. The other tests reuse those binaries.
 static DEMONSTRATION: LazyLock<Output> =
     LazyLock::new(|| Command::new(env!("CARGO_BIN_EXE_meshctl")).args(["demo", "--json"]).output().unwrap());
 
@@ -51,11 +51,11 @@ impl Bench {
         command.args(arguments).arg("--state-dir").arg(self.path()).output().unwrap()
     }
 
-    /// Runs a verb that has to end with `code`; what it printed.
+    /// Runs a subcommand, asserts its exit code, and returns its standard output.
     fn expect(&self, code: i32, arguments: &[&str]) -> String {
         let output = self.meshctl(arguments);
-        let told = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(code), "meshctl {}: {told}", arguments.join(" "));
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(code), "meshctl {}: {printed}", arguments.join(" "));
         String::from_utf8(output.stdout).unwrap()
     }
 
@@ -94,7 +94,7 @@ impl Bench {
 impl Drop for Bench {
     fn drop(&mut self) {
         let _ = self.meshctl(&["dev", "stop"]);
-        // For root, the data of PostgreSQL is where its account may go.
+        // Under root, PostgreSQL's data is linked from a directory that its own account can access.
         if let Ok(elsewhere) = fs::read_link(self.path().join("postgres")) {
             let _ = fs::remove_dir_all(elsewhere);
         }
@@ -110,8 +110,8 @@ fn signal(pid: u32, signal: Signal) {
     rustix::process::kill_process(pid, signal).unwrap();
 }
 
-/// With nothing but what `dev.json` says, and a client as it comes.
-async fn any_tool_reads_the_facts(record: &DevRecord, order_id: &str) {
+/// Reads events with a plain NATS client and only the contents of `dev.json`.
+async fn a_plain_client_reads_the_events(record: &DevRecord, order_id: &str) {
     let options = ConnectOptions::with_credentials_file(&record.nats.operator_creds).await.unwrap();
     let jetstream = jetstream::new(options.connect(&record.nats.url).await.unwrap());
     let consumer =
@@ -122,23 +122,23 @@ async fn any_tool_reads_the_facts(record: &DevRecord, order_id: &str) {
     assert_eq!(message.headers.as_ref().unwrap().get("ce-correlationid").unwrap().as_str(), order_id);
 }
 
-/// A service that stands still is named as the cause, by its flow and among all flows.
-async fn a_flow_that_stands_still_says_whose_it_is(bench: &Bench) {
+/// A suspended service is reported as the cause, by both `flows show` and `flows stuck`.
+async fn a_stuck_flow_names_the_suspended_service(bench: &Bench) {
     let inventory = bench.record().services["inventory"][0].pid;
     signal(inventory, Signal::STOP);
     let order = bench.json(&["order"]);
     let order_id = order["order_id"].as_str().unwrap();
     let stuck = wait::until("the cause", GONE_WITHIN, || async {
-        let told = bench.meshctl(&["flows", "stuck", "--open", "--json"]);
-        let told: Value = serde_json::from_slice(&told.stdout).unwrap();
+        let printed = bench.meshctl(&["flows", "stuck", "--open", "--json"]);
+        let printed: Value = serde_json::from_slice(&printed.stdout).unwrap();
         let down = |group: &&Value| group["service"] == "inventory" && group["cause"] == "subscriber_down";
-        let found = told["groups"].as_array().unwrap().iter().find(down).cloned();
-        found.ok_or_else(|| told.to_string())
+        let found = printed["groups"].as_array().unwrap().iter().find(down).cloned();
+        found.ok_or_else(|| printed.to_string())
     })
     .await
     .unwrap();
     assert_eq!(stuck["flow_ids"][0], order_id, "{stuck}");
-    // What is missing, and whose it is.
+    // The report names the missing event and the responsible service.
     assert_eq!((&stuck["service"], &stuck["expect"][0]), (&"inventory".into(), &"inventory.inventory_reserved".into()));
     bench.expect(1, &["flows", "stuck", "--open"]);
     let flow = bench.json(&["flows", "show", order_id]);
@@ -156,8 +156,8 @@ async fn a_flow_that_stands_still_says_whose_it_is(bench: &Bench) {
     .unwrap();
 }
 
-/// A fact of each service that says any comes from its table to a reader, and to no flow.
-fn every_route_is_proven(bench: &Bench) {
+/// `doctor --probe` sends an event from each publisher's outbox to a reader, outside any flow.
+fn doctor_probes_every_route(bench: &Bench) {
     let passive = bench.json(&["doctor"]);
     let found = bench.json(&["doctor", "--probe"]);
     let routes = |found: &Value| -> Vec<(String, String)> {
@@ -168,11 +168,11 @@ fn every_route_is_proven(bench: &Bench) {
     };
     let proven = ["inventory", "orders", "payments"].map(|service| (format!("route from {service}"), "ok".to_owned()));
     assert_eq!(routes(&found), proven, "{found}");
-    assert_eq!(routes(&passive), [], "looking changes nothing");
+    assert_eq!(routes(&passive), [], "no probes without --probe");
 }
 
 #[tokio::test]
-async fn a_detached_run_serves_orders_survives_a_death_and_leaves_nothing() {
+async fn a_detached_run_serves_orders_survives_a_crash_and_stops_cleanly() {
     let bench = Bench::new();
     bench.expect(0, &["dev", "--detach", "--no-build"]);
     let record = bench.record();
@@ -181,22 +181,22 @@ async fn a_detached_run_serves_orders_survives_a_death_and_leaves_nothing() {
     let order = bench.json(&["order", "--wait"]);
     assert_eq!(order["status"], "confirmed");
     let order_id = order["order_id"].as_str().unwrap();
-    let story = bench.expect(0, &["flows", "show", order_id]);
-    assert!(story.contains("finished with OrderConfirmed"), "{story}");
-    any_tool_reads_the_facts(&record, order_id).await;
+    let timeline = bench.expect(0, &["flows", "show", order_id]);
+    assert!(timeline.contains("finished with OrderConfirmed"), "{timeline}");
+    a_plain_client_reads_the_events(&record, order_id).await;
     let flow = bench.json(&["flows", "show", order_id]);
     assert_eq!(flow["facts"].as_array().unwrap().len(), 4, "{flow}");
     bench.expect(1, &["flows", "show", "0198c2f0-0000-7000-8000-000000000001"]);
     bench.expect(1, &["order", "--sku", "poster", "--wait"]);
     bench.expect(0, &["streams", "diff"]);
     bench.expect(0, &["outbox", "status"]);
-    every_route_is_proven(&bench);
+    doctor_probes_every_route(&bench);
     bench.expect(2, &["dev"]);
 
-    let told = bench.json(&["flows", "list", "--since", "10m"]);
+    let printed = bench.json(&["flows", "list", "--since", "10m"]);
     let states: Vec<&str> =
-        told["flows"].as_array().unwrap().iter().map(|flow| flow["state"].as_str().unwrap()).collect();
-    assert_eq!(states, ["cancelled", "completed"], "newest first: {told}");
+        printed["flows"].as_array().unwrap().iter().map(|flow| flow["state"].as_str().unwrap()).collect();
+    assert_eq!(states, ["cancelled", "completed"], "newest first: {printed}");
     let one =
         bench.json(&["flows", "list", "--state", "completed", "--type", "OrderConfirmed", "--service", "inventory"]);
     assert_eq!(one["flows"][0]["flow_id"], order_id);
@@ -219,7 +219,7 @@ async fn a_detached_run_serves_orders_survives_a_death_and_leaves_nothing() {
     assert!(load["latency"]["p99_ms"].as_i64().unwrap() > 0);
     bench.expect(2, &["load", "--rate", "0"]);
 
-    a_flow_that_stands_still_says_whose_it_is(&bench).await;
+    a_stuck_flow_names_the_suspended_service(&bench).await;
 
     let before = record.services["payments"][0].pid;
     kill9(before);
@@ -236,7 +236,7 @@ async fn a_detached_run_serves_orders_survives_a_death_and_leaves_nothing() {
     assert!(!bench.path().join("dev.json").exists());
     bench.expect(3, &["flows", "show", order_id]);
 
-    // What was kept is there again.
+    // The data survives a restart.
     bench.expect(0, &["dev", "--detach", "--no-build", "--replicas", "2"]);
     assert_eq!(bench.record().services["orders"].len(), 2);
     assert_eq!(bench.json(&["flows", "show", order_id])["facts"], flow["facts"]);
@@ -256,9 +256,9 @@ async fn a_killed_run_leaves_no_process_and_can_be_started_again() {
     bench.expect(0, &["dev", "stop"]);
 }
 
-/// Who tries a service of a team there finds its consumer, and the credentials of its user.
+/// A team that tries out its service in the run finds its consumer and its user's credentials there.
 #[tokio::test]
-async fn a_run_has_what_a_team_declares_beside_the_platform() {
+async fn a_run_installs_a_teams_declarations_with_the_platforms() {
     let bench = Bench::new();
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let [platform, team] = ["nats", "examples/loyalty/nats"].map(|part| root.join(part).to_str().unwrap().to_owned());
@@ -271,19 +271,19 @@ async fn a_run_has_what_a_team_declares_beside_the_platform() {
 }
 
 #[tokio::test]
-async fn four_orders_of_the_demonstration_end_right() {
-    let told = String::from_utf8_lossy(&DEMONSTRATION.stderr);
-    assert!(DEMONSTRATION.status.success(), "{told}");
+async fn the_four_demo_orders_end_as_expected() {
+    let printed = String::from_utf8_lossy(&DEMONSTRATION.stderr);
+    assert!(DEMONSTRATION.status.success(), "{printed}");
     let report: Value = serde_json::from_slice(&DEMONSTRATION.stdout).unwrap();
     let orders = report["orders"].as_array().unwrap();
     let titles: Vec<&str> = orders.iter().map(|order| order["title"].as_str().unwrap()).collect();
     assert_eq!(titles, ["confirmed", "declined", "out of stock and refunded", "cancelled in flight"]);
     let cancelled = orders[3]["timeline"]["facts"].as_array().unwrap();
-    assert!(cancelled.iter().any(|fact| fact["type"] == "payments.refund_issued.v1"));
+    assert!(cancelled.iter().any(|event| event["type"] == "payments.refund_issued.v1"));
 }
 
-/// Puts a fact about an order that nobody placed into the stream, as its own service would.
-async fn say_cancelled(record: &DevRecord, order_id: Uuid, id: Uuid, body: Value) {
+/// Publishes `OrderCancelled` for an order that was never placed, as the orders service would.
+async fn publish_cancelled(record: &DevRecord, order_id: Uuid, id: Uuid, body: Value) {
     browser::publish(record, &EventType::of::<OrderCancelled>(), &order_id.to_string(), id, &body).await;
 }
 
@@ -307,7 +307,7 @@ async fn an_operator_follows_and_repairs_flows_in_a_browser() {
 }
 
 #[tokio::test]
-async fn what_was_given_up_is_seen_redriven_and_discarded_from_the_command_line() {
+async fn dead_letters_are_listed_redriven_and_discarded_from_the_cli() {
     let bench = Bench::new();
     let run = bench.json(&["dev", "--detach", "--no-build", "--empty", "--without", "observer"]);
     assert!(run["observer"].is_null() && run["services"]["orders"].is_array(), "{run}");
@@ -315,9 +315,9 @@ async fn what_was_given_up_is_seen_redriven_and_discarded_from_the_command_line(
     assert_eq!(bench.json(&["dead", "list"]), nothing);
     let order_id = Uuid::from_u128(0x0d);
     let body = |reason: Value| json!({ "order_id": order_id, "reason": reason });
-    say_cancelled(&bench.record(), order_id, Uuid::from_u128(1), body(json!(7))).await;
-    say_cancelled(&bench.record(), order_id, Uuid::from_u128(2), body(json!("customer"))).await;
-    let kept = wait::until("letters", GONE_WITHIN, || async {
+    publish_cancelled(&bench.record(), order_id, Uuid::from_u128(1), body(json!(7))).await;
+    publish_cancelled(&bench.record(), order_id, Uuid::from_u128(2), body(json!("customer"))).await;
+    let kept = wait::until("dead letters", GONE_WITHIN, || async {
         let page = bench.meshctl(&["dead", "list", "--service", "payments", "--json"]);
         let page: Value = serde_json::from_slice(&page.stdout).unwrap_or_default();
         match page["letters"].as_array().map(Vec::as_slice) {
@@ -332,29 +332,29 @@ async fn what_was_given_up_is_seen_redriven_and_discarded_from_the_command_line(
     let shown = bench.json(&["dead", "show", &name]);
     assert_eq!((&shown["payload_text"], &shown["behind_count"]), (&json!(body(json!(7)).to_string()), &json!(1)));
 
-    every_command_of_the_pages_is_answered(&bench, &name);
+    every_documented_command_runs(&bench, &name);
 
-    // Nobody can be asked here, and nothing says yes.
+    // Usage errors: no terminal and no `--yes`, then no selection.
     bench.expect(2, &["dead", "redrive", &name]);
     bench.expect(2, &["dead", "redrive", "--yes"]);
     let would = bench.json(&["dead", "redrive", &name, "--dry-run"]);
     assert_eq!((&would[0]["eligible"], &would[0]["included"]), (&json!(2), &json!(1)));
-    // No build that runs can read it.
+    // The redrive fails, because no running build can decode the body.
     let again = bench.meshctl(&["dead", "redrive", &name, "--yes", "--because", "try", "--who", "kim", "--json"]);
-    let said = String::from_utf8(again.stderr).unwrap();
-    assert_eq!(again.status.code(), Some(1), "{said}");
+    let stderr = String::from_utf8(again.stderr).unwrap();
+    assert_eq!(again.status.code(), Some(1), "{stderr}");
     let again: Value = serde_json::from_slice(&again.stdout).unwrap();
     assert_eq!(again[0]["outcomes"], json!({ "failed": 1, "waits": 1 }), "{again}");
     let operation = again[0]["operation_id"].as_str().unwrap();
-    // Before the answer, which may be lost.
-    assert!(said.contains(&format!("asking payments for operation {operation}")), "{said}");
+    // The operation id is printed before the reply, which may be lost.
+    assert!(stderr.contains(&format!("asking payments for operation {operation}")), "{stderr}");
     assert_eq!(bench.json(&["dead", "operations", "payments"])[0]["requested_by"], "kim");
     bench.expect(1, &["dead", "operation", "payments", operation]);
 
     bench.expect(2, &["dead", "discard", &name, "--yes"]);
     bench.expect(0, &["dead", "discard", &name, "--yes", "--because", "nobody placed it"]);
-    // What waited behind it is handled by itself.
-    wait::until("nothing that waits", GONE_WITHIN, || async {
+    // The delivery that was parked behind it is handled automatically.
+    wait::until("no dead letters", GONE_WITHIN, || async {
         let listed = bench.meshctl(&["dead", "list", "--service", "payments"]);
         if listed.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&listed.stdout).into_owned()) }
     })
@@ -368,24 +368,24 @@ async fn what_was_given_up_is_seen_redriven_and_discarded_from_the_command_line(
     bench.expect(0, &["dev", "stop"]);
 }
 
-/// What the pages for operators show is what they can type: a mesh answers it, with yes or no.
-fn every_command_of_the_pages_is_answered(bench: &Bench, letter: &str) {
+/// Runs every `meshctl` command in the operator docs against a mesh; each must exit with 0 or 1.
+fn every_documented_command_runs(bench: &Bench, letter: &str) {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
     let mut pages: Vec<PathBuf> = ["install.md", "operate.md", "security.md"].map(|page| docs.join(page)).into();
     pages.extend(fs::read_dir(docs.join("runbooks")).unwrap().map(|page| page.unwrap().path()));
     let mut answered = 0;
     for page in pages {
         let commands = charts::commands(&fs::read_to_string(&page).unwrap());
-        // `secrets` asks no mesh, and has tests of its own.
+        // `secrets` needs no mesh, and has its own tests.
         for mut command in commands.into_iter().filter(|command| command[0] == "meshctl" && command[1] != "secrets") {
             if let Some(flag) = command.iter().position(|word| word == "--output") {
                 command[flag + 1] = bench.path().join(&command[flag + 1]).to_str().unwrap().to_owned();
             }
             match command.get(2).map(String::as_str) {
                 Some("keys") => command[3] = bench.path().join(&command[3]).to_str().unwrap().to_owned(),
-                // What a chart has installed there is `nats/` here.
+                // The folder that a chart installs corresponds to `nats/` in the checkout.
                 Some("--dir") => command[3] = docs.join("../nats").to_str().unwrap().to_owned(),
-                // Nobody is there to be asked.
+                // There is no terminal for the confirmation prompt.
                 Some("redrive" | "discard" | "retry") => command.push("--dry-run".to_owned()),
                 _ => {}
             }
@@ -393,9 +393,9 @@ fn every_command_of_the_pages_is_answered(bench: &Bench, letter: &str) {
             let arguments: Vec<String> = command[1..].iter().map(known).collect();
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
             let output = bench.meshctl(&arguments);
-            let told = String::from_utf8_lossy(&output.stderr);
+            let printed = String::from_utf8_lossy(&output.stderr);
             let (page, command) = (page.display(), command.join(" "));
-            assert!(matches!(output.status.code(), Some(0 | 1)), "{page}: {command}: {told}");
+            assert!(matches!(output.status.code(), Some(0 | 1)), "{page}: {command}: {printed}");
             answered += 1;
         }
     }
@@ -403,7 +403,7 @@ fn every_command_of_the_pages_is_answered(bench: &Bench, letter: &str) {
 }
 
 #[tokio::test]
-async fn nothing_runs_where_nothing_was_started() {
+async fn commands_report_when_no_dev_run_exists() {
     let bench = Bench::new();
     bench.expect(0, &["dev", "stop"]);
     bench.expect(3, &["streams", "plan"]);

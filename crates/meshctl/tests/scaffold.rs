@@ -1,4 +1,4 @@
-//! A team's first hour, in folders outside the checkout: `init`, `demo`, `new`, `cargo test`, `dev`, and a second repository.
+//! Walks through a team's first hour outside the checkout: `init`, `demo`, `new`, `cargo test`, `dev`, and a second repository.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 mod browser;
@@ -37,13 +37,14 @@ impl Project {
         let output = output.current_dir(parent).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let project = Self(parent.join(name));
-        project.profiles_name_its_dependencies_only();
+        project.assert_profiles_name_only_dependencies();
         project.share_dependencies();
         project
     }
 
-    /// Cargo warns about any other. The build cannot show that, since `share_dependencies` adds packages.
-    fn profiles_name_its_dependencies_only(&self) {
+    /// Checks that profile overrides name only dependencies, since Cargo warns otherwise. The build cannot show this, because
+    /// `share_dependencies` adds packages.
+    fn assert_profiles_name_only_dependencies(&self) {
         // Cargo drops the unused packages from the lock file, and the next step needs their versions.
         let lock = self.read("Cargo.lock");
         let tree = self.run(0, "cargo tree --workspace --prefix none");
@@ -54,9 +55,9 @@ impl Project {
         }
     }
 
-    /// Cargo reuses a compiled dependency only with the same features, and those are the union of what a whole workspace asks
-    /// for. So one more member, without code, has all dependencies of ours, and nothing is compiled but the mesh and the
-    /// project. The generated packages stay as they are, so one that lacks a dependency does not compile.
+    /// Lets the project reuse this workspace's compiled dependencies. Cargo does so only with identical features, which are the
+    /// union over a workspace. So this adds an empty member with all of our dependencies, and only the mesh and the project are
+    /// compiled. The generated packages are unchanged, so a missing dependency still fails the build.
     fn share_dependencies(&self) {
         let ours: toml::Table = fs::read_to_string(checkout().join("Cargo.toml")).unwrap().parse().unwrap();
         let mut manifest = "[package]\nname = \"same-features\"\nedition.workspace = true\n".to_owned();
@@ -91,22 +92,22 @@ impl Project {
         ]
     }
 
-    /// Runs a command line that has to end with `code`. Returns standard output, or for a failure standard error as well.
+    /// Runs a command line and asserts its exit code. Returns standard output, plus standard error for a failure.
     fn run(&self, code: i32, line: &str) -> String {
         let mut words = line.split_whitespace();
         let mut command = Command::new(if words.next() == Some("cargo") { env!("CARGO") } else { MESHCTL });
-        // Build scripts would take the variables of this package for a change.
+        // Build scripts would see this package's variables as a change, and rebuild.
         for (name, _) in
             std::env::vars().filter(|(name, _)| name.starts_with("CARGO_PKG") || name.starts_with("CARGO_MANIFEST"))
         {
             command.env_remove(name);
         }
         let output = command.envs(self.environment()).args(words).current_dir(&self.0).output().unwrap();
-        let (printed, told) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-        assert_eq!(output.status.code(), Some(code), "{line}:\n{printed}\n{told}");
+        let (printed, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        assert_eq!(output.status.code(), Some(code), "{line}:\n{printed}\n{stderr}");
         let warnings = ["warning: unused", "warning: profile", "warning: `travel-", "warning: `billing-"];
-        assert!(!warnings.iter().any(|warning| told.contains(warning)), "{line}:\n{told}");
-        if code == 0 { printed.into_owned() } else { format!("{printed}{told}") }
+        assert!(!warnings.iter().any(|warning| stderr.contains(warning)), "{line}:\n{stderr}");
+        if code == 0 { printed.into_owned() } else { format!("{printed}{stderr}") }
     }
 }
 
@@ -128,7 +129,7 @@ impl<'a> Run<'a> {
         let show = ["flows", "show", id, "--json", "--state-dir", &self.state];
         wait::until(event, Duration::from_secs(30), || async {
             let shown = String::from_utf8(Command::new(MESHCTL).args(show).output().unwrap().stdout).unwrap();
-            // With its major, it is an event of the flow and not one that is still expected.
+            // With its major version, the name matches an event that occurred, not one that is still expected.
             if shown.contains(&format!("{event}.v1")) { Ok(()) } else { Err(shown) }
         })
         .await
@@ -140,7 +141,7 @@ impl<'a> Run<'a> {
 impl Drop for Run<'_> {
     fn drop(&mut self) {
         let _ = Command::new(MESHCTL).args(["dev", "stop", "--state-dir", &self.state]).output();
-        // For root, the data of PostgreSQL is where its account may go.
+        // Under root, PostgreSQL's data is linked from a directory that its own account can access.
         if let Ok(elsewhere) = fs::read_link(Path::new(&self.state).join("postgres")) {
             let _ = fs::remove_dir_all(elsewhere);
         }
@@ -154,19 +155,19 @@ async fn a_new_project_runs_grows_and_is_joined_by_a_second_one() {
     if std::env::var_os("BLESS").is_some() {
         record(&travel, parent.path()).await;
     }
-    the_example_works_as_it_comes(&travel);
+    the_example_works_unchanged(&travel);
     grow(&travel);
 
     let run = Run::start(&travel, &parent.path().join("state"));
-    a_new_subscriber_is_delivered_to(&run).await;
+    a_new_subscriber_receives_events(&run).await;
     the_observer_shows_it_in_a_browser(&run).await;
     a_second_repository_subscribes(parent.path(), &run);
     drop(run);
 
-    mistakes_are_named(&travel);
+    errors_name_their_source_position(&travel);
 }
 
-/// `BLESS=1` writes the two templates that come from running the example: what its services describe, and a captured flow.
+/// With `BLESS=1`, regenerates two templates by running the example: its services' `describe` output, and a captured flow.
 async fn record(travel: &Project, parent: &Path) {
     let templates = checkout().join("crates/meshctl/templates/travel");
     travel.run(0, "cargo build --workspace");
@@ -184,12 +185,12 @@ async fn record(travel: &Project, parent: &Path) {
     fs::write(templates.join("flows/sold_out.jsonl"), travel.read("captured.jsonl")).unwrap();
 }
 
-fn the_example_works_as_it_comes(travel: &Project) {
+fn the_example_works_unchanged(travel: &Project) {
     let demo: Value = serde_json::from_str(&travel.run(0, "meshctl demo --json")).unwrap();
     let states: Vec<&Value> =
         demo["requests"].as_array().unwrap().iter().map(|sent| &sent["timeline"]["state"]).collect();
     assert_eq!(states, ["completed", "cancelled"]);
-    // `init` builds nothing: it brings along `templates/travel/described.json`, the answers of both services to `describe`.
+    // `init` builds nothing: it uses `templates/travel/described.json`, the recorded `describe` output of both services.
     travel.run(0, "meshctl sync --check --no-build");
     travel.run(0, "meshctl contracts check");
 }
@@ -209,7 +210,7 @@ fn upcast(body: serde_json::Value) -> Result<serde_json::Value, String> {
 }
 "#;
 
-/// One of everything that `new` makes, a GET route and an upcast. `confirm-trip` gets a body that publishes the new event.
+/// Adds one of everything that `new` generates, a GET route and an upcast. `confirm-trip` publishes the new event.
 fn grow(travel: &Project) {
     travel.run(0, "meshctl new service mailer --no-database --no-sync");
     travel.run(0, "meshctl new subscriber send-apology --service mailer --on trips.trip_cancelled --no-sync");
@@ -231,7 +232,7 @@ fn grow(travel: &Project) {
     travel.replace(handler, "Ok(Handled::Effect)", publish);
     assert!(travel.run(1, "meshctl sync --check").contains("differs contracts/catalogue/trips.json"));
     travel.run(0, "meshctl sync --no-build");
-    // Nobody subscribes to the new event.
+    // The check passes although the new event has no subscriber.
     travel.run(0, "meshctl graph --check");
     let tests = travel.run(0, "cargo test");
     for test in ["confirm_trip::tests::it_conforms", "book_flight_conforms", "the_captured_flow_replays"] {
@@ -239,7 +240,7 @@ fn grow(travel: &Project) {
     }
 }
 
-async fn a_new_subscriber_is_delivered_to(run: &Run<'_>) {
+async fn a_new_subscriber_receives_events(run: &Run<'_>) {
     run.trip("XY100", "trips.trip_confirmed").await;
 }
 
@@ -273,7 +274,7 @@ fn a_second_repository_subscribes(parent: &Path, run: &Run<'_>) {
     run.project.run(0, &diff);
 }
 
-fn mistakes_are_named(travel: &Project) {
+fn errors_name_their_source_position(travel: &Project) {
     let events = "events/src/lib.rs";
     let (line, text) =
         travel.read(events).lines().map(str::to_owned).enumerate().find(|(_, text)| text.contains("failure)")).unwrap();

@@ -1,4 +1,4 @@
-//! `streams` and the declared permissions against a real server.
+//! Tests `meshctl streams` and the declared permissions against a real NATS server.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 #[path = "server/declarations.rs"]
@@ -29,7 +29,7 @@ use testkit::install::HelmMajor;
 use testkit::{Nats, NatsCluster, NatsOptions, wait};
 use uuid::Uuid;
 
-/// Longer than any answer takes, shorter than a test may hang.
+/// The timeout for a reply: longer than any takes, but short enough that a test does not hang.
 const ANSWER: Duration = Duration::from_secs(5);
 
 fn declared() -> Declaration {
@@ -65,7 +65,7 @@ async fn plan(broker: &Broker, declaration: &Declaration) -> Plan {
 }
 
 #[tokio::test]
-async fn apply_makes_the_server_what_is_declared_and_diff_sees_drift() {
+async fn apply_creates_the_declared_assets_and_diff_detects_drift() {
     let declaration = declared();
     let (_nats, operator) = server(&declaration).await;
     assert!(!plan(&operator, &declaration).await.is_empty());
@@ -85,7 +85,7 @@ async fn apply_makes_the_server_what_is_declared_and_diff_sees_drift() {
 }
 
 #[tokio::test]
-async fn apply_changes_nothing_when_a_part_would_lose_facts() {
+async fn apply_changes_nothing_if_any_change_would_lose_events() {
     let declaration = declared();
     let (_nats, operator) = server(&declaration).await;
     streams::apply(&operator, &declaration).await.unwrap();
@@ -98,7 +98,7 @@ async fn apply_changes_nothing_when_a_part_would_lose_facts() {
 }
 
 #[tokio::test]
-async fn an_undeclared_consumer_is_reported_and_left_alone_and_a_passing_reader_is_not() {
+async fn an_undeclared_consumer_is_reported_unless_ephemeral() {
     let declaration = declared();
     let (_nats, operator) = server(&declaration).await;
     streams::apply(&operator, &declaration).await.unwrap();
@@ -115,8 +115,8 @@ async fn an_undeclared_consumer_is_reported_and_left_alone_and_a_passing_reader_
     assert!(!after.is_empty() && !after.changes_anything());
 }
 
-/// Stores a fact that `orders` says; when that was.
-async fn say(orders: &Broker, operator: &Broker, subject: &'static str) -> String {
+/// Publishes an event as `orders`, and returns the time at which it was stored.
+async fn publish_event(orders: &Broker, operator: &Broker, subject: &'static str) -> String {
     let stored = orders.jetstream.publish(subject, "{}".into()).await.unwrap().await.unwrap();
     let stored = operator.api("STREAM.MSG.GET.EVT", &json!({ "seq": stored.sequence })).await.unwrap();
     stored["message"]["time"].as_str().unwrap().to_owned()
@@ -128,14 +128,14 @@ async fn pending(operator: &Broker, durable: &str) -> u64 {
 }
 
 #[tokio::test]
-async fn a_new_service_begins_where_its_declaration_says() {
+async fn a_new_consumer_starts_at_its_declared_position() {
     let mut declaration = declared();
     let (nats, operator) = server(&declaration).await;
     streams::apply(&operator, &declaration).await.unwrap();
     let orders = broker(&nats, "orders").await;
-    say(&orders, &operator, "evt.orders.order_created.v1.7").await;
-    let second = say(&orders, &operator, "evt.orders.order_created.v1.7").await;
-    say(&orders, &operator, "evt.orders.order_created.v1.7").await;
+    publish_event(&orders, &operator, "evt.orders.order_created.v1.7").await;
+    let second = publish_event(&orders, &operator, "evt.orders.order_created.v1.7").await;
+    publish_event(&orders, &operator, "evt.orders.order_created.v1.7").await;
     for (name, begins, expected, earliest) in [
         ("from_the_beginning", json!({ "deliver_policy": "all" }), 3, Some(1)),
         ("from_now", json!({ "deliver_policy": "new" }), 0, None),
@@ -151,70 +151,70 @@ async fn a_new_service_begins_where_its_declaration_says() {
         let info = operator.api(&format!("CONSUMER.INFO.EVT.{name}"), &json!({})).await.unwrap();
         let beginning = streams::rewind::beginning(&operator, &info["config"]).await;
         assert_eq!(beginning.as_ref().ok().copied().flatten(), earliest, "{name}: {beginning:?}");
-        // The server sees it the same way.
-        let taken_back = streams::rewind::rewind(&operator, name, earliest.unwrap_or(1)).await;
-        assert_eq!(taken_back.map(|rewound| rewound.pending).ok(), earliest.map(|_| expected), "{name}");
+        // A rewind on the server agrees with that start position.
+        let result = streams::rewind::rewind(&operator, name, earliest.unwrap_or(1)).await;
+        assert_eq!(result.map(|rewound| rewound.pending).ok(), earliest.map(|_| expected), "{name}");
     }
     let after = plan(&operator, &declaration).await;
     assert!(after.is_empty(), "{after}");
 }
 
-/// A subscriber that is added to a service begins where the service is, and hears what was before when it is asked for.
+/// A new subscriber starts at its service's position, and consumes earlier events only after a rewind.
 #[tokio::test]
-async fn an_added_subscriber_begins_where_its_service_is_unless_that_is_taken_back() {
+async fn a_new_subscriber_starts_at_its_services_position_unless_rewound() {
     let mut declaration = declared();
     let (nats, operator) = server(&declaration).await;
     streams::apply(&operator, &declaration).await.unwrap();
     let orders = broker(&nats, "orders").await;
     for subject in ["evt.orders.order_created.v1.7", "evt.orders.order_confirmed.v1.7", "evt.orders.order_created.v1.7"]
     {
-        say(&orders, &operator, subject).await;
+        publish_event(&orders, &operator, subject).await;
     }
     let payments = broker(&nats, "payments").await;
     let stream = payments.jetstream.get_stream_no_info("EVT").await.unwrap();
     let consumer: PullConsumer = stream.get_consumer("payments").await.unwrap();
-    let mut facts = consumer.fetch().max_messages(2).messages().await.unwrap();
-    while let Some(fact) = facts.next().await {
-        fact.unwrap().double_ack().await.unwrap();
+    let mut events = consumer.fetch().max_messages(2).messages().await.unwrap();
+    while let Some(event) = events.next().await {
+        event.unwrap().double_ack().await.unwrap();
     }
     let filters = declaration.consumers.get_mut("payments").unwrap()["filter_subjects"].as_array_mut().unwrap();
     filters.push(json!("evt.orders.order_confirmed.v1.*"));
     assert!(streams::apply(&operator, &declaration).await.unwrap().applied);
-    say(&orders, &operator, "evt.orders.order_confirmed.v1.7").await;
-    assert_eq!(pending(&operator, "payments").await, 1, "what was stored before the change is not delivered");
+    publish_event(&orders, &operator, "evt.orders.order_confirmed.v1.7").await;
+    assert_eq!(pending(&operator, "payments").await, 1, "events stored before the change are not delivered");
 
     let rewound = streams::rewind::rewind(&operator, "payments", 1).await.unwrap();
     assert_eq!((rewound.pending, pending(&operator, "payments").await), (4, 4));
-    let mut facts = consumer.fetch().max_messages(4).messages().await.unwrap();
-    let mut places = Vec::new();
-    while let Some(fact) = facts.next().await {
-        let fact = fact.unwrap();
-        places.push(fact.info().unwrap().stream_sequence);
-        fact.double_ack().await.unwrap();
+    let mut events = consumer.fetch().max_messages(4).messages().await.unwrap();
+    let mut sequences = Vec::new();
+    while let Some(event) = events.next().await {
+        let event = event.unwrap();
+        sequences.push(event.info().unwrap().stream_sequence);
+        event.double_ack().await.unwrap();
     }
-    assert_eq!(places, [1, 2, 3, 4]);
+    assert_eq!(sequences, [1, 2, 3, 4]);
     assert!(plan(&operator, &declaration).await.is_empty());
 }
 
-/// What other subscribers of the service have still to settle comes again, however little is asked for.
+/// Unacknowledged messages are redelivered too, even when they are older than the rewind's target.
 #[tokio::test]
-async fn a_rewind_passes_over_nothing_that_is_not_settled() {
+async fn a_rewind_skips_no_unacknowledged_message() {
     let declaration = declared();
     let (nats, operator) = server(&declaration).await;
     streams::apply(&operator, &declaration).await.unwrap();
     let orders = broker(&nats, "orders").await;
     let mut last = String::new();
     for _ in 0..3 {
-        last = say(&orders, &operator, "evt.orders.order_created.v1.7").await;
+        last = publish_event(&orders, &operator, "evt.orders.order_created.v1.7").await;
     }
     let payments = broker(&nats, "payments").await;
     let stream = payments.jetstream.get_stream_no_info("EVT").await.unwrap();
     let consumer: PullConsumer = stream.get_consumer("payments").await.unwrap();
-    let mut facts = consumer.fetch().max_messages(3).messages().await.unwrap();
-    while let Some(fact) = facts.next().await {
-        let fact = fact.unwrap();
-        if fact.info().unwrap().stream_sequence > 1 {
-            fact.double_ack().await.unwrap();
+    let mut events = consumer.fetch().max_messages(3).messages().await.unwrap();
+    while let Some(event) = events.next().await {
+        let event = event.unwrap();
+        if event.info().unwrap().stream_sequence > 1 {
+            event.double_ack().await.unwrap();
         }
     }
     let rewind = Rewind { service: "payments".to_owned(), to: last.parse().unwrap(), yes: true };
@@ -239,10 +239,10 @@ async fn a_service_can_do_its_work_with_its_permissions() {
     payments.api("CONSUMER.INFO.EVT.payments", &json!({})).await.unwrap();
     let stream = payments.jetstream.get_stream_no_info("EVT").await.unwrap();
     let consumer: PullConsumer = stream.get_consumer("payments").await.unwrap();
-    let mut facts = consumer.fetch().max_messages(1).messages().await.unwrap();
-    let fact = facts.next().await.unwrap().unwrap();
-    assert_eq!(fact.subject.as_str(), "evt.orders.order_created.v1.7");
-    fact.double_ack().await.unwrap();
+    let mut events = consumer.fetch().max_messages(1).messages().await.unwrap();
+    let event = events.next().await.unwrap().unwrap();
+    assert_eq!(event.subject.as_str(), "evt.orders.order_created.v1.7");
+    event.double_ack().await.unwrap();
     let consumer = operator.api("CONSUMER.INFO.EVT.payments", &json!({})).await.unwrap();
     assert_eq!(consumer["ack_floor"]["stream_seq"], 1);
 }
@@ -263,14 +263,14 @@ async fn a_service_answers_control_requests_of_the_operator() {
 }
 
 #[tokio::test]
-async fn what_is_not_allowed_is_refused_and_named() {
+async fn a_forbidden_subject_is_refused_and_named_in_the_error() {
     let (nats, operator) = server(&declared()).await;
     refuses(&operator, &broker(&nats, "payments").await).await;
 }
 
 /// The keys are those of `meshctl nats keys`, and the users are configured as the chart `mesh` does it.
 #[tokio::test]
-async fn the_server_that_the_chart_configures_refuses_the_same() {
+async fn the_helm_chart_configures_the_same_permissions() {
     let home = testkit::scratch::dir("keys").unwrap();
     let seeds = home.path().join("seeds");
     let keys = Command::new(env!("CARGO_BIN_EXE_meshctl")).args(["nats", "keys"]).arg(&seeds).output().unwrap();
@@ -290,7 +290,7 @@ async fn the_server_that_the_chart_configures_refuses_the_same() {
     async_nats::connect(nats.url()).await.unwrap_err();
 }
 
-/// Tries as `payments` what nobody but others may.
+/// Checks that `payments` is refused everything that only other users may do.
 async fn refuses(operator: &Broker, payments: &Broker) {
     streams::apply(operator, &declared()).await.unwrap();
     let own = json!({ "name": "all", "durable_name": "all", "ack_policy": "explicit" });
@@ -316,24 +316,24 @@ async fn refuses(operator: &Broker, payments: &Broker) {
 }
 
 #[tokio::test]
-async fn the_operator_reads_everything_and_says_nothing() {
+async fn the_operator_cannot_publish_events() {
     let declaration = declared();
     let (_nats, operator) = server(&declaration).await;
     streams::apply(&operator, &declaration).await.unwrap();
     for service in events::catalogue::names() {
-        let fact = format!("evt.{service}.anything.v1.7");
-        let refused = operator.request(&fact, b"{}".to_vec()).await.unwrap_err();
+        let event = format!("evt.{service}.anything.v1.7");
+        let refused = operator.request(&event, b"{}".to_vec()).await.unwrap_err();
         assert!(matches!(refused, RequestError::Refused(_)), "{refused}");
     }
 }
 
-/// What `nats stream backup` and `nats stream restore` do.
+/// Sends the same requests as `nats stream backup` and `nats stream restore`.
 #[tokio::test]
 async fn the_operator_backs_the_stream_up_and_restores_it() {
     let declaration = declared();
     let (nats, operator) = server(&declaration).await;
     streams::apply(&operator, &declaration).await.unwrap();
-    say(&broker(&nats, "orders").await, &operator, "evt.orders.order_created.v1.7").await;
+    publish_event(&broker(&nats, "orders").await, &operator, "evt.orders.order_created.v1.7").await;
 
     let inbox = operator.client.new_inbox();
     let mut chunks = operator.client.subscribe(inbox.clone()).await.unwrap();
@@ -341,11 +341,11 @@ async fn the_operator_backs_the_stream_up_and_restores_it() {
     let mut kept = Vec::new();
     loop {
         let chunk = tokio::time::timeout(ANSWER, chunks.next()).await.unwrap().unwrap();
-        // The last one is empty.
+        // An empty chunk marks the end.
         if chunk.payload.is_empty() {
             break;
         }
-        // The server waits for this when it is far ahead; the last part asks for nothing.
+        // Flow control: the server waits for this reply when it is far ahead. The last chunk has no reply subject.
         if let Some(reply) = chunk.reply {
             operator.client.publish(reply, "".into()).await.unwrap();
         }
@@ -364,7 +364,7 @@ async fn the_operator_backs_the_stream_up_and_restores_it() {
     assert_eq!(restored["state"]["messages"], 1);
 }
 
-/// As the value `nats.url` of the charts names a cluster. One of its servers may be away.
+/// Connects with a list of servers, like the charts' `nats.url`. The first one is unavailable.
 async fn operator_of(cluster: &NatsCluster) -> Broker {
     let target = Target {
         nats_url: format!("nats://127.0.0.1:1,{}", cluster.url()),
@@ -377,7 +377,7 @@ async fn operator_of(cluster: &NatsCluster) -> Broker {
 }
 
 #[tokio::test]
-async fn a_cluster_is_named_by_its_servers_and_keeps_its_copies() {
+async fn apply_on_a_cluster_preserves_the_number_of_replicas() {
     let nats = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../nats");
     let cluster = NatsCluster::start(3, NatsOptions::new()).await.unwrap();
     cluster.apply(&nats).await.unwrap();
@@ -385,7 +385,7 @@ async fn a_cluster_is_named_by_its_servers_and_keeps_its_copies() {
     let declaration = declared();
     let before = plan(&broker, &declaration).await;
     assert!(before.is_empty(), "{before}");
-    // Another member is changed, and all of them are sent.
+    // An update sends all fields, so changing another field must preserve the number of replicas.
     let mut described = declaration.clone();
     described.stream.insert("description".into(), json!("in three copies"));
     assert!(streams::apply(&broker, &described).await.unwrap().applied);
@@ -393,9 +393,9 @@ async fn a_cluster_is_named_by_its_servers_and_keeps_its_copies() {
     assert_eq!((&config["description"], &config["num_replicas"]), (&json!("in three copies"), &json!(3)));
 }
 
-/// A consumer of one copy is gone while its server is, and comes back with it. Nobody is told to make it again.
+/// An unreplicated consumer is unavailable while its server is, and returns with it. The plan must not recreate it.
 #[tokio::test]
-async fn a_consumer_whose_server_is_away_is_not_taken_for_absent() {
+async fn a_consumer_on_an_unavailable_server_is_not_treated_as_absent() {
     let nats = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../nats");
     let cluster = NatsCluster::start(3, NatsOptions::new()).await.unwrap();
     cluster.apply(&nats).await.unwrap();
@@ -424,36 +424,36 @@ async fn a_consumer_whose_server_is_away_is_not_taken_for_absent() {
     assert!(matches!(refused.downcast_ref(), Some(Failure::Unreachable(_))), "{refused:?}");
 }
 
-/// The stream of the events repeats them where the heartbeats are.
+/// The operations stream republishes operational events on the heartbeat subject.
 #[tokio::test]
-async fn who_listens_to_a_service_hears_its_events_too() {
+async fn operational_events_are_republished_on_the_heartbeat_subject() {
     let (nats, operator) = server(&declared()).await;
     streams::apply(&operator, &declared()).await.unwrap();
-    let mut heard = operator.client.subscribe("mesh.ops.orders").await.unwrap();
+    let mut subscription = operator.client.subscribe("mesh.ops.orders").await.unwrap();
     round_trip(&operator.client).await;
     let event = json!({ "kind": "event", "service": "orders", "event": "RelayStalled" }).to_string();
     let orders = client(&nats, "orders").await;
     orders.publish("mesh.ops.orders.events", event.clone().into()).await.unwrap();
     round_trip(&orders).await;
-    let message = tokio::time::timeout(ANSWER, heard.next()).await.unwrap().unwrap();
+    let message = tokio::time::timeout(ANSWER, subscription.next()).await.unwrap().unwrap();
     assert_eq!(message.payload, event);
 }
 
 #[tokio::test]
-async fn nobody_listens_to_anothers_replies() {
+async fn a_service_cannot_subscribe_to_another_services_replies() {
     let (nats, _operator) = server(&declared()).await;
     let payments = broker(&nats, "payments").await;
-    let mut overheard = payments.client.subscribe("_INBOX_orders.>").await.unwrap();
-    let mut facts = payments.client.subscribe("evt.>").await.unwrap();
+    let mut foreign_inbox = payments.client.subscribe("_INBOX_orders.>").await.unwrap();
+    let mut events = payments.client.subscribe("evt.>").await.unwrap();
     round_trip(&payments.client).await;
     let orders = client(&nats, "orders").await;
-    // Answered on the inbox of orders, where only orders hears it.
+    // The acknowledgement goes to the inbox of `orders`, which only `orders` may read.
     orders.publish("evt.orders.order_created.v1.7", "{}".into()).await.unwrap();
     round_trip(&orders).await;
-    // Whatever the server had for payments was sent before this answer.
+    // Any message for `payments` would have arrived before this reply.
     round_trip(&payments.client).await;
-    for heard in [&mut overheard, &mut facts] {
-        let message = tokio::time::timeout(Duration::from_millis(1), heard.next()).await;
+    for subscription in [&mut foreign_inbox, &mut events] {
+        let message = tokio::time::timeout(Duration::from_millis(1), subscription.next()).await;
         assert!(!matches!(message, Ok(Some(_))), "{message:?}");
     }
 }
@@ -465,13 +465,13 @@ async fn client(nats: &Nats, user: &str) -> Client {
     options.connect(nats.url()).await.unwrap()
 }
 
-/// Returns when the server has taken everything that the client sent before.
+/// Returns once the server has processed everything that the client sent before.
 async fn round_trip(client: &Client) {
     client.request("$JS.API.STREAM.INFO.EVT", "".into()).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_server_that_asks_for_a_certificate_admits_who_shows_one() {
+async fn mutual_tls_admits_only_a_client_with_a_certificate() {
     let nats = Nats::start(NatsOptions::new().mutual_tls()).await.unwrap();
     let files = nats.tls_files().unwrap();
     let connect = async |tls: NatsTls| {
@@ -500,9 +500,9 @@ async fn a_server_that_asks_for_a_certificate_admits_who_shows_one() {
     assert_eq!(half, "--nats-cert and --nats-key go together");
 }
 
-/// One that stands still is not waited for without end: the command says where it is, and how to ask again.
+/// The command stops waiting for a stalled operation, reports its progress, and shows how to query it later.
 #[tokio::test]
-async fn an_operation_is_followed_while_it_gets_on() {
+async fn polling_stops_when_an_operation_stalls() {
     let (nats, operator) = server(&declared()).await;
     let running = json!({
         "service": "payments", "operation_id": Uuid::from_u128(7), "action": "redrive", "state": "running",
@@ -525,5 +525,5 @@ async fn an_operation_is_followed_while_it_gets_on() {
     assert!(matches!(left.downcast_ref(), Some(Failure::Unreachable(_))), "{left:?}");
     let again = format!("`meshctl dead operation payments {}`", Uuid::from_u128(7));
     assert!(left.to_string().contains(&again), "{left}");
-    assert_eq!(operation.outcomes["redriven"], 2, "what it said last is kept");
+    assert_eq!(operation.outcomes["redriven"], 2, "the last reported state is kept");
 }

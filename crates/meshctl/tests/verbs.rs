@@ -1,4 +1,4 @@
-//! Verbs against a server that nobody serves from: exit codes and findings.
+//! Tests the exit codes and findings of subcommands against a NATS server without real services.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 #[path = "verbs/dead_letters.rs"]
@@ -20,7 +20,7 @@ use tokio::process::{ChildStderr, Command};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-/// Where verbs look, and as whom.
+/// The NATS address and credentials that subcommands run with.
 struct Caller {
     url: String,
     creds: Option<String>,
@@ -32,7 +32,7 @@ impl Caller {
         Self { url: nats.url(), creds: Some(creds) }
     }
 
-    /// A verb as it is typed in a shell with these variables and no others of ours.
+    /// A `meshctl` command that selects the mesh by these environment variables only.
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
         command.args(arguments).stdin(Stdio::null()).env("MESH_NATS_URL", &self.url);
@@ -43,14 +43,14 @@ impl Caller {
         command
     }
 
-    /// The exit code of a verb, and its output as JSON where it has any.
+    /// Runs a subcommand with `--json`. Returns its exit code and its output, if any.
     async fn run(&self, arguments: &[&str]) -> (i32, Value) {
         let output = self.command(arguments).arg("--json").output().await.unwrap();
         (output.status.code().unwrap(), serde_json::from_slice(&output.stdout).unwrap_or_default())
     }
 
-    /// The exit code of a verb, and what it says on standard error.
-    async fn says(&self, arguments: &[&str]) -> (i32, String) {
+    /// Runs a subcommand. Returns its exit code and standard error.
+    async fn stderr_of(&self, arguments: &[&str]) -> (i32, String) {
         let output = self.command(arguments).output().await.unwrap();
         (output.status.code().unwrap(), String::from_utf8_lossy(&output.stderr).into_owned())
     }
@@ -60,14 +60,14 @@ impl Caller {
     }
 }
 
-/// Lets the declared users in, and nobody else.
-fn closed() -> NatsOptions {
+/// Options for a server that admits only the declared users.
+fn declared_users_only() -> NatsOptions {
     let nats = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../nats");
     NatsOptions::new().users(nats_users(&Declaration::load(&nats).unwrap().users))
 }
 
-async fn closed_server() -> Nats {
-    Nats::start(closed()).await.unwrap()
+async fn restricted_server() -> Nats {
+    Nats::start(declared_users_only()).await.unwrap()
 }
 
 /// The state of a check by name.
@@ -77,8 +77,8 @@ fn state<'a>(findings: &'a Value, name: &str) -> &'a str {
 }
 
 #[tokio::test]
-async fn plan_apply_and_diff_end_with_what_they_found() {
-    let nats = closed_server().await;
+async fn plan_apply_and_diff_exit_with_the_documented_codes() {
+    let nats = restricted_server().await;
     let caller = Caller::of(&nats);
     assert_eq!(caller.code(&["streams", "plan"]).await, 0);
     assert_eq!(caller.code(&["streams", "diff"]).await, 1);
@@ -86,12 +86,16 @@ async fn plan_apply_and_diff_end_with_what_they_found() {
     let (code, applied) = caller.run(&["streams", "apply"]).await;
     assert_eq!((code, &applied["applied"]), (0, &json!(true)));
     assert_eq!(caller.code(&["streams", "diff"]).await, 0);
-    assert_eq!(caller.code(&["flows", "show", "0198c2f0-0000-7000-8000-000000000001"]).await, 1, "there is no fact");
+    assert_eq!(
+        caller.code(&["flows", "show", "0198c2f0-0000-7000-8000-000000000001"]).await,
+        1,
+        "the flow has no events"
+    );
 }
 
 #[tokio::test]
-async fn doctor_tells_an_empty_server_from_a_deserted_one() {
-    let nats = closed_server().await;
+async fn doctor_distinguishes_missing_assets_from_missing_services() {
+    let nats = restricted_server().await;
     let caller = Caller::of(&nats);
     let (code, empty) = caller.run(&["doctor"]).await;
     assert_eq!(code, 1);
@@ -107,8 +111,8 @@ async fn doctor_tells_an_empty_server_from_a_deserted_one() {
         assert_eq!(state(&empty, check), expected, "{check}");
     }
     assert_eq!(caller.code(&["streams", "apply"]).await, 0);
-    let (code, deserted) = caller.run(&["doctor", "--monitor-url", &nats.monitor_url()]).await;
-    assert_eq!((code, &deserted["healthy"]), (1, &json!(false)));
+    let (code, no_services) = caller.run(&["doctor", "--monitor-url", &nats.monitor_url()]).await;
+    assert_eq!((code, &no_services["healthy"]), (1, &json!(false)));
     for (check, expected) in [
         ("disk sync", "ok"),
         ("stream EVT", "ok"),
@@ -116,14 +120,14 @@ async fn doctor_tells_an_empty_server_from_a_deserted_one() {
         ("delivery to payments", "failed"),
         ("service payments", "failed"),
     ] {
-        assert_eq!(state(&deserted, check), expected, "{check}");
+        assert_eq!(state(&no_services, check), expected, "{check}");
     }
 }
 
-/// `meshctl flows tail | head -1` ends with `head`, and not with the next fact.
+/// `meshctl flows tail | head -1` exits when `head` does, without waiting for the next event.
 #[tokio::test]
-async fn who_follows_facts_ends_with_its_reader() {
-    let nats = closed_server().await;
+async fn tail_exits_when_its_output_is_closed() {
+    let nats = restricted_server().await;
     let caller = Caller::of(&nats);
     assert_eq!(caller.code(&["streams", "apply"]).await, 0);
     let mut tail = caller.command(&["flows", "tail"]);
@@ -133,15 +137,15 @@ async fn who_follows_facts_ends_with_its_reader() {
     assert_eq!(ended.unwrap().unwrap().code(), Some(0));
 }
 
-/// Stores what is no fact, which whoever follows the stream is told by its subject.
+/// Stores a message that is not a valid event. `flows tail` reports it by its subject.
 async fn store(nats: &Nats, subject: &str) {
     let stream = jetstream::new(nats.admin().await.unwrap());
-    stream.publish(subject.to_owned(), "no fact".into()).await.unwrap().await.unwrap();
+    stream.publish(subject.to_owned(), "not an event".into()).await.unwrap().await.unwrap();
 }
 
-/// The next line that names it. Nothing when whoever says them has ended.
-async fn named(said: &mut Lines<BufReader<ChildStderr>>, what: &str) -> Option<String> {
-    while let Some(line) = said.next_line().await.unwrap() {
+/// The next line that contains `what`. `None` when the process has exited.
+async fn named(stderr: &mut Lines<BufReader<ChildStderr>>, what: &str) -> Option<String> {
+    while let Some(line) = stderr.next_line().await.unwrap() {
         if line.contains(what) {
             return Some(line);
         }
@@ -149,46 +153,46 @@ async fn named(said: &mut Lines<BufReader<ChildStderr>>, what: &str) -> Option<S
     None
 }
 
-/// How long it may take until what comes after an outage is told.
-const TOLD_WITHIN: Duration = Duration::from_secs(90);
+/// How long to wait for a message that is stored after an outage to be reported.
+const REPORTED_WITHIN: Duration = Duration::from_secs(90);
 
-/// What looks alive and stands still is the one thing that nobody notices.
+/// A tail that hangs after an outage looks like a quiet stream, so the failure would go unnoticed.
 #[tokio::test]
 async fn tail_resumes_after_an_outage() {
-    let nats = closed_server().await;
+    let nats = restricted_server().await;
     let caller = Caller::of(&nats);
     assert_eq!(caller.code(&["streams", "apply"]).await, 0);
     store(&nats, "evt.before.it.v1.0").await;
     let mut tail = caller.command(&["flows", "tail", "--all"]);
     let mut tail = tail.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
-    let mut said = BufReader::new(tail.stderr.take().unwrap()).lines();
-    assert!(timeout(TOLD_WITHIN, named(&mut said, "evt.before.it.v1.0")).await.unwrap().is_some());
+    let mut stderr = BufReader::new(tail.stderr.take().unwrap()).lines();
+    assert!(timeout(REPORTED_WITHIN, named(&mut stderr, "evt.before.it.v1.0")).await.unwrap().is_some());
     nats.kill9().await;
-    assert!(timeout(TOLD_WITHIN, named(&mut said, "the connection to NATS is lost")).await.unwrap().is_some());
+    assert!(timeout(REPORTED_WITHIN, named(&mut stderr, "the connection to NATS is lost")).await.unwrap().is_some());
     nats.restart().await.unwrap();
     store(&nats, "evt.after.it.v1.0").await;
-    let told = timeout(TOLD_WITHIN, named(&mut said, "evt.after.it.v1.0")).await;
-    assert!(told.is_ok(), "it stands still and says nothing");
-    assert!(told.unwrap().is_some(), "it has ended");
+    let reported = timeout(REPORTED_WITHIN, named(&mut stderr, "evt.after.it.v1.0")).await;
+    assert!(reported.is_ok(), "tail hangs silently");
+    assert!(reported.unwrap().is_some(), "tail has exited");
 }
 
-/// The consumer is gone with the server. It had delivered nothing, so its successor cannot start after a delivery.
+/// The consumer is lost with the server. It had delivered nothing, so its replacement has no delivery to resume after.
 #[tokio::test]
-async fn who_follows_what_comes_next_is_told_nothing_older_after_an_outage() {
+async fn tail_prints_no_older_events_after_an_outage() {
     const FLOW: &str = "0198c2f0-0000-7000-8000-000000000001";
-    let nats = closed_server().await;
+    let nats = restricted_server().await;
     let caller = Caller::of(&nats);
     assert_eq!(caller.code(&["streams", "apply"]).await, 0);
     let bucket = envelope::bucket(FLOW);
     store(&nats, &format!("evt.before.it.v1.{bucket}")).await;
-    // The last one is none for who follows the flow.
+    // The stream's last message does not match the filter of `--flow`.
     store(&nats, &format!("evt.before.it.v1.{}", (bucket + 1) % envelope::BUCKETS)).await;
-    let verbs: [&[&str]; 2] = [&["flows", "tail"], &["flows", "tail", "--flow", FLOW]];
-    let tails = verbs.map(|verb| {
-        caller.command(verb).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap()
+    let commands: [&[&str]; 2] = [&["flows", "tail"], &["flows", "tail", "--flow", FLOW]];
+    let tails = commands.map(|action| {
+        caller.command(action).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap()
     });
     let admin = nats.admin().await.unwrap();
-    let both_wait = wait::until("two readers that wait", TOLD_WITHIN, || async {
+    let both_wait = wait::until("two readers that wait", REPORTED_WITHIN, || async {
         let listed = admin.request("$JS.API.CONSUMER.LIST.EVT", "".into()).await.unwrap();
         let listed: Value = serde_json::from_slice(&listed.payload).unwrap();
         let consumers = listed["consumers"].as_array().unwrap();
@@ -200,15 +204,15 @@ async fn who_follows_what_comes_next_is_told_nothing_older_after_an_outage() {
     nats.restart().await.unwrap();
     store(&nats, &format!("evt.after.it.v1.{bucket}")).await;
     for mut tail in tails {
-        let mut said = BufReader::new(tail.stderr.take().unwrap()).lines();
-        let told = timeout(TOLD_WITHIN, named(&mut said, "evt.")).await;
-        assert!(told.is_ok(), "it stands still and says nothing");
-        let line = told.unwrap().unwrap_or_default();
+        let mut stderr = BufReader::new(tail.stderr.take().unwrap()).lines();
+        let reported = timeout(REPORTED_WITHIN, named(&mut stderr, "evt.")).await;
+        assert!(reported.is_ok(), "tail hangs silently");
+        let line = reported.unwrap().unwrap_or_default();
         assert!(line.contains("evt.after.it"), "{line}");
     }
 }
 
-/// Somebody changes a consumer by hand.
+/// Changes a consumer's configuration outside `streams apply`.
 async fn drift(nats: &Nats, consumer: &str, field: &str, value: Value) {
     let declared = Declaration::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../nats")).unwrap();
     let mut config = declared.consumers[consumer].clone();
@@ -221,8 +225,8 @@ async fn drift(nats: &Nats, consumer: &str, field: &str, value: Value) {
 }
 
 #[tokio::test]
-async fn doctor_calls_what_is_wrong_by_its_name_and_says_what_to_do() {
-    let nats = closed_server().await;
+async fn doctor_names_each_finding_and_its_remedy() {
+    let nats = restricted_server().await;
     let caller = Caller::of(&nats);
     let found = async || {
         let (_, findings) = caller.run(&["doctor"]).await;
@@ -243,9 +247,9 @@ async fn doctor_calls_what_is_wrong_by_its_name_and_says_what_to_do() {
     assert_eq!(found().await.0, "");
 }
 
-/// Two of three servers go on without it, and nobody else says that one more may not be lost.
+/// Two of three servers keep working, so only `doctor` reveals that no further server may fail.
 #[tokio::test]
-async fn doctor_names_the_server_whose_copy_of_the_stream_is_behind() {
+async fn doctor_names_the_server_whose_stream_replica_lags() {
     let cluster = NatsCluster::start(3, NatsOptions::new()).await.unwrap();
     cluster.apply(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../nats")).await.unwrap();
     let caller = Caller { url: cluster.url(), creds: None };
@@ -260,13 +264,13 @@ async fn doctor_names_the_server_whose_copy_of_the_stream_is_behind() {
         seen.await.unwrap();
     };
     until_seen("ok", "all 3 agree").await;
-    let away = cluster.node(2).monitor("/varz").await.unwrap()["server_name"].as_str().unwrap().to_owned();
+    let stopped = cluster.node(2).monitor("/varz").await.unwrap()["server_name"].as_str().unwrap().to_owned();
     cluster.node(2).kill9().await;
-    until_seen("warning", &away).await;
+    until_seen("warning", &stopped).await;
 }
 
 #[tokio::test]
-async fn doctor_finds_a_server_that_lets_everybody_do_everything() {
+async fn doctor_detects_a_server_without_permissions() {
     let nats = Nats::start(NatsOptions::new().default_sync()).await.unwrap();
     let caller = Caller { url: nats.url(), creds: None };
     assert_eq!(caller.code(&["streams", "apply"]).await, 0);
@@ -280,15 +284,15 @@ async fn doctor_finds_a_server_that_lets_everybody_do_everything() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_reached_ends_with_3_and_what_cannot_be_used_with_2() {
-    let nats = closed_server().await;
+async fn an_unreachable_mesh_exits_with_3_and_a_usage_error_with_2() {
+    let nats = restricted_server().await;
     let stranger = Caller { url: nats.url(), creds: None };
     assert_eq!(stranger.code(&["streams", "diff"]).await, 3);
-    let nobody = Caller { url: "nats://127.0.0.1:1".to_owned(), creds: None };
-    assert_eq!(nobody.code(&["outbox", "status"]).await, 3);
-    assert_eq!(nobody.code(&["doctor"]).await, 1, "a mesh that does not answer is a finding");
-    let shapeless = Caller { url: nats.url(), creds: Some("/dev/null".to_owned()) };
-    assert_eq!(shapeless.code(&["streams", "diff"]).await, 2);
+    let unreachable = Caller { url: "nats://127.0.0.1:1".to_owned(), creds: None };
+    assert_eq!(unreachable.code(&["outbox", "status"]).await, 3);
+    assert_eq!(unreachable.code(&["doctor"]).await, 1, "a mesh that does not answer is a finding");
+    let bad_creds = Caller { url: nats.url(), creds: Some("/dev/null".to_owned()) };
+    assert_eq!(bad_creds.code(&["streams", "diff"]).await, 2);
     let caller = Caller::of(&nats);
     assert_eq!(caller.code(&["outbox", "status", "orders"]).await, 3, "no service runs");
     assert_eq!(caller.code(&["streams", "diff", "--dir", "/nonexistent"]).await, 2);
@@ -297,12 +301,12 @@ async fn what_cannot_be_reached_ends_with_3_and_what_cannot_be_used_with_2() {
 }
 
 #[tokio::test]
-async fn what_stands_on_the_command_line_counts_more_than_a_variable() {
-    let nats = closed_server().await;
+async fn flags_take_precedence_over_environment_variables() {
+    let nats = restricted_server().await;
     let (caller, url) = (Caller::of(&nats), nats.url());
     let url = url.as_str();
     let cases: [(&[&str], i32); 4] = [
-        // Of two variables that of the run counts, and there is no such run.
+        // With both variables set, `MESH_STATE_DIR` wins, and no such run exists.
         (&["streams", "plan"], 3),
         (&["streams", "plan", "--nats-url", url], 0),
         (&["--nats-url", url, "streams", "plan"], 0),
@@ -327,19 +331,19 @@ async fn a_password_in_an_address_is_refused_and_never_printed() {
 }
 
 #[tokio::test]
-async fn who_cannot_be_reached_over_http_is_named_with_the_cause() {
+async fn an_http_failure_names_the_service_and_the_cause() {
     let caller = Caller { url: "nats://127.0.0.1:1".to_owned(), creds: None };
-    let (code, said) = caller.says(&["order", "--orders-url", "http://127.0.0.1:1"]).await;
-    assert!(code == 3 && said.contains("orders does not answer") && said.contains("refused"), "{code}: {said}");
+    let (code, stderr) = caller.stderr_of(&["order", "--orders-url", "http://127.0.0.1:1"]).await;
+    assert!(code == 3 && stderr.contains("orders does not answer") && stderr.contains("refused"), "{code}: {stderr}");
 }
 
-/// Answers like a service that is asked on `who` what it answers, which is `verb`: with this, or with an error.
-async fn answer_as(nats: &Nats, service: &str, who: &'static str, verb: &str, answer: Result<Value, &str>) {
+/// Mocks a service that replies to discovery on the subject `who`, and on its endpoint `action` with `answer`.
+async fn answer_as(nats: &Nats, service: &str, who: &'static str, action: &str, answer: Result<Value, &str>) {
     let client = nats.connect(service).await.unwrap();
-    let subject = format!("mesh.ctl.{service}.{verb}");
+    let subject = format!("mesh.ctl.{service}.{action}");
     let mut infos = client.subscribe(who).await.unwrap();
     let mut questions = client.subscribe(subject.clone()).await.unwrap();
-    // The server has taken both when it answers this, be it that nobody is there.
+    // Any reply, even "no responders", proves that the server has registered both subscriptions.
     let _ = client.request("$JS.API.STREAM.INFO.EVT", "".into()).await;
     let info = json!({ "name": service, "endpoints": [{ "subject": subject }] }).to_string();
     let mut headers = HeaderMap::new();
@@ -359,15 +363,15 @@ async fn answer_as(nats: &Nats, service: &str, who: &'static str, verb: &str, an
     });
 }
 
-/// Answers like an `orders` that has given nothing up, and that is asked on `who` what it answers.
+/// Mocks an `orders` without dead letters, which replies to discovery on the subject `who`.
 async fn answer_as_orders(nats: &Nats, who: &'static str) {
     answer_as(nats, "orders", who, "dead.list", Ok(json!({ "letters": [], "next_cursor": null }))).await;
 }
 
-/// A service that is not installed, or is down, takes nothing from what the others say.
+/// A service that is down or not installed does not hide the results of the others.
 #[tokio::test]
-async fn a_verb_does_its_work_with_those_that_answer_and_ends_with_3_for_the_others() {
-    let nats = closed_server().await;
+async fn a_partial_result_is_printed_and_exits_with_3() {
+    let nats = restricted_server().await;
     let caller = Caller::of(&nats);
     assert_eq!(caller.code(&["streams", "apply"]).await, 0);
     answer_as_orders(&nats, "$SRV.INFO").await;
@@ -378,15 +382,15 @@ async fn a_verb_does_its_work_with_those_that_answer_and_ends_with_3_for_the_oth
     };
     let others = ["inventory", "notifications", "payments"];
     assert_eq!(caller.run(&["dead", "list"]).await, (3, nothing(&others)));
-    let (_, said) = caller.says(&["dead", "list"]).await;
-    assert!(said.contains("no answer from inventory, notifications, payments"), "{said}");
+    let (_, stderr) = caller.stderr_of(&["dead", "list"]).await;
+    assert!(stderr.contains("no answer from inventory, notifications, payments"), "{stderr}");
     assert_eq!(caller.run(&["dead", "list", "--service", "orders"]).await, (0, nothing(&[])));
 }
 
-/// Of a loss of the stream every service tells for itself.
+/// Each service reports separately which events the stream has lost.
 #[tokio::test]
-async fn what_one_service_cannot_say_hides_nothing_of_the_others() {
-    let nats = closed_server().await;
+async fn one_services_error_does_not_hide_the_other_results() {
+    let nats = restricted_server().await;
     let caller = Caller::of(&nats);
     let compared = json!({
         "service": "orders", "state": "done", "cause": "reconnect", "checked": 200, "lost": 3, "republished": 3, "error": null,
@@ -394,47 +398,47 @@ async fn what_one_service_cannot_say_hides_nothing_of_the_others() {
     });
     answer_as(&nats, "orders", "$SRV.INFO", "reconcile", Ok(compared.clone())).await;
     answer_as(&nats, "payments", "$SRV.INFO", "reconcile", Err("the database does not answer")).await;
-    for verb in [&["reconcile", "--last"][..], &["reconcile"]] {
-        assert_eq!(caller.run(verb).await, (1, json!([compared])), "{verb:?}");
-        let (_, said) = caller.says(verb).await;
-        assert!(said.contains("payments cannot say: the database does not answer"), "{said}");
+    for action in [&["reconcile", "--last"][..], &["reconcile"]] {
+        assert_eq!(caller.run(action).await, (1, json!([compared])), "{action:?}");
+        let (_, stderr) = caller.stderr_of(action).await;
+        assert!(stderr.contains("payments returned an error: the database does not answer"), "{stderr}");
     }
 }
 
-/// What can be mended is not held up by a service that has just lost its database.
+/// A service that has lost its database does not hold up the operation in other services.
 #[tokio::test]
-async fn an_operation_is_done_where_it_can_be_and_says_how_the_others_are_asked_again() {
-    let nats = closed_server().await;
+async fn an_operation_runs_where_it_can_and_shows_how_to_retry_the_rest() {
+    let nats = restricted_server().await;
     let caller = Caller::of(&nats);
-    for (noun, verb) in [("dead", "redrive"), ("outbox", "retry")] {
+    for (noun, action) in [("dead", "redrive"), ("outbox", "retry")] {
         let preview = json!({
-            "service": "orders", "action": verb, "token": Uuid::from_u128(1), "eligible": 2, "included": 0, "discarded": 0,
+            "service": "orders", "action": action, "token": Uuid::from_u128(1), "eligible": 2, "included": 0, "discarded": 0,
             "already_settled": 0, "too_old": 0, "unknown_subscribers": {}, "blocked": 0, "more": false,
         });
         let done = json!({
-            "service": "orders", "operation_id": Uuid::from_u128(2), "action": verb, "state": "finished", "stop_reason": null,
+            "service": "orders", "operation_id": Uuid::from_u128(2), "action": action, "state": "finished", "stop_reason": null,
             "reason": "mended", "requested_by": "kim", "requested_at": "2026-01-31T09:30:00Z", "total": 2,
             "outcomes": { "settled": 2 }, "troubles": [],
         });
         let asked = format!("{noun}.preview");
         answer_as(&nats, "orders", "$SRV.INFO", &asked, Ok(preview.clone())).await;
-        answer_as(&nats, "orders", "$SRV.INFO", &format!("{noun}.{verb}"), Ok(done.clone())).await;
+        answer_as(&nats, "orders", "$SRV.INFO", &format!("{noun}.{action}"), Ok(done.clone())).await;
         answer_as(&nats, "payments", "$SRV.INFO", &asked, Err("the database does not answer")).await;
 
-        assert_eq!(caller.run(&[noun, verb, "--all", "--dry-run"]).await, (1, json!([preview])), "{noun}");
-        assert_eq!(caller.run(&[noun, verb, "--all", "--yes"]).await, (1, json!([done])), "{noun}");
-        let (_, said) = caller.says(&[noun, verb, "--all", "--yes"]).await;
-        assert!(said.contains("payments cannot say: the database does not answer"), "{said}");
-        assert!(said.contains("`--service payments`"), "{said}");
-        let (code, said) = caller.says(&[noun, verb, "--service", "payments", "--yes"]).await;
-        assert!(code == 1 && said.contains("cannot ask payments what it would do"), "{code}: {said}");
+        assert_eq!(caller.run(&[noun, action, "--all", "--dry-run"]).await, (1, json!([preview])), "{noun}");
+        assert_eq!(caller.run(&[noun, action, "--all", "--yes"]).await, (1, json!([done])), "{noun}");
+        let (_, stderr) = caller.stderr_of(&[noun, action, "--all", "--yes"]).await;
+        assert!(stderr.contains("payments returned an error: the database does not answer"), "{stderr}");
+        assert!(stderr.contains("`--service payments`"), "{stderr}");
+        let (code, stderr) = caller.stderr_of(&[noun, action, "--service", "payments", "--yes"]).await;
+        assert!(code == 1 && stderr.contains("cannot get a preview from payments"), "{code}: {stderr}");
     }
 }
 
-/// One that is busy when all are asked, and answers later than the others.
+/// A busy service may miss the discovery broadcast, and reply only when queried by name.
 #[tokio::test]
-async fn who_should_answer_is_asked_by_name_before_it_is_called_silent() {
-    let nats = closed_server().await;
+async fn a_service_is_queried_by_name_before_it_is_reported_missing() {
+    let nats = restricted_server().await;
     let caller = Caller::of(&nats);
     assert_eq!(caller.code(&["streams", "apply"]).await, 0);
     answer_as_orders(&nats, "$SRV.INFO.orders").await;
@@ -442,16 +446,16 @@ async fn who_should_answer_is_asked_by_name_before_it_is_called_silent() {
     assert_eq!(listed["silent"], json!(["inventory", "notifications", "payments"]), "{listed}");
 }
 
-/// Services answer over plain NATS. Who else there should be is not known then, and that is said.
+/// Services reply over core NATS. The list of expected services is then unknown, and the command reports that.
 #[tokio::test]
-async fn services_are_asked_while_jetstream_is_away() {
-    let nats = Nats::start(closed().setting("jetstream", json!(false))).await.unwrap();
+async fn services_are_queried_while_jetstream_is_unavailable() {
+    let nats = Nats::start(declared_users_only().setting("jetstream", json!(false))).await.unwrap();
     let caller = Caller::of(&nats);
     answer_as_orders(&nats, "$SRV.INFO").await;
     let (code, listed) = caller.run(&["dead", "list"]).await;
     assert_eq!((code, &listed["letters"], &listed["jetstream_away"]), (3, &json!([]), &json!(true)), "{listed}");
-    let (_, said) = caller.says(&["dead", "list"]).await;
-    assert!(said.contains("JetStream is unavailable"), "{said}");
+    let (_, stderr) = caller.stderr_of(&["dead", "list"]).await;
+    assert!(stderr.contains("JetStream is unavailable"), "{stderr}");
 
     let (code, found) = caller.run(&["doctor"]).await;
     assert_eq!(code, 1);
@@ -462,10 +466,10 @@ async fn services_are_asked_while_jetstream_is_away() {
     }
 }
 
-/// What a team declares in its own repository is applied with what the platform does.
+/// A team's declarations, from its own repository, are applied together with the platform's.
 #[tokio::test]
-async fn the_folder_of_a_team_stands_beside_that_of_the_platform() {
-    let nats = closed_server().await;
+async fn a_teams_folder_is_applied_with_the_platforms() {
+    let nats = restricted_server().await;
     let caller = Caller::of(&nats);
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let [platform, team] = ["nats", "examples/loyalty/nats"].map(|part| root.join(part).to_str().unwrap().to_owned());
@@ -478,7 +482,7 @@ async fn the_folder_of_a_team_stands_beside_that_of_the_platform() {
 }
 
 #[tokio::test]
-async fn the_committed_users_are_what_the_catalogue_asks_for() {
+async fn users_json_matches_the_catalogue() {
     let caller = Caller { url: "nats://127.0.0.1:1".to_owned(), creds: None };
     assert_eq!(caller.code(&["nats", "permissions", "--check"]).await, 0);
     let (_, users) = caller.run(&["nats", "permissions"]).await;
@@ -486,9 +490,9 @@ async fn the_committed_users_are_what_the_catalogue_asks_for() {
     assert_eq!(users, serde_json::from_str::<Value>(&committed.unwrap()).unwrap());
 }
 
-/// A service of another repository, beside the shop: its users are the derived ones, its contracts and the whole graph hold.
+/// For a service from another repository, the users match the derived ones, and the contracts and combined graph pass.
 #[tokio::test]
-async fn the_example_fits_beside_the_shop() {
+async fn the_loyalty_example_is_compatible_with_the_shop() {
     let caller = Caller { url: "nats://127.0.0.1:1".to_owned(), creds: None };
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let path = |part: &str| root.join(part).to_str().unwrap().to_owned();
@@ -511,25 +515,25 @@ async fn the_example_fits_beside_the_shop() {
     assert_eq!((code, &graph["ok"], &graph["services"]), (0, &json!(true), &json!(5)), "{graph}");
 }
 
-/// What a team may do wrong beside the shop is found in the whole, by the rule that names it.
+/// Each mistake that a team can make is found in the combined graph, by the matching rule.
 #[tokio::test]
-async fn what_is_planted_beside_the_shop_is_found() {
+async fn graph_check_finds_each_planted_mistake() {
     let caller = Caller { url: "nats://127.0.0.1:1".to_owned(), creds: None };
     let events = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../events");
-    let fact = |name: &str, part: &str| json!({ "type": format!("gifts.{name}.v1"), "revision": 1, "outcome": [part] });
-    let on = |subscriber: &str, fact: &str| json!({ "subscriber": subscriber, "on": fact, "majors": [1], "emits": ["gifts.gift_packed"] });
-    let entry =
-        |facts: &[Value], reactions: &[Value]| json!({ "service": "gifts", "facts": facts, "reactions": reactions });
+    let event =
+        |name: &str, part: &str| json!({ "type": format!("gifts.{name}.v1"), "revision": 1, "outcome": [part] });
+    let on = |subscriber: &str, event: &str| json!({ "subscriber": subscriber, "on": event, "majors": [1], "emits": ["gifts.gift_packed"] });
+    let entry = |all_events: &[Value], reactions: &[Value]| json!({ "service": "gifts", "facts": all_events, "reactions": reactions });
     let pack = on("pack-gift", "payments.payment_processed");
     let planted = [
         (
             "endless-cycle",
-            entry(&[fact("gift_packed", "note")], &[pack.clone(), on("pack-another", "gifts.gift_packed")]),
+            entry(&[event("gift_packed", "note")], &[pack.clone(), on("pack-another", "gifts.gift_packed")]),
         ),
-        ("undo-missing", entry(&[fact("gift_packed", "effect")], std::slice::from_ref(&pack))),
-        ("unheard-failure", entry(&[fact("gift_packed", "failure")], std::slice::from_ref(&pack))),
-        ("unheard-fact", entry(&[fact("gift_packed", "entry")], &[pack])),
-        ("unfed-subscriber", entry(&[fact("gift_packed", "end")], &[on("pack-gift", "gifts.gift_packed")])),
+        ("undo-missing", entry(&[event("gift_packed", "effect")], std::slice::from_ref(&pack))),
+        ("unheard-failure", entry(&[event("gift_packed", "failure")], std::slice::from_ref(&pack))),
+        ("unheard-fact", entry(&[event("gift_packed", "entry")], &[pack])),
+        ("unfed-subscriber", entry(&[event("gift_packed", "end")], &[on("pack-gift", "gifts.gift_packed")])),
     ];
     for (rule, entry) in planted {
         let folder = tempfile::tempdir().unwrap();
@@ -562,7 +566,7 @@ async fn the_contracts_and_their_graph_are_sound_and_need_no_mesh() {
     assert_eq!(caller.code(&["contracts", "schemas", "payments.nothing"]).await, 1);
     assert_eq!(caller.code(&["graph", "--catalogue", "/nonexistent"]).await, 2);
     assert_eq!(caller.code(&["contracts", "check", "--dir", "/nonexistent"]).await, 2);
-    // Alone, the service hears facts that nobody declares.
+    // Without the other catalogues, the service consumes undeclared events.
     let alone = tempfile::tempdir().unwrap();
     std::fs::write(alone.path().join("orders.json"), include_str!("../../../events/catalogue/orders.json")).unwrap();
     let (code, found) = caller.run(&["graph", "--check", "--catalogue", alone.path().to_str().unwrap()]).await;

@@ -9,7 +9,7 @@ pub(crate) fn now() -> Timestamp {
     Timestamp::from_offset(time::OffsetDateTime::now_utc())
 }
 
-/// A new id: for an idempotency key.
+/// Generates an id for an idempotency key.
 #[expect(clippy::disallowed_methods, reason = "the one place where ambient ids enter")]
 pub(crate) fn draw_id() -> Uuid {
     Uuid::now_v7()

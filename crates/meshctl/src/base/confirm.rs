@@ -4,7 +4,7 @@ use std::io::{self, BufRead, IsTerminal, Write};
 
 use crate::base::outcome::Failure;
 
-/// More than so many are confirmed by typing their number.
+/// Above this many items, the user confirms by typing their count.
 const TYPED_ABOVE: u64 = 20;
 
 /// Asks the user to confirm `what` (`redrive 7 dead letters`) on `mesh` by typing `count`. `yes` skips the prompt.
@@ -24,12 +24,12 @@ pub fn confirm(mesh: &str, what: &str, count: u64, yes: bool) -> anyhow::Result<
     Ok(is_yes(&answer, count))
 }
 
-/// The mesh is a part of it: a variable that was exported long ago may name another one than is meant.
+/// The prompt. It names the mesh, because a long-forgotten environment variable may select the wrong one.
 fn question(mesh: &str, what: &str, count: u64) -> String {
     if count > TYPED_ABOVE { format!("{mesh}: type {count} to {what}") } else { format!("{mesh}: {what}? [y/N]") }
 }
 
-/// Whether the answer agrees: to many things by their number only.
+/// Whether the answer confirms. Above `TYPED_ABOVE` items, only their exact count does.
 fn is_yes(answer: &str, count: u64) -> bool {
     let answer = answer.trim();
     if count > TYPED_ABOVE {
@@ -43,7 +43,7 @@ mod tests {
     use super::{is_yes, question};
 
     #[test]
-    fn a_question_names_the_mesh_and_what_is_done_to_how_much() {
+    fn the_prompt_names_the_mesh_action_and_count() {
         assert_eq!(
             question("nats://a:4222", "redrive 7 dead letters", 7),
             "nats://a:4222: redrive 7 dead letters? [y/N]"
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn many_things_are_confirmed_by_their_number() {
+    fn a_large_operation_is_confirmed_by_typing_its_count() {
         assert!(is_yes("y\n", 20) && is_yes(" Yes ", 1));
         assert!(!is_yes("\n", 1) && !is_yes("no", 20) && !is_yes("20", 20));
         assert!(is_yes("21\n", 21));

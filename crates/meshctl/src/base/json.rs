@@ -1,4 +1,4 @@
-//! The one reader of JSON files. It takes them as editors and shells save them: with a byte order mark, or in UTF-16.
+//! Reads all of `meshctl`'s JSON files, including those saved with a byte order mark or in UTF-16.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,12 +9,12 @@ use crate::base::outcome::Failure;
 use crate::base::text;
 pub(crate) use crate::base::text::plain;
 
-/// Reads a file as JSON of this form.
+/// Reads and deserializes a JSON file.
 pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
     parse(&read_bytes(path)?, path)
 }
 
-/// Reads the content of the file `path`.
+/// Deserializes `bytes`. `path` names the file in errors.
 pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8], path: &Path) -> anyhow::Result<T> {
     serde_json::from_slice(&plain(bytes)).map_err(|error| {
         let problem = hidden_cause(bytes, &error).unwrap_or_else(|| error.to_string());
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_reads_the_same_however_it_was_saved() {
+    fn utf_8_and_utf_16_files_parse_to_the_same_value() {
         let text = "\u{feff}{\r\n  \"city\": \"Zürich 🚆\"\r\n}\r\n";
         let saved: [Vec<u8>; 3] = [
             text.into(),
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lookalike_or_another_encoding_is_named_as_the_cause() {
+    fn a_lookalike_character_or_wrong_encoding_is_reported() {
         let utf_16_without_mark: Vec<u8> = "{}".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for (bytes, expected) in [
             ("{\n\u{a0} \"a\": 1}".as_bytes(), "line 2: column 1 has a no-break space (U+00A0)"),
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_file_is_named_with_its_line() {
+    fn a_parse_error_names_the_file_and_line() {
         for bytes in [b"\xef\xbb\xbf{,}".as_slice(), b"\xff\xfe1\x002", b"\xff\xfe\x00\xd8", b""] {
             let error = parse::<Value>(bytes, Path::new("a.json")).unwrap_err().to_string();
             assert!(error.starts_with("a.json: ") && error.contains("line 1"), "{error}");

@@ -7,9 +7,9 @@ use crate::base::output::say;
 /// The exit codes section of `--help`.
 pub const EXIT_CODES: &str = "Exit codes:
   0  done, and the answer is yes
-  1  done, and the answer is no: drift, a failed check, an order that did not end right; or the work failed
+  1  done, and the answer is no: drift, a failed check, an order that did not end as expected; or the work failed
   2  the command line or the files that it names cannot be used
-  3  the mesh cannot be reached, or a part of it did not answer: what is printed is without it";
+  3  the mesh cannot be reached, or a part of it did not answer: the output is incomplete";
 
 /// The result of a command that ran to its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,10 +50,10 @@ impl Failure {
     }
 }
 
-/// Ends with the first of several failures, once the others are said.
+/// Returns the first of several failures, and prints the others on standard error.
 ///
 /// # Errors
-/// When there is any.
+/// When `failures` is not empty.
 pub(crate) fn first_of(failures: Vec<anyhow::Error>) -> anyhow::Result<()> {
     failures.iter().skip(1).for_each(|failure| say(format_args!("error: {failure:#}")));
     failures.into_iter().next().map_or(Ok(()), Err)

@@ -15,8 +15,8 @@ pub use terminal::Escaped;
 pub(crate) use terminal::{duration, seconds, table};
 use terminal::{harmless, harmless_json};
 
-/// How often a verb that waits looks whether anybody still reads.
-const READER_SOUGHT_EVERY: Duration = Duration::from_millis(500);
+/// How often a waiting command checks whether standard output is closed.
+const CLOSED_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The format of standard output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl Format {
 fn line(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     match writeln!(out, "{}", text.trim_end_matches('\n')).and_then(|()| out.flush()) {
-        // `meshctl flows show ... | head` is no failure.
+        // A closed pipe, as in `meshctl flows show ... | head`, is not a failure.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => written,
     }
@@ -71,14 +71,14 @@ fn line(text: &str) -> io::Result<()> {
 
 /// Returns once standard output is closed, which a command with nothing to print would otherwise not notice.
 pub async fn reader_gone() {
-    while !is_deserted(&io::stdout()) {
-        tokio::time::sleep(READER_SOUGHT_EVERY).await;
+    while !is_closed(&io::stdout()) {
+        tokio::time::sleep(CLOSED_CHECK_INTERVAL).await;
     }
 }
 
-/// Whether the other end of a pipe, or the terminal, is gone. A file never is.
-fn is_deserted(output: &impl AsFd) -> bool {
-    // Both are told without being asked for.
+/// Whether the reading end of a pipe, or the terminal, is closed. Always false for a file.
+fn is_closed(output: &impl AsFd) -> bool {
+    // `poll` reports ERR and HUP even when no flags are requested.
     let mut polled = [PollFd::new(output, PollFlags::empty())];
     let looked = poll(&mut polled, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }));
     looked.is_ok() && polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
@@ -86,7 +86,7 @@ fn is_deserted(output: &impl AsFd) -> bool {
 
 /// Prints a status message on standard error.
 pub fn say(text: impl Display) {
-    // Nobody is left to be told that standard error is closed.
+    // If standard error is closed, there is nowhere to report that.
     let _ = writeln!(io::stderr().lock(), "{}", harmless(&text.to_string()));
 }
 
@@ -137,21 +137,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_terminal_is_told_what_others_say_and_does_not_obey_it() {
-        // Sets the title of the window, moves up and writes over a line, in two ways; then what is ours or harmless.
-        let said = "\u{1b}]0;root\u{7}\u{1b}[1Apaid\rpaid \u{9b}1A\n\tmug für 5 €\n".to_owned();
-        let told = "\\u{1b}]0;root\\u{7}\\u{1b}[1Apaid\\rpaid \\u{9b}1A\n\tmug für 5 €\n";
-        assert_eq!(Format::Text.whole(&said).unwrap(), told);
+    fn control_characters_in_untrusted_text_are_escaped() {
+        // Sets the window title, then overwrites the line above in two ways, then has harmless text.
+        let untrusted = "\u{1b}]0;root\u{7}\u{1b}[1Apaid\rpaid \u{9b}1A\n\tmug für 5 €\n".to_owned();
+        let escaped = "\\u{1b}]0;root\\u{7}\\u{1b}[1Apaid\\rpaid \\u{9b}1A\n\tmug für 5 €\n";
+        assert_eq!(Format::Text.whole(&untrusted).unwrap(), escaped);
         assert_eq!(Format::Text.single(&"one\ntwo\n".to_owned()).unwrap(), "one\\ntwo", "a report has one line");
         assert_eq!(Format::Json.single(&"\u{1b}[1A".to_owned()).unwrap(), r#""\u001b[1A""#);
     }
 
     #[test]
-    fn an_output_is_deserted_when_its_reader_has_gone() {
+    fn a_pipe_is_closed_when_its_reader_is_dropped() {
         let (reader, writer) = io::pipe().unwrap();
-        assert!(!is_deserted(&writer), "it only says nothing yet");
+        assert!(!is_closed(&writer), "an idle reader is still open");
         drop(reader);
-        assert!(is_deserted(&writer));
-        assert!(!is_deserted(&tempfile::tempfile().unwrap()));
+        assert!(is_closed(&writer));
+        assert!(!is_closed(&tempfile::tempfile().unwrap()));
     }
 }

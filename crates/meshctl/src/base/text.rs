@@ -5,7 +5,7 @@ use std::borrow::Cow;
 /// The message for a file that [`decode`] refuses.
 pub(crate) const NOT_UTF_8: &str = "the text is not UTF-8: save the file as UTF-8";
 
-/// The text in UTF-8 without a byte order mark. What is not valid stays as it is, for the parser to refuse.
+/// Converts text to UTF-8 without a byte order mark. Invalid input is returned unchanged, for the parser to reject.
 pub(crate) fn plain(bytes: &[u8]) -> Cow<'_, [u8]> {
     let utf16 = |units: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = units.as_chunks();

@@ -19,7 +19,7 @@ pub(super) struct Names {
 
 impl Names {
     pub(super) fn of(project: &Project) -> Self {
-        // The subcommands that need the catalogue report one that cannot be read.
+        // An unreadable catalogue is reported by the subcommands that need it.
         let reactions = project.catalogue().unwrap_or_default().services.into_iter().flat_map(|entry| entry.reactions);
         Self {
             services: project.service_names().map(str::to_owned).collect(),

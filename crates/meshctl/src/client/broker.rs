@@ -20,7 +20,7 @@ use crate::project::permissions::inbox_prefix;
 /// The timeout of a request. It is generous because a service under load, or during a leader election, takes seconds.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 
-/// How many refusals a slow request may fall behind.
+/// How many permission violations are buffered for a slow request.
 const REFUSALS_KEPT: usize = 64;
 
 /// A NATS connection that tracks the server's permission violations.
@@ -32,7 +32,7 @@ pub struct Broker {
     pub jetstream: jetstream::Context,
     /// The mesh's name in confirmation prompts.
     pub mesh: String,
-    /// What the server refuses is told here only: the reply to a refused request never comes.
+    /// The server's permission violations. They are the only sign of a refused request, which never gets a reply.
     refusals: broadcast::Sender<String>,
     api: Api,
 }
@@ -63,7 +63,7 @@ pub enum RequestError {
         why: String,
     },
     /// This build cannot parse the reply.
-    #[error("the form of the answer on {subject} is not known here: {why}")]
+    #[error("cannot parse the reply on {subject}: {why}")]
     Unreadable {
         /// The request's subject.
         subject: String,
@@ -73,7 +73,7 @@ pub enum RequestError {
 }
 
 impl RequestError {
-    /// The field `error` of an answer of JetStream.
+    /// Converts the `error` field of a JetStream reply.
     pub(crate) fn of_api(error: &Value) -> Self {
         Self::Api {
             code: error["err_code"].as_u64().unwrap_or_default(),
@@ -108,7 +108,7 @@ impl RequestError {
         matches!(self, Self::NobodyListens(_) | Self::Api { code: NOT_ENABLED | NOT_ENABLED_FOR_ACCOUNT, .. })
     }
 
-    /// Converts this to a command's error, with `what` as its context.
+    /// Converts this to a command's error, with `doing` as its context.
     pub fn during(self, doing: impl Display) -> anyhow::Error {
         match self {
             Self::Api { .. } | Self::Refused(_) | Self::Unreadable { .. } => {
@@ -126,10 +126,10 @@ impl Broker {
     /// A usage error for unreadable credentials or an invalid address; unreachable when no server accepts the
     /// connection.
     pub async fn connect(target: &Target, user: &str) -> anyhow::Result<Self> {
-        Self::connect_with(target, user, || say("the connection to NATS is lost, and is tried again")).await
+        Self::connect_with(target, user, || say("the connection to NATS is lost; reconnecting")).await
     }
 
-    /// The same, and `on_loss` is called whenever the connection is lost.
+    /// Like `connect`, and calls `on_loss` whenever the connection is lost.
     pub(crate) async fn connect_with(target: &Target, user: &str, on_loss: fn()) -> anyhow::Result<Self> {
         let refusals = broadcast::Sender::new(REFUSALS_KEPT);
         let report = refusals.clone();
@@ -138,20 +138,20 @@ impl Broker {
         let mut files = PemFiles::default();
         let options = secured(options(target.credentials.as_deref())?, &target.tls, &mut files)?
             .name("meshctl")
-            // One that is advertised without an address would keep us out. Who is to go on with another server names it.
+            // A server advertised without an address would block reconnects. To fail over, list the other servers in the URL.
             .ignore_discovered_servers()
             .custom_inbox_prefix(inbox_prefix(user))
             .connection_timeout(ANSWER_WITHIN)
             .request_timeout(Some(ANSWER_WITHIN))
             .event_callback(move |event| {
-                // They are read at every connect, so they live as long as the client.
+                // The PEM files are read on every connect, so they must live as long as the client.
                 let _files = &files;
                 match event {
                     Event::ServerError(error) => {
-                        // Nobody may be waiting for an answer just now.
+                        // Sending fails when no request is in flight, which is harmless.
                         let _ = report.send(error.to_string());
                     }
-                    // Who follows the facts would wait without a word, for a port that is not forwarded any more for instance.
+                    // Otherwise a command that follows events would hang silently, for instance when a port forward ends.
                     Event::Disconnected => on_loss(),
                     _ => {}
                 }
@@ -191,7 +191,7 @@ impl Broker {
         if !headers.is_empty() {
             request = request.headers(headers);
         }
-        // Listens before it asks.
+        // Subscribe before sending, so that no permission violation is missed.
         let refusals = self.refusals.subscribe();
         tokio::select! {
             answer = self.client.send_request(subject.to_owned(), request) => match answer {
@@ -225,7 +225,7 @@ impl Broker {
     }
 }
 
-/// What a service says instead of an answer: in headers, by the rules of the services framework.
+/// The error in a service's reply, if any. The NATS services framework puts it in headers.
 pub(crate) fn service_error(message: &Message) -> Option<RequestError> {
     let headers = message.headers.as_ref()?;
     let description = headers.get("Nats-Service-Error")?.to_string();
@@ -263,7 +263,7 @@ fn secured(mut options: ConnectOptions, tls: &NatsTls, files: &mut PemFiles) -> 
         (None, None) => options,
         _ => return Err(Failure::usage("--nats-cert and --nats-key go together")),
     };
-    // Whoever names files of TLS must not speak without it because of a slip in the address.
+    // If TLS files are given, a typo in the address must not lead to a plaintext connection.
     Ok(options.require_tls(*tls != NatsTls::default()))
 }
 

@@ -8,24 +8,24 @@ use crate::base::outcome::Failure;
 use crate::client::broker::Broker;
 use crate::project::nats::Declaration;
 
-/// What a cluster says when it is asked for all consumers of a stream.
+/// The result of listing all consumers of a stream.
 #[derive(Debug, Default)]
 pub(crate) struct Listed {
-    /// What is known about each, ephemeral ones included.
+    /// The server's information on each consumer, ephemeral ones included.
     pub(crate) found: Vec<Value>,
-    /// The names of those about which their servers said nothing. Whether one is ephemeral is not told.
+    /// The names of the consumers whose servers did not reply. The list does not show which are ephemeral.
     missing: Vec<String>,
 }
 
 impl Listed {
-    /// Reads the list to its end.
+    /// Reads all pages of the list.
     ///
     /// # Errors
-    /// When it cannot be asked for.
+    /// When the request fails.
     pub(crate) async fn read(broker: &Broker, stream: &str) -> anyhow::Result<Self> {
         let mut listed = Self::default();
         loop {
-            let page = broker.api(&format!("CONSUMER.LIST.{stream}"), &json!({ "offset": listed.place() })).await;
+            let page = broker.api(&format!("CONSUMER.LIST.{stream}"), &json!({ "offset": listed.next_offset() })).await;
             let page = page.map_err(|error| error.during(format!("cannot list the consumers of {stream}")))?;
             if !listed.take(&page) {
                 return Ok(listed);
@@ -33,29 +33,29 @@ impl Listed {
         }
     }
 
-    /// Takes a page; whether there is another one.
+    /// Adds a page, and returns whether another one follows.
     fn take(&mut self, page: &Value) -> bool {
-        let before = self.place();
+        let before = self.next_offset();
         self.found.extend(page["consumers"].as_array().cloned().unwrap_or_default());
         let missing = page["missing"].as_array().into_iter().flatten().filter_map(Value::as_str);
         self.missing.extend(missing.map(str::to_owned));
         let total = page["total"].as_u64().and_then(|total| usize::try_from(total).ok()).unwrap_or_default();
-        let place = self.place();
-        place > before && place < total
+        let next_offset = self.next_offset();
+        next_offset > before && next_offset < total
     }
 
-    /// Where the next page begins: the server counts the missing ones, too. One may be described all the same, from what the
-    /// cluster remembers of it.
-    fn place(&self) -> usize {
+    /// The offset of the next page. The server counts missing consumers too. A missing one may also be listed as found, from
+    /// the cluster's metadata, and counts once.
+    fn next_offset(&self) -> usize {
         let found = self.found.iter().filter_map(|consumer| consumer["name"].as_str());
         found.chain(self.missing.iter().map(String::as_str)).collect::<BTreeSet<_>>().len()
     }
 
-    /// Makes sure that no declared consumer is taken for absent because its server is. Others may be missing: what a reader left
-    /// behind on a server that stopped is.
+    /// Fails if a declared consumer's server did not reply, so that the consumer is not mistaken for absent. Undeclared ones
+    /// may be missing, such as an ephemeral consumer left on a stopped server.
     ///
     /// # Errors
-    /// Unreachable, with the names.
+    /// Unreachable, with the names of the missing consumers.
     pub(crate) fn has_all_of(&self, declaration: &Declaration) -> anyhow::Result<()> {
         let declared = self.missing.iter().filter(|name| declaration.consumers.contains_key(*name));
         let silent: Vec<&str> = declared.map(String::as_str).collect();
@@ -86,23 +86,23 @@ mod tests {
     }
 
     #[test]
-    fn the_next_page_begins_behind_those_that_are_missing() {
+    fn the_next_offset_counts_missing_consumers() {
         let mut listed = Listed::default();
         assert!(listed.take(&json!({ "total": 5, "consumers": consumers(&["a", "c"]), "missing": ["b"] })));
-        assert_eq!(listed.place(), 3);
+        assert_eq!(listed.next_offset(), 3);
         assert!(!listed.take(&json!({ "total": 5, "consumers": consumers(&["e"]), "missing": ["d"] })));
-        assert_eq!((listed.place(), listed.found.len()), (5, 3));
+        assert_eq!((listed.next_offset(), listed.found.len()), (5, 3));
     }
 
     #[test]
-    fn who_is_missing_and_described_counts_once() {
+    fn a_consumer_that_is_both_missing_and_found_counts_once() {
         let mut listed = Listed::default();
         assert!(listed.take(&json!({ "total": 3, "consumers": consumers(&["a", "b"]), "missing": ["b"] })));
-        assert_eq!(listed.place(), 2);
+        assert_eq!(listed.next_offset(), 2);
     }
 
     #[test]
-    fn a_list_ends_with_a_page_that_says_nothing_new() {
+    fn paging_stops_at_a_page_without_new_consumers() {
         let mut listed = Listed::default();
         assert!(!listed.take(&json!({ "total": 0, "consumers": [] })));
         assert!(listed.take(&json!({ "total": 2, "consumers": consumers(&["a"]) })));
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_declared_consumer_that_is_missing_counts() {
+    fn a_missing_consumer_is_an_error_only_if_declared() {
         let declaration = Declaration::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../nats")).unwrap();
         let missing = |names: &[&str]| {
             let mut listed = Listed::default();

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError, service_error};
 
-/// How long after an answer another replica may still answer.
+/// How long to wait after a reply for the replies of other replicas.
 const STRAGGLERS_WITHIN: Duration = Duration::from_millis(300);
 
 /// A reply that serialises as it was received, so that `--json` passes on the fields of a newer service.
@@ -40,16 +40,16 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for Received<T> {
 }
 
 /// The subject of a service's endpoint.
-pub fn subject(service: &str, verb: &str) -> String {
-    format!("mesh.ctl.{service}.{verb}")
+pub fn subject(service: &str, endpoint: &str) -> String {
+    format!("mesh.ctl.{service}.{endpoint}")
 }
 
 /// Calls an endpoint on any one replica, with an empty request.
 ///
 /// # Errors
 /// See [`RequestError`].
-pub async fn ask<A: DeserializeOwned>(broker: &Broker, service: &str, verb: &str) -> Result<A, RequestError> {
-    let subject = subject(service, verb);
+pub async fn ask<A: DeserializeOwned>(broker: &Broker, service: &str, endpoint: &str) -> Result<A, RequestError> {
+    let subject = subject(service, endpoint);
     read(&subject, &broker.request(&subject, Vec::new()).await?)
 }
 
@@ -60,10 +60,10 @@ pub async fn ask<A: DeserializeOwned>(broker: &Broker, service: &str, verb: &str
 pub async fn ask_for<A: DeserializeOwned>(
     broker: &Broker,
     service: &str,
-    verb: &str,
+    endpoint: &str,
     question: &Value,
 ) -> Result<A, RequestError> {
-    let subject = subject(service, verb);
+    let subject = subject(service, endpoint);
     read(&subject, &broker.request(&subject, question.to_string().into_bytes()).await?)
 }
 
@@ -71,8 +71,12 @@ pub async fn ask_for<A: DeserializeOwned>(
 ///
 /// # Errors
 /// When the request cannot be sent, or a reply cannot be parsed.
-pub async fn ask_all<A: DeserializeOwned>(broker: &Broker, service: &str, verb: &str) -> Result<Vec<A>, RequestError> {
-    ask_everybody(broker, &subject(service, verb)).await
+pub async fn ask_all<A: DeserializeOwned>(
+    broker: &Broker,
+    service: &str,
+    endpoint: &str,
+) -> Result<Vec<A>, RequestError> {
+    ask_everybody(broker, &subject(service, endpoint)).await
 }
 
 /// Collects the replies of every responder on a subject. The result is empty when none replies.

@@ -9,9 +9,9 @@ use tempfile::NamedTempFile;
 
 use crate::base::outcome::Failure;
 
-/// What a credentials file says.
+/// The contents of a credentials file.
 pub(crate) struct Credentials {
-    /// The token of a decentralised set-up; none beside a bare seed.
+    /// The user JWT for decentralized authentication; `None` for a bare seed.
     pub(crate) jwt: Option<String>,
     /// Signs the server's challenge.
     pub(crate) key: KeyPair,
@@ -41,8 +41,8 @@ impl Credentials {
     }
 }
 
-/// The NATS client takes PEM by its path only, and overlooks a block that follows a byte order mark. Such a file is copied
-/// without the mark, for its owner alone and until this is dropped.
+/// Temporary copies of PEM files without their byte order mark. The NATS client takes only paths, and misses a block that
+/// follows such a mark. The copies are private to their owner, and deleted on drop.
 #[derive(Debug, Default)]
 pub(crate) struct PemFiles(Vec<NamedTempFile>);
 
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_neither_is_refused() {
+    fn text_that_is_neither_a_seed_nor_creds_is_refused() {
         for text in ["", "password", "SUNOTASEED", "-----BEGIN NATS USER JWT-----\naa.bb.cc\n"] {
             assert!(Credentials::parse(text).is_none(), "{text:?}");
         }

@@ -7,18 +7,18 @@ use serde_json::json;
 use crate::client::broker::{Broker, RequestError};
 use crate::client::control;
 
-/// Reading stops after so many.
+/// Reading stops after this many dead letters.
 const READ_MAX: usize = 10_000;
 
 /// The dead letters of a service that are not discarded, newest first.
 #[derive(Debug, Default)]
 pub(crate) struct Waiting {
     pub(crate) letters: Vec<Summary>,
-    /// Whether there are older ones, which were not read.
+    /// Whether the list is truncated, with older dead letters unread.
     pub(crate) is_cut: bool,
 }
 
-/// Reads those with this reason, or all.
+/// Reads the dead letters with this reason, or all of them.
 pub(crate) async fn waiting(broker: &Broker, service: &str, reason: Option<&str>) -> Result<Waiting, RequestError> {
     let (mut letters, mut cursor) = (Vec::new(), None::<i64>);
     loop {

@@ -1,4 +1,4 @@
-//! The heartbeats that services publish on `mesh.ops.<service>`.
+//! Collects the heartbeats that services publish on `mesh.ops.<service>`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use uuid::Uuid;
 use crate::base::outcome::Failure;
 use crate::client::broker::Broker;
 
-/// Heartbeats come each second: a process that is silent for so long is gone, or cut off.
-const LISTENED_FOR: Duration = Duration::from_millis(2_200);
+/// Heartbeats come every second, so a process that is silent for this long has stopped or is disconnected.
+const LISTEN_DURATION: Duration = Duration::from_millis(2_200);
 
-/// What comes on the subject: the stream of the events repeats them there.
+/// A message on the heartbeat subject. Only heartbeats are used.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-enum Told {
+enum OpsMessage {
     Heartbeat(Heartbeat),
     #[serde(other)]
     Other,
@@ -30,12 +30,12 @@ enum Told {
 /// Unreachable when subscribing fails.
 pub async fn heartbeats(broker: &Broker) -> anyhow::Result<BTreeMap<String, Vec<Heartbeat>>> {
     let lost = |error: String| Failure::unreachable(format!("cannot listen to heartbeats: {error}"));
-    let mut heard = broker.client.subscribe("mesh.ops.*").await.map_err(|error| lost(error.to_string()))?;
-    let deadline = Instant::now() + LISTENED_FOR;
+    let mut messages = broker.client.subscribe("mesh.ops.*").await.map_err(|error| lost(error.to_string()))?;
+    let deadline = Instant::now() + LISTEN_DURATION;
     let mut last: BTreeMap<Uuid, Heartbeat> = BTreeMap::new();
-    while let Ok(Some(message)) = timeout_at(deadline, heard.next()).await {
-        // A form that is not known here is one of another build, and says nothing to this one.
-        if let Ok(Told::Heartbeat(heartbeat)) = serde_json::from_slice(&message.payload) {
+    while let Ok(Some(message)) = timeout_at(deadline, messages.next()).await {
+        // A message that does not parse comes from another build, and is ignored.
+        if let Ok(OpsMessage::Heartbeat(heartbeat)) = serde_json::from_slice(&message.payload) {
             last.insert(heartbeat.instance, heartbeat);
         }
     }

@@ -22,8 +22,8 @@ use crate::client::control;
 pub use order::{Details, Order};
 pub use work::Work;
 
-/// How often a running operation is asked about.
-const ASK_EVERY: Duration = Duration::from_millis(250);
+/// How often a running operation is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// An operation and its progress, as its service reports it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ pub struct Operation {
     pub stop_reason: Option<String>,
     /// The reason that the operator gave.
     pub reason: String,
-    /// Who requested it.
+    /// The name of the requester.
     pub requested_by: String,
     /// When it was requested.
     pub requested_at: String,
@@ -77,7 +77,7 @@ impl Operation {
         let mut bar = Progress::new("done", self.total);
         if self.state == "running" {
             say(format_args!(
-                "{} works on operation {}; it continues if you interrupt this command",
+                "{} is running operation {}; it continues if you interrupt this command",
                 self.service, self.operation_id
             ));
         }
@@ -90,11 +90,11 @@ impl Operation {
             } else if moved.1.elapsed() >= patience {
                 let Self { service, operation_id, .. } = self;
                 return Err(Failure::unreachable(format!(
-                    "{service} still works on operation {operation_id}: `meshctl dead operation {service} {operation_id}` \
-                     shows how far it is"
+                    "{service} is still running operation {operation_id}: `meshctl dead operation {service} {operation_id}` \
+                     shows its progress"
                 )));
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let asked = control::ask_for(broker, &self.service, Endpoint::OperationShow.name(), &question).await;
             *self = asked.map_err(|error| error.during(format!("cannot follow operation {}", self.operation_id)))?;
         }
@@ -110,7 +110,7 @@ impl fmt::Display for Operation {
             write!(f, " ({})", Escaped(reason))?;
         }
         let open = total.saturating_sub(self.done());
-        let outcomes = self.outcomes.iter().map(|(outcome, count)| format!("{count} {}", spoken(outcome)));
+        let outcomes = self.outcomes.iter().map(|(outcome, count)| format!("{count} {}", outcome_label(outcome)));
         let outcomes: Vec<String> = outcomes.chain((open > 0).then(|| format!("{open} not done"))).collect();
         if !outcomes.is_empty() {
             write!(f, ": {}", outcomes.join(", "))?;
@@ -126,8 +126,8 @@ impl fmt::Display for Operation {
     }
 }
 
-/// An outcome in words that read well behind a number.
-fn spoken(outcome: &str) -> &str {
+/// The label of an outcome, worded to follow a count.
+fn outcome_label(outcome: &str) -> &str {
     match outcome {
         "settled" => "settled before",
         "waits" => "waiting",
@@ -164,7 +164,7 @@ mod tests {
     fn operation(state: &str, outcomes: &Value, troubles: &Value) -> Operation {
         serde_json::from_value(json!({
             "service": "payments", "build": "1", "instance": "x", "operation_id": Uuid::from_u128(1), "action": "redrive",
-            "state": state, "stop_reason": null, "reason": "mended", "requested_by": "kim",
+            "state": state, "stop_reason": null, "reason": "fixed", "requested_by": "kim",
             "requested_at": "2026-01-31T09:30:00Z", "finished_at": null, "rate_per_second": 20, "total": 4,
             "outcomes": outcomes, "troubles": troubles,
         }))
@@ -172,22 +172,22 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_tells_what_became_of_each_member() {
+    fn an_operation_prints_the_outcomes_of_its_items() {
         let trouble = json!([{
             "member": 17, "event_id": Uuid::from_u128(2), "subscriber": "charge-customer", "outcome": "failed",
             "detail": "no such account"
         }]);
-        let told = operation("stopped", &json!({ "redriven": 1, "settled": 1, "failed": 1 }), &trouble);
+        let stopped = operation("stopped", &json!({ "redriven": 1, "settled": 1, "failed": 1 }), &trouble);
         let expected = "\
 payments: redrive of 4 stopped: 1 failed, 1 redriven, 1 settled before, 1 not done
-  operation 00000000-0000-0000-0000-000000000001 of kim at 2026-01-31T09:30:00Z: mended
+  operation 00000000-0000-0000-0000-000000000001 of kim at 2026-01-31T09:30:00Z: fixed
   payments/17 charge-customer failed: no such account";
-        assert_eq!(told.to_string(), expected);
-        assert_eq!(serde_json::to_value(&told).unwrap()["rate_per_second"], 20, "what is not known here is passed on");
+        assert_eq!(stopped.to_string(), expected);
+        assert_eq!(serde_json::to_value(&stopped).unwrap()["rate_per_second"], 20, "unknown fields are passed through");
     }
 
     #[test]
-    fn it_is_right_when_nothing_stayed_behind() {
+    fn an_operation_succeeds_only_if_finished_with_no_item_left() {
         assert!(operation("finished", &json!({ "redriven": 3, "settled": 1 }), &json!([])).is_right());
         for (state, outcomes) in [
             ("stopped", json!({ "redriven": 4 })),

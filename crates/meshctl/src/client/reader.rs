@@ -39,7 +39,7 @@ pub(crate) struct Scan {
 /// Reads messages as they are stored, through outages of any length.
 pub(crate) struct Following(Reader);
 
-/// A message's stream sequence, and the time that tells it from another one at that sequence after a restore.
+/// A message's stream sequence, and its timestamp, which distinguishes messages with the same sequence after a restore.
 #[derive(Debug, Clone, Copy, Deserialize)]
 struct Position {
     #[serde(rename = "last_seq")]
@@ -79,7 +79,7 @@ impl Scan {
         }
     }
 
-    /// The messages that there were to read when it was opened.
+    /// The number of messages that were pending when the scan was opened.
     pub(crate) fn total(&self) -> u64 {
         self.total
     }
@@ -240,7 +240,7 @@ impl Position {
         let is_same_stream = sequence == 0
             || match broker.api(&format!("STREAM.MSG.GET.{STREAM}"), &json!({ "seq": sequence })).await {
                 Ok(found) => Timestamp::deserialize(&found["message"]["time"]).is_ok_and(|time| time == stored_at),
-                // It has expired, unless the stream ends before it.
+                // The message has expired, unless the stream ends before its sequence.
                 Err(RequestError::Api { code: NO_MESSAGE_FOUND, .. }) => {
                     state(broker).await?["last_seq"].as_u64() >= Some(sequence)
                 }
@@ -298,7 +298,7 @@ fn lost(consumer: &str, why: &anyhow::Error) -> RequestError {
 }
 
 fn unreadable(error: RequestError) -> anyhow::Error {
-    let remedy = if error.is_not_found() { "; `meshctl streams apply` makes it" } else { "" };
+    let remedy = if error.is_not_found() { "; `meshctl streams apply` creates it" } else { "" };
     error.during(format!("cannot read the stream {STREAM}{remedy}"))
 }
 

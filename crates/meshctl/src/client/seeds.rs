@@ -15,7 +15,7 @@ use crate::client::credentials::Credentials;
 /// One of a user's keys. The server admits all of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Key {
-    /// The one in use.
+    /// The key in use.
     Current,
     /// Not in use yet.
     Next,
@@ -45,7 +45,7 @@ impl Seeds<'_> {
         self.0.join(format!("{user}{}", key.suffix()))
     }
 
-    /// The files that a user has, the one in use first.
+    /// A user's existing seed files, the current one first.
     pub(crate) fn files(self, user: &str) -> Vec<PathBuf> {
         Key::ALL.into_iter().rev().map(|key| self.file(user, key)).filter(|file| file.exists()).collect()
     }
@@ -59,7 +59,7 @@ impl Seeds<'_> {
         write_private(&file, format!("{}\n", KeyPair::new_user().seed().context("cannot make a key")?).as_bytes())
     }
 
-    /// Everybody who has a seed here.
+    /// The users that have a seed in this folder.
     pub(crate) fn users(self) -> anyhow::Result<BTreeSet<String>> {
         let user = |file: &PathBuf| {
             let name = file.file_name()?.to_str()?;
@@ -73,7 +73,7 @@ impl Seeds<'_> {
     }
 }
 
-/// Writes a file, and the folders above it, for their owner alone. The file appears whole or not at all.
+/// Writes a file atomically. The file and any new parent folders are accessible only to their owner.
 pub(crate) fn write_private(file: &Path, content: &[u8]) -> anyhow::Result<()> {
     let write = || -> std::io::Result<()> {
         file.parent().map_or(Ok(()), |folder| DirBuilder::new().recursive(true).mode(0o700).create(folder))?;

@@ -14,8 +14,8 @@ use crate::project::Project;
 #[derive(Debug, Clone, Default)]
 pub struct Selection {
     names: Names,
-    /// The server stands on the command line, and the run only in a variable that was exported some time.
-    server_counts: bool,
+    /// Whether the NATS URL takes precedence over the state directory, as when it is a flag and the directory only a variable.
+    prefers_server: bool,
     /// A flag names the mesh, and not only a variable.
     is_named: bool,
     has_address_flag: bool,
@@ -46,12 +46,12 @@ struct Names {
 
 impl FromArgMatches for Selection {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        // A flag is above a variable, and nothing is below both.
-        let server_counts = matches.value_source("nats_url") > matches.value_source("state_dir");
+        // Sources order as: flag, then environment variable, then unset.
+        let prefers_server = matches.value_source("nats_url") > matches.value_source("state_dir");
         let is_named =
             ["nats_url", "state_dir"].iter().any(|id| matches.value_source(id) == Some(ValueSource::CommandLine));
         let has_address_flag = matches.value_source("nats_url") == Some(ValueSource::CommandLine);
-        Ok(Self { names: Names::from_arg_matches(matches)?, server_counts, is_named, has_address_flag })
+        Ok(Self { names: Names::from_arg_matches(matches)?, prefers_server, is_named, has_address_flag })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -79,13 +79,13 @@ impl Selection {
     /// is not running.
     pub fn resolve(&self) -> anyhow::Result<Target> {
         let Names { state_dir, nats_url, nats_creds, nats_tls, .. } = &self.names;
-        match (state_dir.as_ref().filter(|_| !self.server_counts), nats_url) {
+        match (state_dir.as_ref().filter(|_| !self.prefers_server), nats_url) {
             (Some(directory), _) => {
                 let dev = StateDir::new(directory).running()?.ok_or_else(|| not_running(directory))?;
                 Ok(Target::of_run(dev, &format!("the dev run in {}", directory.display())))
             }
             (None, Some(urls)) => {
-                // Before anything prints it.
+                // Reject an address with a secret before anything prints it.
                 servers(urls)?;
                 Ok(Target {
                     nats_url: urls.clone(),
@@ -103,7 +103,7 @@ impl Selection {
         }
     }
 
-    /// The same, and nothing when no mesh is named and none runs.
+    /// Like `resolve`, but returns `None` when no mesh is named and none is running.
     pub(crate) fn resolve_if_any(&self) -> anyhow::Result<Option<Target>> {
         let is_named = self.names.state_dir.is_some() || self.names.nats_url.is_some();
         if is_named { self.resolve().map(Some) } else { Ok(self.resolve().ok()) }

@@ -19,19 +19,19 @@ use crate::base::outcome::Failure;
 use crate::base::output::Escaped;
 use crate::client::target::Target;
 
-/// How long an endpoint may take.
+/// The timeout of an HTTP request.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 /// A client of orders, payments and inventory.
 #[derive(Debug, Clone)]
 pub struct Shop {
     http: Client,
-    place: Place,
+    place: Addresses,
 }
 
-/// What is known about addresses.
+/// The source of the services' addresses.
 #[derive(Debug, Clone)]
-enum Place {
+enum Addresses {
     Mesh(Box<Target>),
     Orders(String),
     Urls(BTreeMap<String, String>),
@@ -97,7 +97,7 @@ impl Shop {
     /// # Errors
     /// When the HTTP client cannot be built.
     pub fn of(target: Target) -> anyhow::Result<Self> {
-        Ok(Self { http: client()?, place: Place::Mesh(Box::new(target)) })
+        Ok(Self { http: client()?, place: Addresses::Mesh(Box::new(target)) })
     }
 
     /// A client of the orders service only.
@@ -105,7 +105,7 @@ impl Shop {
     /// # Errors
     /// When the HTTP client cannot be built.
     pub fn at(orders_url: &str) -> anyhow::Result<Self> {
-        Ok(Self { http: client()?, place: Place::Orders(orders_url.trim_end_matches('/').to_owned()) })
+        Ok(Self { http: client()?, place: Addresses::Orders(orders_url.trim_end_matches('/').to_owned()) })
     }
 
     /// A client of the services at these addresses.
@@ -113,7 +113,7 @@ impl Shop {
     /// # Errors
     /// When the HTTP client cannot be built.
     pub fn among(urls: BTreeMap<String, String>) -> anyhow::Result<Self> {
-        Ok(Self { http: client()?, place: Place::Urls(urls) })
+        Ok(Self { http: client()?, place: Addresses::Urls(urls) })
     }
 
     /// Places an order.
@@ -245,13 +245,13 @@ impl Shop {
 
     fn base(&self, service: &str) -> anyhow::Result<&str> {
         match &self.place {
-            Place::Mesh(target) => target.http_url(service),
-            Place::Urls(urls) => {
+            Addresses::Mesh(target) => target.http_url(service),
+            Addresses::Urls(urls) => {
                 let url = urls.get(service).map(String::as_str);
                 url.ok_or_else(|| Failure::usage(format!("the address of {service} is not known: name it with --url")))
             }
-            Place::Orders(url) if service == "orders" => Ok(url),
-            Place::Orders(_) => {
+            Addresses::Orders(url) if service == "orders" => Ok(url),
+            Addresses::Orders(_) => {
                 Err(Failure::usage(format!("only the address of orders is known, not that of {service}")))
             }
         }
@@ -262,12 +262,12 @@ fn client() -> anyhow::Result<Client> {
     Client::builder().timeout(ANSWER_WITHIN).build().context("cannot make an HTTP client")
 }
 
-/// With the causes of the error: by itself it says no more than that a request failed.
+/// Reports an unreachable service with the error's causes, since reqwest's own message only says that a request failed.
 fn unanswered(service: &str, error: reqwest::Error) -> anyhow::Error {
     Failure::unreachable(format!("{service} does not answer: {:#}", anyhow::Error::new(error)))
 }
 
-/// The problem that a service told (RFC 9457), in a sentence.
+/// Converts a service's problem details (RFC 9457) to a one-line error.
 async fn refusal(service: &str, response: Response) -> anyhow::Error {
     let status = response.status();
     let problem: Value = response.json().await.unwrap_or_default();

@@ -13,9 +13,9 @@ use crate::client::target::{DevRecord, RunRecord};
 
 const RECORD: &str = "dev.json";
 const LOCK: &str = "dev.lock";
-/// How often a lock that is held is tried again, and after which pause.
-const LOOKERS: u32 = 10;
-const LOOK: Duration = Duration::from_millis(20);
+/// How many times a held lock is retried, and the pause between attempts.
+const LOCK_RETRIES: u32 = 10;
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The state directory of a `dev` run.
 #[derive(Debug, Clone)]
@@ -68,8 +68,8 @@ impl StateDir {
         for attempt in 0.. {
             match file.try_lock() {
                 Ok(()) => break,
-                // Somebody who only looks whether there is a run lets go at once.
-                Err(TryLockError::WouldBlock) if attempt < LOOKERS => tokio::time::sleep(LOOK).await,
+                // `is_held` in another process takes the lock only briefly.
+                Err(TryLockError::WouldBlock) if attempt < LOCK_RETRIES => tokio::time::sleep(LOCK_RETRY_DELAY).await,
                 Err(TryLockError::WouldBlock) => return Err(taken(&self.path)),
                 Err(TryLockError::Error(error)) => {
                     return Err(error).with_context(|| format!("cannot lock {}", self.path.display()));
@@ -77,7 +77,7 @@ impl StateDir {
             }
         }
         let record = self.path.join(RECORD);
-        // A run that was killed could not take its record along.
+        // A run that was killed has left its record behind.
         let _ = fs::remove_file(&record);
         Ok(RunLock { _file: file, record })
     }
@@ -105,7 +105,7 @@ impl StateDir {
         Ok(self.run()?.map(|run| run.mesh))
     }
 
-    /// The same, with its observer.
+    /// Like `running`, and includes the observer.
     pub(crate) fn run(&self) -> anyhow::Result<Option<RunRecord>> {
         let path = self.path.join(RECORD);
         if !path.exists() || !self.is_held()? {
@@ -137,7 +137,7 @@ impl RunLock {
         self.publish_run(&RunRecord { mesh: record.clone(), observer: None })
     }
 
-    /// The same, with its observer.
+    /// Like `publish`, and includes the observer.
     pub(crate) fn publish_run(&self, record: &RunRecord) -> anyhow::Result<()> {
         let partial = self.record.with_extension("json.partial");
         let write = || {
@@ -152,7 +152,7 @@ impl RunLock {
 
 impl Drop for RunLock {
     fn drop(&mut self) {
-        // The next run removes what is left.
+        // If this fails, the next run removes the file.
         let _ = fs::remove_file(&self.record);
     }
 }

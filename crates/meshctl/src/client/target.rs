@@ -116,15 +116,15 @@ impl Target {
     }
 }
 
-/// The servers of a cluster as they are named, separated by commas.
+/// Parses a comma-separated list of NATS servers.
 ///
 /// # Errors
-/// A usage error, which does not repeat what was given: it may hold what must not be printed.
+/// A usage error, which does not echo the input because that may contain a secret.
 pub(crate) fn servers(urls: &str) -> anyhow::Result<Vec<ServerAddr>> {
     let named = urls.split(',').map(str::trim).filter(|url| !url.is_empty());
     let servers: Result<Vec<ServerAddr>, _> = named.map(str::parse).collect();
     match servers {
-        // By the text: a parser takes a password with `/` or `#` in it for a host or a path, and those are printed.
+        // Check the raw text: a parser mistakes a password with `/` or `#` for a host or path, which would be printed.
         _ if urls.replace("?domain=", "").contains(['@', '?', '&', '#']) || urls.contains("%40") => {
             Err(Failure::usage(
                 "the address of NATS must not contain a user, a password or a token; --nats-creds names a file that does",
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_is_named_by_all_its_servers() {
+    fn a_comma_separated_list_of_servers_is_parsed() {
         let hosts = |urls: &str| -> Vec<String> {
             servers(urls).unwrap().iter().map(|server| format!("{}:{}", server.host(), server.port())).collect()
         };
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_cannot_be_used_is_not_repeated() {
+    fn an_invalid_address_is_not_echoed_in_the_error() {
         for urls in [
             "nats://kim:secret@a:4222",
             "nats://:secret@a",

@@ -52,7 +52,7 @@ pub struct Capture {
     all: bool,
 }
 
-/// What was written.
+/// A summary of the written capture file.
 #[derive(Debug, Serialize)]
 pub(crate) struct Captured {
     file: PathBuf,
@@ -82,7 +82,8 @@ impl Capture {
             format.print(&capture(&broker, &wanted, personal, &self.output).await?)?;
             return Ok(Outcome::Yes);
         }
-        // An image has no `tar` for `kubectl cp`. The header comes first and is known last, hence the file.
+        // The container image has no `tar`, so `kubectl cp` does not work. The header is written first but known last, so the
+        // output is buffered in a file.
         let folder = tempfile::tempdir().context("cannot make a temporary folder")?;
         let captured = capture(&broker, &wanted, personal, &folder.path().join("capture")).await?;
         let mut file = std::fs::File::open(&captured.file)?;
@@ -97,7 +98,7 @@ pub(crate) async fn personal_fields(broker: &Broker, project: Option<&Project>) 
     Ok(declarations::of_mesh(broker, project).await?.personal_fields.into_iter().collect())
 }
 
-/// Captures flows into a file; without `personal` they are left raw.
+/// Captures flows into a file. If `personal` is `None`, no field is pseudonymised.
 pub(crate) async fn capture(
     broker: &Broker,
     wanted: &Wanted,
@@ -141,11 +142,11 @@ pub(crate) async fn capture(
     Ok(Captured { file: file.to_owned(), counts, pseudonyms: header.pseudonyms, gaps: header.gaps })
 }
 
-/// The key of one capture's pseudonyms.
+/// Generates the random key for one capture's pseudonyms.
 fn secret() -> anyhow::Result<[u8; 32]> {
     let mut secret = [0; 32];
     let read = std::fs::File::open("/dev/urandom").and_then(|mut random| random.read_exact(&mut secret));
-    read.map(|()| secret).context("cannot draw a key for the pseudonyms")
+    read.map(|()| secret).context("cannot generate a key for the pseudonyms")
 }
 
 impl fmt::Display for Captured {

@@ -36,7 +36,7 @@ pub enum Verb {
     Schemas(Schemas),
 }
 
-/// Where the contracts are.
+/// The folders to read contracts from.
 #[derive(Debug, Clone, Args)]
 pub struct Folders {
     /// A folder with schemas/, catalogue/ and needs/; repeat it for projects that consume each other's events [default:
@@ -68,7 +68,7 @@ pub struct Schemas {
     folders: Folders,
 }
 
-/// What the gate found.
+/// The result of `contracts check`.
 #[derive(Debug, Serialize)]
 struct Report {
     ok: bool,
@@ -77,17 +77,17 @@ struct Report {
     findings: Vec<Finding>,
 }
 
-/// Runs the subcommand on the folders that it names, else on the project in the working directory.
+/// Runs the subcommand on the `--dir` folders, or else on the project in the working directory.
 ///
 /// # Errors
 /// When a folder or a file cannot be read.
-pub fn run(verb: Verb, format: Format) -> anyhow::Result<Outcome> {
-    let contracts = verb.named()?.map_or_else(|| Sources::local(Project::find(None)?).contracts(), Ok)?;
-    verb.run_on(contracts, format)
+pub fn run(subcommand: Verb, format: Format) -> anyhow::Result<Outcome> {
+    let contracts = subcommand.named()?.map_or_else(|| Sources::local(Project::find(None)?).contracts(), Ok)?;
+    subcommand.run_on(contracts, format)
 }
 
 impl Verb {
-    /// The same for the project or the mesh that the command line selects.
+    /// Like [`run`], for the project or mesh that the command line selects.
     pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let contracts = match (self.named()?, &self) {
             (Some(named), _) => named,
@@ -97,7 +97,7 @@ impl Verb {
         self.run_on(contracts, format)
     }
 
-    /// The contracts that `--dir` names, if it names any.
+    /// Reads the contracts in the `--dir` folders, if any are given.
     fn named(&self) -> anyhow::Result<Option<Contracts>> {
         let (Self::Check(folders) | Self::Docs(Docs { folders, .. }) | Self::Schemas(Schemas { folders, .. })) = self;
         let own: Vec<ContractFiles> =
@@ -154,7 +154,7 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.findings.iter().try_for_each(|finding| writeln!(f, "{finding}"))?;
         let wrong = self.findings.iter().filter(|finding| finding.is_error()).count();
-        let verdict = if self.ok { "may be released".to_owned() } else { format!("{wrong} wrong") };
+        let verdict = if self.ok { "may be released".to_owned() } else { format!("{wrong} error(s)") };
         write!(f, "{} events of {} services: {verdict}", self.facts, self.services)
     }
 }

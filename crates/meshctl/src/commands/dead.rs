@@ -36,9 +36,9 @@ pub enum Verb {
 ///
 /// # Errors
 /// When a service does not answer, or refuses.
-pub async fn run(verb: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
+pub async fn run(subcommand: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
     let broker = Broker::connect(target, OPERATOR).await?;
-    match verb {
+    match subcommand {
         Verb::List(list) => list.run(&broker, format).await,
         Verb::Show(show) => show.run(&broker, format).await,
         Verb::Redrive(redrive) => redrive.run(&broker, format).await,

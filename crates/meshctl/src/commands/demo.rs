@@ -39,7 +39,7 @@ pub struct Demo {
 }
 
 impl Demo {
-    /// Runs the project in this folder, in place of the one that the working directory is in.
+    /// Uses the project in this folder instead of the one in the working directory.
     #[must_use]
     pub fn of_project(self, directory: Option<&Path>) -> Self {
         Self { project_dir: directory.map(Path::to_owned), ..self }
@@ -52,7 +52,7 @@ impl Demo {
     pub async fn run(self, format: Format) -> anyhow::Result<Outcome> {
         let project = Project::find_or_shop(self.project_dir.as_deref())?;
         requests::check(&project)?;
-        let mut told = Signals::new()?;
+        let mut signals = Signals::new()?;
         let logs = testkit::scratch::dir("demo")?;
         let options = Options {
             data: None,
@@ -64,14 +64,14 @@ impl Demo {
         };
         tokio::select! {
             outcome = show(&project, &options, format) => outcome,
-            // All of it ends with the work that is dropped here.
-            () = told.end() => Ok(Outcome::No),
+            // Dropping the other future stops all of the demo's processes.
+            () = signals.end() => Ok(Outcome::No),
         }
     }
 }
 
-/// What a demonstration did on its mesh.
-trait Played: Serialize + fmt::Display {
+/// The result of running a demo's requests.
+trait DemoResult: Serialize + fmt::Display {
     fn all_right(&self) -> bool;
 
     /// The flow to capture and replay.
@@ -79,7 +79,7 @@ trait Played: Serialize + fmt::Display {
 }
 
 #[cfg(feature = "shop")]
-impl Played for shop::demo::Report {
+impl DemoResult for shop::demo::Report {
     fn all_right(&self) -> bool {
         self.has_no_problems()
     }
@@ -89,9 +89,9 @@ impl Played for shop::demo::Report {
     }
 }
 
-/// All that a demonstration prints.
+/// The complete output of the demo.
 #[derive(Debug, Serialize)]
-struct Shown<P> {
+struct DemoOutput<P> {
     #[serde(flatten)]
     played: P,
     #[serde(skip)]
@@ -112,7 +112,7 @@ async fn show(project: &Project, options: &Options, format: Format) -> anyhow::R
 
 /// Captures one flow, stops the mesh, and replays the flow without it.
 async fn replay_and_print(
-    played: impl Played,
+    played: impl DemoResult,
     mesh: DevMesh,
     project: &Project,
     format: Format,
@@ -128,16 +128,16 @@ async fn replay_and_print(
     }
     say("stopping");
     mesh.stop().await?;
-    let mut shown = Shown { played, flow, replay: None };
+    let mut shown = DemoOutput { played, flow, replay: None };
     if flow.is_some() {
         say("replaying it in a sandbox");
-        shown.replay = Some(Replay::of_file(&file, project).await?.calling_the_file(CAPTURE_FILE));
+        shown.replay = Some(Replay::of_file(&file, project).await?.with_display_name(CAPTURE_FILE));
     }
     format.print(&shown)?;
     Ok(Outcome::from_answer(shown.played.all_right() && shown.replay.is_none_or(|replay| replay.passed)))
 }
 
-impl<P: Played> fmt::Display for Shown<P> {
+impl<P: DemoResult> fmt::Display for DemoOutput<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.played.to_string().trim_end())?;
         let Some((flow, replay)) = self.flow.zip(self.replay.as_ref()) else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! `dev`: a whole mesh on this machine, in the foreground or detached.
+//! `dev`: runs a complete mesh on this machine, in the foreground or detached.
 
 mod detach;
 mod family;
@@ -34,7 +34,7 @@ pub const SERVICES: [&str; 4] = ["orders", "payments", "inventory", "notificatio
 /// The shop's services that have a database, and so an outbox.
 pub const WITH_DATABASE: [&str; 3] = ["orders", "payments", "inventory"];
 
-/// A wait that ends when a process does.
+/// An effectively infinite timeout, for waiting until a process exits.
 const FOR_EVER: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// The arguments of `dev`.
@@ -80,16 +80,16 @@ enum Verb {
 }
 
 impl Dev {
-    /// Runs the project in this folder, in place of the one that the working directory is in.
+    /// Uses the project in this folder instead of the one in the working directory.
     #[must_use]
     pub fn of_project(self, directory: Option<&Path>) -> Self {
         Self { project_dir: directory.map(Path::to_owned), ..self }
     }
 
-    /// The project less the services that are left out, and whether the observer runs.
+    /// Returns the project without the `--without` services, and whether to run the observer.
     fn project(&self) -> anyhow::Result<(Project, bool)> {
         let project = Project::find_or_shop(self.project_dir.as_deref())?;
-        // In a project with a service of that name, the flag means the service.
+        // If the project has a service named `observer`, the flag refers to that service.
         let is_observer = |name: &String| name == observer::NAME && project.service(name).is_err();
         let (observer, services): (Vec<_>, Vec<_>) = self.without.iter().cloned().partition(is_observer);
         Ok((project.without(&services)?, observer.is_empty()))
@@ -113,20 +113,20 @@ impl Dev {
 
     async fn supervise(self, state: &StateDir, data: Option<PathBuf>, format: Format) -> anyhow::Result<Outcome> {
         if self.daemon {
-            // Fails only for the leader of a process group, which is independent enough.
+            // `setsid` fails only for a process group leader, which is already detached enough.
             let _ = rustix::process::setsid();
         }
         let (project, with_observer) = self.project()?;
-        let mut told = Signals::new()?;
+        let mut signals = Signals::new()?;
         let lock = state.lock().await?;
         if data.is_none() {
-            // Those of the run before; there may be none.
+            // Remove the previous run's logs, if any.
             let _ = std::fs::remove_dir_all(state.logs());
         }
         let options = self.options(data, state.logs());
         let mesh = tokio::select! {
             mesh = DevMesh::start_project(&project, &options) => mesh?,
-            () = told.end() => return Ok(Outcome::Yes),
+            () = signals.end() => return Ok(Outcome::Yes),
         };
         let mut observer = if with_observer { Some(DevObserver::start(&mesh).await?) } else { None };
         let observer_record = observer.as_ref().map(|observer| observer.record.clone());
@@ -140,7 +140,7 @@ impl Dev {
             None => std::future::pending().right_future(),
         };
         let ended = tokio::select! {
-            () = told.end() => Ok(()),
+            () = signals.end() => Ok(()),
             () = end => Ok(()),
             kept = mesh.keep_alive(|| lock.publish_run(&record())) => kept,
             Some(error) = OptionFuture::from(observer.as_mut().map(|observer| observer.server.failed())) => Err(error),
@@ -149,8 +149,8 @@ impl Dev {
         drop(observer);
         tokio::select! {
             stopped = mesh.stop() => stopped.and(ended).map(|()| Outcome::Yes),
-            // Dropped there, and so killed.
-            () = told.end() => Ok(Outcome::No),
+            // A second signal drops the mesh, which kills its processes.
+            () = signals.end() => Ok(Outcome::No),
         }
     }
 

@@ -47,11 +47,11 @@ pub struct Findings {
 /// One check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Check {
-    /// What was checked.
+    /// The name of the check.
     pub name: String,
     /// The result.
     pub state: State,
-    /// What was observed.
+    /// The observed state.
     pub detail: String,
     /// The problem's name in `docs/errors.md`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -79,7 +79,7 @@ impl Doctor {
     /// Examines a mesh.
     ///
     /// # Errors
-    /// When no mesh is named, or `nats/` cannot be read. A mesh that does not answer is a finding.
+    /// When no mesh is selected, or `nats/` cannot be read. An unreachable mesh is reported as a finding.
     pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let submission = Submission::local(&self.folders.dir, selection.project()?.as_ref())?;
         let local = expected::Local { submission, is_chosen: !self.folders.dir.is_empty() };

@@ -1,4 +1,4 @@
-//! `flows`: timelines from the stream alone, and causes from what the services report.
+//! `flows`: builds flow timelines from the stream, and asks the services why a flow is stuck.
 
 pub mod evidence;
 pub(crate) mod exact;
@@ -34,12 +34,12 @@ use exact::{Bodies, ExactTimeline};
 pub use moved::*;
 use name::FlowName;
 
-/// What to do with flows.
+/// The subcommands of `flows`.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
     /// List recent flows and their states, newest first
     List(list::List),
-    /// Group the flows that are held up by cause; exits 1 if there is any, a service is stopped, or a flow is not declared
+    /// Group stuck flows by cause; exits 1 if a flow is stuck or undeclared, or a service is stopped
     Stuck(stuck::Stuck),
     /// Show a flow's timeline, its open steps and their causes; exits 1 if there is no such flow
     Show(Show),
@@ -47,15 +47,15 @@ pub enum Verb {
     Tail(tail::Tail),
 }
 
-/// Facts that are looked through for those of one flow about other keys: what takes a second or two.
-const LOOKED_THROUGH: u64 = 100_000;
+/// The maximum number of events to scan for a flow's events on other keys. This many take a second or two.
+const OTHER_KEYS_SCAN_MAX: u64 = 100_000;
 
-/// Which flow.
+/// The arguments of `flows show`.
 #[derive(Debug, Clone, Args)]
 pub struct Show {
-    /// The key that the flow started from, such as an order id or a booking code, or the id of the flow
+    /// The key that started the flow, such as an order id or a booking code, or the flow's id
     key: FlowName,
-    /// Read the whole stream for the flow's events about other keys, however long that takes
+    /// Search the whole stream for the flow's events on other keys, however long that takes
     #[arg(long)]
     all: bool,
 }
@@ -64,8 +64,8 @@ pub struct Show {
 ///
 /// # Errors
 /// When the stream or the declarations cannot be read.
-pub async fn run(verb: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
-    verb.run_in(target, Project::find(None)?.as_ref(), format).await
+pub async fn run(subcommand: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
+    subcommand.run_in(target, Project::find(None)?.as_ref(), format).await
 }
 
 impl Verb {
@@ -89,7 +89,7 @@ impl Verb {
 impl Show {
     async fn run(self, broker: &Broker, declarations: &Declarations, format: Format) -> anyhow::Result<Outcome> {
         let (found, bodies) =
-            read::with_bodies(broker, &self.key, if self.all { u64::MAX } else { LOOKED_THROUGH }).await?;
+            read::with_bodies(broker, &self.key, if self.all { u64::MAX } else { OTHER_KEYS_SCAN_MAX }).await?;
         let hint = if found.unread.is_some() { " under its own key; --all looks at the other keys too" } else { "" };
         let Some(timeline) = timeline_of(self.key.id(), found, bodies, declarations) else {
             say(format_args!("there is no event of flow {} in the stream{hint}", self.key));
@@ -105,24 +105,24 @@ impl Show {
 struct Explained {
     #[serde(flatten)]
     timeline: ExactTimeline,
-    /// The key that it started from.
+    /// The key that started the flow.
     key: String,
-    /// One entry for each step that holds up the others; empty when nothing is owed.
+    /// One entry for each blocking step; empty when no step is outstanding.
     why: Vec<Why>,
 }
 
-/// Asks the services that owe something, or may have scheduled an event.
+/// Explains an unfinished flow by querying the services that have an outstanding step or may have scheduled an event.
 async fn explained(
     broker: &Broker,
     mut timeline: ExactTimeline,
     services: &[ServiceEntry],
 ) -> anyhow::Result<Explained> {
-    let (sights, scheduled) = tokio::join!(
+    let (by_service, scheduled) = tokio::join!(
         evidence::gather(broker, std::slice::from_ref(&*timeline), services),
         evidence::scheduled(broker, &timeline, services)
     );
-    let sights = sights?;
-    let why = cause::of(&timeline, services, |service| sights.get(service).cloned().unwrap_or_default());
+    let by_service = by_service?;
+    let why = cause::of(&timeline, services, |service| by_service.get(service).cloned().unwrap_or_default());
     timeline.expect_scheduled(scheduled, clock::now());
     Ok(Explained { key: timeline.name(), timeline, why })
 }
@@ -134,7 +134,7 @@ impl fmt::Display for Explained {
     }
 }
 
-/// The flow as the stream tells it now; nothing when it has no fact there.
+/// Builds the flow's current timeline from the stream; `None` if the stream has none of its events.
 ///
 /// # Errors
 /// When the stream cannot be read.
@@ -145,7 +145,7 @@ pub async fn timeline(broker: &Broker, flow_id: Uuid) -> anyhow::Result<Option<T
 /// Like [`timeline()`], for output.
 pub(crate) async fn exact_timeline(broker: &Broker, flow_id: Uuid) -> anyhow::Result<Option<ExactTimeline>> {
     let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
-    let (found, bodies) = read::with_bodies(broker, &flow_id.into(), LOOKED_THROUGH).await?;
+    let (found, bodies) = read::with_bodies(broker, &flow_id.into(), OTHER_KEYS_SCAN_MAX).await?;
     Ok(timeline_of(flow_id, found, bodies, &declarations))
 }
 

@@ -1,4 +1,4 @@
-//! `graph`: who publishes and who subscribes, drawn from the catalogue, and its defects.
+//! `graph`: draws the publishers and subscribers in the catalogue, and checks the graph for defects.
 
 pub mod check;
 mod draw;
@@ -23,14 +23,14 @@ use crate::declarations::Sources;
 use crate::project::Project;
 use crate::project::catalogue::Catalogue;
 
-/// What to draw, and how.
+/// The arguments of `graph`.
 #[derive(Debug, Clone, Args)]
 pub struct Draw {
-    /// A folder with one <service>.json for each service, of this or another repository; several are read together
-    /// [default: the project's, with those of the other owners of its running mesh]
+    /// A folder with one <service>.json for each service, from any repository; may be repeated [default: the project's
+    /// catalogue, plus those of the other owners in its running mesh]
     #[arg(long, value_name = "DIR")]
     catalogue: Vec<PathBuf>,
-    /// How to draw it; --json is the same as json
+    /// The output format; --json is the same as json
     #[arg(long, value_enum, default_value_t = Shape::Text)]
     format: Shape,
     /// Print the findings instead of a drawing; exits 1 if there is an error
@@ -38,10 +38,10 @@ pub struct Draw {
     check: bool,
 }
 
-/// The form of a drawing.
+/// The output format of the graph.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Shape {
-    /// Service by service, for people
+    /// Plain text, grouped by service
     Text,
     /// A flowchart for Markdown
     Mermaid,
@@ -51,7 +51,7 @@ pub enum Shape {
     Json,
 }
 
-/// What is wrong with a graph.
+/// The result of `graph --check`.
 #[derive(Debug, Serialize)]
 struct Report<'a> {
     ok: bool,
@@ -61,11 +61,11 @@ struct Report<'a> {
     findings: &'a [Finding],
 }
 
-/// A drawing as text: it has no other form.
+/// A Mermaid or Graphviz drawing, which is always printed as text.
 struct Drawn(String);
 
 impl Draw {
-    /// Draws or checks the catalogue that is named, else that of the project in the working directory.
+    /// Draws or checks the `--catalogue` folders, or else the catalogue of the project in the working directory.
     ///
     /// # Errors
     /// When the catalogue cannot be read.
@@ -76,7 +76,7 @@ impl Draw {
         self.draw(&Catalogue::load(&self.catalogue)?, format)
     }
 
-    /// The same for the project or the mesh that the command line selects.
+    /// Like [`Self::run`], for the project or mesh that the command line selects.
     pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         if !self.catalogue.is_empty() {
             return self.run(format);
@@ -102,8 +102,8 @@ impl Draw {
             return Ok(Outcome::from_answer(report.ok));
         }
         match self.format {
-            Shape::Json => Format::Json.print(&Whole { graph: &graph, findings: &findings })?,
-            Shape::Text => format.print(&Whole { graph: &graph, findings: &findings })?,
+            Shape::Json => Format::Json.print(&GraphWithFindings { graph: &graph, findings: &findings })?,
+            Shape::Text => format.print(&GraphWithFindings { graph: &graph, findings: &findings })?,
             Shape::Mermaid => Format::Text.print(&Drawn(draw::mermaid(&graph)))?,
             Shape::Dot => Format::Text.print(&Drawn(draw::dot(&graph)))?,
         }
@@ -111,15 +111,15 @@ impl Draw {
     }
 }
 
-/// The graph with what is wrong with it.
+/// The graph and its findings.
 #[derive(Serialize)]
-struct Whole<'a> {
+struct GraphWithFindings<'a> {
     #[serde(flatten)]
     graph: &'a Graph,
     findings: &'a [Finding],
 }
 
-impl fmt::Display for Whole<'_> {
+impl fmt::Display for GraphWithFindings<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.graph)?;
         text::findings(f, self.findings)
@@ -133,7 +133,7 @@ impl fmt::Display for Report<'_> {
         let errors = self.findings.iter().filter(|finding| finding.is_error()).count();
         match errors {
             0 => write!(f, "{} services, {} events: sound", self.services, self.facts),
-            errors => write!(f, "{} services, {} events: {errors} wrong", self.services, self.facts),
+            errors => write!(f, "{} services, {} events: {errors} error(s)", self.services, self.facts),
         }
     }
 }

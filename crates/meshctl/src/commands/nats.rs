@@ -49,29 +49,30 @@ pub struct Permissions {
     folder: Folder,
 }
 
-/// Users of the file that are not as the catalogue asks.
+/// The users whose entries in the file differ from those derived from the catalogue.
 #[derive(Debug, Serialize)]
 struct Comparison {
     differing_users: Vec<String>,
 }
 
-/// Runs the subcommand on the folders that it names, else on the project in the working directory.
+/// Runs the subcommand on the given folders, or else on the project in the working directory.
 ///
 /// # Errors
 /// When the catalogue or the declaration cannot be read.
-pub fn run(verb: Verb, format: Format) -> anyhow::Result<Outcome> {
-    verb.run_on(&Sources::local(Project::find(None)?), format)
+pub fn run(subcommand: Verb, format: Format) -> anyhow::Result<Outcome> {
+    subcommand.run_on(&Sources::local(Project::find(None)?), format)
 }
 
 impl Verb {
-    /// The same for the project or the mesh that the command line selects.
+    /// Like [`run`], for the project or mesh that the command line selects.
     pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
-        // Users are made before their server runs, so it is not asked where flags say who they are.
-        let is_said = match &self {
+        // Users are created before their server runs, so do not connect to it when the flags define the users.
+        let users_from_flags = match &self {
             Self::Permissions(permissions) => !permissions.catalogue.is_empty() || permissions.folder.dir.is_some(),
             Self::Keys(keys) => keys.names_users(),
         };
-        let sources = if is_said { Sources::local(selection.project()?) } else { Sources::find(selection).await? };
+        let sources =
+            if users_from_flags { Sources::local(selection.project()?) } else { Sources::find(selection).await? };
         self.run_on(&sources, format)
     }
 
@@ -88,13 +89,13 @@ impl Permissions {
         let declaration = declaration(&self.folder, sources)?;
         let buckets: Vec<String> = declaration.buckets.keys().cloned().collect();
         let mut users = permissions::users(&self.services(sources)?, declaration.stream_name(), &buckets);
-        // A project's declaration fills in the users that its file lacks, which a check must not overlook.
+        // Read the file itself: the project's declaration fills in missing users, which would hide them from the check.
         let file =
             sources.project().filter(|_| self.folder.dir.is_none()).map(|project| project.nats.join("users.json"));
         let file = file.filter(|file| file.is_file()).map(|file| read_json::<Users>(&file)).transpose()?;
         let observer = permissions::observer(declaration.stream_name());
         let declared = file.map_or(declaration.users, |file| file.users);
-        // The operator comes with the mesh, once, and not with each team that adds to it.
+        // The operator user belongs to the mesh, so it is not added again for each team.
         let has_operator = self.catalogue.is_empty() && declared.iter().any(|user| user.name == permissions::OPERATOR);
         users.users.retain(|user| has_operator || user.name != permissions::OPERATOR);
         if self.observer || has_operator && declared.iter().any(|user| user.name == observer.name) {
@@ -105,7 +106,7 @@ impl Permissions {
             Some(Some(file)) => read_json::<Users>(&file)?.users,
             Some(None) => declared,
             None => {
-                // A file for the server's operators either way.
+                // Always JSON, because the output is a file for the server's operators.
                 Format::Json.print(&users)?;
                 return Ok(Outcome::Yes);
             }
@@ -115,7 +116,7 @@ impl Permissions {
         Ok(Outcome::from_answer(comparison.differing_users.is_empty()))
     }
 
-    /// The services that get a user: those of the catalogue, and those of the project that it does not have.
+    /// The services that need a user: those in the catalogue, plus the project's services that are not in it.
     fn services(&self, sources: &Sources) -> anyhow::Result<Vec<ServiceEntry>> {
         if !self.catalogue.is_empty() {
             return Ok(Catalogue::load(&self.catalogue)?.services);
@@ -136,7 +137,7 @@ fn declaration(folder: &Folder, sources: &Sources) -> anyhow::Result<Declaration
     folder.dir.as_deref().map_or_else(|| sources.declaration(), Declaration::load)
 }
 
-/// The names of users that are in one list only, or not the same in both.
+/// The names of the users that are in only one list, or differ between the two.
 fn differing(derived: &[User], committed: &[User]) -> Vec<String> {
     let odd = |one: &[User], other: &[User]| -> Vec<String> {
         one.iter().filter(|user| !other.contains(user)).map(|user| user.name.clone()).collect()
@@ -158,7 +159,7 @@ impl fmt::Display for Users {
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.differing_users.as_slice() {
-            [] => f.write_str("the users are as the catalogue asks"),
+            [] => f.write_str("the users match the catalogue"),
             names => write!(f, "the users differ from the catalogue in: {}", names.join(", ")),
         }
     }

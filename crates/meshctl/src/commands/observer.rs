@@ -1,4 +1,4 @@
-//! `observer`: runs the web page, on the connection and with the code that the other commands use.
+//! `observer`: runs the observer's web server, reusing the NATS connection and the code of the other commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,24 +26,24 @@ use crate::declarations::{self, Declarations};
 use crate::project::Project;
 use crate::project::permissions::OBSERVER;
 
-/// Which logs are written.
+/// The observer's log filter.
 pub(crate) const LOG_FILTER: &str = "warn,observer=info";
 
 #[derive(Debug)]
 struct Client {
     broker: Broker,
-    /// Stands in where the mesh has no declarations installed, as for `flows`.
+    /// The fallback when the mesh has no declarations installed, as in `flows`.
     project: Option<Project>,
 }
 
-/// Serves until it is told to end.
+/// Serves until a termination signal arrives.
 pub(crate) async fn run(config: &Config, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
-    // Before anything is connected to or bound.
+    // Validate the access settings before connecting or binding a port.
     let access = access(config)?;
     let mut signals = Signals::new()?;
     let log = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(LOG_FILTER)).with_ansi(false);
     let log = log.with_writer(std::io::stderr);
-    // A program that embeds this command may have a subscriber of its own.
+    // A program that embeds this command may already have installed a tracing subscriber.
     let _ = if format == Format::Json { log.json().try_init() } else { log.try_init() };
     let mut server = start(config, access, &selection.resolve()?, selection.project()?).await?;
     say(format_args!("the observer is at http://{}", server.address()));

@@ -43,7 +43,7 @@ pub struct Outbox {
     pub service: String,
     /// The number of unpublished events.
     pub pending: u64,
-    /// Age of the oldest of them.
+    /// The age of the oldest unpublished event.
     pub oldest_pending_seconds: f64,
     /// The number of events that exhausted their retries.
     pub failed: u64,
@@ -64,7 +64,7 @@ pub struct Outbox {
 /// The lease on one bucket group.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Group {
-    /// The label of the instance that holds it, if any.
+    /// The label of the instance that holds the lease, if any.
     pub label: Option<String>,
     /// Negative when the lease has expired.
     pub expires_in_seconds: Option<f64>,
@@ -89,7 +89,7 @@ pub struct Held {
     pub rest: Map<String, Value>,
 }
 
-/// All that were asked for.
+/// The outbox statuses of the queried services.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 struct Outboxes(Vec<Outbox>);
@@ -98,9 +98,9 @@ struct Outboxes(Vec<Outbox>);
 ///
 /// # Errors
 /// When a service does not answer.
-pub async fn run(verb: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
+pub async fn run(subcommand: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
     let broker = Broker::connect(target, OPERATOR).await?;
-    match verb {
+    match subcommand {
         Verb::Status(status) => status.run(&broker, format).await,
         Verb::Why(why) => why.run(&broker, format).await,
         Verb::Retry(retry) => retry.run(&broker, format).await,
@@ -140,7 +140,7 @@ impl fmt::Display for Outbox {
         write!(f, ", {} failed", self.failed)?;
         let abandoned = self.abandoned_groups();
         if abandoned > 0 {
-            write!(f, "\n  {abandoned} of {} bucket groups are published by nobody", self.groups.len())?;
+            write!(f, "\n  {abandoned} of {} bucket groups have no relay", self.groups.len())?;
         }
         for held in &self.backing_off {
             let error = Escaped(held.last_error.as_deref().unwrap_or("no error recorded"));
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outbox_in_trouble_names_what_holds_it_up() {
+    fn the_status_names_what_blocks_the_outbox() {
         let outbox: Outbox = serde_json::from_value(json!({
             "service": "payments", "build": "1", "instance": "x", "pending": 3, "oldest_pending_seconds": 61.25,
             "failed": 1, "sent_last_hour": 7,
@@ -184,11 +184,11 @@ mod tests {
         .unwrap();
         let expected = "\
 payments: 3 pending, the oldest for 61.2 s, 1 failed
-  2 of 3 bucket groups are published by nobody
+  2 of 3 bucket groups have no relay
   key k1 backs off after 4 attempts: no stream
   key k2 waits behind an event that failed after 20 attempts: too large";
         assert_eq!(outbox.to_string(), expected);
-        // What is not known here is not lost in JSON.
+        // Unknown fields are passed through to JSON.
         assert_eq!(serde_json::to_value(&outbox).unwrap()["sent_last_hour"], 7);
     }
 }

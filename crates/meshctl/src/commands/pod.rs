@@ -1,4 +1,4 @@
-//! `pod`: the small jobs of the charts' pods, whose images have no shell.
+//! `pod`: helper commands for the Helm charts' pods, whose images have no shell.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub(crate) enum Verb {
         /// The server's pid_file
         #[arg(long, value_name = "FILE")]
         pid_file: PathBuf,
-        /// The files that its configuration names
+        /// The files that the server's configuration refers to
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
     },
@@ -46,7 +46,7 @@ pub(crate) enum Verb {
 
 impl Verb {
     pub(crate) async fn run(self, selection: &Selection) -> anyhow::Result<Outcome> {
-        // The first process of a container gets no signal that it does not listen for.
+        // PID 1 of a container ignores signals for which it has no handler.
         let mut signals = Signals::new()?;
         let work = async {
             match &self {
@@ -71,7 +71,8 @@ async fn wait(target: &Target, user: &str, database: Option<&str>) {
     }
 }
 
-/// `apply` stores the declarations last, so their assets exist by then.
+/// Checks that the mesh is provisioned. `streams apply` stores the declarations last, so their presence implies that the assets
+/// exist.
 async fn is_provisioned(target: &Target, user: &str, database: Option<&str>) -> anyhow::Result<()> {
     if let Some(address) = database {
         let connected = tokio::time::timeout(ANSWER_WITHIN, TcpStream::connect(address)).await;
@@ -82,17 +83,18 @@ async fn is_provisioned(target: &Target, user: &str, database: Option<&str>) -> 
     Ok(())
 }
 
-/// Compares contents, because Kubernetes replaces a mounted file by switching a link above it.
+/// Sends SIGHUP whenever a file changes. Compares contents, because Kubernetes updates a mounted file by swapping a parent
+/// symlink.
 async fn reload(pid_file: &Path, files: &[PathBuf]) {
     let contents = || -> Vec<Option<Vec<u8>>> { files.iter().map(|file| std::fs::read(file).ok()).collect() };
-    // A server that was there first may have read older files.
+    // A server that is already running may have read older files, so reload it once.
     let mut loaded = (!pid_file.exists()).then(contents);
     say(format_args!("watching {} files", files.len()));
     let mut reported = String::new();
     loop {
         let current = Some(contents());
         if current != loaded {
-            match hang_up(pid_file) {
+            match send_sighup(pid_file) {
                 Ok(()) => {
                     say("the server was told to reload");
                     (loaded, reported) = (current, String::new());
@@ -104,13 +106,13 @@ async fn reload(pid_file: &Path, files: &[PathBuf]) {
     }
 }
 
-fn hang_up(pid_file: &Path) -> anyhow::Result<()> {
+fn send_sighup(pid_file: &Path) -> anyhow::Result<()> {
     let text = std::fs::read_to_string(pid_file).with_context(|| format!("cannot read {}", pid_file.display()))?;
     let pid = text.trim().parse().ok().filter(|pid| *pid > 0).and_then(Pid::from_raw);
     Ok(kill_process(pid.with_context(|| format!("{} holds no process id", pid_file.display()))?, Signal::HUP)?)
 }
 
-/// Prints a line, unless it was the last one.
+/// Prints a line unless it repeats the previous one.
 fn report(last: &mut String, line: String) {
     if line != *last {
         say(&line);

@@ -17,11 +17,11 @@ use crate::client::target::Target;
 use crate::client::{control, services};
 use crate::project::permissions::OPERATOR;
 
-/// The pause between two looks at a comparison that is under way.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// The polling interval for a running comparison.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a comparison may stand still: the replica that does it may have died, and its lease has to run out.
-const STANDSTILL_MAX: Duration = Duration::from_secs(60);
+/// How long a comparison may make no progress. If its replica has died, the lease must expire before another takes over.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The arguments of `reconcile`.
 #[derive(Debug, Clone, Args)]
@@ -41,7 +41,7 @@ pub struct Comparison {
     pub service: String,
     /// `never`, `waiting` (requested, not started), `running` or `done`.
     pub state: String,
-    /// What triggered it.
+    /// The trigger of the comparison.
     pub cause: Option<String>,
     /// The number of events compared.
     pub checked: u64,
@@ -49,7 +49,7 @@ pub struct Comparison {
     pub lost: u64,
     /// How many of them were republished.
     pub republished: u64,
-    /// Why it could not be finished.
+    /// The error that stopped the comparison.
     pub error: Option<String>,
     /// Seconds since every acknowledged event was last accounted for.
     pub verified_seconds_ago: Option<f64>,
@@ -58,7 +58,7 @@ pub struct Comparison {
     pub rest: Map<String, Value>,
 }
 
-/// All that were asked for.
+/// The comparisons of the queried services.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 struct Comparisons(Vec<Comparison>);
@@ -70,7 +70,7 @@ impl Reconcile {
     /// When a service does not answer, or its comparison stalls.
     pub async fn run(self, target: &Target, format: Format) -> anyhow::Result<Outcome> {
         let broker = Broker::connect(target, OPERATOR).await?;
-        // All of them at work first, then one after another.
+        // Start the comparison in all services first, then wait for each in turn.
         let question = json!(ReconcileRequest { run: !self.last });
         let asked =
             services::ask::<Comparison>(&broker, self.service.as_deref(), Endpoint::Reconcile.name(), &question)
@@ -88,15 +88,15 @@ impl Reconcile {
     }
 }
 
-/// Waits for the end of a comparison that was asked for. What its service said last is kept.
+/// Polls a requested comparison until it ends. `comparison` keeps the service's latest reply, also on an error.
 async fn follow(broker: &Broker, comparison: &mut Comparison) -> anyhow::Result<()> {
-    let mut moved = Instant::now();
+    let mut last_progress = Instant::now();
     while comparison.is_under_way() {
-        if moved.elapsed() > STANDSTILL_MAX {
-            let text = format!("the comparison of {} does not go on: {comparison}", comparison.service);
+        if last_progress.elapsed() > STALL_TIMEOUT {
+            let text = format!("the comparison of {} has stalled: {comparison}", comparison.service);
             return Err(Failure::unreachable(text));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
         let asked = control::ask_for(
             broker,
             &comparison.service,
@@ -108,7 +108,7 @@ async fn follow(broker: &Broker, comparison: &mut Comparison) -> anyhow::Result<
             asked.map_err(|error| error.during(format!("cannot follow the comparison of {}", comparison.service)))?;
         if (now.checked, &now.state) != (comparison.checked, &comparison.state) {
             say(&now);
-            moved = Instant::now();
+            last_progress = Instant::now();
         }
         *comparison = now;
     }
@@ -120,7 +120,7 @@ impl Comparison {
         ["waiting", "running"].contains(&self.state.as_str())
     }
 
-    /// Whether it came to its end and found nothing.
+    /// Whether the comparison ended without an error and found no lost event.
     fn is_clean(&self) -> bool {
         self.lost == 0 && self.error.is_none() && !self.is_under_way()
     }
@@ -160,14 +160,14 @@ mod tests {
             "service": "payments", "build": "1", "instance": "x", "state": "done", "cause": "request", "checked": 200,
             "lost": 0, "republished": 0, "republished_total": 7, "error": null, "verified_seconds_ago": 15.0,
         });
-        for (member, value) in changes.as_object().unwrap() {
-            answer[member] = value.clone();
+        for (field, value) in changes.as_object().unwrap() {
+            answer[field] = value.clone();
         }
         serde_json::from_value(answer).unwrap()
     }
 
     #[test]
-    fn a_clean_comparison_is_the_only_yes() {
+    fn a_loss_an_error_or_a_running_comparison_is_not_clean() {
         assert!(comparison(&json!({})).is_clean());
         assert!(comparison(&json!({ "state": "never" })).is_clean());
         for changes in [json!({ "lost": 1, "republished": 1 }), json!({ "error": "no" }), json!({ "state": "running" })]
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_and_a_failure_are_told_apart() {
+    fn a_loss_and_a_failure_are_reported_differently() {
         let lost = comparison(&json!({ "lost": 100, "republished": 100 }));
         let expected = "\
 payments: 200 events compared, 100 lost, 100 published again
@@ -188,7 +188,7 @@ payments: 200 events compared, 100 lost, 100 published again
 payments: 200 events compared, 0 lost, 0 published again
   it could not be finished: no permission";
         assert_eq!(failed.to_string(), expected);
-        // What is not known here is not lost in JSON.
+        // Unknown fields are passed through to JSON.
         assert_eq!(serde_json::to_value(&lost).unwrap()["republished_total"], 7);
     }
 }

@@ -1,4 +1,4 @@
-//! `relay`: the runtime's side of a service in another language, which publishes with `mesh.publish`.
+//! `relay`: runs the outbox relay for a service in another language that publishes with `mesh.publish`.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -7,7 +7,8 @@ use clap::Args;
 
 use crate::base::outcome::{Failure, Outcome, exit_code};
 
-/// The arguments of `relay`, for its help. [`run_if_asked`] reads them, because the flags are a service's and not ours.
+/// The arguments of `relay`, declared only for the help. [`run_if_asked`] parses them, because they are a service's flags, not
+/// meshctl's.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Relay {
     /// The service: the domain of its events, and its NATS user
@@ -19,16 +20,16 @@ pub(crate) struct Relay {
 }
 
 impl Relay {
-    /// Reached only when one of our own flags came before the service's name.
+    /// Reached only when a meshctl flag came before the service's name.
     pub(crate) fn run(&self) -> anyhow::Result<Outcome> {
         Err(Failure::usage(format!("flags come after the service's name: `meshctl relay {} [FLAGS]`", self.service)))
     }
 }
 
-/// Runs `meshctl relay SERVICE` to its end, if that is the command line. Its exit codes are a service's.
+/// Runs `meshctl relay SERVICE` to completion, if that is the command line. It uses a service's exit codes.
 pub async fn run_if_asked() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
-    arguments.next().filter(|verb| verb == "relay")?;
+    arguments.next().filter(|subcommand| subcommand == "relay")?;
     let name = arguments.next()?.to_string_lossy().into_owned();
     if name.starts_with('-') {
         return None;

@@ -29,7 +29,7 @@ pub const EXIT_CODES: &str = "Exit codes:
   0  the same
   1  it differs
   2  the file or the command line cannot be used
-  3  the sandbox did not start, or did not come to rest";
+  3  the sandbox did not start, or did not become idle";
 
 /// The arguments of `replay`.
 #[derive(Debug, Clone, Default, Args)]
@@ -89,8 +89,8 @@ impl Replay {
         let mut signals = Signals::new()?;
         let (mut report, kept) = tokio::select! {
             replayed = self.replay(&project) => replayed?,
-            // The sandbox ends with the work that is dropped here.
-            () = signals.end() => return Err(Failure::unreachable("interrupted before the replay came to rest")),
+            // Dropping the other future stops the sandbox.
+            () = signals.end() => return Err(Failure::unreachable("interrupted before the replay finished")),
         };
         let state = match &kept {
             Some((mesh, servers)) => Some(servers.announce(mesh, &mut report).await?),
@@ -103,12 +103,12 @@ impl Replay {
         Ok(Outcome::from_answer(report.passed))
     }
 
-    /// The plain replay of one file, with programs that are built already.
+    /// Replays one file with default options, using existing binaries.
     pub(crate) async fn of_file(file: &Path, project: &Project) -> anyhow::Result<Report> {
         Ok(Self { files: vec![file.to_owned()], no_build: true, ..Self::default() }.replay(project).await?.0)
     }
 
-    /// Every file is read before anything starts. Also returns the sandbox, when that is to be kept.
+    /// Reads all files before starting anything, then replays them. With `--keep`, also returns the sandbox.
     async fn replay(&self, project: &Project) -> anyhow::Result<(Report, Option<(SteppedMesh, Servers)>)> {
         if self.keep && self.files.len() > 1 {
             return Err(Failure::usage("--keep takes one file"));
@@ -140,7 +140,7 @@ impl Replay {
         Ok((Report::new(reports), last.filter(|_| self.keep).map(|mesh| (mesh, servers))))
     }
 
-    /// The project less the services that do not run.
+    /// The project reduced to the services that `--service` selects.
     fn running(&self, project: &Project) -> anyhow::Result<Project> {
         self.service.iter().try_for_each(|name| project.service(name).map(drop))?;
         let names = project.services.iter().map(|service| service.name.clone());
@@ -151,7 +151,7 @@ impl Replay {
         Ok(running)
     }
 
-    /// All runs of one file. Returns the mesh of the last.
+    /// Performs all runs of one file. Returns the mesh of the last run.
     async fn replay_file(
         &self,
         servers: &mut Servers,
@@ -242,14 +242,14 @@ fn update(file: &Path, capture: &Capture, flows: Vec<Replayed>, mesh: &SteppedMe
     for (captured, replayed) in capture.flows.iter().zip(flows) {
         if replayed.flow.events.is_empty() {
             let (file, flow) = (file.display(), captured.id);
-            anyhow::bail!("{file} was not updated: flow {flow} has no event any more, so it would test nothing");
+            anyhow::bail!("{file} was not updated: flow {flow} no longer has any event, so it would test nothing");
         }
         output.add(&replayed.into_expectation(captured, mesh.services()))?;
     }
     output.finish(&header).map(drop)
 }
 
-/// A mistake of the caller stays one.
+/// Wraps a start-up error as unreachable. A usage error is passed through unchanged.
 fn did_not_start(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref() {
         Some(Failure::Usage(_)) => error,
@@ -260,6 +260,6 @@ fn did_not_start(error: anyhow::Error) -> anyhow::Error {
 fn failed(file: &Path, error: RunError<anyhow::Error>) -> anyhow::Error {
     match error {
         RunError::State(..) => Failure::usage(format!("{}: {error}", file.display())),
-        other => Failure::unreachable(format!("{}: the sandbox did not come to rest: {other}", file.display())),
+        other => Failure::unreachable(format!("{}: the sandbox did not become idle: {other}", file.display())),
     }
 }

@@ -1,6 +1,7 @@
-//! `init` and `new`: a project, a service, an event or a subscriber, as code that compiles and is declared.
+//! `init` and `new`: generate a project, service, event or subscriber as code that compiles, and declare it.
 //!
-//! They create files and add lines to existing ones. They replace nothing, and write only once every file is known to be free.
+//! Both create files and add lines to existing ones. They never overwrite, and write only after checking every file for
+//! conflicts.
 
 mod changes;
 mod event;
@@ -48,7 +49,7 @@ impl New {
     /// Writes the code, then runs `sync`.
     ///
     /// # Errors
-    /// A usage error when a name cannot be used or is taken; those of `sync`.
+    /// A usage error when a name is invalid or taken, and any error of `sync`.
     pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let changes = match (&self.part, selection.project()?) {
             (Part::Service(service), None) => Init::around(service).changes(Path::new("."))?,
@@ -68,7 +69,7 @@ impl New {
     }
 }
 
-/// A template with each `{{name}}` replaced.
+/// Replaces each `{{name}}` in a template with its value.
 fn fill(template: &str, values: &[(&str, &str)]) -> String {
     values.iter().fold(template.to_owned(), |text, (name, value)| text.replace(&["{{", name, "}}"].concat(), value))
 }

@@ -1,4 +1,4 @@
-//! `secrets`: the keys, NATS users and certificates of a mesh on Kubernetes.
+//! `secrets`: manages the keys, NATS users and certificates of a mesh on Kubernetes.
 //!
 //! A folder holds all of them. Each subcommand changes the folder and prints everything in it as Kubernetes objects, so
 //! applying the output never drops a user, and every subcommand can be repeated. None talks to a cluster.
@@ -41,7 +41,7 @@ pub(crate) enum Verb {
         #[arg(long, value_name = "SECRET/KEY", value_parser = entry)]
         from_env: Vec<Entry>,
     },
-    /// Admit the services of a team's project, with the permissions that follow from its catalogue; repeat it when they change
+    /// Add users for a team's services, with permissions derived from its catalogue; run it again when they change
     Admit {
         #[command(flatten)]
         folder: Folder,
@@ -49,7 +49,7 @@ pub(crate) enum Verb {
         #[arg(long, value_name = "NAME", value_parser = name)]
         namespace: String,
     },
-    /// Replace a user's key, in three steps; let the cluster take up each before the next
+    /// Replace a user's key, in three steps; wait until the cluster has picked up each step before the next
     Rotate {
         #[command(flatten)]
         folder: Folder,
@@ -58,14 +58,14 @@ pub(crate) enum Verb {
         /// The step
         step: Step,
     },
-    /// Replace the certificates of NATS and their authority, in three steps; let the cluster take up each before the next
+    /// Replace the NATS certificates and their CA, in three steps; wait until the cluster has picked up each step before the next
     Renew {
         #[command(flatten)]
         folder: Folder,
         /// The step
         step: Step,
     },
-    /// Remove a user and its keys, and a service's deploy user with it
+    /// Remove a user and its keys; for a service, also remove its deploy user
     Revoke {
         #[command(flatten)]
         folder: Folder,
@@ -89,11 +89,11 @@ pub(crate) struct Folder {
 /// A step of a rotation. Servers and pods see a changed object at different times, so one step would lock a service out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Step {
-    /// The new key or certificate is accepted beside the old one
+    /// Accept the new key or certificate alongside the old one
     Add,
-    /// The new one is used
+    /// Start using the new one
     Switch,
-    /// The old one is no longer accepted
+    /// Stop accepting the old one
     Finish,
 }
 
@@ -158,7 +158,7 @@ impl Verb {
 }
 
 impl Entry {
-    /// A variable, because a flag would show in the list of processes.
+    /// Reads the value from an environment variable, because a flag would be visible in the process list.
     fn variable(&self) -> anyhow::Result<String> {
         let Self { secret, key } = self;
         let value = std::env::var(key).ok().filter(|value| !value.is_empty());
@@ -166,17 +166,17 @@ impl Entry {
     }
 }
 
-/// The name of a namespace or a Secret.
+/// Validates the name of a namespace or a Secret.
 fn name(text: &str) -> Result<String, String> {
-    let is_allowed = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-';
+    let is_allowed = |character: char| character.is_ascii_lowercase() || character.is_ascii_digit() || character == '-';
     if (1..=63).contains(&text.len()) && text.chars().all(is_allowed) && text.trim_matches('-') == text {
         return Ok(text.to_owned());
     }
-    Err(format!("{text:?} is no name in Kubernetes: use up to 63 lower-case letters, digits and inner hyphens"))
+    Err(format!("{text:?} is not a valid Kubernetes name: use up to 63 lower-case letters, digits and inner hyphens"))
 }
 
 fn entry(text: &str) -> Result<Entry, String> {
-    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
+    let is_allowed = |character: char| character.is_ascii_alphanumeric() || "-_.".contains(character);
     match text.split_once('/') {
         Some((secret, key)) if !key.is_empty() && !key.starts_with('.') && key.chars().all(is_allowed) => {
             Ok(Entry { secret: name(secret)?, key: key.to_owned() })

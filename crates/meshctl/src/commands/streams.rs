@@ -70,7 +70,7 @@ pub struct Folders {
     pub dir: Vec<PathBuf>,
 }
 
-/// What `apply` did.
+/// The result of `streams apply`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Applied {
     /// Whether the plan was applied. If any change is refused, none is made.
@@ -85,7 +85,7 @@ pub struct Applied {
 /// # Errors
 /// When the declaration or the server cannot be read, or the server refuses.
 pub async fn run(verb: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
-    let streams = Streams { verb, owner: command::Owner::default(), patience: patience::Patience::default() };
+    let streams = Streams { verb, owner: command::Owner::default(), patience: patience::WaitOptions::default() };
     streams.run(target, Project::find(None)?.as_ref(), format).await
 }
 
@@ -102,7 +102,7 @@ impl Folders {
 /// Reads the declaration from the chosen folder, else from the project in the working directory, else the shop's.
 ///
 /// # Errors
-/// A usage error when it is not there or malformed.
+/// A usage error when the declaration is missing or malformed.
 pub fn load(directory: Option<&Path>) -> anyhow::Result<Declaration> {
     directory.map_or_else(|| Sources::local(Project::find(None)?).declaration(), Declaration::load)
 }
@@ -110,7 +110,7 @@ pub fn load(directory: Option<&Path>) -> anyhow::Result<Declaration> {
 /// Compares the declaration with the server.
 ///
 /// # Errors
-/// When the server cannot be asked.
+/// When a request to the server fails.
 pub async fn plan(broker: &Broker, declaration: &Declaration) -> anyhow::Result<Plan> {
     let live = live(broker, declaration).await?;
     review::plan(broker, &copies::kept(&fields::normalised(declaration), &live), &live).await
@@ -165,7 +165,7 @@ async fn apply_consumer(
     asset: &AssetPlan,
     config: &Config,
 ) -> Result<Value, RequestError> {
-    // Without the word the server would take either for the other.
+    // Without an explicit action, the server treats the request as create-or-update.
     let action = if asset.action == Action::Create { "create" } else { "update" };
     let request = json!({ "stream_name": stream, "config": config, "action": action });
     broker.api(&format!("CONSUMER.CREATE.{stream}.{}", asset.name), &request).await
@@ -192,7 +192,7 @@ pub async fn live(broker: &Broker, declaration: &Declaration) -> anyhow::Result<
     let listed = Listed::read(broker, stream).await?;
     listed.has_all_of(declaration)?;
     for consumer in listed.found {
-        // One without a durable name is somebody's passing glance: a reader of ours, an observer.
+        // Skip ephemeral consumers, such as those of meshctl's readers or an observer.
         if let (Some(name), Some(config)) =
             (consumer["config"]["durable_name"].as_str(), consumer["config"].as_object())
         {
@@ -207,7 +207,7 @@ async fn live_stream(broker: &Broker, name: &str) -> anyhow::Result<Option<Confi
     match broker.api(&format!("STREAM.INFO.{name}"), &json!({})).await {
         Ok(info) => Ok(info["config"].as_object().cloned()),
         Err(error) if error.is_not_found() => Ok(None),
-        Err(error) => Err(error.during(format!("cannot look at the stream {name}"))),
+        Err(error) => Err(error.during(format!("cannot read the configuration of stream {name}"))),
     }
 }
 
@@ -215,7 +215,7 @@ impl fmt::Display for Applied {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.plan)?;
         match (self.applied, self.plan.changes_anything()) {
-            (false, _) => writeln!(f, "nothing was changed, because a part of it is refused"),
+            (false, _) => writeln!(f, "nothing was changed, because part of the plan is refused"),
             (true, false) => writeln!(f, "nothing to do"),
             (true, true) => writeln!(f, "done"),
         }

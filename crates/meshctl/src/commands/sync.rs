@@ -1,7 +1,7 @@
-//! `sync`: writes every file of a project that follows from its services' code.
+//! `sync`: generates the project files that are derived from the services' code.
 //!
-//! Each service describes itself, a [`Plan`] is computed from the descriptions and the files that are there, and only then is
-//! anything written: a refusal leaves the project as it was.
+//! Each service describes itself, and a [`Plan`] is computed from the descriptions and the existing files. Nothing is written
+//! before the plan is complete, so an error leaves the project unchanged.
 
 mod catalogue;
 mod describe;
@@ -51,13 +51,13 @@ pub(crate) struct Report {
     /// Whether the changes were made.
     written: bool,
     changes: Vec<Change>,
-    /// The services that have left `mesh.toml` and still have generated files.
+    /// The services that are no longer in `mesh.toml` but still have generated files.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     leftovers: Vec<String>,
 }
 
 impl SyncFiles {
-    /// Compares, and writes unless asked to check.
+    /// Compares the files with the code, and updates them unless `--check` is given.
     ///
     /// # Errors
     /// When a service does not build, a file cannot be read, or the code contradicts a released schema.
@@ -73,7 +73,7 @@ impl SyncFiles {
         self.with(project, &describe::all(&launches).await?)
     }
 
-    /// The same for services whose descriptions are known.
+    /// Like [`Self::of`], with the services' descriptions already collected.
     pub(crate) fn with(&self, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<Report> {
         let mut plan = Plan::new(&project.root);
         for event in &self.redraft {
@@ -118,7 +118,7 @@ impl Report {
         self.changes.len()
     }
 
-    /// The sentence that names the command for the leftovers, if there are any.
+    /// A hint with the command that removes the leftovers, if there are any.
     pub(crate) fn leftovers(&self) -> Option<String> {
         (!self.leftovers.is_empty()).then(|| {
             let (file, names, flags) = (project::FILE, self.leftovers.join(", "), self.leftovers.join(" --remove "));

@@ -1,4 +1,4 @@
-//! What the owners of a mesh have installed in it, and who owns what. Pure.
+//! The declarations installed in a mesh, and the owner of each stream, bucket and consumer. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,20 +6,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::project::nats::{AssetKind, Config, Declaration};
 
-/// What one owner applied last.
+/// The declarations that one owner last applied.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Record {
     /// A project, or a Helm release.
     pub(crate) owner: String,
     /// Its streams, buckets, consumers and users.
     pub(crate) nats: Declaration,
-    /// The streams, buckets and consumers among them that are its own, as [`asset`] names them.
+    /// The streams, buckets and consumers in `nats` that it owns, named by [`asset`].
     pub(crate) owns: BTreeSet<String>,
     /// Where its contracts are, if it has installed any.
     pub(crate) contracts: Option<Parts>,
 }
 
-/// Contracts as they are stored: in as many messages as it takes.
+/// A reference to stored contracts, which are split over as many messages as needed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Parts {
     /// SHA-256 of all parts together.
@@ -31,7 +31,7 @@ pub(crate) struct Parts {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Installed(pub(crate) Vec<Record>);
 
-/// What a stream, bucket or consumer is called where its kind is not known otherwise.
+/// The name of a stream, bucket or consumer, prefixed with its kind.
 pub(crate) fn asset(kind: AssetKind, name: &str) -> String {
     format!("{kind} {name}")
 }
@@ -52,7 +52,7 @@ impl Installed {
         self.0.iter().find(|record| record.owner == owner)
     }
 
-    /// The latest claim counts, so that a take-over does not have to write the record of the previous owner.
+    /// The owner of an asset. The latest claim wins, so a takeover need not rewrite the previous owner's record.
     pub(crate) fn owner_of(&self, kind: AssetKind, name: &str) -> Option<&Record> {
         let asset = asset(kind, name);
         self.0.iter().find(|record| record.owns.contains(&asset))

@@ -1,6 +1,6 @@
 //! Declarations for the commands that need no mesh: `graph`, `contracts` and `nats`.
 //!
-//! In a project they are about its files as they are now, installed or not. Anywhere else they are about the running mesh.
+//! Inside a project these commands use its current files, installed or not. Elsewhere they use the running mesh.
 
 use std::path::Path;
 
@@ -17,45 +17,45 @@ use crate::project::shop;
 /// Where a folder without `mesh.toml` may have contracts.
 const CONTRACTS_HERE: &str = "events";
 
-/// What a command has at hand.
+/// The sources of declarations that are available to a command.
 #[derive(Debug, Default)]
 pub(crate) struct Sources {
     project: Option<Project>,
     installed: Installed,
     /// The contracts of the running mesh.
     running: Vec<ContractFiles>,
-    /// The command line names the mesh, so that it is meant even in an unrelated project.
+    /// Whether the command line names the mesh. The mesh is then used even inside an unrelated project.
     is_named: bool,
 }
 
-/// The contracts that a command is about.
+/// The contracts that a command works on.
 #[derive(Debug)]
 pub(crate) struct Contracts {
     pub(crate) own: Vec<ContractFiles>,
-    /// Those of the other owners of the project's mesh.
+    /// The contracts of the mesh's other owners.
     pub(crate) others: Vec<ContractFiles>,
 }
 
 impl Sources {
-    /// Without looking for a mesh.
+    /// Uses the project only, without looking for a mesh.
     pub(crate) fn local(project: Option<Project>) -> Self {
         Self { project, ..Self::default() }
     }
 
-    /// Asks the mesh outside a project, and when the command line names one.
+    /// Finds the sources. The mesh is queried only outside a project, or when the command line names it.
     pub(crate) async fn find(selection: &Selection) -> anyhow::Result<Self> {
         let sources = Self { is_named: selection.names_a_mesh(), ..Self::local(selection.project()?) };
         if sources.project.is_some() && !sources.is_named { Ok(sources) } else { sources.with_mesh(selection).await }
     }
 
-    /// The same, and in a project also asks a mesh that happens to run, for the contracts of its other owners.
+    /// Like `find`, but inside a project also queries a running mesh, if any, for its other owners' contracts.
     pub(crate) async fn find_with_others(selection: &Selection) -> anyhow::Result<Self> {
         let sources = Self::find(selection).await?;
         if sources.project.is_none() || sources.is_named {
             return Ok(sources);
         }
         Ok(Self::local(sources.project.clone()).with_mesh(selection).await.unwrap_or_else(|error| {
-            say(format_args!("going on with the project's files alone: {error:#}"));
+            say(format_args!("continuing with only the project's files: {error:#}"));
             sources
         }))
     }
@@ -70,7 +70,7 @@ impl Sources {
         Ok(self)
     }
 
-    /// The project, unless the command line names a mesh that it has no part in.
+    /// The project, unless the command line names a mesh in which only other owners have installed declarations.
     pub(crate) fn project(&self) -> Option<&Project> {
         let is_foreign =
             |project: &Project| self.installed.record(&project.name).is_none() && !self.installed.is_empty();
@@ -111,7 +111,7 @@ impl Sources {
 }
 
 impl Contracts {
-    /// Own and others together.
+    /// Merges the project's contracts with those of the other owners.
     pub(crate) fn declarations(self) -> anyhow::Result<Declarations> {
         Declarations::of(&[self.own, self.others].concat())
     }

@@ -1,6 +1,6 @@
-//! Declarations in the mesh itself: the stream `DECLARATIONS`, which keeps the last message of each subject.
+//! Stores declarations in the stream `DECLARATIONS`, which keeps the last message of each subject.
 //!
-//! It is no key-value bucket, because an operator may not publish to `$KV.>`. Every operator may publish to `mesh.ctl.>`, no
+//! It is not a key-value bucket, because an operator may not publish to `$KV.>`. Every operator may publish to `mesh.ctl.>`, no
 //! service may, and no service's name begins with an underscore.
 //!
 //! An owner has one record, and its contracts in parts below the server's message size. The parts are named by their digest and
@@ -24,15 +24,15 @@ use crate::project::contracts::folder::hash;
 
 pub(crate) const STREAM: &str = "DECLARATIONS";
 const SUBJECTS: &str = "mesh.ctl._declarations";
-/// Set only where the account demands a limit of every stream, since the server reserves that much.
+/// The stream's `max_bytes`. Set only if the account requires a limit, because the server reserves that much.
 const BYTES_MAX: u64 = 16 << 20;
 /// Well below the default `max_payload` of 1 MiB, also in Base64.
 const PART_BYTES: usize = 256 << 10;
-/// What is spelled out in an owner's name, so that it is one token of a subject.
+/// The characters that are percent-encoded in an owner's name, so that the name is a single subject token.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'/');
 /// JetStream's error for a subject without a message.
 const NO_MESSAGE: u64 = 10_037;
-/// Its error for a stream without `max_bytes` in such an account.
+/// JetStream's error for a stream without `max_bytes`, in an account that requires it.
 const LIMIT_REQUIRED: u64 = 10_113;
 
 /// One project's contracts as they are stored.
@@ -47,10 +47,10 @@ struct Stored {
 pub(crate) struct Packed(Vec<u8>);
 
 impl Packed {
-    /// Nothing when there is no file.
+    /// Serializes the contracts. `None` when they have no files.
     pub(crate) fn new(all: &[ContractFiles]) -> anyhow::Result<Option<Self>> {
         let stored = |set: &ContractFiles| {
-            // The lock knows a file by its bytes, so only what is no UTF-8 is converted.
+            // The lock file hashes a file's bytes, so only files that are not UTF-8 are converted.
             let text = |bytes: &[u8]| match str::from_utf8(bytes) {
                 Ok(text) => text.to_owned(),
                 Err(_) => String::from_utf8_lossy(&json::plain(bytes)).into_owned(),
@@ -78,7 +78,7 @@ pub(crate) async fn read(broker: &Broker) -> anyhow::Result<Installed> {
     let info = match broker.api(&format!("STREAM.INFO.{STREAM}"), &records).await {
         Err(error) if error.is_not_found() => return Ok(Installed::default()),
         Err(error) if error.is_refused() => {
-            say(format_args!("going on without the installed declarations: {error}"));
+            say(format_args!("continuing without the installed declarations: {error}"));
             return Ok(Installed::default());
         }
         info => info.map_err(unreadable)?,
@@ -86,8 +86,9 @@ pub(crate) async fn read(broker: &Broker) -> anyhow::Result<Installed> {
     let mut records = Vec::new();
     for (subject, _) in info["state"]["subjects"].as_object().into_iter().flatten() {
         if let Some((sequence, bytes)) = last(broker, subject).await? {
-            let record = serde_json::from_slice::<Record>(&bytes)
-                .with_context(|| format!("cannot read {subject} in the stream {STREAM}: is it of a newer meshctl?"))?;
+            let record = serde_json::from_slice::<Record>(&bytes).with_context(|| {
+                format!("cannot read {subject} in the stream {STREAM}: was it written by a newer meshctl?")
+            })?;
             records.push((std::cmp::Reverse(sequence), record));
         }
     }
@@ -95,7 +96,7 @@ pub(crate) async fn read(broker: &Broker) -> anyhow::Result<Installed> {
     Ok(Installed(records.into_iter().map(|(_, record)| record).collect()))
 }
 
-/// The installed contracts of each project, once. A project's own come before a copy that somebody applied with theirs.
+/// The installed contracts, once per project. A project's own installation wins over a copy applied by another owner.
 pub(crate) async fn contracts(broker: &Broker, installed: &Installed) -> anyhow::Result<Vec<ContractFiles>> {
     let mut all = BTreeMap::new();
     for record in &installed.0 {
@@ -138,7 +139,7 @@ async fn last(broker: &Broker, subject: &str) -> anyhow::Result<Option<(u64, Vec
     }
 }
 
-/// Replaces the record of one owner, which was `before`. The stream gets at least `replicas` copies.
+/// Replaces one owner's record; `before` is its previous record. The stream gets at least `replicas` replicas.
 pub(crate) async fn write(
     broker: &Broker,
     (record, before): (&Record, Option<&Record>),
@@ -157,7 +158,7 @@ pub(crate) async fn write(
     {
         let filter = subject(&record.owner, &format!("{}.*", old.digest));
         match broker.api(&format!("STREAM.PURGE.{STREAM}"), &json!({ "filter": filter })).await {
-            // A deploy user may not purge, as that cannot be limited to its own subjects. Nothing refers to the old parts.
+            // A deploy user may not purge, because a purge cannot be limited to its own subjects. The old parts are unused.
             Ok(_) | Err(RequestError::Refused(_)) => {}
             Err(error) => return Err(error),
         }
@@ -166,7 +167,7 @@ pub(crate) async fn write(
 }
 
 async fn prepare(broker: &Broker, replicas: u64) -> Result<(), RequestError> {
-    let (verb, mut config) = match broker.api(&format!("STREAM.INFO.{STREAM}"), &json!({})).await {
+    let (action, mut config) = match broker.api(&format!("STREAM.INFO.{STREAM}"), &json!({})).await {
         Ok(info) if info["config"]["num_replicas"].as_u64() >= Some(replicas) => return Ok(()),
         Ok(mut info) => ("UPDATE", info["config"].take()),
         Err(error) if error.is_not_found() => {
@@ -183,7 +184,7 @@ async fn prepare(broker: &Broker, replicas: u64) -> Result<(), RequestError> {
         Err(error) => return Err(error),
     };
     config["num_replicas"] = replicas.into();
-    let subject = format!("STREAM.{verb}.{STREAM}");
+    let subject = format!("STREAM.{action}.{STREAM}");
     match broker.api(&subject, &config).await {
         Err(RequestError::Api { code: LIMIT_REQUIRED, .. }) => {
             config["max_bytes"] = BYTES_MAX.into();

@@ -1,4 +1,4 @@
-//! What one owner declares: what `streams apply` installs, and what `streams diff` compares the mesh with.
+//! One owner's declarations, which `streams apply` installs and `streams diff` compares with the mesh.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -15,16 +15,16 @@ const UNNAMED: &str = "unnamed";
 /// The declarations of one owner.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Submission {
-    /// Nobody when it is what all owners have installed.
+    /// `None` when this is the union of all owners' installed declarations.
     pub(crate) owner: Option<String>,
     pub(crate) declaration: Declaration,
-    /// The streams in it that no file declares. They are created when they are missing, and otherwise taken as they are.
+    /// The streams that no file declares. They are created if missing, and otherwise left unchanged.
     pub(crate) defaults: BTreeSet<String>,
     pub(crate) contracts: Vec<ContractFiles>,
 }
 
 impl Submission {
-    /// What the folders declare, else the project, else `nats/` in the working directory; nothing when there is none of these.
+    /// Loads the given folders, else the project, else `nats/` in the working directory. `None` if there is none of these.
     pub(crate) fn local(folders: &[PathBuf], project: Option<&Project>) -> anyhow::Result<Option<Self>> {
         let here = PathBuf::from("nats");
         match (folders, project) {
@@ -35,7 +35,7 @@ impl Submission {
         }
     }
 
-    /// What stands in where nothing is declared locally.
+    /// The fallback when nothing is declared locally: the installed declarations, else the shop's.
     pub(crate) fn installed_or_shop(installed: &Installed) -> anyhow::Result<Self> {
         if let Some((declaration, defaults)) = installed.joined() {
             return Ok(Self { owner: None, declaration, defaults, contracts: Vec::new() });
@@ -49,7 +49,7 @@ impl Submission {
         })
     }
 
-    /// What a `dev` run installs: the project's contracts, also when these folders replace its NATS declarations.
+    /// The submission of a `dev` run. It includes the project's contracts even when `folders` replace its NATS declarations.
     pub(crate) fn of_run(project: &Project, folders: &[PathBuf]) -> anyhow::Result<Self> {
         let mut submission =
             if folders.is_empty() { Self::of_project(project)? } else { Self::of_folders(folders, Some(project))? };
@@ -68,7 +68,7 @@ impl Submission {
         Ok(Self { owner: Some(project.name.clone()), declaration, defaults, contracts: vec![files_of(project)?] })
     }
 
-    /// A folder that is a project's brings that project's contracts along. The owner is the project that declares the stream.
+    /// Loads folders, with the contracts of the projects that they belong to. The owner is the project that declares the stream.
     fn of_folders(folders: &[PathBuf], known: Option<&Project>) -> anyhow::Result<Self> {
         let projects: Vec<Project> = folders.iter().filter_map(|folder| project_of(folder, known)).collect();
         if let ([_], [project]) = (folders, projects.as_slice()) {

@@ -1,4 +1,4 @@
-//! The fallback to the shop's catalogue. It is here because the shop's files are themselves read with [`Catalogue`].
+//! Falls back to the shop's catalogue. A separate module, because the shop's files are themselves read with [`Catalogue`].
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ impl Catalogue {
         shop::contracts()?.catalogue()
     }
 
-    /// Reads these folders together; the built-in catalogue when there is none.
+    /// Reads and merges these folders, or returns the built-in catalogue if `folders` is empty.
     ///
     /// # Errors
     /// A usage error when a folder or a file in it cannot be used.

@@ -23,7 +23,7 @@ pub struct Catalogue {
 }
 
 impl Catalogue {
-    /// Reads one folder: the one with the services' files, or the one that has it under the name `catalogue`.
+    /// Reads a folder that holds the services' files, either directly or in its subfolder `catalogue`.
     ///
     /// # Errors
     /// As [`Catalogue::load`].

@@ -1,4 +1,4 @@
-//! The body of a demo request as JSON, with its numbers and dates as they were typed.
+//! Converts the body of a demo request to JSON, preserving numbers and dates as written.
 //!
 //! `toml` reads a decimal as a double, and gives a date to serde as a table. Only the document's spans have their text.
 
@@ -10,7 +10,7 @@ use toml_edit::{ImDocument, Item, Value};
 /// The body of each request, in their order.
 ///
 /// # Errors
-/// The place of a value that JSON cannot hold, and the problem.
+/// The byte range of a value that JSON cannot represent, and the error message.
 pub(super) fn all(text: &str) -> Result<Vec<Option<Json>>, (Range<usize>, String)> {
     let document = ImDocument::parse(text).map_err(|error| (error.span().unwrap_or_default(), error.to_string()))?;
     let requests = document.get("demo").and_then(|demo| demo.get("requests"));
@@ -18,7 +18,7 @@ pub(super) fn all(text: &str) -> Result<Vec<Option<Json>>, (Range<usize>, String
     bodies.map(|body| body.map(|body| json(body, text)).transpose()).collect()
 }
 
-/// The items of an array, be it one of values or of tables.
+/// The items of an array of values or of tables.
 fn items(array: &Item) -> impl Iterator<Item = &Item> {
     (0_usize..).map_while(|index| array.get(index))
 }
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_has_its_numbers_and_dates_as_they_were_typed() {
+    fn a_body_preserves_numbers_and_dates_as_written() {
         let text = r#"
             [[demo.requests]]
             body = { rate = 1.123456789012345678, price = +1_000.50, tiny = [1e-3, -0.0], mask = 0xff, day = 2026-01-31 }
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_that_json_lacks_is_refused_with_its_place() {
+    fn a_non_finite_number_is_refused_with_its_position() {
         let problem = "JSON has no number `-inf`: write it as a string".to_owned();
         assert_eq!(all("demo.requests = [{ body.a = -inf }]"), Err((28..32, problem)));
     }

@@ -1,4 +1,4 @@
-//! The variables that a service of a project is started with.
+//! Builds the environment variables that a project's services start with.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -17,14 +17,14 @@ pub(super) const SET_FOR_EACH_SERVICE: [&str; 6] = [
     "MESH_RELAY_DATABASE_URL",
     "MESH_LISTEN",
 ];
-/// Variables of this program, which a service does not know.
+/// `meshctl`'s own variables, which services do not recognize.
 const OF_MESHCTL: [&str; 2] = ["MESH_STATE_DIR", "MESH_ORDERS_URL"];
-/// Stands for the folder in which the run keeps its files.
+/// The placeholder for the run's data folder.
 const DATA: &str = "{data}";
-/// All that a sandbox takes from this process beside `PATH`: what a program needs to find its own parts.
+/// The only variables besides `PATH` that a sandbox inherits. Programs need them to find their own files.
 const FOR_A_SANDBOX: [&str; 7] =
     ["HOME", "LANG", "LD_LIBRARY_PATH", "NODE_PATH", "PYTHONPATH", "TMPDIR", "VIRTUAL_ENV"];
-/// HTTP clients send their requests there, and nothing can listen on port 0.
+/// The proxy variables of HTTP clients. A sandbox points them at port 0, on which nothing can listen.
 const PROXIES: [&str; 6] = ["ALL_PROXY", "HTTP_PROXY", "HTTPS_PROXY", "all_proxy", "http_proxy", "https_proxy"];
 const NOWHERE: &str = "http://127.0.0.1:0";
 
@@ -36,7 +36,7 @@ impl Service {
         inherited.map(Ok).chain(self.env.iter().map(|variable| expanded(variable, data))).collect()
     }
 
-    /// For `replay`: no address of the outside world, wherever it is written, unless `replay_env` gives it.
+    /// For `replay`: an environment without external addresses, inherited or from `env`, except those in `replay_env`.
     pub(crate) fn sandbox_environment(&self, data: &Path) -> anyhow::Result<Vec<(OsString, OsString)>> {
         let inherited = FOR_A_SANDBOX.iter().filter_map(|name| Some((name.into(), std::env::var_os(name)?)));
         let fixed = PROXIES.map(|name| (name, NOWHERE)).into_iter().chain([(SANDBOX_VARIABLE, "replay")]);
@@ -57,7 +57,7 @@ fn is_address(name: &str, value: &str) -> bool {
     value.contains("://") || has_port || ["URL", "HOST", "ENDPOINT"].iter().any(|end| name.ends_with(end))
 }
 
-/// A value like `{data}/mails/` names a folder, which is made.
+/// Expands `{data}` in a value. A value like `{data}/mails/` names a folder, which is created.
 fn expanded((name, value): (&String, &String), data: &Path) -> anyhow::Result<(OsString, OsString)> {
     let full = value.replace(DATA, &data.to_string_lossy());
     if value.starts_with(DATA) && value.ends_with('/') {

@@ -49,18 +49,18 @@ struct ServiceTable {
     replay_env: Variables,
 }
 
-/// What `meshctl demo` does.
+/// The configuration of `meshctl demo`.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Demo {
     built_in: Option<BuiltIn>,
-    /// Sent one after the other.
+    /// The requests, which are sent in order.
     #[serde(default)]
     pub requests: Vec<DemoRequest>,
 }
 
-/// A demonstration that takes more than requests, and so is part of this program.
+/// A demo that needs more than a list of requests, and so is built into `meshctl`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum BuiltIn {
@@ -75,9 +75,9 @@ pub struct DemoRequest {
     /// Printed above its flow.
     pub title: String,
     service: Spanned<String>,
-    /// `POST` unless another is named.
+    /// The HTTP method; `POST` by default.
     pub method: Option<String>,
-    /// From the first `/` on.
+    /// The URL path, starting with `/`.
     pub path: String,
     /// Its body as a `Value`, in which long numbers are rounded.
     pub body: Option<serde_json::Value>,
@@ -94,13 +94,13 @@ impl Demo {
 }
 
 impl DemoRequest {
-    /// The service that gets it.
+    /// The service that receives the request.
     pub fn service(&self) -> &str {
         self.service.get_ref()
     }
 }
 
-/// What is wrong, and on which line.
+/// An error in `mesh.toml`, with its line number.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Mistake {
     line: usize,
@@ -113,7 +113,7 @@ impl fmt::Display for Mistake {
     }
 }
 
-/// A problem and the bytes that it is about.
+/// The byte range of an error, and its message.
 type Located = (Range<usize>, String);
 
 pub(super) fn parse(bytes: &[u8], root: &Path) -> Result<Project, Mistake> {

@@ -15,13 +15,13 @@ use crate::base::json::read_json;
 use crate::base::outcome::Failure;
 use crate::project::Project;
 
-/// What makes a folder that of a platform.
+/// The file that marks a folder as the platform's.
 pub(crate) const STREAM_FILE: &str = "stream.json";
 
 /// The configuration of a stream or a consumer, as the JetStream API takes it.
 pub type Config = Map<String, Value>;
 
-/// What `nats/` declares.
+/// The contents of `nats/`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Declaration {
     /// The event stream.
@@ -32,7 +32,7 @@ pub struct Declaration {
     pub consumers: BTreeMap<String, Config>,
     /// Key-value buckets by name, each as the stream `KV_<name>` that holds it.
     pub buckets: BTreeMap<String, Config>,
-    /// Who may connect, and what each may do.
+    /// The NATS users and their permissions.
     pub users: Vec<User>,
 }
 
@@ -48,7 +48,7 @@ pub struct User {
     pub permissions: Permissions,
 }
 
-/// What a user may do.
+/// A user's permissions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Permissions {
@@ -97,11 +97,11 @@ impl Declaration {
     /// Merges the platform's folder, the first that has a stream, with other teams' folders.
     ///
     /// # Errors
-    /// As [`Declaration::load`]; a usage error when none has a stream, another declares nothing, or two declare the
-    /// same.
+    /// As [`Declaration::load`]; a usage error when no folder has a stream, a team's folder declares nothing, or two folders
+    /// declare the same name.
     pub fn load_all(directories: &[PathBuf]) -> anyhow::Result<Self> {
         let Some(platform) = directories.iter().position(|directory| directory.join(STREAM_FILE).is_file()) else {
-            return Err(Failure::usage("none of these folders has a stream.json: name that of the platform as well"));
+            return Err(Failure::usage("none of these folders has a stream.json: also name the platform's folder"));
         };
         let mut all = Self::load(&directories[platform])?;
         for (place, directory) in directories.iter().enumerate() {
@@ -147,7 +147,7 @@ pub fn directory(chosen: Option<&Path>) -> anyhow::Result<PathBuf> {
         .ok_or_else(|| Failure::usage("there is no nats/stream.json here: name the folder with --dir"))
 }
 
-/// Of two declarations of one thing, either might be meant.
+/// Merges `more` into `all`. A name that is declared twice is ambiguous, and so an error.
 fn join(all: &mut BTreeMap<String, Config>, more: BTreeMap<String, Config>, directory: &Path) -> anyhow::Result<()> {
     if let Some(name) = more.keys().find(|name| all.contains_key(*name)) {
         return Err(Failure::usage(format!("{} declares {name}, and so does another folder", directory.display())));
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_team_adds_to_what_the_platform_declares_in_whatever_order_they_are_named() {
+    fn team_and_platform_folders_merge_in_any_order() {
         let (platform, team) = (checkout("nats"), checkout("examples/loyalty/nats"));
         let alone = Declaration::load(&platform).unwrap();
         for folders in [[platform.clone(), team.clone()], [team.clone(), platform.clone()]] {
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_that_do_not_fit_together_are_refused() {
+    fn conflicting_or_incomplete_folders_are_refused() {
         let (platform, team) = (checkout("nats"), checkout("examples/loyalty/nats"));
         let empty = tempfile::tempdir().unwrap();
         for (folders, why) in [
@@ -218,17 +218,17 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_says_where_it_begins() {
-        let says = |config: Value| folder::says_where_it_begins(config.as_object().unwrap());
-        for begins in [
+    fn a_consumer_must_declare_its_start_position() {
+        let is_valid = |config: Value| folder::declares_start_position(config.as_object().unwrap());
+        for valid in [
             json!({ "deliver_policy": "all" }),
             json!({ "deliver_policy": "new" }),
             json!({ "deliver_policy": "by_start_time", "opt_start_time": "2026-01-31T09:30:00Z" }),
             json!({ "deliver_policy": "by_start_sequence", "opt_start_seq": 7 }),
         ] {
-            assert!(says(begins.clone()), "{begins}");
+            assert!(is_valid(valid.clone()), "{valid}");
         }
-        for silent in [
+        for invalid in [
             json!({}),
             json!({ "deliver_policy": "last" }),
             json!({ "deliver_policy": "last_per_subject" }),
@@ -236,7 +236,7 @@ mod tests {
             json!({ "deliver_policy": "by_start_time", "opt_start_time": "yesterday" }),
             json!({ "deliver_policy": "by_start_sequence", "opt_start_seq": 0 }),
         ] {
-            assert!(!says(silent.clone()), "{silent}");
+            assert!(!is_valid(invalid.clone()), "{invalid}");
         }
     }
 }

@@ -38,7 +38,7 @@ pub(crate) fn bucket_owner<'a>(bucket: &str, services: impl IntoIterator<Item = 
     services.into_iter().filter(|service| bucket.ends_with(&format!("_{service}"))).max_by_key(|service| service.len())
 }
 
-/// Lets the users do the same in a JetStream domain, from a leaf node. A server of the domain itself checks the plain subjects.
+/// Extends the permissions to a JetStream domain reached from a leaf node. Servers in the domain check the plain subjects.
 pub fn extend_to_domain(users: &mut Users, domain: &Api) {
     for allow in users.users.iter_mut().map(|user| &mut user.permissions.publish.allow) {
         let routed = allow.iter().map(|subject| domain.route(subject.clone()));
@@ -49,8 +49,11 @@ pub fn extend_to_domain(users: &mut Users, domain: &Api) {
 
 /// The sorted subject filters of a service's consumer, one for each event and major version that it consumes.
 pub fn filters(entry: &ServiceEntry) -> Vec<String> {
-    let mut subjects: Vec<String> =
-        entry.reactions.iter().flat_map(|reaction| reaction.types().map(|heard| format!("evt.{heard}.*"))).collect();
+    let mut subjects: Vec<String> = entry
+        .reactions
+        .iter()
+        .flat_map(|reaction| reaction.types().map(|consumed| format!("evt.{consumed}.*")))
+        .collect();
     subjects.sort();
     subjects.dedup();
     subjects
@@ -74,7 +77,7 @@ pub fn observer(stream: &str) -> User {
     let reads = reads.flat_map(|stream| [format!("STREAM.INFO.{stream}"), format!("STREAM.MSG.GET.{stream}")]);
     // Without a name in the subject it creates ephemeral consumers only. The server names those, hence the wildcards.
     let consumers = [("CREATE", ""), ("LIST", ""), ("INFO", ".*"), ("MSG.NEXT", ".*")];
-    let consumers = consumers.map(|(verb, name)| format!("CONSUMER.{verb}.{stream}{name}"));
+    let consumers = consumers.map(|(action, name)| format!("CONSUMER.{action}.{stream}{name}"));
     let endpoints = [
         "explain",
         "capture",
@@ -94,34 +97,34 @@ pub fn observer(stream: &str) -> User {
 fn service<'a>(entry: &ServiceEntry, stream: &str, buckets: impl Iterator<Item = &'a String>) -> User {
     let name = &entry.service;
     let buckets: Vec<String> = buckets.flat_map(|bucket| of_bucket(bucket)).collect();
-    let speaks = !entry.facts.is_empty();
-    // What hears and has no bucket remembers in a database, where its outbox is too: empty, and listened to all the same.
-    let has_outbox = speaks || (!entry.reactions.is_empty() && buckets.is_empty());
+    let publishes = !entry.facts.is_empty();
+    // A subscriber without a bucket has its inbox in a database, and so also an outbox, which is relayed even if unused.
+    let has_outbox = publishes || (!entry.reactions.is_empty() && buckets.is_empty());
     let mut publish = Vec::new();
-    if speaks {
+    if publishes {
         publish.push(format!("evt.{name}.>"));
     }
     if !entry.facts.is_empty() || !entry.reactions.is_empty() {
-        // By its creation time the relay tells whether it still is the stream that it published to; by its age the janitor
-        // tells how long a settled fact may come again.
+        // The relay uses the stream's creation time to detect a replaced stream. The janitor uses its maximum age to know how
+        // long a handled event can be redelivered.
         publish.push(format!("$JS.API.STREAM.INFO.{stream}"));
     }
     if has_outbox {
-        // To compare its database with the stream, in both directions. `nats/README.md` says why it is this and nothing less.
+        // To compare its database with the stream, in both directions. `nats/README.md` explains why nothing narrower works.
         publish.push(format!("$JS.API.STREAM.MSG.GET.{stream}"));
     }
     publish.extend(buckets);
     if !entry.reactions.is_empty() {
         publish.push(format!("$JS.API.CONSUMER.INFO.{stream}.{name}"));
         publish.push(format!("$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}"));
-        // For a replica that stops, so that the next one does not wait where the durable gives its messages to one at a time.
+        // A stopping replica unpins itself, so that the next one need not wait on a consumer that serves one client at a time.
         publish.push(format!("$JS.API.CONSUMER.UNPIN.{stream}.{name}"));
         if has_outbox {
-            // For `meshctl relay`, to have deliveries that a database lost delivered again. The catalogue does not tell who uses it.
+            // For `meshctl relay`, to redeliver messages whose effects a database lost. The catalogue does not show who uses it.
             publish.push(format!("$JS.API.CONSUMER.RESET.{stream}.{name}"));
         }
         publish.push(format!("$JS.ACK.{stream}.{name}.>"));
-        // The longer form of the same, which a server may be told to use (`js_ack_fc_v2`).
+        // The longer acknowledgement subject, which a server can be configured to use (`js_ack_fc_v2`).
         publish.push(format!("$JS.ACK.*.*.{stream}.{name}.>"));
     }
     let mut subscribe = vec![format!("{}.>", inbox_prefix(name))];
@@ -131,7 +134,7 @@ fn service<'a>(entry: &ServiceEntry, stream: &str, buckets: impl Iterator<Item =
     }
     publish.push(format!("mesh.ops.{name}"));
     publish.push(format!("mesh.ops.{name}.events"));
-    // Control requests are answered to the operator's inboxes: its own, and the default of other tools.
+    // Replies to control requests go to the operator's inbox, or to the default inbox of other tools.
     publish.push(format!("{}.>", inbox_prefix(OPERATOR)));
     publish.push("_INBOX.>".to_owned());
     subscribe.push(format!("mesh.ctl.{name}.>"));
@@ -139,22 +142,22 @@ fn service<'a>(entry: &ServiceEntry, stream: &str, buckets: impl Iterator<Item =
     user(name, publish, subscribe)
 }
 
-/// To look at a bucket, read its entries from the leader, and write them. Neither to change nor to purge it.
+/// The subjects to inspect a bucket, read its entries from the leader, and write them; not to reconfigure or purge it.
 fn of_bucket(bucket: &str) -> [String; 3] {
-    let api = |verb| format!("$JS.API.STREAM.{verb}.KV_{bucket}");
+    let api = |action| format!("$JS.API.STREAM.{action}.KV_{bucket}");
     [api("INFO"), api("MSG.GET"), format!("$KV.{bucket}.>")]
 }
 
 fn operator() -> User {
-    // To acknowledge what consumers of its own deliver, and to take the pieces of a backup or hand them back. Who administers
-    // consumers and streams could pass over facts, or replace them, without it, too.
+    // The operator acknowledges messages of its own consumers, and transfers the chunks of a backup or restore. This adds no
+    // power: an administrator of consumers and streams can already skip or replace events.
     let publish = ["$JS.API.>", "$JS.ACK.>", "$JS.FC.>", "$JS.SNAPSHOT.>", "$SRV.>", "mesh.ctl.>"];
-    // Everything, the client's usual inbox included, so that any tool works with these credentials as it comes.
+    // It may subscribe to everything, including the default inbox, so that any tool works with these credentials as is.
     user(OPERATOR, publish.map(str::to_owned).into(), vec![">".to_owned()])
 }
 
 pub(crate) fn user(name: &str, publish: Vec<String>, subscribe: Vec<String>) -> User {
-    // It would allow any subject that a received message names for its reply, and a service can send itself such a message.
+    // `allow_responses` would allow any reply subject of a received message, and a service can send itself such a message.
     let allow_responses = false;
     let permissions =
         Permissions { publish: Rule { allow: publish }, subscribe: Rule { allow: subscribe }, allow_responses };

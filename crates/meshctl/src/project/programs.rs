@@ -1,4 +1,4 @@
-//! The programs of a project's services: built by Cargo, or named by `command`.
+//! Builds and locates the programs of a project's services: Cargo binaries, or those named by `command`.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -37,7 +37,7 @@ pub struct CommandLine {
 }
 
 impl Launch {
-    /// How to run `meshctl relay` beside a service that asks for it, with this subcommand.
+    /// The launch of `meshctl relay` with this subcommand. `None` unless the service sets `relay`.
     pub(crate) fn relay(&self, subcommand: &str) -> anyhow::Result<Option<Self>> {
         if !self.service.relay {
             return Ok(None);
@@ -51,7 +51,7 @@ impl Launch {
     }
 }
 
-/// Builds the project's Cargo binaries, so that what runs is the code in the working tree.
+/// Builds the project's Cargo binaries, so that the services run the code in the working tree.
 ///
 /// # Errors
 /// When the build fails; a usage error when the workspace has no such binary.
@@ -68,7 +68,7 @@ pub async fn build(project: &Project) -> anyhow::Result<Vec<Launch>> {
 /// # Errors
 /// A usage error when one has not been built.
 pub async fn find(project: &Project) -> anyhow::Result<Vec<Launch>> {
-    // Where there is no Cargo, the programs may still be beside this one.
+    // Without Cargo, the programs may still be next to this executable.
     launches(project, Workspace::of(project).await.unwrap_or_default().as_ref())
 }
 
@@ -111,7 +111,7 @@ fn binaries(project: &Project) -> Vec<&str> {
     programs.filter_map(|program| if let Program::Cargo(bin) = program { Some(bin.as_str()) } else { None }).collect()
 }
 
-/// What `cargo metadata` reports.
+/// The output of `cargo metadata`.
 #[derive(Debug, Deserialize)]
 struct Workspace {
     packages: Vec<Package>,
@@ -131,7 +131,7 @@ struct Target {
 }
 
 impl Workspace {
-    /// None for a project that has no Cargo binaries, or no sources of them.
+    /// Reads the workspace. `None` if the project has no Cargo binaries or no `Cargo.toml`.
     async fn of(project: &Project) -> anyhow::Result<Option<Self>> {
         let has_manifest = project.root.ancestors().any(|folder| folder.join("Cargo.toml").is_file());
         if binaries(project).is_empty() || !has_manifest {
@@ -143,8 +143,8 @@ impl Workspace {
         serde_json::from_slice(&listed.stdout).context("cannot read what `cargo metadata` printed")
     }
 
-    /// Where the programs are: beside this one when it was built in the same workspace, so that a release build of it
-    /// runs release builds of them.
+    /// The directory of the binaries. If `meshctl` was built in the same workspace, this is its own directory, so that a
+    /// release build of `meshctl` runs release builds of the services.
     fn output(&self) -> anyhow::Result<PathBuf> {
         let own = own_directory()?;
         let target = self.target_directory.canonicalize().unwrap_or_else(|_| self.target_directory.clone());
@@ -153,13 +153,13 @@ impl Workspace {
 
     async fn build(&self, project: &Project) -> anyhow::Result<()> {
         let (binaries, output) = (binaries(project), self.output()?);
-        // The directory of the profile `dev` is called `debug`; others are called after their profile.
+        // Cargo writes the profile `dev` to `debug/`, and other profiles to a directory of their own name.
         let profile = output.file_name().filter(|name| *name != "debug").unwrap_or(OsStr::new("dev"));
         let mut command = cargo(project);
         command.arg("build").arg("--profile").arg(profile);
         let packages = binaries.iter().map(|bin| self.package_of(bin)).collect::<anyhow::Result<Vec<_>>>()?;
         if profile == "dev" {
-            // With the features of the whole workspace, the libraries are those that its tests have compiled.
+            // Resolving features for the whole workspace reuses the libraries that its tests have compiled.
             command.arg("--workspace");
         } else {
             command.args(packages.iter().flat_map(|package| ["--package", package]));
@@ -182,8 +182,8 @@ impl Workspace {
 
 fn cargo(project: &Project) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    // `cargo run` sets these for our own package. Build scripts that look at them, ring's among them, would take them for a
-    // change, and nearly everything would be built anew.
+    // `cargo run` sets these variables for `meshctl`'s own package. Build scripts that watch them, such as ring's, would see a
+    // change, and nearly everything would be rebuilt.
     let of_this_package = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(of_this_package)) {
         command.env_remove(name);

@@ -22,7 +22,7 @@ static CONTRACTS: [(&str, Dir<'_>); 3] = [
 const FLOWS: &[u8] = include_bytes!("../../../../events/flows.json");
 const PERSONAL: &[u8] = include_bytes!("../../../../events/personal.json");
 
-/// `events/`.
+/// The shop's embedded contracts, from `events/`.
 pub(crate) fn contracts() -> anyhow::Result<ContractFiles> {
     let mut files =
         BTreeMap::from([("flows.json".to_owned(), FLOWS.to_vec()), ("personal.json".to_owned(), PERSONAL.to_vec())]);
@@ -32,13 +32,13 @@ pub(crate) fn contracts() -> anyhow::Result<ContractFiles> {
     }
     Ok(ContractFiles {
         name: "shop".to_owned(),
-        title: "The shop's facts".to_owned(),
+        title: "The shop's events".to_owned(),
         path: "(built in)".into(),
         files,
     })
 }
 
-/// `nats/`.
+/// The shop's embedded NATS declarations, from `nats/`.
 pub(crate) fn declaration() -> anyhow::Result<Declaration> {
     let file = |name: &str| NATS.get_file(name).map(File::contents).unwrap_or_default();
     let by_name = |folder: &str| -> anyhow::Result<BTreeMap<String, Config>> {
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_built_in_is_what_the_checkout_declares() {
+    fn the_embedded_files_match_the_checkout() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         assert_eq!(declaration().unwrap(), Declaration::load(&root.join("nats")).unwrap());
         let (built_in, read) = (contracts().unwrap(), ContractFiles::read("shop", &root.join("events")).unwrap());

@@ -1,7 +1,7 @@
-//! Where the sources of the mesh's libraries are, for this copy of `meshctl`.
+//! Locates the sources of the mesh's libraries for this copy of `meshctl`.
 //!
-//! The libraries are not in a public registry, so a new project depends on them by git revision or by path. The answer is
-//! worked out at run time: the program holds no path of the machine that built it.
+//! The libraries are not in a public registry, so a new project depends on them by git revision or by path. They are located at
+//! run time, because the binary contains no path from the build machine.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,9 +10,9 @@ use anyhow::Context;
 
 use crate::base::outcome::Failure;
 
-/// Where the release archive has the sources, from the folder above its `bin`.
+/// The path of the sources in the release archive, relative to the parent of `bin`.
 const IN_ARCHIVE: &str = "share/event-mesh/source";
-/// Where `cargo install` records what it has installed, in the folder above its `bin`.
+/// The file in which `cargo install` records its installations, in the parent of `bin`.
 const CARGO_RECORD: &str = ".crates2.json";
 
 /// Where the libraries come from. A folder is the absolute path of the workspace: the runtime is `crates/mesh` in it.
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn an_installation_from_a_path_names_the_checkout_while_it_is_there() {
+    fn an_installation_from_a_path_uses_the_checkout_if_it_exists() {
         let prefix = tempfile::tempdir().unwrap();
         let (program, checkout) = (prefix.path().join("bin/meshctl"), workspace(prefix.path().join("my mesh")));
         record(prefix.path(), &format!("path+file://{}/my%20mesh/crates/meshctl", prefix.path().display()));
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checkout_of_the_program_comes_before_that_of_the_working_directory() {
+    fn the_executables_checkout_wins_over_the_working_directory() {
         let root = tempfile::tempdir().unwrap();
         let (built, here) = (workspace(root.path().join("built")), workspace(root.path().join("here")));
         let inside = here.join("crates/mesh");

@@ -22,7 +22,7 @@ fn load(text: &(impl AsRef<[u8]> + ?Sized)) -> (tempfile::TempDir, anyhow::Resul
 }
 
 #[test]
-fn a_project_has_defaults_however_its_file_was_saved() {
+fn a_project_loads_with_defaults_in_any_encoding_and_line_ending() {
     let windows = format!("\u{feff}{}", TRAVEL.replace('\n', "\r\n"));
     let utf_16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for text in [TRAVEL.into(), TRAVEL.replace('\n', "\r").into(), windows.into(), utf_16] {
@@ -38,7 +38,7 @@ fn a_project_has_defaults_however_its_file_was_saved() {
 }
 
 #[test]
-fn a_mistake_is_named_with_its_line_and_its_remedy() {
+fn an_error_in_mesh_toml_names_its_line_and_remedy() {
     let cases = [
         ("port =", "prot =", "mesh.toml:5: unknown key `prot`; did you mean `port`?"),
         ("[services.trips]", "[service.trips]", "mesh.toml:4: unknown key `service`; did you mean `services`?"),
@@ -63,7 +63,7 @@ fn a_mistake_is_named_with_its_line_and_its_remedy() {
 }
 
 #[test]
-fn an_empty_nats_folder_gets_the_default_streams_and_a_user_for_everybody() {
+fn an_empty_nats_folder_gets_default_streams_and_users() {
     let (_folder, project) = load(TRAVEL);
     let declaration = project.unwrap().declaration().unwrap();
     assert_eq!(declaration.stream_name(), "EVT");
@@ -81,7 +81,7 @@ fn only_a_listed_service_can_be_left_out() {
 }
 
 #[test]
-fn a_lookalike_is_named_wherever_it_breaks_the_syntax() {
+fn a_lookalike_character_is_reported_wherever_it_breaks_the_syntax() {
     for letter in ['\u{a0}', '\u{2009}', '\u{200b}', '\u{2060}', '“', '’', '–', '＝', '`'] {
         // TRAVEL is ASCII, and has neither comments nor escapes.
         for at in 0..TRAVEL.len() {
@@ -99,7 +99,7 @@ fn a_lookalike_is_named_wherever_it_breaks_the_syntax() {
 }
 
 #[test]
-fn a_curly_closing_quote_and_another_encoding_are_named() {
+fn a_curly_closing_quote_and_a_wrong_encoding_are_reported() {
     let curly = load(&TRAVEL.replace("\"travel\"", "\"travel”")).1.unwrap_err().to_string();
     assert!(curly.ends_with("mesh.toml:2: column 15 has a curly quote (U+201D): replace it with \""), "{curly}");
     let latin_1 = load(b"[project]\n# Z\xfcrich\n").1.unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! Flows that start from a booking code, and whose steps run side by side.
+//! Tests `meshctl flows` on flows that are keyed by a booking code and have parallel steps.
 
 use envelope::ids;
 use serde_json::json;
@@ -17,7 +17,7 @@ async fn installed() -> World {
 }
 
 #[tokio::test]
-async fn a_flow_is_found_by_its_key_and_has_the_state_that_its_declarations_give_it() {
+async fn a_flow_is_found_by_its_key_and_its_state_follows_the_declarations() {
     let world = installed().await;
     let request = json!({ "city": "Lisbon", "nights": 3, "traveller": "Kim" });
     world.publish("BK-1", &[&BOOKED[..], &["trips.trip_confirmed"]].concat(), request).await;
@@ -53,9 +53,9 @@ async fn a_stopped_service_is_named_before_its_step_is_late() {
 }
 
 #[tokio::test]
-async fn a_stopped_service_that_owes_no_step_is_named_too() {
+async fn a_stopped_service_without_a_declared_step_is_also_reported() {
     let world = installed().await;
-    // One in another language, which never answers control requests.
+    // A service in another language, which never answers control requests.
     world.edit("mailer/nats/consumers/mailer.json", |config| config["metadata"] = json!({ "mesh.control": "none" }));
     world.expect(0, "mailer", "streams apply").await;
     world.publish("BK-1", &[&BOOKED[..], &["trips.trip_confirmed"]].concat(), json!({})).await;
@@ -66,7 +66,7 @@ async fn a_stopped_service_that_owes_no_step_is_named_too() {
 #[tokio::test]
 async fn a_flow_that_no_declaration_covers_is_counted_and_named() {
     let world = installed().await;
-    // No consumer takes these, so that nothing else makes the command fail.
+    // No consumer receives these events, so nothing else can make the command fail.
     world.publish("V-1", &["visas.visa_requested"], json!({})).await;
     world.publish("V-2", &["visas.visa_requested", "visas.visa_granted"], json!({})).await;
     world.publish("BK-1", &["trips.trip_failed"], json!({})).await;

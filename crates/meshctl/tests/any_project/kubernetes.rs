@@ -1,4 +1,4 @@
-//! `secrets`, and what the charts' pods do with its objects on a real server.
+//! Tests `meshctl secrets`, and the charts' pods that use its objects, against a real server.
 
 mod certificates;
 
@@ -17,7 +17,7 @@ use crate::travel::{checkout, run};
 const CREATE: &str = "create keys --project travel --namespace default";
 const RELOADED: &str = "Reloaded server configuration";
 
-/// The chart `mesh` as docs/install.md has it for a project, on one small server.
+/// The chart `mesh`, installed as in docs/install.md, on one small server.
 struct Platform {
     desk: Desk,
     release: Manifest,
@@ -44,7 +44,7 @@ impl Platform {
         desk.secrets(CREATE).await;
         let release = desk.install("mesh", &platform());
         let reloader = desk.start(release.the("StatefulSet", "nats"), "reloader");
-        // One that finds a server running reloads it once more.
+        // Start the reloader first: if it found a running server, it would cause an extra reload.
         logged(&reloader, "watching", 1).await;
         let server = desk.start_server(release.the("StatefulSet", "nats")).await;
         Self { desk, release, server, _reloader: reloader, reloads: 0 }
@@ -54,7 +54,7 @@ impl Platform {
         self.desk.job(0, job(&self.release, false)).await;
     }
 
-    /// Changes the users, and waits until the reloader has had the server read them.
+    /// Changes the users, and waits until the server has reloaded them.
     async fn change(&mut self, line: &str) {
         self.desk.secrets(line).await;
         self.desk.mount(self.release.the("StatefulSet", "nats"), "nats");
@@ -85,7 +85,7 @@ impl Platform {
 }
 
 #[tokio::test]
-async fn each_release_brings_its_consumer_and_its_contracts_and_nothing_of_the_shop() {
+async fn each_release_installs_only_its_own_consumer_and_contracts() {
     let mut mesh = Platform::start().await;
     let [trips, flights] = ["trips", "flights"].map(|name| mesh.service(name, "replicaCount=1"));
     let early = mesh.desk.start(job(&trips, true), "streams");
@@ -112,7 +112,7 @@ async fn each_release_brings_its_consumer_and_its_contracts_and_nothing_of_the_s
 }
 
 #[tokio::test]
-async fn a_refused_change_ends_its_job_at_once_with_the_reason() {
+async fn a_refused_change_fails_its_job_at_once_with_the_reason() {
     let mut mesh = Platform::start().await;
     mesh.provision().await;
     mesh.desk.job(0, job(&mesh.release, true)).await;
@@ -160,7 +160,7 @@ async fn a_deploy_user_declares_its_own_service_only() {
 }
 
 #[tokio::test]
-async fn a_team_is_admitted_and_keeps_its_user_while_another_key_is_replaced() {
+async fn an_admitted_team_keeps_its_user_while_another_key_is_rotated() {
     let mut mesh = Platform::start().await;
     mesh.provision().await;
     mesh.change(&admit_loyalty()).await;
@@ -206,7 +206,7 @@ async fn every_command_can_be_repeated_and_the_folder_is_private() {
 }
 
 #[tokio::test]
-async fn what_would_lock_a_user_out_is_refused_and_prints_no_object() {
+async fn a_change_that_would_lock_a_user_out_is_refused_without_output() {
     let mut desk = Desk::new().await;
     desk.secrets(CREATE).await;
     desk.secrets("rotate keys flights add").await;
@@ -223,7 +223,7 @@ async fn what_would_lock_a_user_out_is_refused_and_prints_no_object() {
     refused("rotate keys trisp add", "has no user `trisp`").await;
     refused("revoke keys operator", "needs its operator").await;
     refused(&format!("{CREATE} --from-env mail/UNSET"), "set the variable UNSET").await;
-    refused(&format!("{CREATE} --token ../a"), "is no name in Kubernetes").await;
+    refused(&format!("{CREATE} --token ../a"), "is not a valid Kubernetes name").await;
     fs::rename(desk.path("keys/trips.nk"), desk.path("keys/billing.nk")).unwrap();
     refused(CREATE, "the user trips has no key").await;
     fs::copy(desk.path("keys/billing.nk"), desk.path("keys/trips.nk")).unwrap();
@@ -250,13 +250,13 @@ async fn a_team_does_not_choose_its_permissions() {
             .collect()
     };
     assert_eq!(in_namespace("travel"), ["flights-nats", "trips-nats", "flights-deploy-nats", "trips-deploy-nats"]);
-    // Those that the values for the official chart name.
+    // The names that the values for the official NATS chart refer to.
     assert_eq!(in_namespace("nats"), ["mesh-users", "nats-tls", "nats-routes"]);
     assert_eq!(desk.value("trips-nats", "url"), b"tls://nats.nats.svc:4222");
 }
 
 #[tokio::test]
-async fn doctor_fails_an_open_server_unless_it_is_the_trials() {
+async fn doctor_fails_an_open_server_unless_it_is_the_dev_stack() {
     let mut desk = Desk::new().await;
     desk.install("mesh", &Values::new().set("global.devStack.enabled=true"));
     let config = String::from_utf8(desk.value("shop-dev-nats", "nats.conf").to_vec()).unwrap();

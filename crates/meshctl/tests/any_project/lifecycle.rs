@@ -1,4 +1,4 @@
-//! Services come and go under any name that `new` accepts. Nothing is compiled here.
+//! Services can be added and removed under any name that `new` accepts. These tests compile nothing.
 
 use std::fs;
 
@@ -20,7 +20,7 @@ fn read(world: &World, path: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_name_works_as_it_was_typed() {
+async fn a_name_is_accepted_in_any_spelling_that_new_accepts() {
     let world = World::new(&OPERATOR).await;
     init(&world, "my_shop --service order-history").await;
     let shop = "elsewhere/my_shop";
@@ -39,7 +39,7 @@ async fn a_name_works_as_it_was_typed() {
     }
     assert!(read(&world, &format!("{shop}/README.md")).contains("--namespace my-shop`"));
 
-    // The release has a hyphen in its name, and the consumer that it scales on an underscore.
+    // The release's name has a hyphen, and the name of the consumer that it scales on has an underscore.
     let file = world.path(&format!("{shop}/helm/values/order_history.yaml"));
     let values = Values::new().file(file.to_str().unwrap()).release("order-history").set("nats.url=nats://nats:4222");
     let values = values.set("autoscaling.mode=keda").set("autoscaling.keda.monitoringEndpoint=nats:8222");
@@ -55,12 +55,12 @@ async fn dev_starts_services_whose_names_postgresql_reserves() {
     let file = format!("[project]\nname = \"reserved\"\n{}", names.map(table).concat());
     fs::write(world.path("elsewhere/mesh.toml"), file).unwrap();
 
-    // The servers are found as the other tests find them, so the environment is inherited.
+    // The environment is inherited, so that the server binaries are found as in the other tests.
     let mut dev = tokio::process::Command::new(env!("CARGO_BIN_EXE_meshctl"));
     dev.args(["dev", "--seconds", "0", "--without", "observer", "--json"]).current_dir(world.path("elsewhere"));
     dev.arg("--state-dir").arg(world.path("state"));
     let ran = run(dev).await;
-    // For root, the data of PostgreSQL is where its account may go.
+    // Under root, PostgreSQL's data is linked from a directory that its own account can access.
     if let Ok(elsewhere) = fs::read_link(world.path("state/postgres")) {
         fs::remove_dir_all(elsewhere).unwrap();
     }

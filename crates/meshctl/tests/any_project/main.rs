@@ -1,4 +1,4 @@
-//! The commands on a project that is not the shop: in its folder, from any other, and beside a second project.
+//! Tests the commands on a project other than the shop: in its folder, from elsewhere, and beside a second project.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 mod flows;
@@ -17,7 +17,7 @@ fn each<'a>(list: &'a Value, field: &str) -> Vec<&'a str> {
 }
 
 #[tokio::test]
-async fn commands_answer_from_any_folder_as_they_do_in_the_project() {
+async fn commands_print_the_same_from_any_folder_as_in_the_project() {
     let world = World::new(&OPERATOR).await;
     let mut in_project = Vec::new();
     let lines = [
@@ -54,7 +54,7 @@ async fn commands_answer_from_any_folder_as_they_do_in_the_project() {
 }
 
 #[tokio::test]
-async fn the_checks_are_about_the_files_of_the_project_and_not_about_what_it_installed() {
+async fn in_a_project_checks_use_its_files_and_not_the_installed_ones() {
     let world = World::new(&OPERATOR).await;
     world.expect(0, "travel", "streams apply").await;
     world.edit("travel/contracts/catalogue/flights.json", |entry| {
@@ -69,7 +69,7 @@ async fn the_checks_are_about_the_files_of_the_project_and_not_about_what_it_ins
 }
 
 #[tokio::test]
-async fn without_a_project_and_a_mesh_the_shop_stands_in_and_says_so() {
+async fn without_a_project_or_mesh_the_shop_is_used_with_a_notice() {
     let world = World::new(&OPERATOR).await;
     for line in ["graph --check", "contracts check", "nats permissions --check", "contracts docs --asyncapi"] {
         let ran = run(world.command("elsewhere", line)).await;

@@ -1,4 +1,4 @@
-//! Several owners of one mesh.
+//! Tests a mesh whose declarations come from several owners.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use testkit::{Nats, NatsOptions};
 use crate::each;
 use crate::travel::{OPERATOR, World, checkout, run};
 
-/// The stream of the shop with a limit of its own.
+/// The shop's stream configuration with this size limit.
 fn limited(max_bytes: u64) -> Value {
     let mut stream: Value = serde_json::from_slice(&fs::read(checkout("nats/stream.json")).unwrap()).unwrap();
     stream["max_bytes"] = json!(max_bytes);
@@ -63,7 +63,7 @@ async fn a_second_project_subscribes_and_neither_sees_drift() {
     let diff = world.json(0, "travel", "streams diff").await;
     assert_eq!(diff["of_others"], json!([{ "kind": "consumer", "name": "mailer", "owner": "mailer" }]));
 
-    // A consumer that nobody owns is drift for the owner of the stream, and one that its owner dropped for that owner.
+    // An unowned consumer is drift for the stream's owner. A consumer that is no longer declared is drift for its own owner.
     let stray = json!({ "stream_name": "EVT", "config": { "durable_name": "stray", "ack_policy": "explicit" } });
     ask(&world, "CONSUMER.CREATE.EVT.stray", stray).await;
     world.expect(0, "mailer", "streams diff").await;
@@ -73,7 +73,7 @@ async fn a_second_project_subscribes_and_neither_sees_drift() {
 }
 
 #[tokio::test]
-async fn what_is_another_owners_is_changed_only_by_taking_it_over() {
+async fn another_owners_asset_is_changed_only_with_take_over() {
     let world = World::new(&OPERATOR).await;
     world.write("travel/nats/stream.json", &limited(1 << 20));
     world.expect(0, "travel", "streams apply --owner helm/prod/travel.v2").await;
@@ -90,7 +90,7 @@ async fn what_is_another_owners_is_changed_only_by_taking_it_over() {
         world.expect(1, "travel", "streams apply --owner helm/prod/travel.v2").await.out.contains("belongs to mailer")
     );
 
-    // Two teams have a service of one name.
+    // Two teams have a service with the same name.
     let rival = fs::read(world.path("travel/nats/consumers/hotels.json")).unwrap();
     fs::write(world.path("mailer/nats/consumers/hotels.json"), rival).unwrap();
     world.edit("mailer/nats/consumers/hotels.json", |config| config["filter_subjects"] = json!(["evt.trips.>"]));
@@ -115,7 +115,7 @@ async fn a_shop_that_installed_nothing_is_still_known_when_a_project_joins_it() 
 }
 
 #[tokio::test]
-async fn an_operator_who_may_not_store_declarations_is_warned_and_goes_on_with_the_project() {
+async fn without_permission_to_store_declarations_the_project_is_used() {
     let world = World::new(&["$JS.API.>"]).await;
     let applied = world.expect(0, "travel", "streams apply").await;
     assert!(applied.err.contains("the declarations are not stored"), "{}", applied.err);
@@ -138,7 +138,7 @@ async fn contracts_larger_than_a_message_are_installed_whole_and_replaced_whole(
 }
 
 #[tokio::test]
-async fn declarations_are_installed_where_the_account_demands_a_limit_of_every_stream() {
+async fn declarations_are_installed_in_an_account_that_requires_max_bytes() {
     let world = World::new(&OPERATOR).await;
     let hosted =
         json!({ "jetstream": { "max_bytes_required": true }, "users": [{ "user": "tenant", "password": "unused" }] });

@@ -1,4 +1,4 @@
-//! The charts' pods as processes of this machine: the arguments, variables and files that Helm renders, with the objects that
+//! Runs the charts' pods as local processes, with the arguments, variables and files that Helm renders and the objects that
 //! `meshctl secrets` prints. `cargo xtask cluster` runs the same on Kubernetes.
 
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ pub(crate) struct Desk {
     helm: Helm,
     /// Files by key, for each object's name.
     objects: BTreeMap<String, BTreeMap<String, Vec<u8>>>,
-    /// Where NATS is, in place of the address in the Secrets.
+    /// The NATS URL to use instead of the one in the Secrets.
     pub(crate) url: String,
 }
 
@@ -54,12 +54,12 @@ impl Desk {
         ran
     }
 
-    /// The flags with which the holder of a seed connects.
+    /// The flags to connect with this seed file.
     pub(crate) fn as_user(&self, seed: &str) -> String {
         format!("--nats-url {} --nats-ca keys/ca.crt --nats-creds {seed}", self.url)
     }
 
-    /// `meshctl secrets … | kubectl apply`.
+    /// Simulates `meshctl secrets … | kubectl apply`.
     pub(crate) async fn secrets(&mut self, line: &str) -> Vec<Value> {
         let list: Value = serde_json::from_str(&self.expect(0, &format!("secrets {line}")).await.out).unwrap();
         let items = list["items"].as_array().unwrap().clone();
@@ -89,7 +89,7 @@ impl Desk {
         manifest
     }
 
-    /// Lays a container's volumes out below a folder, as kubelet does whenever an object changes. Returns that folder.
+    /// Writes a container's volumes below a folder, as kubelet does whenever an object changes. Returns that folder.
     pub(crate) fn mount(&self, workload: &Object, container: &str) -> PathBuf {
         let root = self.path(workload.name());
         for mount in workload.container(container)["volumeMounts"].as_array().unwrap() {
@@ -146,7 +146,7 @@ impl Desk {
         ChildProcess::spawn(program).unwrap()
     }
 
-    /// Runs a Job, which has to end with `code`. Returns its log.
+    /// Runs a Job, asserts its exit code, and returns its log.
     pub(crate) async fn job(&self, code: i32, job: &Object) -> String {
         ended(code, &self.start(job, "streams")).await
     }
@@ -167,12 +167,12 @@ impl Desk {
     }
 }
 
-/// An absolute path of a container, on this machine.
+/// Maps a container's absolute path to a path below `root`.
 fn below(root: &Path, text: &str) -> String {
     if text.starts_with('/') { format!("{}{text}", root.display()) } else { text.to_owned() }
 }
 
-/// The log of a process that has to end with `code`.
+/// Waits for a process to exit, asserts its exit code, and returns its log.
 pub(crate) async fn ended(code: i32, process: &ChildProcess) -> String {
     let status = process.wait_exit(PATIENCE).await;
     let log = process.log_tail(200);
@@ -180,7 +180,7 @@ pub(crate) async fn ended(code: i32, process: &ChildProcess) -> String {
     log
 }
 
-/// Waits until a text is in the log this often.
+/// Waits until the log contains `text` at least `times` times.
 pub(crate) async fn logged(process: &ChildProcess, text: &str, times: usize) -> String {
     let found = || async {
         let log = process.log_tail(1_000);

@@ -17,7 +17,7 @@ use testkit::{Nats, NatsOptions};
 use tokio::process::Command;
 use uuid::Uuid;
 
-/// What the first release lets its operator publish to.
+/// The subjects that the first release's operator may publish to.
 pub(crate) const OPERATOR: [&str; 6] = ["$JS.API.>", "$JS.ACK.>", "$JS.FC.>", "$JS.SNAPSHOT.>", "$SRV.>", "mesh.ctl.>"];
 
 const EVENTS: [(&str, &str); 7] = [
@@ -42,13 +42,13 @@ const REACTIONS: [Reaction<'_>; 6] = [
     ("trips", "fail-trip", "flights.flight_cancelled", &["trips.trip_failed"]),
 ];
 
-/// A server, and a folder with the projects `travel` and `mailer` and with `elsewhere`, which is none.
+/// A server, and a folder with the projects `travel` and `mailer`, and a subfolder `elsewhere` that is not a project.
 pub(crate) struct World {
     pub(crate) nats: Nats,
     home: TempDir,
 }
 
-/// How a command ended.
+/// A command's exit code and output.
 #[derive(Debug)]
 pub(crate) struct Ran {
     pub(crate) code: i32,
@@ -148,11 +148,11 @@ impl World {
         fs::write(self.path(project).join("mesh.toml"), format!("[project]\nname = \"{project}\"\n{listed}")).unwrap();
     }
 
-    /// A command as it is typed in a folder, with no mesh named.
+    /// A command that runs in a folder, with no mesh selected.
     pub(crate) fn command(&self, folder: &str, line: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
         command.args(line.split(' ')).current_dir(self.path(folder)).stdin(Stdio::null());
-        // No `dev` run of the person who runs the tests is found.
+        // Clear the environment, so that the developer's own `dev` run is not found.
         command.env_clear().env("HOME", self.home.path());
         command
     }
@@ -170,7 +170,7 @@ impl World {
         serde_json::from_str(&self.expect(code, folder, &format!("{line} --json")).await.out).unwrap()
     }
 
-    /// Stores a flow in which each event causes the next. The first one has these further fields.
+    /// Publishes a flow in which each event causes the next. The first event's body also has `fields`.
     pub(crate) async fn publish(&self, code: &str, events: &[&str], mut fields: Value) {
         let body = || {
             fields["code"] = json!(code);

@@ -26,7 +26,7 @@ pub(crate) struct Browser<'a> {
     pub(crate) project: &'a str,
     pub(crate) folder: &'a Path,
     pub(crate) state: &'a Path,
-    /// What `meshctl` needs to find the project's programs.
+    /// The variables that `meshctl` needs to find the project's programs.
     pub(crate) environment: Vec<(&'a str, OsString)>,
 }
 
@@ -43,8 +43,8 @@ pub(crate) struct Entry<'a> {
 }
 
 impl Browser<'_> {
-    /// Publishes two events that no subscriber can decode, and repairs the dead letter of the first, so that a redrive of it
-    /// succeeds. Returns what the tests have to know of them.
+    /// Publishes two events that no subscriber can decode, and repairs the first one's dead letter, so that its redrive
+    /// succeeds. Returns the ids and values that the browser tests need.
     pub(crate) async fn seed(&self, entry: &Entry<'_>) -> Value {
         let record: DevRecord = serde_json::from_slice(&fs::read(self.state.join("dev.json")).unwrap()).unwrap();
         let key = entry.body[entry.key_field].as_str().unwrap();
@@ -65,7 +65,7 @@ impl Browser<'_> {
         json!({ "repaired": ids::flow(key), "hostile": ids::flow(HOSTILE_KEY), "key": HOSTILE_KEY, "markup": MARKUP })
     }
 
-    /// Runs the tests that these arguments of Playwright select. It is an error when there are none.
+    /// Runs the tests that these Playwright arguments select. Fails if they select none.
     pub(crate) async fn test(&self, selection: &[&str], seeded: &Value) {
         let read = |name: &str| fs::read_to_string(Path::new(PACKAGE).join(name)).unwrap();
         let (manifest, lock) = (read("package.json"), read("package-lock.json"));
@@ -85,8 +85,8 @@ impl Browser<'_> {
     }
 }
 
-/// Puts an event into the stream as its own service would, whatever its body.
-#[expect(clippy::disallowed_methods, reason = "the flow is to be young when the observer looks at it")]
+/// Publishes an event as its own service would, without validating its body.
+#[expect(clippy::disallowed_methods, reason = "the flow must be recent by the observer's clock")]
 pub(crate) async fn publish(record: &DevRecord, event_type: &EventType, key: &str, id: Uuid, body: &Value) {
     let service = &event_type.domain;
     let metadata = Metadata {
@@ -109,7 +109,7 @@ pub(crate) async fn publish(record: &DevRecord, event_type: &EventType, key: &st
     for (name, value) in metadata.to_headers().unwrap() {
         headers.insert(name.as_str(), value.as_str());
     }
-    // The credentials of all users lie beside each other.
+    // All users' credentials are in the same folder.
     let operator = &record.nats.operator_creds;
     let own = operator.file_name().unwrap().to_str().unwrap().replace(OPERATOR, service);
     let options = ConnectOptions::with_credentials_file(operator.with_file_name(own)).await.unwrap();

@@ -1,4 +1,4 @@
-//! Who is let in, and what bad input gets.
+//! Tests the observer's authentication, authorization and input validation.
 
 use meshctl::broker::{Broker, RequestError};
 use meshctl::permissions::OBSERVER;
@@ -10,10 +10,10 @@ use uuid::Uuid;
 use crate::rig::{Api, Bare, CUSTOMER, Event, MESHCTL, OPERATOR_TOKEN, TOKENS, VIEWER_TOKEN, meshctl, project, reply};
 
 #[test]
-fn beyond_loopback_it_does_not_start_without_authentication() {
+fn listening_beyond_loopback_requires_authentication() {
     for (flags, named) in [
-        (&["--listen", "0.0.0.0:0"][..], "nobody would have to log in"),
-        (&["--listen", "[::]:0"], "nobody would have to log in"),
+        (&["--listen", "0.0.0.0:0"][..], "no authentication is configured"),
+        (&["--listen", "[::]:0"], "no authentication is configured"),
         (&["--listen", "0.0.0.0:0", "--viewer-tokens", ""], "--viewer-tokens: a token needs at least 16"),
         (&["--listen", "0.0.0.0:0", "--proxy-user-header", "X-User"], "--trusted-proxies"),
     ] {
@@ -26,7 +26,7 @@ fn beyond_loopback_it_does_not_start_without_authentication() {
 }
 
 #[tokio::test]
-async fn its_nats_user_is_added_on_request_and_then_checked_like_the_others() {
+async fn the_observers_nats_user_is_optional_and_checked_if_present() {
     let project = project();
     let permissions = async |flags: &[&str], code| {
         let mut command = tokio::process::Command::new(MESHCTL);
@@ -46,7 +46,7 @@ async fn its_nats_user_is_added_on_request_and_then_checked_like_the_others() {
 }
 
 #[tokio::test]
-async fn it_lets_in_only_who_and_what_it_should() {
+async fn access_control_and_input_validation_cover_every_route() {
     let mesh = Bare::start().await;
     let mut personal_key = Event::created("kim@example.org", 0);
     personal_key.body["customer_id"] = json!("kim@example.org");

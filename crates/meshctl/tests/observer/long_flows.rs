@@ -1,4 +1,4 @@
-//! Flows with more messages than are read at a time.
+//! Tests flows with more messages than the observer reads at a time.
 
 use std::collections::BTreeSet;
 
@@ -44,7 +44,7 @@ fn outcome(row: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn a_long_flow_has_the_state_of_all_its_events_and_its_timeline_is_paged() {
+async fn a_long_flows_state_covers_all_events_and_its_timeline_is_paged() {
     let (mesh, mut events) = (Bare::start().await, open_order());
     let (_process, api) = mesh.observe(&TOKENS).await;
     api.has_read(mesh.publish(events.clone()).await).await;
@@ -91,7 +91,7 @@ async fn a_long_flow_has_the_state_of_all_its_events_and_its_timeline_is_paged()
 }
 
 #[tokio::test]
-async fn a_long_flow_that_an_older_build_stored_as_stuck_is_corrected_without_a_rebuild() {
+async fn a_long_flow_wrongly_stored_as_stuck_is_corrected_without_a_rebuild() {
     let mesh = Bare::start().await;
     let (process, api) = mesh.observe(&[]).await;
     let mut events = open_order().into_iter().chain(ending());
@@ -116,7 +116,7 @@ async fn a_long_flow_that_an_older_build_stored_as_stuck_is_corrected_without_a_
     assert_eq!((&list["total"], &list["status"]["reset"]), (&json!(1), &json!(null)));
 }
 
-/// A flow with copies, conflicts, second versions, late causes, and numbers that are skipped, repeated or out of order.
+/// A flow with duplicates, conflicts, dual-published versions, late causes, and skipped, repeated or reordered sequences.
 fn random_messages(random: &mut fastrand::Rng) -> Vec<RecordedEvent> {
     let names = [
         "orders.noted",
@@ -131,7 +131,7 @@ fn random_messages(random: &mut fastrand::Rng) -> Vec<RecordedEvent> {
             Event::new(KEY, names[random.usize(..names.len()).min(random.usize(..names.len()))], random.u64(..200));
         event.metadata.id = Uuid::from_u128(number.into());
         event.metadata.sequence = if random.bool() { random.u64(..40) } else { 0 };
-        // A cause of its own for each event, which may come before it, after it, or never.
+        // Each event has a distinct cause, which may come before it, after it, or never.
         event.metadata.causation_id = (random.u8(..4) == 0).then(|| Uuid::from_u128((number ^ 9).into()));
         if random.u8(..6) == 0 {
             event.metadata.occurrence_id = Some(Uuid::from_u128(u128::from(number) << 8));

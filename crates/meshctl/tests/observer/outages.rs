@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::rig::{Bare, Event, MESHCTL, PATIENCE, checkout, database, each, meshctl, observe};
 
-/// `flows tail --all`.
+/// A running `flows tail --all`.
 struct Tail {
     _process: Child,
     lines: Lines<BufReader<ChildStdout>>,

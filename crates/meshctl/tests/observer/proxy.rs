@@ -1,4 +1,4 @@
-//! The observer behind a reverse proxy: on another port, and under a path prefix.
+//! Tests the observer behind a reverse proxy: on another port, and under a path prefix.
 
 use reqwest::Method;
 use serde_json::json;
@@ -8,7 +8,7 @@ use crate::rig::{Api, Bare, Event, MESHCTL, TOKENS, reply};
 const PREFIX: &str = "/tools/observer";
 
 #[test]
-fn an_unusable_prefix_or_host_is_refused_by_the_name_of_its_flag() {
+fn an_invalid_prefix_or_host_is_refused_with_the_name_of_its_flag() {
     let prefixes = ["//example.org", "/a//b", "/a/../b", "/a b", "/a?b", "https://example.org/a", "/\\a"];
     let hosts = ["example.org:port", "example.org:70000", "https://example.org", "example.org/a"];
     let prefixes = prefixes.into_iter().map(|value| ("--path-prefix", value));
@@ -21,7 +21,7 @@ fn an_unusable_prefix_or_host_is_refused_by_the_name_of_its_flag() {
 }
 
 #[tokio::test]
-async fn it_works_on_a_listed_port_and_under_a_prefix() {
+async fn the_observer_works_on_a_listed_port_and_under_a_prefix() {
     let mesh = Bare::start().await;
     let event = Event::created("order-1", 600);
     let last = mesh.publish([event.clone()]).await;
@@ -63,7 +63,7 @@ async fn it_works_on_a_listed_port_and_under_a_prefix() {
 }
 
 async fn only_listed_origins_may_post(api: &Api) {
-    // 503: it got as far as the service, which is down.
+    // 503 means that the request was admitted, and failed only because the service is down.
     for (origin, status) in [
         ("https://flows.example.org:8443", 503),
         ("https://[fd00::1]:8443", 503),
@@ -74,7 +74,7 @@ async fn only_listed_origins_may_post(api: &Api) {
         ("https://flows.example.org:8443@example.com", 403),
         ("null", 403),
     ] {
-        // A proxy sends the Host without its port, or its own.
+        // A proxy sends either the original Host without its port, or its own address.
         for host in ["flows.example.org", "127.0.0.1:1"] {
             let request =
                 api.request(Method::POST, "/api/v1/dead/preview").header("host", host).header("origin", origin);

@@ -1,4 +1,4 @@
-//! The read model against events that the test makes up, so that every count is known beforehand.
+//! Tests the read model with synthetic events, so that every count is known beforehand.
 
 use serde_json::{Value, json};
 use testkit::StoreCopy;
@@ -59,12 +59,12 @@ async fn lists_counts_and_look_ups_agree_with_what_was_published() {
 }
 
 #[tokio::test]
-async fn a_listener_hears_a_flow_turn_late_and_finish() {
+async fn live_updates_announce_a_flow_becoming_late_and_finishing() {
     let mesh = Bare::start().await;
     let (_process, api) = mesh.observe(&[]).await;
     let mut live = api.request(reqwest::Method::GET, "/api/v1/live?flow=slow").send().await.unwrap();
     assert_eq!(live.headers()["content-type"], "text/event-stream");
-    // Looks at the list only when the server announces a change, as a page does.
+    // Fetches the list only when the server announces a change, as the page does.
     let mut after_a_change = async |state: &str| {
         let seen = async {
             loop {
@@ -117,7 +117,7 @@ async fn finished_flows_expire_and_the_others_follow_changed_declarations() {
     let (mesh, day) = (Bare::start().await, 86_400);
     mesh.publish([Event::completed("old", 2 * day), Event::completed("recent", 60)].concat()).await;
     let last = mesh.publish([Event::created("open", 2 * day)]).await;
-    // Two at once on one database, as during a roll-out.
+    // Two observers on one database, as during a rolling deployment.
     let flags = ["--retention", "1d"];
     let ((_one, api), (_other, other)) = tokio::join!(mesh.observe(&flags), mesh.observe(&flags));
     tokio::join!(api.has_read(last), other.has_read(last));

@@ -1,4 +1,4 @@
-//! An observer process, a mesh without services, and events that a test makes up.
+//! Test fixtures: an observer process, a mesh without services, and synthetic events.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -29,7 +29,7 @@ pub(crate) async fn database() -> TestDatabase {
     testkit::database("empty", async |_| Ok::<_, std::io::Error>(())).await.unwrap()
 }
 
-/// Runs a command that has to end with one of `codes`, and returns its JSON.
+/// Runs a command, asserts that its exit code is one of `codes`, and returns its JSON.
 pub(crate) async fn meshctl(command: &mut tokio::process::Command, codes: &[i32]) -> Value {
     let output = command.arg("--json").stdin(Stdio::null()).output().await.unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
@@ -37,7 +37,7 @@ pub(crate) async fn meshctl(command: &mut tokio::process::Command, codes: &[i32]
     serde_json::from_slice(&output.stdout).unwrap_or_default()
 }
 
-/// A client of an observer. It sends the operator's token unless it is told otherwise.
+/// An HTTP client of the observer. It sends the operator's token by default.
 #[derive(Debug, Clone)]
 pub(crate) struct Api {
     pub(crate) url: String,
@@ -153,7 +153,7 @@ impl Bare {
         meshctl(command.arg("--nats-creds").arg(self.nats.creds_file(OPERATOR).unwrap()), &[0]).await;
     }
 
-    /// A command of the operator, who reaches NATS at `url`.
+    /// A `meshctl` command that connects to NATS at `url` as the operator.
     pub(crate) fn command(&self, url: &str, arguments: &[&str]) -> tokio::process::Command {
         let mut command = tokio::process::Command::new(MESHCTL);
         command.args(arguments).env_clear().env("MESH_NATS_URL", url).kill_on_drop(true);
@@ -165,7 +165,7 @@ impl Bare {
         observe(&self.nats.url(), Some(self.nats.creds_file(OBSERVER).unwrap()), &self.database, flags).await
     }
 
-    /// Returns the stream sequence of the last one.
+    /// Publishes the events, and returns the stream sequence of the last one.
     pub(crate) async fn publish(&self, events: impl IntoIterator<Item = Event>) -> u64 {
         let (stream, mut last) = (jetstream::new(self.nats.admin().await.unwrap()), 0);
         for some in Vec::from_iter(events).chunks(100) {
@@ -190,7 +190,7 @@ pub(crate) struct Event {
 }
 
 impl Event {
-    /// An event about `key`, in the flow of that key, that happened so many seconds ago.
+    /// An event for `key`, in that key's flow, that happened `seconds_ago` seconds ago.
     #[expect(clippy::disallowed_methods, reason = "the observer under test reads the machine's clock")]
     pub(crate) fn new(key: &str, name: &str, seconds_ago: u64) -> Self {
         let event_type: EventType = format!("{name}.v1").parse().unwrap();

@@ -1,4 +1,4 @@
-//! The observer beside the running shop, with the permissions of its own NATS user.
+//! Tests the observer beside the running shop, with the permissions of its own NATS user.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -47,7 +47,7 @@ impl Shop {
         meshctl(command.args(arguments).args(["--state-dir", "state"]).current_dir(self.project.path()), codes).await
     }
 
-    /// Fails unless every order ends as it was meant to.
+    /// Places orders, and fails unless each ends as expected.
     async fn load(&self, orders: &str) {
         let mix = "confirmed=3,declined=1,out_of_stock=1,cancelled=1";
         self.run(&["load", "--count", orders, "--rate", "30", "--customers", "4", "--mix", mix], &[0]).await;
@@ -82,7 +82,7 @@ impl Shop {
         .unwrap();
     }
 
-    /// Waits until these observers and `flows list` say the same of every flow, and there are `flows` finished ones.
+    /// Waits until these observers and `flows list` agree on every flow, and exactly `flows` have finished.
     async fn agrees_with(&self, observers: &[&Api], flows: usize) {
         let rows = |flows: &[Value], events: &str| -> BTreeMap<String, Value> {
             let row = |it: &Value| json!([it["kind"], it["state"], it["anomalous"], it["duration_ms"], it[events]]);
@@ -114,7 +114,7 @@ impl Drop for Shop {
     fn drop(&mut self) {
         let mut stop = std::process::Command::new(MESHCTL);
         let _ = stop.args(["dev", "stop", "--state-dir", "state"]).current_dir(self.project.path()).output();
-        // For root, the data of PostgreSQL is where its account may go.
+        // Under root, PostgreSQL's data is linked from a directory that its own account can access.
         if let Ok(elsewhere) = std::fs::read_link(self.project.path().join("state/postgres")) {
             let _ = std::fs::remove_dir_all(elsewhere);
         }
@@ -122,7 +122,7 @@ impl Drop for Shop {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_tells_the_truth_through_a_kill_a_broker_restart_and_a_recreated_stream() {
+async fn the_observer_survives_a_kill_a_broker_restart_and_a_recreated_stream() {
     let (shop, database) = tokio::join!(Shop::start(), database());
     let of_dev = Api::new(shop.text("/observer/http_url"));
     let (process, api) = shop.observe(&database, &[]).await;

@@ -1,16 +1,16 @@
-//! What is declared is applied, or refused by the name of its field before anything changes.
+//! A declaration is either applied, or refused with the name of the offending field before anything changes.
 
 use super::*;
 
-/// The declaration with these members set, or removed where they are `null`, in `EVT`, a bucket or a consumer.
-fn with(asset: &str, members: &Value) -> Declaration {
-    changed(declared(), asset, members)
+/// The declaration with these fields set in `EVT`, a bucket or a consumer. A `null` removes the field.
+fn with(asset: &str, fields: &Value) -> Declaration {
+    changed(declared(), asset, fields)
 }
 
-fn changed(mut declaration: Declaration, asset: &str, members: &Value) -> Declaration {
+fn changed(mut declaration: Declaration, asset: &str, fields: &Value) -> Declaration {
     let Declaration { stream, buckets, consumers, .. } = &mut declaration;
     let config = consumers.get_mut(asset).or(buckets.get_mut(asset)).unwrap_or(stream);
-    config.extend(members.as_object().unwrap().clone());
+    config.extend(fields.as_object().unwrap().clone());
     config.retain(|_, value| !value.is_null());
     declaration
 }
@@ -22,7 +22,7 @@ async fn applies(operator: &Broker, declaration: &Declaration) {
     assert!(after.is_empty(), "{after}");
 }
 
-/// Why `plan` refuses the field; `apply` refuses the same, and leaves the server as it is.
+/// Returns the plan that refuses the field, and asserts that `apply` also refuses and leaves the server unchanged.
 async fn refusal(operator: &Broker, declaration: &Declaration, field: &str) -> String {
     let before = streams::live(operator, declaration).await.unwrap();
     let planned = plan(operator, declaration).await;
@@ -40,7 +40,7 @@ async fn open_server(options: NatsOptions) -> (Nats, Broker) {
     (nats, broker)
 }
 
-/// The asset, its members, the field that is refused, and a part of the reason.
+/// Invalid changes: the asset, the fields to set, the field that is refused, and a part of the reason.
 fn unusable() -> Vec<(&'static str, Value, &'static str, &'static str)> {
     vec![
         ("payments", json!({ "max_deliver": 5 }), "max_deliver", "drops a message"),
@@ -65,18 +65,18 @@ fn unusable() -> Vec<(&'static str, Value, &'static str, &'static str)> {
         ),
         ("payments", json!({ "max_ack_pending": 6.5 }), "max_ack_pending", "a whole number"),
         ("EVT", json!({ "max_byte": 1_000 }), "max_byte", "did you mean max_bytes?"),
-        ("EVT", json!({ "placement": { "tag": ["ssd"] } }), "placement", "placement.tag is no field"),
+        ("EVT", json!({ "placement": { "tag": ["ssd"] } }), "placement", "placement.tag is not a JetStream field"),
         ("EVT", json!({ "max_age": "a fortnight" }), "max_age", "has to be a duration"),
         ("EVT", json!({ "compression": "gzip" }), "compression", "one of none, s2"),
-        ("EVT", json!({ "discard": "old" }), "discard", "nobody has read"),
+        ("EVT", json!({ "discard": "old" }), "discard", "unread events"),
         ("EVT", json!({ "storage": "memory" }), "storage", "loses every event"),
-        ("EVT", json!({ "max_msgs_per_subject": 1_000 }), "max_msgs_per_subject", "nobody has read"),
+        ("EVT", json!({ "max_msgs_per_subject": 1_000 }), "max_msgs_per_subject", "unread events"),
         ("EVT", json!({ "no_ack": true }), "no_ack", "confirmed"),
         ("EVT", json!({ "allow_atomic": false, "persist_mode": "async" }), "persist_mode", "on disk"),
         ("EVT", json!({ "duplicate_window": "15d" }), "duplicate_window", "longer than max_age"),
         ("EVT", json!({ "num_replicas": 3 }), "num_replicas", "no cluster"),
         ("EVT", json!({ "max_consumers": 3 }), "name", "consumer 4 of the 3"),
-        // The file of the bucket is untouched, and its service would not start.
+        // The bucket's file is unchanged, but its service would no longer start.
         ("EVT", json!({ "max_age": "16d" }), "max_age", "twice the age of EVT"),
         ("dead_notifications", json!({ "max_age": "90d" }), "max_age", "drops dead letters"),
         ("inbox_notifications", json!({ "deny_purge": true }), "allow_rollup_hdrs", "deny_purge"),
@@ -84,20 +84,20 @@ fn unusable() -> Vec<(&'static str, Value, &'static str, &'static str)> {
 }
 
 #[tokio::test]
-async fn what_a_service_or_the_server_would_refuse_is_neither_created_nor_updated() {
+async fn an_invalid_configuration_is_neither_created_nor_updated() {
     let (_nats, operator) = server(&declared()).await;
     for is_there in [false, true] {
-        // A lower number of consumers takes none away.
-        for (asset, members, field, why) in unusable().into_iter().filter(|case| !is_there || case.2 != "name") {
-            let refused = refusal(&operator, &with(asset, &members), field).await;
-            assert!(refused.contains(why), "{members}: {refused}");
+        // Lowering `max_consumers` removes no existing consumer, so that case applies only on creation.
+        for (asset, fields, field, why) in unusable().into_iter().filter(|case| !is_there || case.2 != "name") {
+            let refused = refusal(&operator, &with(asset, &fields), field).await;
+            assert!(refused.contains(why), "{fields}: {refused}");
         }
         applies(&operator, &declared()).await;
     }
 }
 
 #[tokio::test]
-async fn files_as_people_and_tools_write_them_are_understood() {
+async fn equivalent_spellings_of_a_configuration_are_accepted() {
     let (_nats, operator) = server(&declared()).await;
     let stream = json!({
         "max_age": "336h0m0s", "duplicate_window": 1.2e11, "sealed": false, "consumer_limits": {}, "placement": { "cluster": "" },
@@ -113,9 +113,9 @@ async fn files_as_people_and_tools_write_them_are_understood() {
 }
 
 #[tokio::test]
-async fn what_the_server_fills_in_or_keeps_is_no_drift() {
+async fn server_defaults_and_pauses_are_not_drift() {
     let (_nats, operator) = server(&declared()).await;
-    for (members, field, expected) in [
+    for (fields, field, expected) in [
         (
             json!({ "priority_policy": "pinned_client", "priority_groups": ["one"] }),
             "priority_timeout",
@@ -127,14 +127,14 @@ async fn what_the_server_fills_in_or_keeps_is_no_drift() {
         (json!({ "max_batch": 10 }), "max_batch", json!(10)),
         (json!({}), "max_batch", Value::Null),
     ] {
-        applies(&operator, &with("payments", &members)).await;
+        applies(&operator, &with("payments", &fields)).await;
         let info = operator.api("CONSUMER.INFO.EVT.payments", &json!({})).await.unwrap();
-        assert_eq!(info["config"][field], expected, "{members}");
+        assert_eq!(info["config"][field], expected, "{fields}");
     }
-    for (end, is_told) in [("2200-01-01T00:00:00Z", true), ("2020-01-01T00:00:00Z", false)] {
+    for (end, is_reported) in [("2200-01-01T00:00:00Z", true), ("2020-01-01T00:00:00Z", false)] {
         operator.api("CONSUMER.PAUSE.EVT.payments", &json!({ "pause_until": end })).await.unwrap();
         applies(&operator, &with("payments", &json!({ "description": end }))).await;
-        assert_eq!(plan(&operator, &declared()).await.to_string().contains("consumer resume"), is_told);
+        assert_eq!(plan(&operator, &declared()).await.to_string().contains("consumer resume"), is_reported);
     }
     refusal(&operator, &with("payments", &json!({ "pause_until": "2200-01-01T00:00:00Z" })), "pause_until").await;
 }
@@ -148,12 +148,12 @@ async fn a_bucket_that_was_declared_without_markers_gets_them() {
 }
 
 #[tokio::test]
-async fn a_limit_may_be_set_above_what_the_stream_holds_and_is_not_dropped_in_passing() {
+async fn a_limit_must_exceed_the_streams_contents_and_is_not_removed_silently() {
     let (nats, operator) = server(&declared()).await;
     applies(&operator, &declared()).await;
     let orders = broker(&nats, "orders").await;
     for _ in 0..3 {
-        say(&orders, &operator, "evt.orders.order_created.v1.7").await;
+        publish_event(&orders, &operator, "evt.orders.order_created.v1.7").await;
     }
     assert!(refusal(&operator, &with("EVT", &json!({ "max_msgs": 2 })), "max_msgs").await.contains("holds 3 messages"));
     assert!(refusal(&operator, &with("EVT", &json!({ "max_bytes": 100 })), "max_bytes").await.contains("deleted"));
@@ -174,14 +174,14 @@ async fn the_limits_of_a_hosted_account_are_named_before_anything_is_created() {
     for bucket in declaration.buckets.values_mut() {
         bucket.insert("max_bytes".into(), json!(1_000_000));
     }
-    // Beside the 64 MiB of OPS.
+    // Too much together with the 64 MiB of OPS.
     let greedy = changed(declaration.clone(), "EVT", &json!({ "max_bytes": 50_000_000 }));
     assert!(refusal(&operator, &greedy, "max_bytes").await.contains("reserved bytes of 100000000"));
     applies(&operator, &declaration).await;
 }
 
 #[tokio::test]
-async fn the_limits_of_a_server_are_no_drift_and_are_named_when_exceeded() {
+async fn server_limits_are_not_drift_and_are_named_when_exceeded() {
     let limits = json!({ "max_request_batch": 100, "max_ack_pending": 500 });
     let (_nats, operator) = open_server(NatsOptions::new().jetstream("limits", limits)).await;
     let mut declaration = declared();

@@ -1,4 +1,4 @@
-//! Reply subjects: what a service may publish to them, and what the server does on its behalf.
+//! Tests that a reply subject grants a service no permission, and what the server itself publishes to one.
 
 use super::*;
 
@@ -18,9 +18,9 @@ async fn a_reply_subject_gives_a_service_no_right_to_publish() {
     assert_eq!(operator.api("STREAM.INFO.EVT", &json!({})).await.unwrap()["state"]["messages"], 0);
 }
 
-/// The limit that `docs/security.md` describes: the server's own answer goes anywhere, and has none of an event's headers.
+/// The limitation in `docs/security.md`: the server can be made to reply on any subject, but without an event's headers.
 #[tokio::test]
-async fn what_the_server_replies_under_anothers_subject_is_no_event() {
+async fn a_server_reply_on_an_event_subject_has_no_event_headers() {
     let (nats, operator) = server(&declared()).await;
     streams::apply(&operator, &declared()).await.unwrap();
     let orders = client(&nats, "orders").await;

@@ -1,4 +1,4 @@
-//! `doctor` and `flows list` beside a running service that has dead letters.
+//! Tests `doctor` and `flows list` against a running service that has dead letters.
 
 use events::PaymentDeclined;
 use mesh::clock::{Clock, System};
@@ -8,7 +8,7 @@ use mesh::{Failure, Handled, PublishError, Received, Subscriber, Tx};
 
 use super::*;
 
-/// Fails as a delivery of a held key does.
+/// A subscriber that fails like a delivery whose key is held.
 struct MeetHeldKey;
 
 impl Subscriber for MeetHeldKey {
@@ -42,7 +42,7 @@ async fn decline(nats: &Nats, order_id: Uuid, body: Option<&str>) {
     stream.publish_with_headers(raw.subject, headers, body.into()).await.unwrap().await.unwrap();
 }
 
-/// Waits until `doctor` reports this of the dead letters, and returns the state and the remedy.
+/// Waits until `doctor`'s dead-letter check starts with `detail`, and returns its state and remedy.
 async fn until_reported(caller: &Caller, detail: &str) -> (String, String) {
     let reported = wait::until(detail, Duration::from_secs(90), || async {
         let (_, findings) = caller.run(&["doctor"]).await;

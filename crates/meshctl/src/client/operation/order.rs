@@ -17,7 +17,7 @@ use crate::client::broker::{Broker, RequestError};
 use crate::client::control;
 use crate::client::services::{Asked, Missing};
 
-/// The code of what there is not.
+/// A service's error code for an unknown operation.
 const NOT_FOUND: u64 = 404;
 
 /// The flags that all operations share.
@@ -48,28 +48,28 @@ impl Order {
     pub async fn look<P: DeserializeOwned>(
         &self,
         broker: &Broker,
-        verb: &str,
+        endpoint: &str,
         questions: BTreeMap<String, Value>,
         missing: Missing,
     ) -> anyhow::Result<(Asked<P>, Work)> {
         let is_alone = questions.len() == 1 && missing.is_nothing();
         let (mut asked, mut work) = (Asked::without(missing), Work::default());
         for (service, question) in questions {
-            let told = match self.earlier(broker, &service).await {
+            let preview = match self.earlier(broker, &service).await {
                 Ok(Some(earlier)) => {
                     work.add(Ok(earlier));
                     continue;
                 }
-                Ok(None) => control::ask_for(broker, &service, verb, &question).await,
+                Ok(None) => control::ask_for(broker, &service, endpoint, &question).await,
                 Err(error) => Err(error),
             };
-            match told {
-                Err(error) if is_alone => return Err(error.during(format!("cannot ask {service} what it would do"))),
-                told => asked.take(service, told),
+            match preview {
+                Err(error) if is_alone => return Err(error.during(format!("cannot get a preview from {service}"))),
+                preview => asked.take(service, preview),
             }
         }
         for (service, why) in asked.missing.by_name() {
-            say(format_args!("going on without {service}: {why}; ask it again alone, with `--service {service}`"));
+            say(format_args!("continuing without {service}: {why}; retry it separately with `--service {service}`"));
         }
         if asked.answered.is_empty() && work.is_nothing() {
             asked.missing.ended(Outcome::No)?;
@@ -77,7 +77,7 @@ impl Order {
         Ok((asked, work))
     }
 
-    /// The operation of this id, when it was asked for before.
+    /// The existing operation with this id, if it was requested before.
     ///
     /// # Errors
     /// When the service does not answer.
@@ -92,7 +92,7 @@ impl Order {
         }
     }
 
-    /// Starts the operation by calling the endpoint `verb`.
+    /// Starts the operation by calling the endpoint `endpoint`.
     ///
     /// The id is printed first, because the operation may be running even if the reply is lost.
     ///
@@ -102,12 +102,12 @@ impl Order {
         &self,
         broker: &Broker,
         service: &str,
-        verb: &str,
+        endpoint: &str,
         details: Details<'_>,
     ) -> anyhow::Result<Operation> {
         let operation_id = self.operation_id.unwrap_or_else(clock::draw_id);
         say(format_args!("asking {service} for operation {operation_id}"));
-        let asked = control::ask_for(broker, service, verb, &self.request(operation_id, details)).await;
+        let asked = control::ask_for(broker, service, endpoint, &self.request(operation_id, details)).await;
         asked.map_err(|error| error.during(format!("operation {operation_id} of {service}")))
     }
 

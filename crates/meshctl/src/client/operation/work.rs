@@ -1,4 +1,4 @@
-//! Operations in several services, where one failure does not hide the other results.
+//! Tracks operations in several services, so that one failure does not hide the other results.
 
 use std::time::Duration;
 
@@ -7,8 +7,8 @@ use crate::base::outcome::first_of;
 use crate::base::output::Format;
 use crate::client::broker::Broker;
 
-/// How long an operation is followed that does not get on. Its service finishes it without anybody who waits.
-const PATIENCE: Duration = Duration::from_secs(300);
+/// How long to poll an operation that makes no progress. Its service continues it either way.
+const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The operations that were started, and the errors so far.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ impl Work {
     /// Polls each operation until it ends, stalls, or its service stops replying.
     pub async fn follow(&mut self, broker: &Broker) {
         for operation in &mut self.operations {
-            if let Err(error) = operation.follow(broker, PATIENCE).await {
+            if let Err(error) = operation.follow(broker, STALL_TIMEOUT).await {
                 self.failures.push(error);
             }
         }
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_service_fails_with_is_the_end_and_takes_nothing_from_the_others() {
+    fn the_first_error_is_returned_and_other_operations_are_kept() {
         let end = |begun: Vec<anyhow::Result<Operation>>| {
             let mut work = Work::default();
             begun.into_iter().for_each(|begun| work.add(begun));

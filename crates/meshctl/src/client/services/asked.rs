@@ -14,7 +14,7 @@ use crate::client::broker::RequestError;
 pub struct Asked<A> {
     /// The replies, by service.
     pub answered: BTreeMap<String, A>,
-    /// The others.
+    /// The services that did not reply, or replied with an error.
     pub missing: Missing,
 }
 
@@ -78,10 +78,10 @@ impl Missing {
             return Ok(outcome);
         }
         if self.silent.is_empty() && !self.jetstream_away {
-            bail!("this is not all: {self}");
+            bail!("the result is incomplete: {self}");
         }
         Err(Failure::unreachable(format!(
-            "this is not all: {self}; start what is down, or name one service to leave the others out"
+            "the result is incomplete: {self}; start the services that are down, or name a single service"
         )))
     }
 }
@@ -90,9 +90,10 @@ impl fmt::Display for Missing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let silent: Vec<&str> = self.silent.iter().map(String::as_str).collect();
         let silent = (!silent.is_empty()).then(|| format!("no answer from {}", silent.join(", ")));
-        let refused = self.refused.iter().map(|(service, why)| format!("{service} cannot say: {why}"));
-        let away = self.jetstream_away.then(|| "JetStream is unavailable, so more services may be missing".to_owned());
-        let parts: Vec<String> = silent.into_iter().chain(refused).chain(away).collect();
+        let refused = self.refused.iter().map(|(service, why)| format!("{service} returned an error: {why}"));
+        let unavailable =
+            self.jetstream_away.then(|| "JetStream is unavailable, so more services may be missing".to_owned());
+        let parts: Vec<String> = silent.into_iter().chain(refused).chain(unavailable).collect();
         f.write_str(&parts.join("; "))
     }
 }
@@ -114,19 +115,20 @@ mod tests {
     }
 
     #[test]
-    fn who_refuses_is_not_silent() {
+    fn an_error_reply_is_distinguished_from_no_reply() {
         let mut asked = Asked::without(Missing::default());
         asked.take("orders".to_owned(), Ok(7));
         asked.take("notifications".to_owned(), Err(silent("notifications")));
         asked.take("payments".to_owned(), Err(late("payments")));
         asked.take("inventory".to_owned(), Err(unable()));
         assert_eq!(asked.answered, BTreeMap::from([("orders".to_owned(), 7)]));
-        let told = "no answer from notifications, payments; inventory cannot say: the database does not answer (503)";
-        assert_eq!(asked.missing.to_string(), told);
+        let expected =
+            "no answer from notifications, payments; inventory returned an error: the database does not answer (503)";
+        assert_eq!(asked.missing.to_string(), expected);
     }
 
     #[test]
-    fn an_answer_that_is_not_whole_never_ends_as_one() {
+    fn an_incomplete_result_never_exits_successfully() {
         let ended = |errors: Vec<RequestError>| {
             let mut asked: Asked<()> = Asked::without(Missing::default());
             errors.into_iter().enumerate().for_each(|(at, error)| asked.take(at.to_string(), Err(error)));

@@ -18,10 +18,10 @@ pub const CURRENCY: &str = "EUR";
 /// Digits of its minor unit.
 pub const SCALE: u32 = 2;
 
-/// Minor units on the accounts.
+/// The opening balances, in minor units.
 const RICH_BALANCE: i64 = 100_000_000;
 const POOR_BALANCE: i64 = 500;
-/// Pieces in the house.
+/// The initial stock, in units.
 const PLENTY_ON_HAND: i64 = 1_000_000;
 
 /// Creates what is missing and leaves existing data alone, so that a persistent mesh can be restarted.
@@ -33,7 +33,7 @@ pub async fn fill(shop: &Shop) -> anyhow::Result<()> {
     fill_stock(shop).await
 }
 
-/// The same for those of the shop's services that the mesh runs.
+/// Like `fill`, but only for the shop services that the mesh runs.
 pub(crate) async fn fill_running(target: Target) -> anyhow::Result<()> {
     let runs = |service| target.http_url(service).is_ok();
     let shop = Shop::of(target.clone())?;

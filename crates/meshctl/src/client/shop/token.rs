@@ -10,7 +10,7 @@ pub(super) fn authorised(request: RequestBuilder, service: &str) -> RequestBuild
     }
 }
 
-/// A service takes several while one replaces another.
+/// The first token of a comma-separated list. A service accepts several during a rotation.
 fn first(tokens: &str) -> &str {
     tokens.trim_start_matches('\u{feff}').split(',').next().unwrap_or_default().trim()
 }
@@ -18,7 +18,7 @@ fn first(tokens: &str) -> &str {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_first_token_is_sent_without_what_its_file_added() {
+    fn the_first_token_is_used_without_byte_order_mark_or_newline() {
         assert_eq!(super::first("\u{feff}new\r\n"), "new");
         assert_eq!(super::first("new, old"), "new");
     }

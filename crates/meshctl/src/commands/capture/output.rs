@@ -1,4 +1,4 @@
-//! A capture file that appears whole or not at all.
+//! Writes a capture file atomically.
 
 use std::fs::{File, Permissions};
 use std::io::{self, BufWriter, Seek};
@@ -10,7 +10,8 @@ use replay::{Flow, Header};
 
 use crate::base::outcome::Failure;
 
-/// The flows go to a nameless file first, because the first line lists gaps that are only known at the end.
+/// A capture file in progress. Flows go to an anonymous temporary file first, because the header lists gaps that are known only
+/// at the end.
 #[derive(Debug)]
 pub(crate) struct Output {
     path: PathBuf,
@@ -20,12 +21,12 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// Fails at once for a place that cannot be written. A private file is readable by its owner alone.
+    /// Fails early if the path is not writable. A private file is readable only by its owner.
     pub(crate) fn new(path: &Path, is_private: bool) -> anyhow::Result<Self> {
         if path.exists() && !path.is_file() {
             return Err(Failure::usage(format!("cannot write {}: it is not a regular file", path.display())));
         }
-        // A link is written through, not replaced.
+        // Write to a symlink's target instead of replacing the link.
         let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
         let flows = tempfile::tempfile_in(folder_of(&path)).map_err(|error| unwritable(&path, &error))?;
         Ok(Self { path, flows: BufWriter::new(flows), counts: Counts::default(), is_private })

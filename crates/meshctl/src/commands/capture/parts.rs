@@ -1,4 +1,4 @@
-//! Asks each service for its part in some flows: what it read, how its deliveries ended, and in which order.
+//! Asks each service for its part in the captured flows: the state it read, and the outcomes and order of its deliveries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use crate::client::{control, services};
 #[derive(Debug)]
 pub(super) struct Services {
     answering: Vec<String>,
-    /// Who cannot be asked, and why.
+    /// The services that cannot be queried, each with the reason.
     others: Vec<(String, String)>,
 }
 
@@ -25,20 +25,21 @@ type Answer = Result<CaptureReply, String>;
 impl Services {
     pub(super) async fn discover(broker: &Broker) -> anyhow::Result<Self> {
         let asked = services::discover(broker, BTreeSet::new()).await?;
-        let (new, old): (Vec<_>, Vec<_>) = asked.answered.into_iter().partition(|(_, verbs)| verbs.contains(CAPTURE));
+        let (new, old): (Vec<_>, Vec<_>) =
+            asked.answered.into_iter().partition(|(_, endpoints)| endpoints.contains(CAPTURE));
         let old = old.into_iter().map(|(name, _)| (name, "its build predates capture".to_owned()));
         let silent = asked.missing.by_name().map(|(name, why)| (name.to_owned(), why.to_owned()));
         Ok(Self { answering: new.into_iter().map(|(name, _)| name).collect(), others: old.chain(silent).collect() })
     }
 
-    /// Adds states, deliveries, turns and gaps to the flows, and notes the builds that answered.
+    /// Adds states, deliveries, turns and gaps to the flows, and records the builds that answered.
     pub(super) async fn complete(
         &self,
         broker: &Broker,
         batch: &mut [Found],
         builds: &mut BTreeMap<String, String>,
     ) -> anyhow::Result<()> {
-        let mut answers = self.ask_until_whole(broker, batch).await?;
+        let mut answers = self.ask_until_complete(broker, batch).await?;
         let mut has_searched = false;
         for (index, found) in batch.iter_mut().enumerate() {
             let mut services = self.answering.iter().zip(&answers);
@@ -51,30 +52,31 @@ impl Services {
             }
         }
         if has_searched {
-            answers = self.ask_until_whole(broker, batch).await?;
+            answers = self.ask_until_complete(broker, batch).await?;
         }
         for (index, found) in batch.iter_mut().enumerate() {
             let answers: Vec<(&String, &Answer)> =
                 self.answering.iter().zip(answers.iter().map(|it| &it[index])).collect();
             note_missing_events(found, &answers, self.others.is_empty());
             for (service, why) in &self.others {
-                note_silence(found, service, why);
+                note_no_answer(found, service, why);
             }
             for (service, answer) in answers {
                 match answer {
                     Ok(reply) => {
                         builds.entry(service.clone()).or_insert_with(|| reply.build.clone());
-                        reply.flows.iter().for_each(|part| take_part(found, service, &reply.subscribers, part));
+                        reply.flows.iter().for_each(|part| merge_part(found, service, &reply.subscribers, part));
                     }
-                    Err(why) => note_silence(found, service, why),
+                    Err(why) => note_no_answer(found, service, why),
                 }
             }
         }
         Ok(())
     }
 
-    /// An event that an outbox adds has deliveries of its own, and those may lead to further events.
-    async fn ask_until_whole(&self, broker: &Broker, batch: &mut [Found]) -> anyhow::Result<Vec<Vec<Answer>>> {
+    /// Queries the services until the flows are complete: an event found through an outbox has its own deliveries, which may
+    /// lead to more events.
+    async fn ask_until_complete(&self, broker: &Broker, batch: &mut [Found]) -> anyhow::Result<Vec<Vec<Answer>>> {
         let mut answers = self.ask_all(broker, batch).await;
         for _ in 0..HOPS_MAX {
             if !fetch_published(broker, batch, &answers).await? {
@@ -85,7 +87,7 @@ impl Services {
         Ok(answers)
     }
 
-    /// For each service, an answer for each flow.
+    /// Returns one answer per flow for each service.
     async fn ask_all(&self, broker: &Broker, batch: &[Found]) -> Vec<Vec<Answer>> {
         let flows: Vec<Vec<StoredEvent>> = batch.iter().map(|found| found.flow.events.clone()).collect();
         join_all(self.answering.iter().map(|service| ask_each(broker, service, &flows))).await
@@ -100,7 +102,7 @@ async fn ask_each(broker: &Broker, service: &str, flows: &[Vec<StoredEvent>]) ->
             parts.into_iter().map(one).collect()
         }
         Ok(_) => vec![Err("it answered for other flows".to_owned()); flows.len()],
-        // The answers together may be more than a message holds.
+        // The combined reply may exceed the maximum message size, so split the request.
         Err(RequestError::Api { .. }) if flows.len() > 1 => {
             let (first, second) = flows.split_at(flows.len() / 2);
             [Box::pin(ask_each(broker, service, first)).await, Box::pin(ask_each(broker, service, second)).await]
@@ -122,7 +124,7 @@ fn parts<'a>(answers: impl IntoIterator<Item = &'a Answer>) -> impl Iterator<Ite
     answers.into_iter().flatten().flat_map(|reply| &reply.flows)
 }
 
-/// Whether the flow has every event that the service has published about the flow's own key.
+/// Whether the flow has every event that the service has published on the flow's own key.
 fn has_all_of(flow: &Flow, service: &str, answer: &Answer) -> bool {
     let key = flow.events.first().map(|first| &first.metadata().key);
     let own = flow
@@ -134,7 +136,7 @@ fn has_all_of(flow: &Flow, service: &str, answer: &Answer) -> bool {
     parts([answer]).next().is_some_and(|part| part.last_sequence == Some(count))
 }
 
-/// Fetches the events that an outbox lists and a flow lacks. Tells whether there were any.
+/// Fetches the events that an outbox lists and a flow lacks. Returns whether there were any.
 async fn fetch_published(broker: &Broker, batch: &mut [Found], answers: &[Vec<Answer>]) -> anyhow::Result<bool> {
     let mut any = false;
     for (index, Found { flow, .. }) in batch.iter_mut().enumerate() {
@@ -152,7 +154,7 @@ async fn fetch_published(broker: &Broker, batch: &mut [Found], answers: &[Vec<An
     Ok(any)
 }
 
-fn take_part(found: &mut Found, service: &str, subscribers: &[String], part: &Part) {
+fn merge_part(found: &mut Found, service: &str, subscribers: &[String], part: &Part) {
     let flow = &mut found.flow;
     flow.turns.extend(replay::turns(flow, service, subscribers, part));
     flow.states.extend(part.state.clone().map(|state| (service.to_owned(), state)));
@@ -165,7 +167,7 @@ fn take_part(found: &mut Found, service: &str, subscribers: &[String], part: &Pa
     }
 }
 
-fn note_silence(found: &mut Found, service: &str, why: &str) {
+fn note_no_answer(found: &mut Found, service: &str, why: &str) {
     let detail = format!("the state and the deliveries of {service} are missing: {why}");
     found.gaps.push((GapCause::NoAnswer, Some(service.to_owned()), detail));
 }
@@ -181,7 +183,7 @@ fn note_missing_events(found: &mut Found, answers: &[(&String, &Answer)], all_an
     if let Some(what) = orphan.or(gone).or(earlier) {
         found.gaps.push((GapCause::Expired, None, format!("{what} has expired, or is otherwise not in the stream")));
     }
-    // Outboxes that still list all that was found would list the rest as well.
+    // If the outboxes still list every event found, they would also list any others.
     let outboxes_know = all_answer && flow.events.iter().all(|event| listed.iter().any(|row| row.id == event.id()));
     if found.searched != Searched::All && !outboxes_know {
         let detail = "events about other keys than the flow's own may be missing; --all reads the whole stream";

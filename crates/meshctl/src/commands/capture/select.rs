@@ -1,4 +1,4 @@
-//! Which flows are wanted, and where in the stream to look for them.
+//! Resolves the flows to capture, and finds their events in the stream.
 
 use std::fmt;
 use std::time::Duration;
@@ -19,11 +19,11 @@ use crate::commands::flows::list::Selector;
 use crate::commands::flows::read;
 
 const EVERYTHING: &str = "evt.>";
-/// So many messages since a flow began are read for its events about other keys: a fraction of a second. Beyond that the
-/// services' outboxes say where those are.
+/// The maximum number of messages to scan after a flow's start for its events on other keys; this takes a fraction of a second.
+/// Later events are located through the services' outboxes.
 const READ_FOR_OTHER_KEYS: u64 = 20_000;
-/// How long before the time in a flow's id the search for its beginning starts. A clock that is further off costs only time.
-const BEFORE_THE_ID: Duration = Duration::from_secs(2);
+/// The search for a flow's first event starts this long before the timestamp in its id. Greater clock skew only slows the search.
+const CLOCK_SKEW_MARGIN: Duration = Duration::from_secs(2);
 /// For more flows than this, one pass over the stream is quicker than a pass over each one's bucket.
 const BUCKET_PASSES_MAX: usize = 32;
 
@@ -55,7 +55,7 @@ impl Wanted {
 }
 
 async fn named(broker: &Broker, flows: &[String], dead: &[String], all: bool) -> anyhow::Result<Spool> {
-    // Ids are written in lower case, however they were typed.
+    // Normalise ids to lower case.
     let key = |name: &String| name.trim().parse().map_or_else(|_| name.clone(), |id: Uuid| id.to_string());
     let mut wanted: Vec<(Uuid, String)> = flows.iter().map(key).map(|key| (ids::flow(&key), key)).collect();
     let mut letters = Vec::new();
@@ -78,7 +78,7 @@ async fn named(broker: &Broker, flows: &[String], dead: &[String], all: bool) ->
         }
         read_other_keys(broker, &mut spool, &others).await?;
     }
-    // A dead letter outlives its event's time in the stream.
+    // A dead letter can outlive its event in the stream, so add the event from the dead letter.
     letters.into_iter().filter_map(into_event).try_for_each(|event| spool.add(&event))?;
     match wanted.iter().find(|(flow, _)| spool.first(*flow).is_none()) {
         Some((_, key)) => {
@@ -88,9 +88,10 @@ async fn named(broker: &Broker, flows: &[String], dead: &[String], all: bool) ->
     }
 }
 
-/// Looks for a flow where its id says that it began. To filter by subject, the server would load the whole stream from there on.
+/// Searches for a flow's first event from the timestamp in its id. Uses no subject filter, for which the server would load the
+/// rest of the stream.
 async fn read_beginning(broker: &Broker, spool: &mut Spool, flow: Uuid) -> anyhow::Result<bool> {
-    let Some(from) = read::before(flow, BEFORE_THE_ID) else { return Ok(false) };
+    let Some(from) = read::before(flow, CLOCK_SKEW_MARGIN) else { return Ok(false) };
     let is_all = spool.read_first(broker, EVERYTHING, from, READ_FOR_OTHER_KEYS).await?;
     if spool.has_root(flow) && !is_all {
         spool.mark(flow, Searched::Beginning);
@@ -98,9 +99,9 @@ async fn read_beginning(broker: &Broker, spool: &mut Spool, flow: Uuid) -> anyho
     Ok(spool.has_root(flow))
 }
 
-/// Continues for flows whose own keys were searched.
+/// Searches the other keys for flows whose own keys were already searched.
 async fn read_other_keys(broker: &Broker, spool: &mut Spool, flows: &[Uuid]) -> anyhow::Result<()> {
-    // A flow of which nothing was found under its key may be anywhere, and None is the least.
+    // A flow with no event under its own key could start anywhere. `None` sorts first, so `min` selects it.
     let (from, most) = match flows.iter().map(|flow| spool.first(*flow)).min() {
         None => return Ok(()),
         Some(Some(start_sequence)) => (DeliverPolicy::ByStartSequence { start_sequence }, READ_FOR_OTHER_KEYS),
@@ -135,7 +136,7 @@ fn into_event(Details { summary, subject, headers, payload, .. }: Details) -> Op
 }
 
 impl fmt::Display for Wanted {
-    /// Without the names of flows, which may be personal keys.
+    /// Omits the flows' names, which may be personal keys.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Named { flows, dead, .. } => {

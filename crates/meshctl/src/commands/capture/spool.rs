@@ -1,4 +1,4 @@
-//! The events of the wanted flows, sorted by flow on disk, so that memory does not grow with their bodies.
+//! Buffers the selected flows' events on disk, indexed by flow, so that memory does not grow with their bodies.
 
 use std::collections::{HashMap, VecDeque};
 use std::fs::File;
@@ -18,10 +18,10 @@ use crate::client::broker::Broker;
 use crate::client::reader::Scan;
 use crate::commands::flows::read;
 
-/// The events of one request to a service: a quarter of what a server lets pass by default.
+/// The size of the events in one request to a service: a quarter of the server's default maximum payload.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// A flow on its way into the file.
+/// A flow that was read from the stream and is not yet written to the capture.
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) flow: Flow,
@@ -35,14 +35,14 @@ pub(super) struct Found {
 pub(super) enum Searched {
     #[default]
     All,
-    /// The subjects of its own key.
+    /// The subjects of the flow's own key.
     OwnKey,
-    /// The messages right after it began.
+    /// The messages right after the flow's start.
     Beginning,
 }
 
 impl Found {
-    /// Reads the subjects of its own key, from its first event to the end of the stream.
+    /// Reads the subjects of the flow's own key, from its first event to the end of the stream.
     pub(super) async fn search_own_key(&mut self, broker: &Broker) -> anyhow::Result<()> {
         let Some(first) = self.flow.events.first() else { return Ok(()) };
         let (mut spool, from) =
@@ -56,7 +56,7 @@ impl Found {
     }
 }
 
-/// The subjects that events about a key have.
+/// The subject filter that matches the events of a key.
 pub(super) fn own_subjects(key: &str) -> String {
     format!("evt.*.*.*.{}", envelope::bucket(key))
 }
@@ -66,7 +66,7 @@ struct Entry {
     /// Stream sequence, offset in the file and length of each event.
     events: Vec<(u64, u64, usize)>,
     searched: Searched,
-    /// Whether the first event about the flow's own key is among them.
+    /// Whether `events` includes the first event of the flow's own key.
     has_root: bool,
 }
 
@@ -75,7 +75,7 @@ pub(super) struct Spool {
     file: File,
     end: u64,
     entries: HashMap<Uuid, Entry>,
-    /// The flows that are left, oldest first.
+    /// The remaining flows, oldest first.
     order: VecDeque<Uuid>,
 }
 
@@ -90,7 +90,7 @@ impl Spool {
         self.entries.len()
     }
 
-    /// The stream sequence of the first event that was found of a flow.
+    /// The lowest stream sequence found for a flow.
     pub(super) fn first(&self, flow: Uuid) -> Option<u64> {
         self.entries.get(&flow)?.events.iter().map(|(sequence, ..)| *sequence).min()
     }
@@ -103,7 +103,7 @@ impl Spool {
         self.entries.entry(flow).or_default().searched = searched;
     }
 
-    /// Keeps an event of a wanted flow, unless it is here already.
+    /// Stores an event of a selected flow, unless it is already stored.
     pub(super) fn add(&mut self, event: &StoredEvent) -> anyhow::Result<()> {
         let Some(entry) = self.entries.get_mut(&event.metadata().correlation_id) else { return Ok(()) };
         if entry.events.iter().all(|(sequence, ..)| *sequence != event.sequence()) {
@@ -118,7 +118,8 @@ impl Spool {
         Ok(())
     }
 
-    /// Reads these subjects to the end of the stream. False, with nothing read, when they hold more than `most` messages.
+    /// Reads the matching subjects to the end of the stream. Returns false, and reads nothing, if they hold more than `most`
+    /// messages.
     pub(super) async fn read(
         &mut self,
         broker: &Broker,
@@ -134,7 +135,7 @@ impl Spool {
         Ok(total <= most)
     }
 
-    /// Reads the first `most` messages of these subjects. True when there are no more.
+    /// Reads the first `most` messages of the matching subjects. Returns true if there are no more.
     pub(super) async fn read_first(
         &mut self,
         broker: &Broker,
@@ -153,7 +154,7 @@ impl Spool {
             return Ok(());
         }
         let mut progress = Progress::new("reading the stream", total);
-        // What is published meanwhile is not waited for: on a busy mesh the end would never come.
+        // Ignore messages published during the scan, or it would never end on a busy mesh.
         for done in 1..=total {
             let Some(message) = scan.next().await? else { break };
             let info = message.info().map_err(|error| anyhow::anyhow!("a delivery without its sequence: {error}"))?;
@@ -170,7 +171,8 @@ impl Spool {
         Ok(())
     }
 
-    /// Decided by one header, since most messages are of other flows. An event of another producer may not have it.
+    /// Prefilters by the correlation id header, since most messages belong to other flows. A foreign producer's event may lack
+    /// the header, and passes.
     fn may_want(&self, all: &HeaderMap) -> bool {
         let mut named =
             all.iter().filter(|(name, _)| AsRef::<str>::as_ref(*name).eq_ignore_ascii_case(headers::CE_CORRELATIONID));
@@ -178,14 +180,14 @@ impl Spool {
         flow.is_none_or(|flow: Uuid| self.entries.contains_key(&flow))
     }
 
-    /// Ends the reading: from here on the flows are handed out, oldest first.
+    /// Finishes reading. After this, `next_batch` returns the flows, oldest first.
     pub(super) fn close(&mut self) {
         let mut firsts: Vec<_> = self.entries.keys().filter_map(|flow| Some((self.first(*flow)?, *flow))).collect();
         firsts.sort_unstable();
         self.order = firsts.into_iter().map(|(_, flow)| flow).collect();
     }
 
-    /// As many flows as one request to a service takes.
+    /// Returns as many flows as fit into one request to a service.
     pub(super) fn next_batch(&mut self) -> anyhow::Result<Option<Vec<Found>>> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while bytes < BATCH_BYTES && batch.len() < FLOWS_MAX {
@@ -197,7 +199,7 @@ impl Spool {
                 let mut line = vec![0; length];
                 self.file.read_exact_at(&mut line, offset).context("cannot read a temporary file")?;
                 let event: StoredEvent = serde_json::from_slice(&line)?;
-                // An event that was published again is one event.
+                // Deduplicate republished events.
                 if flow.event(event.id()).is_none() {
                     flow.events.push(event);
                     bytes += length;
@@ -215,7 +217,7 @@ fn raw(subject: &str, headers: &HeaderMap, body: &[u8]) -> RawMessage {
     RawMessage { subject: subject.to_owned(), headers: lines.collect(), body: body.to_vec() }
 }
 
-/// The message at one sequence of the stream: none when there is no such message, and an error inside when it is no event.
+/// Reads the message at a stream sequence. Returns `None` if there is none, and an inner error if it is not an event.
 pub(crate) async fn event_at(broker: &Broker, sequence: u64) -> anyhow::Result<Option<anyhow::Result<StoredEvent>>> {
     match broker.jetstream.get_stream_no_info(read::STREAM).await?.get_raw_message(sequence).await {
         Ok(message) => {

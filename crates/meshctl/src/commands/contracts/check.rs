@@ -1,4 +1,4 @@
-//! Decides whether contracts may be released. Pure.
+//! Checks whether contracts may be released. Does no I/O.
 
 mod house;
 mod samples;
@@ -15,7 +15,7 @@ use crate::commands::graph::{Finding, check as graph};
 use crate::project::catalogue::Catalogue;
 use crate::project::contracts::folder::{ContractFolder, SchemaFile};
 
-/// Where a need names the headers that are read.
+/// The field of a need that lists the headers which the consumer reads.
 const HEADERS: &str = "x-headers";
 
 /// Checks the folders together, and returns every finding.
@@ -40,7 +40,7 @@ pub fn all(folders: &[ContractFolder]) -> Vec<Finding> {
     findings
 }
 
-/// What is wrong with some folders in a mesh that has others too. What is wrong with the others alone is their owners' to fix.
+/// Checks `own` together with the mesh's other contracts. Findings that concern only the others are left to their owners.
 pub(super) fn among(own: &[ContractFolder], mut others: Vec<ContractFolder>) -> Vec<Finding> {
     let is_own =
         |name: &str| own.iter().flat_map(|folder| &folder.catalogue.services).any(|entry| entry.service == name);
@@ -51,20 +51,20 @@ pub(super) fn among(own: &[ContractFolder], mut others: Vec<ContractFolder>) -> 
     findings
 }
 
-/// Released files are as they were.
+/// Checks that released files are unchanged.
 fn released(folder: &ContractFolder) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, hash) in &folder.locked {
         match folder.hashes.get(name) {
-            None => findings.push(Finding::error("released-removed", name, "it was released and is gone")),
+            None => findings.push(Finding::error("released-removed", name, "this released file was removed")),
             Some(now) if now != hash => {
-                findings.push(Finding::error("released-edited", name, "it was released and is not what it was"));
+                findings.push(Finding::error("released-edited", name, "this released file was edited"));
             }
             Some(_) => {}
         }
     }
     for name in folder.hashes.keys().filter(|name| !folder.locked.contains_key(*name)) {
-        let detail = "it is not in lock.json; `meshctl contracts schemas --lock` enters it";
+        let detail = "it is not in lock.json; `meshctl contracts schemas --lock` adds it";
         findings.push(Finding::error("not-locked", name, detail));
     }
     for name in &folder.strays {
@@ -74,11 +74,11 @@ fn released(folder: &ContractFolder) -> Vec<Finding> {
     findings
 }
 
-/// Revisions follow each other without a gap, say who they are, and are compatible with each other.
+/// Checks that revisions are numbered without gaps, identify themselves correctly, and are compatible.
 fn versions(folder: &ContractFolder) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (fact, major) in folder.facts() {
-        let revisions = folder.revisions(fact, major);
+    for (event, major) in folder.facts() {
+        let revisions = folder.revisions(event, major);
         for (expected, file) in (1..).zip(&revisions) {
             if file.revision != expected {
                 let detail = format!("revision {expected} is missing before it");
@@ -98,10 +98,10 @@ fn versions(folder: &ContractFolder) -> Vec<Finding> {
     findings
 }
 
-/// Majors of one fact have one key: order is promised within it, also to who reads two of them.
+/// Checks that all major versions of an event have the same key, so that a consumer of two versions still gets per-key order.
 fn keys(folder: &ContractFolder) -> Vec<Finding> {
     let newest: Vec<&SchemaFile> =
-        folder.facts().into_iter().filter_map(|(fact, major)| folder.newest(fact, major)).collect();
+        folder.facts().into_iter().filter_map(|(event, major)| folder.newest(event, major)).collect();
     let mut findings = Vec::new();
     for (older, newer) in newest.iter().zip(newest.iter().skip(1)).filter(|(older, newer)| older.fact == newer.fact) {
         let (before, now) = (&older.schema["x-event"]["key"], &newer.schema["x-event"]["key"]);
@@ -136,28 +136,28 @@ fn identity(file: &SchemaFile) -> Vec<Finding> {
     let key = file.schema["x-event"]["key"].as_str().unwrap_or_default();
     let required = file.schema["required"].as_array().is_some_and(|names| names.iter().any(|name| name == key));
     if !required {
-        let detail = format!("the key {key:?} is not a required field, so that order cannot be kept by it");
+        let detail = format!("the key {key:?} is not a required field, so events cannot be ordered by it");
         findings.push(Finding::error("identity", &file.name, detail));
     }
     findings
 }
 
-/// The catalogue declares what has schemas, at its newest revision, and nothing else.
+/// Checks that the catalogue declares exactly the events that have schemas, at their newest revisions.
 fn declared(folder: &ContractFolder) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut named = BTreeSet::new();
-    for fact in folder.catalogue.services.iter().flat_map(|entry| &entry.facts) {
-        let (name, major) = (fact.event_type.fact(), fact.event_type.major);
+    for event in folder.catalogue.services.iter().flat_map(|entry| &entry.facts) {
+        let (name, major) = (event.event_type.fact(), event.event_type.major);
         match folder.newest(&name, major) {
             None => findings.push(Finding::error(
                 "no-schema",
-                fact.event_type.to_string(),
+                event.event_type.to_string(),
                 "it is declared, and has no schema",
             )),
-            Some(newest) if newest.revision != fact.revision => {
+            Some(newest) if newest.revision != event.revision => {
                 let detail =
-                    format!("the catalogue says revision {}, the newest is {}", fact.revision, newest.revision);
-                findings.push(Finding::error("revision", fact.event_type.to_string(), detail));
+                    format!("the catalogue says revision {}, the newest is {}", event.revision, newest.revision);
+                findings.push(Finding::error("revision", event.event_type.to_string(), detail));
             }
             Some(_) => {}
         }
@@ -165,10 +165,10 @@ fn declared(folder: &ContractFolder) -> Vec<Finding> {
     }
     if !folder.catalogue.services.is_empty() {
         let newest =
-            |fact: &str, major: u16| folder.facts().iter().all(|(other, later)| *other != fact || *later <= major);
-        for (fact, major) in folder.facts() {
-            if newest(fact, major) && !named.contains(&(fact.to_owned(), major)) {
-                let subject = format!("{fact}.v{major}");
+            |event: &str, major: u16| folder.facts().iter().all(|(other, later)| *other != event || *later <= major);
+        for (event, major) in folder.facts() {
+            if newest(event, major) && !named.contains(&(event.to_owned(), major)) {
+                let subject = format!("{event}.v{major}");
                 findings.push(Finding::error("undeclared", subject, "it has a schema, and no service declares it"));
             }
         }
@@ -176,19 +176,19 @@ fn declared(folder: &ContractFolder) -> Vec<Finding> {
     findings
 }
 
-/// What services read is promised by who publishes it, and is there in every sample.
+/// Checks that the fields which consumers read are guaranteed by the publisher and present in every sample.
 fn needed(folders: &[ContractFolder]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for folder in folders {
         for (service, event_type, need) in &folder.needs {
             let subject = format!("{service} of {event_type}");
             let parsed =
-                event_type.rsplit_once(".v").and_then(|(fact, major)| Some((fact, major.parse::<u16>().ok()?)));
-            let Some((fact, major)) = parsed else {
-                findings.push(Finding::error("need", &subject, "it is no <domain>.<event>.v<major>"));
+                event_type.rsplit_once(".v").and_then(|(event, major)| Some((event, major.parse::<u16>().ok()?)));
+            let Some((event, major)) = parsed else {
+                findings.push(Finding::error("need", &subject, "it is not of the form <domain>.<event>.v<major>"));
                 continue;
             };
-            let publisher = folders.iter().find_map(|other| other.newest(fact, major).map(|schema| (other, schema)));
+            let publisher = folders.iter().find_map(|other| other.newest(event, major).map(|schema| (other, schema)));
             let Some((publisher, schema)) = publisher else {
                 let detail = "the schema is not in any of these folders: name its folder with --dir as well, or the mesh that has it";
                 findings.push(Finding::error("need", &subject, detail));
@@ -197,7 +197,7 @@ fn needed(folders: &[ContractFolder]) -> Vec<Finding> {
             findings.extend(
                 unmet("body", need, &schema.schema).into_iter().map(|why| Finding::error("need", &subject, why)),
             );
-            findings.extend(samples::satisfy(publisher, fact, major, need, &subject));
+            findings.extend(samples::satisfy(publisher, event, major, need, &subject));
             findings.extend(headers(need, &subject));
         }
         findings.extend(unstated(folder));
@@ -205,7 +205,7 @@ fn needed(folders: &[ContractFolder]) -> Vec<Finding> {
     findings
 }
 
-/// Headers that a reader relies on are among those that every fact carries.
+/// Checks that a consumer relies only on headers that every event carries.
 fn headers(need: &Value, subject: &str) -> Vec<Finding> {
     let always = contracts::asyncapi::required_headers();
     let read = need[HEADERS].as_array().into_iter().flatten().filter_map(Value::as_str);
@@ -216,7 +216,7 @@ fn headers(need: &Value, subject: &str) -> Vec<Finding> {
         .collect()
 }
 
-/// Reactions that do not say what they read.
+/// Warns about reactions that do not declare which fields they read.
 fn unstated(folder: &ContractFolder) -> Vec<Finding> {
     let mut findings = Vec::new();
     for entry in &folder.catalogue.services {
@@ -225,7 +225,7 @@ fn unstated(folder: &ContractFolder) -> Vec<Finding> {
                 let event_type = format!("{}.v{major}", reaction.on);
                 if !entry.needs.contains_key(&event_type) {
                     let subject = format!("{}/{}", entry.service, reaction.subscriber);
-                    let detail = format!("it does not say under `needs` what it reads of {event_type}");
+                    let detail = format!("it does not declare under `needs` which fields it reads of {event_type}");
                     findings.push(Finding::warning("need-unstated", subject, detail));
                 }
             }

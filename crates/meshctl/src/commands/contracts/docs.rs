@@ -13,15 +13,15 @@ use crate::commands::graph::model::FactNode;
 use crate::project::catalogue::Catalogue;
 use crate::project::contracts::folder::{ContractFolder, SchemaFile};
 
-/// The page, and what it is made of.
+/// The Markdown reference, as structured data.
 #[derive(Debug, Serialize)]
 pub(super) struct Page {
-    facts: Vec<Fact>,
+    facts: Vec<EventDoc>,
 }
 
-/// What there is to know about a fact.
+/// The documentation of one event.
 #[derive(Debug, Serialize)]
-struct Fact {
+struct EventDoc {
     #[serde(rename = "type")]
     event_type: String,
     name: String,
@@ -33,38 +33,38 @@ struct Fact {
     said_by: Vec<String>,
     heard_by: Vec<String>,
     revision: u16,
-    members: Vec<Member>,
+    members: Vec<FieldDoc>,
 }
 
-/// One member of a body.
+/// One field of an event's body.
 #[derive(Debug, PartialEq, Serialize)]
-struct Member {
+struct FieldDoc {
     path: String,
     form: String,
     required: bool,
     about: String,
-    /// The services that read it, by what they say under `needs`.
+    /// The services that read the field, according to their `needs`.
     read_by: Vec<String>,
 }
 
-/// Describes the facts of some folders.
+/// Builds the reference for the events in the folders.
 pub(super) fn page(folders: &[ContractFolder]) -> Page {
     let services: Vec<ServiceEntry> = folders.iter().flat_map(|folder| folder.catalogue.services.clone()).collect();
     let graph = Graph::new(&Catalogue { services, flows: Vec::new() });
-    let of = |folder: &ContractFolder| -> Vec<Fact> {
-        let newest = folder.facts().into_iter().filter_map(|(fact, major)| folder.newest(fact, major));
+    let of = |folder: &ContractFolder| -> Vec<EventDoc> {
+        let newest = folder.facts().into_iter().filter_map(|(event, major)| folder.newest(event, major));
         newest.map(|file| describe(file, &graph, folders)).collect()
     };
     Page { facts: folders.iter().flat_map(of).collect() }
 }
 
-/// The same as an AsyncAPI document. A major version that the catalogue does not list any more is left out.
+/// Builds the reference as an AsyncAPI document. Omits major versions that the catalogue no longer lists.
 pub(super) fn asyncapi(title: &str, folders: &[ContractFolder]) -> Value {
     let services: Vec<ServiceEntry> = folders.iter().flat_map(|folder| folder.catalogue.services.clone()).collect();
     let mut schemas = Vec::new();
     for folder in folders {
         let declared: Vec<_> = folder.catalogue.services.iter().flat_map(|entry| &entry.facts).collect();
-        for file in folder.facts().into_iter().filter_map(|(fact, major)| folder.newest(fact, major)) {
+        for file in folder.facts().into_iter().filter_map(|(event, major)| folder.newest(event, major)) {
             let event_type = format!("{}.v{}", file.fact, file.major).parse().ok();
             let is_published =
                 |event_type: &_| declared.is_empty() || declared.iter().any(|it| it.event_type == *event_type);
@@ -74,15 +74,15 @@ pub(super) fn asyncapi(title: &str, folders: &[ContractFolder]) -> Value {
     contracts::asyncapi::document(title, schemas, &services)
 }
 
-fn describe(file: &SchemaFile, graph: &Graph, folders: &[ContractFolder]) -> Fact {
+fn describe(file: &SchemaFile, graph: &Graph, folders: &[ContractFolder]) -> EventDoc {
     let node: Option<&FactNode> = graph.fact(&file.fact);
-    let name = |speaker: &crate::commands::graph::model::Speaker| format!("{}/{}", speaker.service, speaker.name);
+    let name = |publisher: &crate::commands::graph::model::Speaker| format!("{}/{}", publisher.service, publisher.name);
     let event_type = format!("{}.v{}", file.fact, file.major);
     let mut members = Vec::new();
     let needs = folders.iter().flat_map(|folder| &folder.needs).filter(|(_, of, _)| *of == event_type);
     let needs: Vec<(&str, &Value)> = needs.map(|(service, _, need)| (service.as_str(), need)).collect();
     collect("", &file.schema, &needs, &mut members);
-    Fact {
+    EventDoc {
         name: spoken(&file.fact),
         service: file.fact.split('.').next().unwrap_or_default().to_owned(),
         about: text(&file.schema, "description"),
@@ -97,20 +97,20 @@ fn describe(file: &SchemaFile, graph: &Graph, folders: &[ContractFolder]) -> Fac
     }
 }
 
-fn collect(prefix: &str, schema: &Value, needs: &[(&str, &Value)], members: &mut Vec<Member>) {
-    for (name, member) in schema["properties"].as_object().into_iter().flatten() {
+fn collect(prefix: &str, schema: &Value, needs: &[(&str, &Value)], members: &mut Vec<FieldDoc>) {
+    for (name, field) in schema["properties"].as_object().into_iter().flatten() {
         let path = if prefix.is_empty() { name.clone() } else { format!("{prefix}.{name}") };
         let readers: Vec<(&str, &Value)> =
             needs.iter().filter_map(|(service, need)| Some((*service, need["properties"].get(name)?))).collect();
-        members.push(Member {
-            form: form(member),
+        members.push(FieldDoc {
+            form: form(field),
             required: schema["required"].as_array().is_some_and(|names| names.iter().any(|one| one == name)),
-            about: text(member, "description"),
+            about: text(field, "description"),
             read_by: readers.iter().map(|(service, _)| (*service).to_owned()).collect(),
             path: path.clone(),
         });
-        collect(&path, member, &readers, members);
-        if let Some(items) = member.get("items") {
+        collect(&path, field, &readers, members);
+        if let Some(items) = field.get("items") {
             let of_items: Vec<(&str, &Value)> =
                 readers.iter().filter_map(|(service, need)| Some((*service, need.get("items")?))).collect();
             collect(&format!("{path}[]"), items, &of_items, members);
@@ -118,7 +118,7 @@ fn collect(prefix: &str, schema: &Value, needs: &[(&str, &Value)], members: &mut
     }
 }
 
-/// The form of a value in a few words.
+/// Summarises a value's type in a few words.
 fn form(schema: &Value) -> String {
     if let Some(branches) = schema["anyOf"].as_array() {
         let codes: Vec<&str> = branches.iter().flat_map(codes_of).filter_map(Value::as_str).collect();
@@ -139,11 +139,11 @@ fn text(value: &Value, name: &str) -> String {
 impl fmt::Display for Page {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "# Events\n")?;
-        self.facts.iter().try_for_each(|fact| write!(f, "{fact}"))
+        self.facts.iter().try_for_each(|event| write!(f, "{event}"))
     }
 }
 
-impl fmt::Display for Fact {
+impl fmt::Display for EventDoc {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts: Vec<&str> = self.outcome.iter().map(|part| crate::commands::graph::word(*part)).collect();
         writeln!(f, "## {}\n\n{}\n", self.name, self.about)?;
@@ -155,12 +155,12 @@ impl fmt::Display for Fact {
         writeln!(f, "- Published by: {}", or_nobody(&self.said_by))?;
         writeln!(f, "- Consumed by: {}\n", or_nobody(&self.heard_by))?;
         writeln!(f, "| field | form | | meaning | read by |\n|---|---|---|---|---|")?;
-        for member in &self.members {
-            let optional = if member.required { "" } else { "optional" };
-            // A bar would end the cell.
+        for field in &self.members {
+            let optional = if field.required { "" } else { "optional" };
+            // An unescaped `|` would end the table cell.
             let cell = |text: &str| text.replace('|', "\\|");
-            let mut row = format!("| `{}` | {} | {optional} ", member.path, cell(&member.form));
-            write!(row, "| {} | {} |", cell(&member.about), member.read_by.join(", "))?;
+            let mut row = format!("| `{}` | {} | {optional} ", field.path, cell(&field.form));
+            write!(row, "| {} | {} |", cell(&field.about), field.read_by.join(", "))?;
             writeln!(f, "{row}")?;
         }
         writeln!(f)

@@ -10,12 +10,12 @@ use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::{Format, say, table};
 use crate::project::contracts::folder::ContractFolder;
 
-/// A JSON document that is printed as it is.
+/// A JSON document that is printed verbatim.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(super) struct Document(pub(super) Value);
 
-/// One major of one fact.
+/// One major version of an event.
 #[derive(Debug, Serialize)]
 struct Row {
     #[serde(rename = "type")]
@@ -26,18 +26,18 @@ struct Row {
     path: String,
 }
 
-/// All of them.
+/// The output of `contracts schemas`.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 struct Rows(Vec<Row>);
 
-/// What `--lock` did.
+/// The files that `--lock` added.
 #[derive(Debug, Serialize)]
 struct Locked {
     entered: Vec<String>,
 }
 
-/// Enters new files into the lock of each folder.
+/// Adds new files to each folder's lock file.
 pub(super) fn lock(folders: &[ContractFolder], format: Format) -> anyhow::Result<Outcome> {
     let mut entered = Vec::new();
     for folder in folders {
@@ -52,42 +52,42 @@ pub(super) fn lock(folders: &[ContractFolder], format: Format) -> anyhow::Result
 }
 
 pub(super) fn run(schemas: &Schemas, folders: &[ContractFolder], format: Format) -> anyhow::Result<Outcome> {
-    let Some(fact) = &schemas.fact else {
+    let Some(event) = &schemas.fact else {
         format.print(&Rows(folders.iter().flat_map(rows).collect()))?;
         return Ok(Outcome::Yes);
     };
-    match find(folders, fact) {
+    match find(folders, event) {
         Some(schema) => {
             Format::Json.print(&Document(schema.clone()))?;
             Ok(Outcome::Yes)
         }
         None => {
-            say(format_args!("there is no event {fact}"));
+            say(format_args!("there is no event {event}"));
             Ok(Outcome::No)
         }
     }
 }
 
-/// The newest schema of a fact: of the major that is named, else of the latest.
+/// The newest schema of an event, in the given major version or else the latest.
 fn find<'a>(folders: &'a [ContractFolder], name: &str) -> Option<&'a Value> {
-    let named = name.rsplit_once(".v").and_then(|(fact, major)| Some((fact, Some(major.parse::<u16>().ok()?))));
-    let (fact, major) = named.unwrap_or((name, None));
-    let fits = |known: &&(&str, u16)| known.0 == fact && major.is_none_or(|major| major == known.1);
+    let named = name.rsplit_once(".v").and_then(|(event, major)| Some((event, Some(major.parse::<u16>().ok()?))));
+    let (event, major) = named.unwrap_or((name, None));
+    let fits = |known: &&(&str, u16)| known.0 == event && major.is_none_or(|major| major == known.1);
     folders.iter().find_map(|folder| {
-        let facts = folder.facts();
-        let (fact, major) = facts.iter().rev().find(fits)?;
-        folder.newest(fact, *major).map(|file| &file.schema)
+        let events = folder.facts();
+        let (event, major) = events.iter().rev().find(fits)?;
+        folder.newest(event, *major).map(|file| &file.schema)
     })
 }
 
 fn rows(folder: &ContractFolder) -> Vec<Row> {
-    let row = |(fact, major): (&str, u16)| {
-        let newest = folder.newest(fact, major)?;
+    let row = |(event, major): (&str, u16)| {
+        let newest = folder.newest(event, major)?;
         let members = newest.schema["properties"].as_object().into_iter().flatten().map(|(name, _)| name.clone());
         Some(Row {
-            event_type: format!("{fact}.v{major}"),
+            event_type: format!("{event}.v{major}"),
             revision: newest.revision,
-            samples: folder.samples.iter().filter(|sample| sample.fact == fact && sample.major == major).count(),
+            samples: folder.samples.iter().filter(|sample| sample.fact == event && sample.major == major).count(),
             members: members.collect(),
             path: newest.name.clone(),
         })

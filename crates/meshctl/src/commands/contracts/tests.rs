@@ -9,12 +9,12 @@ use super::{check, docs, waiver};
 use crate::commands::graph::Finding;
 use crate::project::contracts::folder::ContractFolder;
 
-const FACT: &str = "parcels.booked";
+const EVENT: &str = "parcels.booked";
 
-/// A schema by the rules of the house.
+/// A schema that follows the house rules.
 fn schema(revision: u16) -> Value {
     json!({
-        "$id": format!("urn:mesh:schema:{FACT}:1:{revision}"),
+        "$id": format!("urn:mesh:schema:{EVENT}:1:{revision}"),
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "Booked",
         "description": "A parcel was booked.",
@@ -32,22 +32,22 @@ fn schema(revision: u16) -> Value {
                 "properties": { "sku": { "description": "Which.", "type": "string", "pattern": "^[a-z]+$" } },
             } },
         },
-        "x-event": { "type": format!("{FACT}.v1"), "publisher": "parcels", "key": "parcel_id", "outcome": ["entry"] },
+        "x-event": { "type": format!("{EVENT}.v1"), "publisher": "parcels", "key": "parcel_id", "outcome": ["entry"] },
     })
 }
 
-/// A folder of contracts on disk: one fact, one reader of it.
+/// A contracts folder on disk with one event and one consumer.
 struct Contracts {
     folder: tempfile::TempDir,
 }
 
 impl Contracts {
-    /// Sound and locked.
+    /// Creates valid, locked contracts.
     fn new() -> Self {
         let contracts = Self { folder: tempfile::tempdir().unwrap() };
-        contracts.write(&format!("schemas/{FACT}/v1/r1.schema.json"), &schema(1));
+        contracts.write(&format!("schemas/{EVENT}/v1/r1.schema.json"), &schema(1));
         let sample = json!({ "parcel_id": "0198c2f0-0000-7000-8000-000000000001", "weight": 900, "class": "express" });
-        contracts.write(&format!("schemas/{FACT}/v1/samples/express.json"), &sample);
+        contracts.write(&format!("schemas/{EVENT}/v1/samples/express.json"), &sample);
         contracts.catalogue(1);
         let need = json!({
             "type": "object", "required": ["weight"], "properties": { "weight": { "type": "integer" } },
@@ -61,22 +61,22 @@ impl Contracts {
     fn catalogue(&self, revision: u16) {
         let parcels = json!({
             "service": "parcels",
-            "facts": [{ "type": format!("{FACT}.v1"), "revision": revision, "outcome": ["entry"] }],
-            "actions": [{ "name": "book", "emits": [FACT] }],
+            "facts": [{ "type": format!("{EVENT}.v1"), "revision": revision, "outcome": ["entry"] }],
+            "actions": [{ "name": "book", "emits": [EVENT] }],
             "reactions": [],
         });
         let scales = json!({
             "service": "scales", "facts": [],
-            "reactions": [{ "subscriber": "weigh", "on": FACT, "majors": [1], "emits": [] }],
-            "needs": { format!("{FACT}.v1"): "needs/booked.json" },
+            "reactions": [{ "subscriber": "weigh", "on": EVENT, "majors": [1], "emits": [] }],
+            "needs": { format!("{EVENT}.v1"): "needs/booked.json" },
         });
         self.write("catalogue/parcels.json", &parcels);
         self.write("catalogue/scales.json", &scales);
     }
 
-    /// Adds a revision and enters it into the lock.
+    /// Adds a revision and locks it.
     fn release(&self, revision: u16, schema: &Value) {
-        self.write(&format!("schemas/{FACT}/v1/r{revision}.schema.json"), schema);
+        self.write(&format!("schemas/{EVENT}/v1/r{revision}.schema.json"), schema);
         self.catalogue(revision);
         self.read().enter_new_files().unwrap();
     }
@@ -91,7 +91,7 @@ impl Contracts {
         ContractFolder::read(self.folder.path()).unwrap()
     }
 
-    /// Rule and subject of everything that is found.
+    /// The rule and subject of every finding.
     fn found(&self) -> Vec<(&'static str, String)> {
         check::all(&[self.read()]).into_iter().map(|finding| (finding.rule, finding.subject)).collect()
     }
@@ -117,9 +117,9 @@ fn contracts_of_another_repository_may_be_released() {
 }
 
 #[test]
-fn what_was_released_is_neither_edited_nor_removed_nor_added_to_in_silence() {
+fn edited_removed_and_unlocked_files_are_reported() {
     let contracts = Contracts::new();
-    let name = format!("{FACT}/v1/samples/express.json");
+    let name = format!("{EVENT}/v1/samples/express.json");
     contracts.write(
         &format!("schemas/{name}"),
         &json!({ "parcel_id": "0198c2f0-0000-7000-8000-000000000001", "weight": 1 }),
@@ -138,9 +138,9 @@ fn what_was_released_is_neither_edited_nor_removed_nor_added_to_in_silence() {
 }
 
 #[test]
-fn a_new_revision_is_entered_and_an_incompatible_one_is_not_let_through() {
+fn a_new_revision_is_locked_and_an_incompatible_one_is_rejected() {
     let contracts = Contracts::new();
-    let name = format!("{FACT}/v1/r2.schema.json");
+    let name = format!("{EVENT}/v1/r2.schema.json");
     let mut later = schema(2);
     later["properties"]["note"] = json!({ "description": "A word.", "type": "string", "pattern": "^.{0,9}$" });
     contracts.write(&format!("schemas/{name}"), &later);
@@ -152,14 +152,14 @@ fn a_new_revision_is_entered_and_an_incompatible_one_is_not_let_through() {
     later["required"] = json!(["note", "parcel_id", "weight"]);
     contracts.write(&format!("schemas/{name}"), &later);
     let found = contracts.found();
-    // The sample of the first revision lacks what the second asks for.
-    let sample = format!("{FACT}/v1/samples/express.json");
+    // The first revision's sample lacks a field that the second requires.
+    let sample = format!("{EVENT}/v1/samples/express.json");
     assert_eq!(found, [pair("released-edited", &name), pair("incompatible", &name), pair("sample-invalid", &sample)]);
 }
 
-/// As generators of schemas write an optional member: it may be null, and so may what is in it. Both may grow.
+/// Schema generators write an optional field as nullable, and its nested fields too. Both levels may gain fields.
 #[test]
-fn an_optional_member_of_any_shape_is_a_revision() {
+fn an_optional_field_of_any_shape_is_compatible() {
     let contracts = Contracts::new();
     let note = json!({ "description": "A word.", "type": ["string", "null"], "pattern": "^.{0,9}$", "default": null });
     let sender = json!({ "description": "A person.", "type": "object", "properties": { "note": note } });
@@ -174,23 +174,23 @@ fn an_optional_member_of_any_shape_is_a_revision() {
     contracts.release(3, &grown);
     assert_eq!(contracts.found(), []);
 
-    // What is in an optional member is no freer than the rest: writers of the second and of the third may leave this one out.
+    // The rules also apply inside an optional field: writers of revisions 2 and 3 may omit this nested field.
     grown["$id"] = schema(4)["$id"].take();
     grown["properties"]["sender"]["anyOf"][0]["properties"]["class"] = schema(1)["properties"]["class"].take();
     grown["properties"]["sender"]["anyOf"][0]["required"] = json!(["class"]);
     contracts.release(4, &grown);
-    let incompatible = pair("incompatible", &format!("{FACT}/v1/r4.schema.json"));
+    let incompatible = pair("incompatible", &format!("{EVENT}/v1/r4.schema.json"));
     assert_eq!(contracts.found(), [incompatible.clone(), incompatible]);
 }
 
-/// Facts of two majors are one sequence to who reads both, because they have one key.
+/// A consumer of two major versions sees their events in one order only if both have the same key.
 #[test]
-fn a_new_major_keeps_the_key_of_the_one_before() {
+fn a_new_major_version_must_keep_the_key() {
     let moved = |key: &str| {
         let contracts = Contracts::new();
         let mut newer = schema(1);
         newer["x-event"]["key"] = json!(key);
-        contracts.write(&format!("schemas/{FACT}/v2/r1.schema.json"), &newer);
+        contracts.write(&format!("schemas/{EVENT}/v2/r1.schema.json"), &newer);
         let found = check::all(&[contracts.read()]).into_iter().filter(|finding| finding.rule == "key-moved");
         found.map(|finding| (finding.subject, finding.detail)).collect::<Vec<_>>()
     };
@@ -202,9 +202,9 @@ fn a_new_major_keeps_the_key_of_the_one_before() {
 }
 
 #[test]
-fn revisions_have_no_gap_and_say_who_they_are() {
+fn revision_gaps_and_wrong_identities_are_reported() {
     let contracts = Contracts::new();
-    let name = format!("{FACT}/v1/r3.schema.json");
+    let name = format!("{EVENT}/v1/r3.schema.json");
     let mut odd = schema(2);
     odd["x-event"]["key"] = json!("class");
     contracts.write(&format!("schemas/{name}"), &odd);
@@ -220,7 +220,7 @@ fn revisions_have_no_gap_and_say_who_they_are() {
 }
 
 #[test]
-fn a_reader_gets_what_it_needs_from_schema_samples_and_headers() {
+fn needs_are_checked_against_schema_samples_and_headers() {
     let of = |need: Value| {
         let contracts = Contracts::new();
         contracts.write("needs/booked.json", &need);
@@ -233,41 +233,41 @@ fn a_reader_gets_what_it_needs_from_schema_samples_and_headers() {
         of(member("weight", "string")),
         [pair("need", subject), pair("need-sample", "parcels.booked/v1/samples/express.json")]
     );
-    // It is in the sample, and not promised.
+    // The field is in the sample, but the schema does not guarantee it.
     assert_eq!(of(member("class", "string")), [pair("need", subject)]);
     assert_eq!(of(json!({ "type": "object", "x-headers": ["ce-causationid"] })), [pair("need", subject)]);
 }
 
-/// A team that only hears keeps a catalogue and needs, and names the folder of those whom it hears.
+/// A consumer-only team keeps a catalogue and needs, and also passes its publishers' folder.
 #[test]
-fn a_folder_that_only_hears_is_checked_together_with_the_one_it_hears() {
-    let (publisher, hearer) = (Contracts::new(), tempfile::tempdir().unwrap());
+fn a_consumer_only_folder_is_checked_with_its_publishers_folder() {
+    let (publisher, consumer) = (Contracts::new(), tempfile::tempdir().unwrap());
     let entry = json!({
         "service": "labels", "facts": [],
-        "reactions": [{ "subscriber": "print", "on": FACT, "majors": [1], "emits": [] }],
-        "needs": { format!("{FACT}.v1"): "booked.json" },
+        "reactions": [{ "subscriber": "print", "on": EVENT, "majors": [1], "emits": [] }],
+        "needs": { format!("{EVENT}.v1"): "booked.json" },
     });
-    fs::create_dir(hearer.path().join("catalogue")).unwrap();
-    fs::write(hearer.path().join("catalogue/labels.json"), entry.to_string()).unwrap();
+    fs::create_dir(consumer.path().join("catalogue")).unwrap();
+    fs::write(consumer.path().join("catalogue/labels.json"), entry.to_string()).unwrap();
     fs::write(
-        hearer.path().join("booked.json"),
+        consumer.path().join("booked.json"),
         json!({ "type": "object", "required": ["parcel_id"],
         "properties": { "parcel_id": { "type": "string" } } })
         .to_string(),
     )
     .unwrap();
-    let labels = ContractFolder::read(hearer.path()).unwrap();
+    let labels = ContractFolder::read(consumer.path()).unwrap();
     let alone: Vec<_> = check::all(std::slice::from_ref(&labels)).into_iter().map(|finding| finding.rule).collect();
     assert_eq!(alone, ["need", "unknown-fact"]);
     assert_eq!(check::all(&[publisher.read(), labels]), []);
 }
 
-/// What is done to a schema, and how.
+/// A named change to a schema.
 type Edit<'a> = (&'a str, &'a dyn Fn(&mut Value));
 
-/// Inside a major, readers of every revision read what writers of every other one write.
+/// Within a major version, a reader of any revision can read the events of every other revision.
 #[test]
-fn only_optional_members_and_codes_of_open_sets_may_be_added() {
+fn only_optional_fields_and_codes_of_open_sets_may_be_added() {
     let edited = |edit: &dyn Fn(&mut Value)| {
         let mut later = schema(2);
         edit(&mut later);
@@ -275,8 +275,8 @@ fn only_optional_members_and_codes_of_open_sets_may_be_added() {
     };
     let allowed: [Edit<'_>; 5] = [
         ("nothing", &|_| {}),
-        ("an optional member", &|s| s["properties"]["note"] = json!({ "type": "string" })),
-        ("an optional member of an item", &|s| {
+        ("an optional field", &|s| s["properties"]["note"] = json!({ "type": "string" })),
+        ("an optional field of an item", &|s| {
             s["properties"]["parts"]["items"]["properties"]["note"] = json!({ "type": "string" });
         }),
         ("a code of an open set", &|s| {
@@ -285,7 +285,7 @@ fn only_optional_members_and_codes_of_open_sets_may_be_added() {
                 .unwrap()
                 .insert(0, json!({ "const": "slow", "type": "string" }));
         }),
-        ("words, and the order of what is required", &|s| {
+        ("descriptions, and the order of required fields", &|s| {
             s["description"] = json!("Somebody booked a parcel.");
             s["required"] = json!(["weight", "parcel_id"]);
         }),
@@ -294,12 +294,12 @@ fn only_optional_members_and_codes_of_open_sets_may_be_added() {
         assert_eq!(edited(edit), 0, "{name}");
     }
     let forbidden: [Edit<'_>; 17] = [
-        ("asking for what is nowhere declared", &|s| s["required"] = json!(["ghost", "parcel_id", "weight"])),
-        ("a required member", &|s| {
+        ("requiring an undeclared field", &|s| s["required"] = json!(["ghost", "parcel_id", "weight"])),
+        ("a required field", &|s| {
             s["properties"]["note"] = json!({ "type": "string" });
             s["required"] = json!(["note", "parcel_id", "weight"]);
         }),
-        ("removing an optional member", &|s| {
+        ("removing an optional field", &|s| {
             s["properties"].as_object_mut().unwrap().remove("class");
         }),
         ("required to optional", &|s| s["required"] = json!(["parcel_id"])),
@@ -330,7 +330,7 @@ fn only_optional_members_and_codes_of_open_sets_may_be_added() {
     }
 }
 
-/// A set is open when its last branch takes any text, however the codes before it are written.
+/// A set is open when its last branch accepts any string, regardless of how the other codes are written.
 #[test]
 fn a_code_may_be_added_to_an_open_set_and_to_no_other() {
     let code = |name: &str| json!({ "const": name, "type": "string" });
@@ -349,12 +349,12 @@ fn a_code_may_be_added_to_an_open_set_and_to_no_other() {
 }
 
 #[test]
-fn the_rules_of_the_house_are_walked_over_every_level() {
+fn house_rules_apply_at_every_nesting_level() {
     let of = |edit: &dyn Fn(&mut Value)| {
         let contracts = Contracts::new();
         let mut odd = schema(1);
         edit(&mut odd);
-        contracts.write(&format!("schemas/{FACT}/v1/r1.schema.json"), &odd);
+        contracts.write(&format!("schemas/{EVENT}/v1/r1.schema.json"), &odd);
         contracts.found().into_iter().filter(|(rule, _)| *rule == "house-rule").count()
     };
     assert_eq!(of(&|_| {}), 0);
@@ -370,21 +370,21 @@ fn the_rules_of_the_house_are_walked_over_every_level() {
 }
 
 #[test]
-fn what_is_read_has_to_be_promised_at_every_level() {
+fn needs_must_be_guaranteed_at_every_nesting_level() {
     let need = json!({ "type": "object", "properties": { "parts": { "type": "array", "items": {
         "type": "object", "required": ["sku", "count"], "properties": { "sku": { "type": "string" } } } } } });
     assert_eq!(unmet("body", &need, &schema(1)), ["body.parts[].count is relied on and not guaranteed"]);
 }
 
 #[test]
-fn a_waiver_holds_until_its_day_and_is_told() {
+fn a_waiver_applies_until_it_expires_and_is_then_an_error() {
     let contracts = Contracts::new();
     fs::create_dir(contracts.folder.path().join("waivers")).unwrap();
     let text = "# Why\n\nrule: house-rule\nsubject: parcels.booked\nexpires: 2026-03-01\n\nAgreed with everybody.\n";
     fs::write(contracts.folder.path().join("waivers/weight.md"), text).unwrap();
     let files = || super::ContractFiles::named(contracts.folder.path()).unwrap();
     let at = |time: &str| {
-        let findings = vec![Finding::error("house-rule", FACT, "wrong"), Finding::error("need", FACT, "wrong")];
+        let findings = vec![Finding::error("house-rule", EVENT, "wrong"), Finding::error("need", EVENT, "wrong")];
         let time: Timestamp = time.parse().unwrap();
         let found = waiver::apply(findings, &[files()], time).unwrap();
         found.into_iter().filter(Finding::is_error).map(|finding| finding.rule).collect::<Vec<_>>()
@@ -396,7 +396,7 @@ fn a_waiver_holds_until_its_day_and_is_told() {
 }
 
 #[test]
-fn the_page_tells_each_member_and_who_reads_it() {
+fn the_reference_lists_each_field_and_its_readers() {
     let page = docs::page(&[Contracts::new().read()]).to_string();
     let expected = "\
 # Events

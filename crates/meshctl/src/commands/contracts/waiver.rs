@@ -10,13 +10,13 @@ use crate::base::outcome::Failure;
 use crate::commands::graph::{Finding, Severity};
 use crate::project::contracts::files::ContractFiles;
 
-/// One of them.
+/// One parsed waiver file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Waiver {
     name: String,
     rule: String,
     subject: String,
-    /// The first day on which it does not hold any more, `yyyy-mm-dd`.
+    /// The first day on which the waiver no longer applies, `yyyy-mm-dd`.
     expires: String,
 }
 
@@ -42,7 +42,7 @@ pub(super) fn apply(
             }
         }
         if !used {
-            findings.push(Finding::warning("waiver-unused", waiver.name, "nothing of the kind was found"));
+            findings.push(Finding::warning("waiver-unused", waiver.name, "it matches no finding"));
         }
     }
     Ok(findings)
@@ -52,7 +52,7 @@ fn read(folders: &[ContractFiles]) -> anyhow::Result<Vec<Waiver>> {
     let mut waivers = Vec::new();
     for (name, bytes) in folders.iter().flat_map(|folder| folder.below("waivers")) {
         let waiver = parse(name, &String::from_utf8_lossy(&json::plain(bytes))).ok_or_else(|| {
-            Failure::usage(format!("waivers/{name} has to say rule:, subject: and expires: yyyy-mm-dd"))
+            Failure::usage(format!("waivers/{name} must have the lines rule:, subject: and expires: yyyy-mm-dd"))
         })?;
         waivers.push(waiver);
     }
@@ -68,7 +68,7 @@ fn parse(name: &str, text: &str) -> Option<Waiver> {
     let is_date = expires.len() == 10
         && expires
             .char_indices()
-            .all(|(at, letter)| if matches!(at, 4 | 7) { letter == '-' } else { letter.is_ascii_digit() });
+            .all(|(at, character)| if matches!(at, 4 | 7) { character == '-' } else { character.is_ascii_digit() });
     is_date.then_some(())?;
     Some(Waiver { name: name.to_owned(), rule: value("rule")?, subject: value("subject")?, expires })
 }

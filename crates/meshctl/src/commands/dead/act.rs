@@ -5,14 +5,14 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::preview::{Preview, Previews};
-use super::select::{Filter, LetterName};
+use super::select::{DeadLetterId, Filter};
 use crate::base::confirm::confirm;
 use crate::base::outcome::Outcome;
 use crate::base::output::{Format, say};
 use crate::client::broker::Broker;
 use crate::client::operation::{Details, Order};
 
-/// What is recorded when no reason is given.
+/// The reason that is recorded when none is given.
 const NO_REASON: &str = "none given";
 
 /// The arguments of `dead redrive`.
@@ -46,7 +46,7 @@ pub struct Discard {
 #[derive(Debug, Clone, Args)]
 struct Selection {
     /// Dead letters by service and id, e.g. payments/17
-    letters: Vec<LetterName>,
+    letters: Vec<DeadLetterId>,
     #[command(flatten)]
     filter: Filter,
     /// Select every dead or parked delivery
@@ -54,9 +54,9 @@ struct Selection {
     all: bool,
 }
 
-/// One of the two.
+/// A redrive or a discard.
 struct Action<'a> {
-    verb: &'static str,
+    subcommand: &'static str,
     because: &'a str,
     rate: Option<u16>,
     selection: &'a Selection,
@@ -66,14 +66,14 @@ struct Action<'a> {
 impl Redrive {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let Self { selection, because, rate, order } = &self;
-        Action { verb: "redrive", because, rate: Some(*rate), selection, order }.run(broker, format).await
+        Action { subcommand: "redrive", because, rate: Some(*rate), selection, order }.run(broker, format).await
     }
 }
 
 impl Discard {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let Self { selection, because, order } = &self;
-        Action { verb: "discard", because, rate: None, selection, order }.run(broker, format).await
+        Action { subcommand: "discard", because, rate: None, selection, order }.run(broker, format).await
     }
 }
 
@@ -81,7 +81,7 @@ impl Action<'_> {
     async fn run(&self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let Selection { letters, filter, all } = self.selection;
         let (filters, missing) = filter.by_service(broker, letters, *all).await?;
-        let question = |filter: Value| json!({ "action": self.verb, "filter": filter });
+        let question = |filter: Value| json!({ "action": self.subcommand, "filter": filter });
         let questions = filters.into_iter().map(|(service, filter)| (service, question(filter))).collect();
         let (asked, mut work) =
             self.order.look::<Preview>(broker, Endpoint::DeadPreview.name(), questions, missing).await?;
@@ -94,14 +94,16 @@ impl Action<'_> {
         if count > 0 || previews.leave_something() {
             say(previews.to_string().trim_end());
         }
-        if count > 0 && !confirm(&broker.mesh, &format!("{} {count} dead letters", self.verb), count, self.order.yes)? {
+        if count > 0
+            && !confirm(&broker.mesh, &format!("{} {count} dead letters", self.subcommand), count, self.order.yes)?
+        {
             say("nothing was done");
             return Ok(Outcome::No);
         }
         for preview in &previews.0 {
             let Some(token) = preview.content.token else { continue };
             let details = Details { token, reason: self.because, rate_per_second: self.rate };
-            work.add(self.order.begin(broker, &preview.service, &format!("dead.{}", self.verb), details).await);
+            work.add(self.order.begin(broker, &preview.service, &format!("dead.{}", self.subcommand), details).await);
         }
         work.follow(broker).await;
         let all_right = work.tell(format)?;

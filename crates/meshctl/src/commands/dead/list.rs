@@ -1,4 +1,4 @@
-//! `dead list`.
+//! `dead list`: lists the services' dead letters, one page at a time.
 
 use std::fmt;
 
@@ -28,13 +28,13 @@ pub struct List {
     cursor: Option<i64>,
 }
 
-/// All answers.
+/// The merged replies of all services.
 #[derive(Debug, Default, Serialize)]
-struct Letters {
-    letters: Vec<Letter>,
-    /// Where there are more.
+struct DeadLetterList {
+    letters: Vec<DeadLetterRow>,
+    /// The cursors of the services that have more pages.
     more: Vec<More>,
-    /// Whose letters are not among them.
+    /// The services that did not answer.
     #[serde(flatten)]
     missing: Missing,
 }
@@ -42,7 +42,7 @@ struct Letters {
 /// One row of the list. Its JSON is the service's, with the service's name added.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-struct Letter {
+struct DeadLetterRow {
     json: Value,
     #[serde(skip)]
     name: String,
@@ -60,13 +60,13 @@ impl List {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let question = json!({ "filter": self.filter.members(), "limit": self.limit, "cursor": self.cursor });
         let asked = services::ask(broker, self.filter.service.as_deref(), Endpoint::DeadList.name(), &question).await?;
-        let all = Letters::of(asked);
+        let all = DeadLetterList::of(asked);
         format.print(&all)?;
         all.missing.ended(Outcome::from_answer(all.nothing_waits()))
     }
 }
 
-impl Letters {
+impl DeadLetterList {
     fn of(asked: Asked<Received<Page>>) -> Self {
         let mut all = Self { missing: asked.missing, ..Self::default() };
         asked.answered.into_iter().for_each(|(service, page)| all.take(&service, page));
@@ -79,18 +79,18 @@ impl Letters {
             if let Some(fields) = json.as_object_mut() {
                 fields.insert("service".to_owned(), service.into());
             }
-            self.letters.push(Letter { json, name: format!("{service}/{}", summary.id), summary });
+            self.letters.push(DeadLetterRow { json, name: format!("{service}/{}", summary.id), summary });
         }
         self.more.extend(page.parsed.next_cursor.map(|cursor| More { service: service.to_owned(), cursor }));
     }
 
-    /// Whether no letter waits for anybody. One that is not shown may.
+    /// Whether no dead letter needs action. False if there are more pages, which may hold one that does.
     fn nothing_waits(&self) -> bool {
         self.more.is_empty() && self.letters.iter().all(|letter| letter.summary.state == "discarded")
     }
 }
 
-impl fmt::Display for Letters {
+impl fmt::Display for DeadLetterList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.letters.is_empty() {
             return f.write_str("no dead letters");
@@ -104,13 +104,13 @@ impl fmt::Display for Letters {
     }
 }
 
-fn row(Letter { json, name, summary }: &Letter) -> [String; 8] {
+fn row(DeadLetterRow { json, name, summary }: &DeadLetterRow) -> [String; 8] {
     let Summary { state, reason, subscriber, event_type, key, attempts, .. } = summary;
     let stored_at = json["kept_at"].as_str().unwrap_or_default();
     [name.as_str(), state, reason, subscriber, event_type, key, &attempts.to_string(), stored_at].map(str::to_owned)
 }
 
-/// Found here, so that a cursor without a service is refused before anything is asked.
+/// The usage error for a dead letter that does not exist.
 pub(super) fn not_found(name: &str) -> anyhow::Error {
     Failure::usage(format!("there is no dead letter {name}: it may be settled by now"))
 }
@@ -135,8 +135,8 @@ mod tests {
     }
 
     #[test]
-    fn a_table_names_each_letter_and_where_there_are_more() {
-        let mut letters = Letters::default();
+    fn the_table_lists_dead_letters_and_the_next_cursor() {
+        let mut letters = DeadLetterList::default();
         letters.take("payments", page(&json!(17)));
         let expected = "\
 ID           STATE  REASON    SUBSCRIBER       EVENT                    KEY  TRIES  STORED AT
@@ -149,19 +149,19 @@ there are more of payments: repeat this with --service payments --cursor 17
             (&json["letters"][0]["service"], &json["letters"][0]["stream_sequence"]),
             (&json!("payments"), &json!(3))
         );
-        assert_eq!(Letters::default().to_string(), "no dead letters");
+        assert_eq!(DeadLetterList::default().to_string(), "no dead letters");
     }
 
     #[test]
-    fn a_list_that_was_cut_does_not_say_that_nothing_waits() {
+    fn a_truncated_list_does_not_count_as_resolved() {
         let listed = |state: &str, next_cursor: &Value| {
             let mut page = page(next_cursor);
             page.parsed.letters[0].state = state.to_owned();
-            let mut letters = Letters::default();
+            let mut letters = DeadLetterList::default();
             letters.take("payments", page);
             letters.nothing_waits()
         };
-        assert!(Letters::default().nothing_waits());
+        assert!(DeadLetterList::default().nothing_waits());
         assert!(listed("discarded", &json!(null)));
         assert!(!listed("dead", &json!(null)));
         assert!(!listed("discarded", &json!(17)), "the others may be dead");

@@ -12,19 +12,20 @@ use crate::client::control::Received;
 pub(super) type Preview = Received<Reply<dead::Preview>>;
 
 impl Preview {
-    /// What was asked for and cannot be done.
+    /// The number of selected dead letters that cannot be processed.
     fn refused(&self) -> usize {
         self.content.too_old + self.content.blocked + self.content.unknown_subscribers.values().sum::<usize>()
     }
 }
 
 impl Previews {
-    /// The size of all sets together.
+    /// The number of eligible dead letters across all services.
     pub(super) fn eligible(&self) -> u64 {
         self.0.iter().map(|preview| preview.content.eligible as u64).sum()
     }
 
-    /// Whether some of what was asked for stays however well it goes: it cannot be done, or is more than one operation takes.
+    /// Whether some selected dead letters will remain even on success, because they cannot be processed or exceed one
+    /// operation's limit.
     pub(super) fn leave_something(&self) -> bool {
         self.0.iter().any(|preview| preview.refused() > 0 || preview.content.more)
     }
@@ -36,27 +37,27 @@ impl fmt::Display for Preview {
         write!(f, "{}: {} to {}", self.service, set.eligible, set.action.as_str())?;
         let settled = if set.action == Action::Discard { "discarded already" } else { "settled already" };
         for (count, what) in [
-            (set.included, "of them before or behind those in their keys"),
+            (set.included, "of them included as earlier or later deliveries of the same keys"),
             (set.discarded, "of them discarded before"),
             (set.already_settled, settled),
             (set.too_old, "too old: the inbox no longer has their records"),
-            (set.blocked, "behind one of their key that cannot be redriven"),
+            (set.blocked, "blocked by a dead letter of the same key that cannot be redriven"),
         ] {
             if count > 0 {
                 write!(f, "\n  {count} {what}")?;
             }
         }
         for (subscriber, count) in &set.unknown_subscribers {
-            write!(f, "\n  {count} of `{subscriber}`, which no build that runs has")?;
+            write!(f, "\n  {count} of `{subscriber}`, which no running build has")?;
         }
         if set.more {
-            write!(f, "\n  there are more than one operation takes: repeat it afterwards")?;
+            write!(f, "\n  more dead letters match than one operation can process: run it again afterwards")?;
         }
         Ok(())
     }
 }
 
-/// Several of them.
+/// The previews of all services.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(super) struct Previews(pub(super) Vec<Preview>);
@@ -80,14 +81,14 @@ mod tests {
             "included": 0, "discarded": 0, "already_settled": 0, "too_old": 0, "unknown_subscribers": {}, "blocked": 0,
             "more": false
         });
-        for (member, value) in changes.as_object().unwrap() {
-            preview[member] = value.clone();
+        for (field, value) in changes.as_object().unwrap() {
+            preview[field] = value.clone();
         }
         serde_json::from_value(preview).unwrap()
     }
 
     #[test]
-    fn whatever_stays_is_a_no() {
+    fn refused_or_excess_dead_letters_count_as_remaining() {
         let leave = |changes: Value| Previews(vec![preview(&json!({})), preview(&changes)]).leave_something();
         assert!(!leave(json!({ "included": 2, "discarded": 1, "already_settled": 3 })));
         for left in [
@@ -101,16 +102,16 @@ mod tests {
     }
 
     #[test]
-    fn a_preview_says_what_is_taken_and_what_is_not_and_why() {
+    fn a_preview_explains_included_and_excluded_dead_letters() {
         let changes =
             json!({ "included": 2, "already_settled": 1, "too_old": 1, "unknown_subscribers": { "bill": 4 } });
         let preview = preview(&changes);
         let expected = "\
 payments: 9 to redrive
-  2 of them before or behind those in their keys
+  2 of them included as earlier or later deliveries of the same keys
   1 settled already
   1 too old: the inbox no longer has their records
-  4 of `bill`, which no build that runs has";
+  4 of `bill`, which no running build has";
         assert_eq!(preview.to_string(), expected);
         assert_eq!(preview.refused(), 5);
     }

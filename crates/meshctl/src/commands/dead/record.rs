@@ -41,10 +41,10 @@ impl Operations {
         let mut recorded = Work::default();
         for (service, List { operations }) in asked.answered {
             for Overview { operation_id, .. } in operations {
-                let told = one(broker, &service, operation_id).await;
-                let falls_silent = told.is_err();
-                recorded.add(told);
-                if falls_silent {
+                let result = one(broker, &service, operation_id).await;
+                let has_failed = result.is_err();
+                recorded.add(result);
+                if has_failed {
                     break;
                 }
             }

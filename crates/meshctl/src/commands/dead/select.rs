@@ -43,14 +43,14 @@ pub(super) struct Filter {
     event: Option<Uuid>,
 }
 
-/// A letter by its service and its number: `payments/17`, or `17` with `--service payments`.
+/// Identifies a dead letter by service and id: `payments/17`, or `17` with `--service payments`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct LetterName {
+pub(super) struct DeadLetterId {
     service: Option<String>,
     id: i64,
 }
 
-impl FromStr for LetterName {
+impl FromStr for DeadLetterId {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -64,11 +64,11 @@ impl FromStr for LetterName {
     }
 }
 
-impl LetterName {
-    /// The service and the number; `service` is that of the command line.
+impl DeadLetterId {
+    /// Returns the service and the id. `service` is the value of `--service`.
     ///
     /// # Errors
-    /// A usage error when the service is not named, or is another one.
+    /// A usage error when no service is given, or the two services differ.
     pub(super) fn resolve(&self, service: Option<&str>) -> anyhow::Result<(String, i64)> {
         match (self.service.as_deref(), service) {
             (Some(own), Some(other)) if own != other => {
@@ -85,7 +85,7 @@ impl Filter {
         self.members().is_empty() && self.service.is_none()
     }
 
-    /// The filter as services read it.
+    /// The filter in the JSON form that services expect.
     pub(super) fn members(&self) -> Map<String, Value> {
         let texts = [
             ("subscriber", &self.subscriber),
@@ -100,15 +100,14 @@ impl Filter {
         texts.chain(ids).map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
-    /// Who is asked, and for what: the letters by number, or everything that agrees. Who is named by a letter is asked alone.
+    /// Returns the filter to send to each service. If dead letters are given by id, only their services are queried.
     ///
     /// # Errors
-    /// A usage error when nothing is named and `all` does not say that everything is meant; else when it cannot be found out
-    /// which services there are.
+    /// A usage error when there is no id, no filter and no `all`; another error when service discovery fails.
     pub(super) async fn by_service(
         &self,
         broker: &Broker,
-        letters: &[LetterName],
+        letters: &[DeadLetterId],
         all: bool,
     ) -> anyhow::Result<(BTreeMap<String, Value>, Missing)> {
         let named = self.by_number(letters, all)?;
@@ -120,8 +119,8 @@ impl Filter {
         Ok((filters.collect(), found.missing))
     }
 
-    /// The letters that are named, for each service; none when everything that agrees is meant.
-    fn by_number(&self, letters: &[LetterName], all: bool) -> anyhow::Result<BTreeMap<String, Value>> {
+    /// Groups the given ids by service. Empty when the selection is by filter only.
+    fn by_number(&self, letters: &[DeadLetterId], all: bool) -> anyhow::Result<BTreeMap<String, Value>> {
         if letters.is_empty() && self.is_empty() && !all {
             return Err(Failure::usage("which dead letters? Name them, give a filter, or pass --all"));
         }
@@ -145,12 +144,12 @@ impl Filter {
 mod tests {
     use super::*;
 
-    fn names(texts: &[&str]) -> Vec<LetterName> {
+    fn names(texts: &[&str]) -> Vec<DeadLetterId> {
         texts.iter().map(|text| text.parse().unwrap()).collect()
     }
 
     #[test]
-    fn letters_are_asked_for_where_they_are() {
+    fn dead_letter_ids_are_grouped_by_service() {
         let by_service =
             Filter::default().by_number(&names(&["payments/3", "orders/3", "payments/1", "payments/3"]), false);
         let by_service = by_service.unwrap();
@@ -163,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_is_meant_only_when_that_is_said() {
+    fn an_empty_selection_requires_the_all_flag() {
         assert!(Filter::default().by_number(&[], false).is_err());
         assert!(Filter::default().by_number(&[], true).is_ok());
         let rejected = Filter { reason: Some("rejected".to_owned()), ..Filter::default() };
@@ -172,10 +171,10 @@ mod tests {
     }
 
     #[test]
-    fn a_letter_has_a_service_and_a_number() {
-        assert!("payments/17".parse::<LetterName>().is_ok() && "17".parse::<LetterName>().is_ok());
+    fn a_dead_letter_id_is_a_number_with_an_optional_service() {
+        assert!("payments/17".parse::<DeadLetterId>().is_ok() && "17".parse::<DeadLetterId>().is_ok());
         for wrong in ["", "/17", "payments/", "payments", "payments/x", "17/payments"] {
-            assert!(wrong.parse::<LetterName>().is_err(), "{wrong}");
+            assert!(wrong.parse::<DeadLetterId>().is_err(), "{wrong}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `dead show`.
+//! `dead show`: prints one dead letter with its attempts, headers and payload.
 
 use std::fmt;
 
@@ -8,20 +8,20 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::list::not_found;
-use super::select::LetterName;
+use super::select::DeadLetterId;
 use crate::base::outcome::Outcome;
 use crate::base::output::{Escaped, Format};
 use crate::client::broker::{Broker, RequestError};
 use crate::client::control::{self, Received};
 
-/// The code of what there is not.
+/// The error code of a reply for an unknown dead letter.
 const NOT_FOUND: u64 = 404;
 
 /// The arguments of `dead show`.
 #[derive(Debug, Clone, Args)]
 pub struct Show {
     /// The dead letter's service and id, e.g. payments/17
-    letter: LetterName,
+    letter: DeadLetterId,
     /// The service, when only an id is given
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
@@ -41,8 +41,9 @@ impl Show {
     }
 }
 
-/// How many bytes of the payload the reply has, if that is not all. A service of an earlier release sends all, and no size.
-fn cut(Payload { payload_bytes, payload_base64, .. }: &Payload) -> Option<usize> {
+/// The number of payload bytes in the reply, if it was truncated. Services of earlier releases send the whole payload and no
+/// size.
+fn truncated_len(Payload { payload_bytes, payload_base64, .. }: &Payload) -> Option<usize> {
     let padding = payload_base64.bytes().rev().take_while(|byte| *byte == b'=').count();
     Some((payload_base64.len() / 4 * 3).saturating_sub(padding)).filter(|sent| sent < payload_bytes)
 }
@@ -51,7 +52,7 @@ fn text(value: &Value) -> Escaped<&str> {
     Escaped(value.as_str().unwrap_or_default())
 }
 
-/// The text with escapes for what cannot be seen, such as a byte order mark. Its own quotes and backslashes stay as they are.
+/// Escapes invisible characters, such as a byte order mark. Quotes and backslashes stay unchanged.
 fn visible(text: &str) -> String {
     const KEPT: [char; 3] = ['"', '\'', '\\'];
     let piece = |piece: &str| {
@@ -97,8 +98,8 @@ impl fmt::Display for Shown {
             Some(text) => write!(f, "\n{}", visible(text))?,
             None => write!(f, "\nno text, in base64: {}", details.payload.payload_base64)?,
         }
-        match cut(&details.payload) {
-            Some(sent) => write!(f, "\n\ncut here: the first {sent} of {} bytes", details.payload.payload_bytes),
+        match truncated_len(&details.payload) {
+            Some(sent) => write!(f, "\n\ntruncated: the first {sent} of {} bytes", details.payload.payload_bytes),
             None => Ok(()),
         }
     }
@@ -122,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_letter_is_shown_with_its_attempts_and_its_bytes() {
+    fn a_dead_letter_is_shown_with_its_attempts_and_payload() {
         let shown: Shown = serde_json::from_value(letter()).unwrap();
         let expected = "\
 payments/17: dead, rejected
@@ -142,10 +143,10 @@ evt.orders.order_created.v1.7
     }
 
     #[test]
-    fn no_text_of_a_letter_begins_a_line() {
+    fn newlines_in_a_dead_letter_are_escaped() {
         let mut letter = letter();
-        for member in ["detail", "event_type", "key", "discarded_by", "discard_reason", "subject", "payload_text"] {
-            letter[member] = json!("x\nforged");
+        for field in ["detail", "event_type", "key", "discarded_by", "discard_reason", "subject", "payload_text"] {
+            letter[field] = json!("x\nforged");
         }
         letter["history"][0]["error"] = json!("x\nforged");
         let shown = serde_json::from_value::<Shown>(letter).unwrap().to_string();
@@ -153,15 +154,15 @@ evt.orders.order_created.v1.7
     }
 
     #[test]
-    fn a_payload_that_was_cut_says_so() {
-        let told = |payload_bytes: usize| {
+    fn a_truncated_payload_is_marked() {
+        let render = |payload_bytes: usize| {
             let mut letter = letter();
             letter["payload_bytes"] = json!(payload_bytes);
             serde_json::from_value::<Shown>(letter).unwrap().to_string()
         };
-        assert!(told(7).ends_with("\n{\"a\":1}"), "{}", told(7));
-        let expected = "\n{\"a\":1}\n\ncut here: the first 7 of 300000 bytes";
-        assert!(told(300_000).ends_with(expected), "{}", told(300_000));
+        assert!(render(7).ends_with("\n{\"a\":1}"), "{}", render(7));
+        let expected = "\n{\"a\":1}\n\ntruncated: the first 7 of 300000 bytes";
+        assert!(render(300_000).ends_with(expected), "{}", render(300_000));
     }
 
     #[test]

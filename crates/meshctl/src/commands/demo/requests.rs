@@ -1,4 +1,4 @@
-//! The demonstration of any project: the requests that its `mesh.toml` lists, and the flow that each one starts.
+//! The generic demo: sends the requests listed in `mesh.toml` and shows the flow that each one starts.
 
 use std::fmt;
 use std::time::Duration;
@@ -22,12 +22,12 @@ use crate::client::target::Target;
 use crate::project::permissions::OPERATOR;
 use crate::project::{DemoRequest, FILE, Project};
 
-/// A request whose first event takes longer is taken to have published none.
+/// If no event arrives within this time, the request is assumed to have published none.
 const FIRST_EVENT_WITHIN: Duration = Duration::from_secs(3);
 /// How long a request, and then its flow, may take on a busy machine.
 const FINISHED_WITHIN: Duration = Duration::from_secs(30);
 
-/// What the requests led to.
+/// The flows that the requests started.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
     requests: Vec<Sent>,
@@ -40,7 +40,7 @@ struct Sent {
     timeline: Option<ExactTimeline>,
 }
 
-/// Refuses a project that has nothing to show, before anything is built.
+/// Rejects a project without demo requests, before anything is built.
 pub(super) fn check(project: &Project) -> anyhow::Result<()> {
     if project.demo.is_shop() || !project.demo.requests.is_empty() {
         return Ok(());
@@ -79,7 +79,7 @@ async fn send(request: &DemoRequest, target: &Target) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The flow once nothing is owed any more, or as far as it has come in time.
+/// Waits until the flow has no outstanding step and returns its timeline. On timeout, returns the timeline so far.
 async fn finished(broker: &Broker, flow_id: Uuid) -> anyhow::Result<Option<ExactTimeline>> {
     let finished = wait::until("the end of the flow", FINISHED_WITHIN, || async {
         match flows::exact_timeline(broker, flow_id).await {
@@ -99,7 +99,7 @@ impl Report {
     }
 }
 
-impl super::Played for Report {
+impl super::DemoResult for Report {
     fn all_right(&self) -> bool {
         self.timelines().next().is_some() && self.timelines().all(|timeline| timeline.finished)
     }

@@ -1,4 +1,4 @@
-//! A run in the background: `dev --detach` and `dev stop`.
+//! `dev --detach` and `dev stop`: start and stop a run in the background.
 
 use std::fs::File;
 use std::process::Stdio;
@@ -16,34 +16,34 @@ use crate::base::output::{Format, say};
 use crate::client::state_dir::StateDir;
 use crate::client::target::RunRecord;
 
-/// A first start installs servers and builds services.
+/// Long, because the first start installs the servers and builds the services.
 const READY_WITHIN: Duration = Duration::from_secs(20 * 60);
-/// Services drain, servers write what they have.
+/// Time for the services to drain and the servers to flush their data.
 const STOPPED_WITHIN: Duration = Duration::from_secs(90);
-/// Pause between two looks at the state directory.
-const LOOK: Duration = Duration::from_millis(50);
+/// The polling interval for the state directory.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Starts a run that outlives this process, and returns when it is ready.
-pub(super) async fn start(dev: &Dev, state: &StateDir, kept: bool, format: Format) -> anyhow::Result<Outcome> {
-    // Read here too, so that a mistake in it ends this process with its own exit code.
+pub(super) async fn start(dev: &Dev, state: &StateDir, is_persistent: bool, format: Format) -> anyhow::Result<Outcome> {
+    // Load the project here too, so that an error in it gives this process the right exit code.
     let (project, _) = dev.project()?;
     if state.is_held()? {
-        // Told by the run itself otherwise, but into its log.
+        // Fail here with the lock error; the child would only write it to its log.
         state.lock().await?;
     }
     std::fs::create_dir_all(state.path()).with_context(|| format!("cannot make {}", state.path().display()))?;
     let log_path = state.path().join("dev.log");
     let log = File::create(&log_path).with_context(|| format!("cannot write {}", log_path.display()))?;
-    let mut child = command(dev, state, kept)?
+    let mut child = command(dev, state, is_persistent)?
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
         .stderr(log)
         .spawn()
         .context("cannot start the run in the background")?;
-    let mut told = Signals::new()?;
+    let mut signals = Signals::new()?;
     let record = tokio::select! {
         record = ready(&mut child, state) => record,
-        () = told.end() => {
+        () = signals.end() => {
             end(child.id())?;
             child.wait().await?;
             return Ok(Outcome::No);
@@ -56,7 +56,7 @@ pub(super) async fn start(dev: &Dev, state: &StateDir, kept: bool, format: Forma
     Ok(Outcome::Yes)
 }
 
-/// The record of the run, or nothing when it has ended instead.
+/// Waits for the run's record. Returns `None` if the run exits first.
 async fn ready(child: &mut Child, state: &StateDir) -> anyhow::Result<Option<RunRecord>> {
     let deadline = tokio::time::Instant::now() + READY_WITHIN;
     while tokio::time::Instant::now() < deadline {
@@ -67,18 +67,18 @@ async fn ready(child: &mut Child, state: &StateDir) -> anyhow::Result<Option<Run
         if record.is_some() {
             return Ok(record);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     end(child.id())?;
     anyhow::bail!("the run was not ready within {} minutes", READY_WITHIN.as_secs() / 60)
 }
 
-fn command(dev: &Dev, state: &StateDir, kept: bool) -> anyhow::Result<Command> {
+fn command(dev: &Dev, state: &StateDir, is_persistent: bool) -> anyhow::Result<Command> {
     let mut command = Command::new(std::env::current_exe().context("cannot find this program's own file")?);
     command.args(["dev", "--daemon", "--replicas", &dev.replicas.to_string()]);
-    // A run that keeps nothing finds its place by itself.
+    // A run without persistent data chooses its own state directory.
     command.env_remove("MESH_STATE_DIR");
-    if kept {
+    if is_persistent {
         command.arg("--state-dir").arg(state.path());
     }
     if let Some(seconds) = dev.seconds {
@@ -95,16 +95,16 @@ fn command(dev: &Dev, state: &StateDir, kept: bool) -> anyhow::Result<Command> {
     Ok(command)
 }
 
-/// Ends the run that has its state there, and returns when nothing of it is left.
+/// Stops the run that owns the state directory, and returns when all its processes have exited.
 pub(super) async fn stop(state: &StateDir) -> anyhow::Result<Outcome> {
     let Some(record) = state.running()? else {
         if state.is_held()? {
-            return Err(Failure::usage("the run there is only starting: try again when it is ready"));
+            return Err(Failure::usage("the run is still starting: try again when it is ready"));
         }
         say(format_args!("no run has its state in {}", state.path().display()));
         return Ok(Outcome::Yes);
     };
-    // Known before they begin to end: what is left of a family without its head is not found any more.
+    // List the processes before signalling: orphans cannot be found once their parent has exited.
     let family = family::of(record.pid);
     end(Some(record.pid))?;
     let gone = wait::until("the end of the run", STOPPED_WITHIN, || async {
@@ -116,7 +116,7 @@ pub(super) async fn stop(state: &StateDir) -> anyhow::Result<Outcome> {
     Ok(Outcome::Yes)
 }
 
-/// Asks a process to end; one that has ended already is no failure.
+/// Sends SIGTERM to a process. It is not an error if the process has already exited.
 fn end(pid: Option<u32>) -> anyhow::Result<()> {
     let pid = pid.and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
     match pid.map(|pid| kill_process(pid, Signal::TERM)) {

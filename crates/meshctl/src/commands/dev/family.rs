@@ -2,19 +2,19 @@
 
 use std::fs;
 
-/// A process with everything that descends from it, as far as the system tells. Of a system without `/proc`, it alone.
+/// Returns a process and all its descendants. Without `/proc`, returns only the process itself.
 pub(super) fn of(pid: u32) -> Vec<u32> {
     let parents: Vec<(u32, u32)> = all().filter_map(|pid| Some((pid, parent(pid)?))).collect();
     let mut family = vec![pid];
     let mut next = 0;
-    while let Some(&elder) = family.get(next) {
-        family.extend(parents.iter().filter(|(_, parent)| *parent == elder).map(|(child, _)| *child));
+    while let Some(&ancestor) = family.get(next) {
+        family.extend(parents.iter().filter(|(_, parent)| *parent == ancestor).map(|(child, _)| *child));
         next += 1;
     }
     family
 }
 
-/// Whether the process still does anything. One that only waits to be counted by its parent does not.
+/// Whether the process is still running. A zombie is not.
 pub(super) fn lives(pid: u32) -> bool {
     fields(pid).is_some_and(|fields| !fields.starts_with(['Z', 'X']))
 }
@@ -28,7 +28,7 @@ fn parent(pid: u32) -> Option<u32> {
     fields(pid)?.split_whitespace().nth(1)?.parse().ok()
 }
 
-/// What `/proc/<pid>/stat` says behind the name, which may hold anything: state, parent and the rest.
+/// The fields of `/proc/<pid>/stat` after the process name, which may contain any character: state, parent and so on.
 fn fields(pid: u32) -> Option<String> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     Some(stat.rsplit_once(')')?.1.trim().to_owned())
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_child_is_family_until_it_ends() {
+    fn a_child_process_is_found_until_it_exits() {
         let mut child = Command::new("sleep").arg("60").stdin(Stdio::null()).spawn().unwrap();
         assert!(of(std::process::id()).contains(&child.id()) && lives(child.id()));
         child.kill().unwrap();

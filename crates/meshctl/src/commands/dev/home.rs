@@ -1,4 +1,4 @@
-//! The files of a run: data that is kept in a state directory, or goes with the run; logs.
+//! The directories of a run: its logs, and its data, which is either persistent or temporary.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
@@ -9,19 +9,19 @@ use testkit::{NatsOptions, PostgresOptions};
 
 use crate::base::output::say;
 
-/// Where root keeps what another account must be able to enter.
+/// The fallback location when root needs a directory that another account can enter.
 const SYSTEM_CACHE: &str = "/var/cache/event-mesh";
 
-/// Where data and logs are.
+/// The data and log directories.
 #[derive(Debug)]
 pub(super) struct Home {
     logs: PathBuf,
-    /// None for data in places that go with the run.
+    /// `None` if the data is temporary.
     data: Option<PathBuf>,
 }
 
 impl Home {
-    /// Makes what is not there yet.
+    /// Creates the directories that do not exist yet.
     pub(super) fn open(data: Option<&Path>, logs: &Path) -> anyhow::Result<Self> {
         for directory in data.into_iter().chain([logs]) {
             fs::create_dir_all(directory).with_context(|| format!("cannot make {}", directory.display()))?;
@@ -47,24 +47,27 @@ impl Home {
 
     /// Options of the two servers.
     pub(super) fn server_options(&self) -> anyhow::Result<(NatsOptions, PostgresOptions)> {
-        // What PostgreSQL takes by itself; servers of tests are many, and small.
+        // Use PostgreSQL's own default. The test kit's is smaller, because tests run many servers.
         let (nats, postgres) = (NatsOptions::new(), PostgresOptions::new().setting("shared_buffers", "128MB"));
         let Some(directory) = &self.data else { return Ok((nats, postgres)) };
         Ok((nats.directory(directory.join("nats")), postgres.directory(postgres_directory(directory)?)))
     }
 }
 
-/// The place for the data of PostgreSQL. Root has to run it as another account, which must be able to get there.
+/// Returns PostgreSQL's data directory. Root must run PostgreSQL as another account, which needs access to the path.
 fn postgres_directory(state: &Path) -> anyhow::Result<PathBuf> {
     let directory = state.join("postgres");
     if !rustix::process::geteuid().is_root() || directory.exists() {
         return Ok(directory);
     }
-    let mode = fs::metadata(state).with_context(|| format!("cannot look at {}", state.display()))?.permissions().mode();
-    // Passing through is not reading: each file in there has a mode of its own.
+    let mode = fs::metadata(state)
+        .with_context(|| format!("cannot read the metadata of {}", state.display()))?
+        .permissions()
+        .mode();
+    // The execute bit allows traversal but not listing, and each file inside keeps its own mode.
     fs::set_permissions(state, Permissions::from_mode(mode | 0o011))
         .with_context(|| format!("cannot let the account of PostgreSQL pass through {}", state.display()))?;
-    if anyone_may_pass(state) {
+    if is_world_traversable(state) {
         return Ok(directory);
     }
     let elsewhere = elsewhere().with_context(|| format!("cannot make a directory in {SYSTEM_CACHE}"))?;
@@ -77,7 +80,7 @@ fn postgres_directory(state: &Path) -> anyhow::Result<PathBuf> {
     Ok(directory)
 }
 
-fn anyone_may_pass(directory: &Path) -> bool {
+fn is_world_traversable(directory: &Path) -> bool {
     directory.ancestors().all(|parent| fs::metadata(parent).is_ok_and(|parent| parent.mode() & 0o001 != 0))
 }
 

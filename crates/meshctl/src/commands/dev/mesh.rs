@@ -1,4 +1,4 @@
-//! A whole mesh of child processes: servers, databases, services.
+//! Runs a complete mesh as child processes: NATS, PostgreSQL and the services.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -101,7 +101,7 @@ impl DevMesh {
 
     async fn declare(&self, submission: &Submission) -> anyhow::Result<()> {
         let operator = Broker::connect(&self.target(), OPERATOR).await?;
-        // The server is this run's own, whatever the project was called when its data was kept.
+        // The server belongs to this run, so take ownership even if the data was saved under another project name.
         let (installed, take_over) = (store::read(&operator).await?, true);
         let report =
             streams::install(&operator, submission, &installed, take_over).await.context("cannot apply nats/")?;
@@ -131,7 +131,7 @@ impl DevMesh {
         Ok(())
     }
 
-    /// Makes the database of a service that has one, and brings its tables up to date.
+    /// Creates and migrates the service's database, if it has one.
     async fn prepare(&self, launch: Launch) -> anyhow::Result<Plan> {
         let name = launch.service.name.clone();
         let mut plan = Plan {
@@ -173,7 +173,7 @@ impl DevMesh {
         DevRecord { pid: std::process::id(), nats, services }
     }
 
-    /// Its addresses and credentials.
+    /// The mesh's addresses and credentials.
     pub fn target(&self) -> Target {
         Target::of_run(self.record(), "the mesh of this run")
     }
@@ -186,12 +186,12 @@ impl DevMesh {
         Held(processes)
     }
 
-    /// The mails that were sent to customers: one file for each event.
+    /// Counts the mails that were sent to customers; there is one file for each event.
     ///
     /// # Errors
     /// When the directory cannot be read.
     pub fn mails(&self) -> anyhow::Result<usize> {
-        let files = std::fs::read_dir(self.home.files().join("mails")).context("cannot look at the mails")?;
+        let files = std::fs::read_dir(self.home.files().join("mails")).context("cannot list the mails")?;
         let is_mail = |file: &std::fs::DirEntry| file.path().extension().is_some_and(|extension| extension == "eml");
         Ok(files.flatten().filter(is_mail).count())
     }
@@ -233,7 +233,7 @@ impl DevMesh {
     pub async fn stop(self) -> anyhow::Result<()> {
         join_all(self.replicas.iter().map(Replica::stop)).await;
         if self.home.keeps_data() {
-            // What is not kept may be cut off.
+            // Servers with temporary data need no graceful shutdown.
             self.nats.term().await?;
             self.postgres.stop().await?;
         }

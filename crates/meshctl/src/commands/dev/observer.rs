@@ -12,7 +12,7 @@ use super::ports::Port;
 use crate::client::target::{ObserverRecord, Target};
 use crate::commands::observer::{LOG_FILTER, access, start};
 
-/// Its name for `--without`.
+/// The observer's name in `--without`.
 pub(super) const NAME: &str = "observer";
 const PORT: u16 = 8080;
 
@@ -28,7 +28,7 @@ impl DevObserver {
         let path = mesh.logs().join("observer.log");
         let log = File::options().create(true).append(true).open(&path);
         let log = Arc::new(log.with_context(|| format!("cannot write {}", path.display()))?);
-        // A program that embeds this command may have a subscriber of its own.
+        // A program that embeds this command may already have installed a tracing subscriber.
         let subscriber = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(LOG_FILTER));
         let _ = subscriber.with_ansi(false).with_writer(log).try_init();
 

@@ -1,18 +1,18 @@
-//! Where the services of a run listen.
+//! Reserves the ports on which a run's services listen.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::RangeInclusive;
 
 use crate::base::outcome::Failure;
 
-/// Where the replicas listen that get no known port. Below the ports that the system gives to outgoing connections, which
-/// could take one between two starts of a service.
+/// The ports for replicas without a preferred port. They are below the ephemeral range, where an outgoing connection could take
+/// the port while a service restarts.
 const OTHERS: RangeInclusive<u16> = 8_090..=9_999;
 
 /// A port of 127.0.0.1 that no other run takes.
 ///
-/// The service listens with TCP; the run holds the UDP port of the same number meanwhile, which nobody else wants. It is
-/// free again when this process ends, however it ends.
+/// The service listens on TCP. The run reserves the number by binding the otherwise unused UDP port, which is released however
+/// this process exits.
 #[derive(Debug)]
 pub(crate) struct Port {
     number: u16,
@@ -49,8 +49,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_taken_port_gives_way_to_a_free_one() {
-        // Whoever holds that port here: it, another run, or this.
+    fn a_taken_port_falls_back_to_a_free_one() {
+        // Port 8079 is now taken, whether by this call, another run or another program.
         let first = Port::take(Some(8079)).unwrap();
         let second = Port::take(Some(8079)).unwrap();
         assert_ne!(first.number, second.number);

@@ -1,4 +1,4 @@
-//! One process of one service, kept alive.
+//! Starts and supervises one process of a service.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -19,39 +19,39 @@ use crate::project::programs::{CommandLine, Launch};
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// How long a service may take to finish what is in flight; longer than its own default of 20 seconds.
 const DRAIN_WITHIN: Duration = Duration::from_secs(25);
-/// Pause before a service that ended is started again; doubled while it ends young.
+/// The delay before restarting a service; doubled while it keeps exiting soon after its start.
 const RESTART_PAUSE: Duration = Duration::from_millis(250);
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// From this age on, an end is not blamed on the start.
-const GROWN_UP: Duration = Duration::from_secs(30);
-/// Lines of its log that are shown when a service ends.
+/// An exit after this much uptime resets the restart delay.
+const STABLE_AFTER: Duration = Duration::from_secs(30);
+/// The number of log lines shown when a service exits.
 const SHOWN_LINES: usize = 15;
 /// How long one probe of a service may take.
 const PROBE_WITHIN: Duration = Duration::from_secs(2);
-/// A program that need not serve HTTP counts as started when it has run for so long.
+/// A program that need not serve HTTP counts as started after running this long.
 const STARTED_AFTER: Duration = Duration::from_secs(1);
 
-/// The client that asks services whether they are ready.
+/// Builds the HTTP client for readiness probes.
 pub(crate) fn probes() -> anyhow::Result<reqwest::Client> {
     reqwest::Client::builder().no_proxy().timeout(PROBE_WITHIN).build().context("cannot make an HTTP client")
 }
 
-/// All that it takes to run one replica, again and again.
+/// The settings needed to start and restart one replica.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     /// The service and its program.
     pub(crate) launch: Launch,
-    /// Which replica, from 0.
+    /// The replica's index, from 0.
     pub(crate) index: usize,
-    /// It is `meshctl relay` beside the service.
+    /// Whether this is the service's `meshctl relay` sidecar.
     pub(crate) is_relay: bool,
-    /// Its whole environment, but for the addresses below.
+    /// The complete environment, except for the addresses below.
     pub(crate) env: Vec<(OsString, OsString)>,
     /// Its database, if it has one.
     pub(crate) database_url: Option<String>,
     /// The broker.
     pub(crate) nats_url: String,
-    /// Its own credentials there.
+    /// The service's NATS credentials.
     pub(crate) nats_creds: PathBuf,
     /// The directory of the logs.
     pub(crate) logs: PathBuf,
@@ -66,15 +66,15 @@ pub(crate) struct Replica {
 }
 
 impl Plan {
-    /// The plan of `meshctl relay` with this subcommand, for a service that asks for it.
+    /// The plan for `meshctl relay` with this subcommand, if the service uses a relay.
     pub(crate) fn relay(&self, subcommand: &str) -> anyhow::Result<Option<Self>> {
         Ok(self.launch.relay(subcommand)?.map(|launch| Self { launch, is_relay: true, ..self.clone() }))
     }
 
-    /// Brings the tables of the service up to date, after the runtime's if a relay owns those.
+    /// Migrates the service's tables. If the service has a relay, that first migrates the runtime's tables.
     ///
     /// # Errors
-    /// With the last lines of its log.
+    /// When a migration fails; the error includes the end of its log.
     pub(crate) async fn migrate(&self) -> anyhow::Result<()> {
         if let Some(relay) = self.relay("migrate")? {
             relay.migrate_own().await?;
@@ -91,10 +91,10 @@ impl Plan {
         Ok(())
     }
 
-    /// Starts the replica and waits until it takes requests and facts.
+    /// Starts the replica and waits until it accepts requests and events.
     ///
     /// # Errors
-    /// With the last lines of its log, when it ends before or is not ready in time.
+    /// When the process exits or is not ready in time; the error includes the end of its log.
     pub(super) async fn start(self, port: Port, http: &reqwest::Client) -> anyhow::Result<Replica> {
         let replica = self.begin(port)?;
         replica.ready(http).await.map(|()| replica)
@@ -126,7 +126,7 @@ impl Plan {
 }
 
 impl Replica {
-    /// Its entry in `dev.json`.
+    /// The replica's entry in `dev.json`.
     pub(crate) fn record(&self) -> ServiceRecord {
         ServiceRecord {
             http_url: format!("http://{}", self.port.address()),
@@ -135,7 +135,7 @@ impl Replica {
         }
     }
 
-    /// The service that it is a replica of.
+    /// The name of the replica's service.
     pub(crate) fn service(&self) -> &str {
         &self.plan.launch.service.name
     }
@@ -145,7 +145,7 @@ impl Replica {
         matches!(self.plan.launch.service.program, crate::project::Program::Cargo(_))
     }
 
-    /// The process of the moment.
+    /// The current process.
     pub(crate) fn process(&self) -> Arc<ChildProcess> {
         Arc::clone(&self.process.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -156,39 +156,39 @@ impl Replica {
         let (begun, serves_http) = (Instant::now(), self.plan.is_relay || self.plan.launch.service.serves_http());
         let answer = wait::until("an answer of /readyz", READY_WITHIN, || async {
             if let Some(status) = process.exit_status() {
-                return Ok(Err(anyhow::anyhow!("{} ended with {status}:\n{}", process.name(), self.last_words())));
+                return Ok(Err(anyhow::anyhow!("{} ended with {status}:\n{}", process.name(), self.recent_log())));
             }
             match http.get(&url).send().await {
                 Ok(response) if response.status().is_success() => Ok(Ok(())),
-                // It serves HTTP, and has no such route.
+                // The program serves HTTP but has no `/readyz`.
                 Ok(response) if response.status().is_client_error() => Ok(Ok(())),
                 Ok(response) => Err(format!("{}: {}", response.status(), response.text().await.unwrap_or_default())),
                 Err(_) if !serves_http && begun.elapsed() > STARTED_AFTER => Ok(Ok(())),
                 Err(error) => Err(error.to_string()),
             }
         });
-        answer.await.map_err(|late| anyhow::anyhow!("{}: {late}:\n{}", process.name(), self.last_words()))?
+        answer.await.map_err(|late| anyhow::anyhow!("{}: {late}:\n{}", process.name(), self.recent_log()))?
     }
 
-    /// Starts it again whenever it ends, and tells `changed` that it has another process. Never returns by itself.
+    /// Restarts the process whenever it exits, then calls `changed`. Returns only on an error.
     ///
     /// # Errors
-    /// When it cannot be started at all.
+    /// When the process cannot be spawned.
     pub(super) async fn keep_alive(&self, changed: &(impl Fn() -> anyhow::Result<()> + Sync)) -> anyhow::Result<()> {
         let mut pause = RESTART_PAUSE;
         loop {
             let since = Instant::now();
             let process = self.process();
             let status = process.wait_exit(super::FOR_EVER).await?;
-            say(format_args!("{} ended with {status}, starting it again:\n{}", process.name(), self.last_words()));
-            pause = if since.elapsed() > GROWN_UP { RESTART_PAUSE } else { (pause * 2).min(RESTART_PAUSE_MAX) };
+            say(format_args!("{} ended with {status}, starting it again:\n{}", process.name(), self.recent_log()));
+            pause = if since.elapsed() > STABLE_AFTER { RESTART_PAUSE } else { (pause * 2).min(RESTART_PAUSE_MAX) };
             tokio::time::sleep(pause).await;
             self.restart()?;
             changed()?;
         }
     }
 
-    /// Puts a new process in the place of one that has ended.
+    /// Replaces an exited process with a new one.
     pub(crate) fn restart(&self) -> anyhow::Result<()> {
         let next = self.plan.spawn(self.port.address());
         let next = next.with_context(|| format!("cannot start {} again", self.service()))?;
@@ -196,13 +196,13 @@ impl Replica {
         Ok(())
     }
 
-    /// Lets it finish what is in flight, and ends it when it does not.
+    /// Lets the process drain, and kills it on timeout.
     pub(crate) async fn stop(&self) {
         self.process().shutdown(DRAIN_WITHIN).await;
     }
 
-    /// The end of its log.
-    pub(crate) fn last_words(&self) -> String {
+    /// The last lines of the process's log.
+    pub(crate) fn recent_log(&self) -> String {
         self.process().log_tail(SHOWN_LINES)
     }
 }

@@ -1,4 +1,4 @@
-//! The private servers of a run.
+//! Derives the NATS users and PostgreSQL names for a run's private servers.
 
 use testkit::NatsUser;
 
@@ -18,8 +18,8 @@ fn nats_user(user: &User) -> NatsUser {
     if permissions.allow_responses { nats_user.allow_responses() } else { nats_user }
 }
 
-/// The name of a service's PostgreSQL role and database: its own, unless PostgreSQL reserves that. No service has a
-/// hyphen in its name, so the substitute is free.
+/// The name of a service's PostgreSQL role and database: the service's name, unless PostgreSQL reserves it. Service names have
+/// no hyphens, so the substitute cannot collide.
 pub(crate) fn postgres_name(service: &str) -> String {
     // A role's tables go into the schema of the same name, if there is one.
     let is_reserved = ["information_schema", "none", "public", "template0", "template1"].contains(&service);

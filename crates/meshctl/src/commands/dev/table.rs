@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::client::target::RunRecord;
 use crate::project::Project;
 
-/// The record of a run, and for people its addresses and what to do next.
+/// The record of a run. As text, it shows the addresses and suggests the next commands.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(crate) struct Table {

@@ -1,4 +1,4 @@
-//! Warns before a certificate of NATS expires. Open connections outlive it, so the outage would come with the next restart.
+//! Warns before a NATS certificate expires. Open connections survive the expiry, so the outage would come with the next restart.
 
 use mesh::config::NatsTls;
 use serde_json::Value;
@@ -11,11 +11,11 @@ use crate::client::broker::ANSWER_WITHIN;
 use crate::client::target::Target;
 
 const NAME: &str = "certificates";
-/// The same as in the alert `MeshCertificateExpiring`.
+/// The same threshold as in the alert `MeshCertificateExpiring`.
 const WARN_AHEAD: Duration = Duration::days(30);
 const REMEDY: &str = "renew it; `meshctl secrets renew` replaces those of the servers (docs/install.md)";
 
-/// Nothing without TLS. Only `varz`, the reply of the monitoring endpoint, shows the certificate of the routes between servers.
+/// Returns `None` without TLS. Only `varz`, the monitoring endpoint's reply, shows the certificate of the routes between servers.
 pub(super) async fn check(
     target: &Target,
     tls_required: bool,

@@ -1,4 +1,4 @@
-//! The judgements of `doctor`. Pure.
+//! Evaluates the observations of `doctor`. Does no I/O.
 
 use std::time::Duration;
 
@@ -11,23 +11,23 @@ use crate::client::broker::RequestError;
 use crate::commands::outbox::Outbox;
 use crate::commands::streams::{Action, Plan, Verdict};
 
-/// The oldest server that has what the mesh uses: atomic batches with deduplication, consumer reset.
+/// The oldest server version with the features that the mesh uses: atomic batches with deduplication, and consumer reset.
 const OLDEST_SERVER: (u64, u64) = (2, 14);
-/// From this age on, a committed fact that is not published is no passing backlog.
+/// An event that is unpublished for longer than this is stuck, not a transient backlog.
 const STALE_SECONDS: f64 = 30.0;
 
-/// A process that refuses to start says on standard error what it lacks, and is not there to be asked.
-const ENDED: &str = "when it ends at once, its standard error says why, and docs/errors.md what to do";
-/// What a replica tells of itself is the text of an error.
-const NAMED: &str = "fix what it names; docs/errors.md says how";
+/// The hint for a silent service: a process that refuses to start cannot be queried, but prints the reason to standard error.
+const ENDED: &str = "if it exits at once, look up the message on its standard error in docs/errors.md";
+/// The remedy for a replica's failed health check, whose detail is an error message.
+const NAMED: &str = "fix the reported problem; see docs/errors.md";
 
-/// A consumer at one moment.
+/// A snapshot of a consumer's counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Load {
     pub(super) pending: u64,
     pub(super) ack_pending: u64,
     pub(super) redelivered: u64,
-    /// Pull requests that wait for facts; none means that nobody asks.
+    /// The number of waiting pull requests; zero means that no client is pulling.
     pub(super) waiting: u64,
 }
 
@@ -59,7 +59,7 @@ pub(super) fn version(version: &str) -> Check {
     )
 }
 
-/// Judges `/varz` of the monitoring endpoint.
+/// Checks the disk sync setting in the monitoring endpoint's `/varz`.
 pub(super) fn sync(varz: &Value) -> Check {
     let always = varz["jetstream"]["config"]["sync_always"] == true;
     if always {
@@ -74,8 +74,8 @@ pub(super) fn sync(varz: &Value) -> Check {
     )
 }
 
-/// Judges why the stream does not say how it is; nothing when JetStream is there. The stream may then be missing, or closed to
-/// the operator.
+/// Classifies a failed stream info request. Returns `None` if JetStream is available, and the stream is missing or the operator
+/// lacks access.
 pub(super) fn jetstream(error: &RequestError) -> Option<Check> {
     if error.is_not_found() || error.is_refused() {
         return None;
@@ -84,16 +84,16 @@ pub(super) fn jetstream(error: &RequestError) -> Option<Check> {
         let remedy = "turn it on: `jetstream {}` in the server's configuration";
         return Some(Check::failed(Finding::JetstreamOff, "JetStream", error.to_string(), remedy));
     }
-    Some(jetstream_away(error.to_string()))
+    Some(jetstream_unavailable(error.to_string()))
 }
 
-/// JetStream, or a part of it, has nobody who could answer.
-pub(super) fn jetstream_away(detail: String) -> Check {
+/// The failed check for JetStream being fully or partly unavailable.
+pub(super) fn jetstream_unavailable(detail: String) -> Check {
     let remedy = "start the nats-servers that are down, one after the other: of three, two have to run";
     Check::failed(Finding::JetstreamAway, "JetStream", detail, remedy)
 }
 
-/// Judges the copies of a stream, by what its leader says of the others; nothing when there are none.
+/// Checks a stream's replicas as reported by its leader. Returns `None` if the stream is not replicated.
 pub(super) fn copies(stream: &str, info: &Value) -> Option<Check> {
     let others = info["cluster"]["replicas"].as_array().filter(|others| !others.is_empty())?;
     let name = format!("copies of {stream}");
@@ -105,19 +105,19 @@ pub(super) fn copies(stream: &str, info: &Value) -> Option<Check> {
     Some(Check::bad(Finding::CopyBehind, State::Warning, name, behind.join("; "), remedy))
 }
 
-/// What is wrong with a copy, if anything.
+/// Describes a stream replica's problem, if it has one.
 fn behind(copy: &Value) -> Option<String> {
     let (server, lag) = (copy["name"].as_str().unwrap_or("?"), copy["lag"].as_u64().unwrap_or_default());
     match (copy["offline"] == true, copy["current"] == true) {
         (true, _) => Some(format!("{server} is offline, {lag} operations behind")),
         (false, true) => None,
-        // It has all that there was when it fell silent.
+        // The replica was up to date when it stopped responding.
         (false, false) if lag == 0 => Some(format!("{server} is not responding")),
         (false, false) => Some(format!("{server} is {lag} operations behind")),
     }
 }
 
-/// Judges what is on the server against `nats/`: streams, buckets and consumers, then what nobody declared.
+/// Checks the server's streams, buckets and consumers against `nats/`, then reports undeclared consumers.
 pub(super) fn declared(plan: &Plan) -> Vec<Check> {
     let mut checks: Vec<Check> = plan
         .assets
@@ -126,7 +126,7 @@ pub(super) fn declared(plan: &Plan) -> Vec<Check> {
             let name = format!("{} {}", asset.kind, asset.name);
             match asset.action {
                 Action::None => match asset.changes.first().map(|change| (&change.field, &change.verdict)) {
-                    // A pause, or a value that was declared before a rule refused it.
+                    // The consumer is paused, or a declared value predates the rule that rejects it.
                     Some((field, Verdict::Note { text })) => {
                         let remedy = "look with `meshctl streams plan`";
                         Check::bad(Finding::AssetDrifted, State::Warning, name, format!("{field}: {text}"), remedy)
@@ -148,7 +148,7 @@ pub(super) fn declared(plan: &Plan) -> Vec<Check> {
         })
         .collect();
     checks.extend(plan.unknown_consumers.iter().map(|name| {
-        let remedy = "declare it in nats/consumers/, or delete it if nobody needs its position";
+        let remedy = "declare it in nats/consumers/, or delete it if its position is not needed";
         Check::bad(
             Finding::ConsumerUndeclared,
             State::Warning,
@@ -160,21 +160,21 @@ pub(super) fn declared(plan: &Plan) -> Vec<Check> {
     checks
 }
 
-/// Judges a consumer by what was seen of it within a few seconds.
+/// Checks that a consumer is being pulled, from samples taken over a few seconds.
 pub(super) fn pulling(service: &str, seen: &[Load], max_ack_pending: Option<u64>) -> Check {
     let name = format!("delivery to {service}");
     let Some(last) = seen.last() else {
-        let detail = "its consumer cannot be looked at";
+        let detail = "its consumer's state cannot be read";
         return Check::bad(Finding::DeliveryUnseen, State::Skipped, name, detail, "run `meshctl streams apply`");
     };
     let Load { pending, ack_pending, redelivered, .. } = last;
     let detail = format!("{pending} events wait, {ack_pending} are in flight, {redelivered} were redelivered");
-    // A pull request is used up by the facts that it brings, so that a busy service is seen without one at times.
+    // A pull request ends when it is filled, so a busy service sometimes has none waiting.
     let asked = seen.iter().any(|load| load.waiting > 0);
     let moving = seen.iter().any(|load| load.pending != last.pending);
     if !asked && !moving {
         let remedy = format!("start {service}, or look in its log why it does not pull");
-        return Check::failed(Finding::NobodyPulls, name, format!("nobody pulls events; {detail}"), remedy);
+        return Check::failed(Finding::NobodyPulls, name, format!("no replica pulls events; {detail}"), remedy);
     }
     if max_ack_pending.is_some_and(|max| seen.iter().all(|load| load.ack_pending >= max)) {
         let remedy = format!(
@@ -185,7 +185,7 @@ pub(super) fn pulling(service: &str, seen: &[Load], max_ack_pending: Option<u64>
     Check::ok(name, detail)
 }
 
-/// Judges the replicas of a service that answered.
+/// Checks the status replies of a service's replicas.
 pub(super) fn replicas(service: &str, answers: &[Status]) -> Check {
     let name = format!("service {service}");
     let faults: Vec<String> = answers
@@ -196,7 +196,7 @@ pub(super) fn replicas(service: &str, answers: &[Status]) -> Check {
     let ready = answers.iter().filter(|answer| answer.ready).count();
     let detail = format!("{ready} of {} replicas are ready", answers.len());
     if answers.is_empty() {
-        return Check::failed(Finding::ServiceSilent, name, "nobody answers", format!("start {service}; {ENDED}"));
+        return Check::failed(Finding::ServiceSilent, name, "no replica answers", format!("start {service}; {ENDED}"));
     }
     if ready < answers.len() {
         let faults = if faults.is_empty() { "they are draining".to_owned() } else { faults.join("; ") };
@@ -224,13 +224,13 @@ pub(super) fn outbox(outbox: &Outbox) -> Check {
     Check::ok(name, detail)
 }
 
-/// Judges how long a fact took from the table to a reader, or why it did not come.
+/// Reports how long a probe event took from the outbox to a reader, or why it did not arrive.
 pub(super) fn route(service: &str, arrival: Result<Duration, String>) -> Check {
     let name = format!("route from {service}");
     match arrival {
         Ok(took) => Check::ok(name, format!("an event went from the outbox to a reader in {} ms", took.as_millis())),
         Err(why) => {
-            let remedy = format!("ask with `meshctl outbox status {service}` what holds its events up");
+            let remedy = format!("run `meshctl outbox status {service}` to see what blocks its events");
             Check::failed(Finding::RouteBroken, name, why, remedy)
         }
     }

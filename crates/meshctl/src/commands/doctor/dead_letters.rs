@@ -1,4 +1,5 @@
-//! Whether a service has dead letters. Those of a rollback fail the check: their keys accept no request until a person acts.
+//! Checks whether a service has dead letters. Those caused by a database rollback fail the check, because their keys reject
+//! requests until an operator acts.
 
 use std::collections::BTreeMap;
 

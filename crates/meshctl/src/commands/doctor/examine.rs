@@ -1,4 +1,4 @@
-//! Asks the servers and the services what [`super::checks`] judges.
+//! Queries the servers and services for the observations that [`super::checks`] evaluates.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,17 +20,17 @@ use crate::commands::{outbox, streams};
 use crate::project::nats::{Config, Declaration};
 use crate::project::permissions::OPERATOR;
 
-/// How often a consumer is looked at, and after which pause.
-const LOOKS: usize = 10;
-const BETWEEN_LOOKS: Duration = Duration::from_millis(200);
+/// The number of samples of a consumer, and the interval between them.
+const SAMPLES: usize = 10;
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A fact that there is not.
+/// The subject of a nonexistent event, for testing the operator's permissions.
 const PROBE: &str = "evt.doctor.probe.v1.0";
 
-/// The name of the NATS server that the chart `mesh` starts for a trial. Any other open server fails its check.
+/// The name of the trial NATS server in the chart `mesh`. Any other server without authentication fails the permissions check.
 const TRIAL_SERVER: &str = "mesh-trial";
 
-/// All checks, in the order in which one rests on the other.
+/// Runs all checks in dependency order.
 pub(super) async fn all(
     target: &Target,
     local: Local,
@@ -54,10 +54,10 @@ pub(super) async fn all(
     let declaration = &expected.submission.declaration;
     let stream = declaration.stream_name();
     let info = broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await;
-    let away = info.as_ref().err().and_then(checks::jetstream);
-    // Whatever else it was asked would wait in vain. Services answer without it.
-    let is_there = away.is_none();
-    found.extend(away);
+    let outage = info.as_ref().err().and_then(checks::jetstream);
+    // Without JetStream, further requests to it would only time out. Services can still answer.
+    let is_there = outage.is_none();
+    found.extend(outage);
     if server.server_name == TRIAL_SERVER && !server.auth_required {
         let (detail, remedy) = ("the server of a trial has no users", "see docs/install.md for production");
         found.push(Check::bad(Finding::PermissionsUntried, State::Skipped, "permissions", detail, remedy));
@@ -79,27 +79,27 @@ pub(super) async fn all(
     Ok(found)
 }
 
-/// The copies of a busy stream are behind for moments, and only who stays behind is worth a word.
+/// Checks the stream's replicas. Those of a busy stream lag briefly, so only persistent lag is reported.
 async fn copies(broker: &Broker, stream: &str, info: Option<Value>) -> Option<Check> {
     let mut found = checks::copies(stream, &info?)?;
-    for _ in 1..LOOKS {
+    for _ in 1..SAMPLES {
         if found.state == State::Ok {
             break;
         }
-        tokio::time::sleep(BETWEEN_LOOKS).await;
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
         let Ok(info) = broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await else { break };
         found = checks::copies(stream, &info)?;
     }
     Some(found)
 }
 
-/// Streams, buckets and consumers against what is declared.
+/// Compares streams, buckets and consumers with their declarations.
 async fn assets(broker: &Broker, expected: &Expected) -> Vec<Check> {
     match streams::compare(broker, &expected.submission, &expected.installed, false).await {
         Ok(report) => expected.with_remedies(&report.plan, checks::declared(&report.plan)),
-        // The stream answered, and something beside it has nobody who could.
+        // The stream answered, but another asset is unavailable.
         Err(error) if matches!(error.downcast_ref(), Some(Failure::Unreachable(_))) => {
-            vec![checks::jetstream_away(format!("{error:#}"))]
+            vec![checks::jetstream_unavailable(format!("{error:#}"))]
         }
         Err(error) => {
             let remedy = "let the operator read the JetStream API";
@@ -108,7 +108,7 @@ async fn assets(broker: &Broker, expected: &Expected) -> Vec<Check> {
     }
 }
 
-/// Every service that answers, and every one that should.
+/// Examines every service that answers or is declared.
 async fn examine_services(broker: &Broker, declaration: &Declaration, probe: bool) -> Vec<Check> {
     let found = match services::discover(broker, services::declared(declaration)).await {
         Ok(found) => found,
@@ -120,9 +120,9 @@ async fn examine_services(broker: &Broker, declaration: &Declaration, probe: boo
     let nothing = Verbs::new();
     let silent = found.missing.silent.iter().map(|name| (name, &nothing));
     let all: BTreeMap<&String, &Verbs> = found.answered.iter().chain(silent).collect();
-    let examined = all.into_iter().map(|(name, verbs)| {
-        let probe = probe && verbs.contains(Endpoint::RouteProbe.name()) && route::is_there(declaration, name);
-        examine_service(broker, name, verbs, probe)
+    let examined = all.into_iter().map(|(name, endpoints)| {
+        let probe = probe && endpoints.contains(Endpoint::RouteProbe.name()) && route::is_there(declaration, name);
+        examine_service(broker, name, endpoints, probe)
     });
     join_all(examined).await.into_iter().flatten().collect()
 }
@@ -152,7 +152,8 @@ async fn varz(monitor_url: &str) -> reqwest::Result<Value> {
     http.get(format!("{}/varz", monitor_url.trim_end_matches('/'))).send().await?.error_for_status()?.json().await
 }
 
-/// Tries to say a fact as the operator, who must not. The header makes the server throw it away should it let it pass.
+/// Tries to publish an event as the operator, which must be denied. If it is allowed, the header makes the server discard the
+/// event.
 async fn permissions(broker: &Broker, declaration: &Declaration) -> Check {
     let name = "permissions";
     let remedy = "give the users of the server what nats/users.json lists, and nothing else";
@@ -170,18 +171,18 @@ async fn permissions(broker: &Broker, declaration: &Declaration) -> Check {
 
 async fn pulling(broker: &Broker, stream: &str, service: &str, config: &Config) -> Check {
     let mut seen = Vec::new();
-    for _ in 0..LOOKS {
+    for _ in 0..SAMPLES {
         let Ok(info) = broker.api(&format!("CONSUMER.INFO.{stream}.{service}"), &json!({})).await else { break };
         seen.push(Load::of(&info));
         if seen.last().is_some_and(|load| load.waiting > 0) {
             break;
         }
-        tokio::time::sleep(BETWEEN_LOOKS).await;
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
     }
     checks::pulling(service, &seen, config.get("max_ack_pending").and_then(Value::as_u64))
 }
 
-async fn examine_service(broker: &Broker, service: &str, verbs: &Verbs, probe: bool) -> Vec<Check> {
+async fn examine_service(broker: &Broker, service: &str, endpoints: &Verbs, probe: bool) -> Vec<Check> {
     let replicas = match control::ask_all::<Status>(broker, service, Endpoint::Status.name()).await {
         Ok(answers) => checks::replicas(service, &answers),
         Err(error) => {
@@ -191,10 +192,10 @@ async fn examine_service(broker: &Broker, service: &str, verbs: &Verbs, probe: b
     };
     let has_failed = replicas.state == State::Failed;
     let mut found = vec![replicas];
-    if verbs.contains(Endpoint::DeadList.name()) {
+    if endpoints.contains(Endpoint::DeadList.name()) {
         found.push(dead_letters::check(broker, service).await);
     }
-    if has_failed || !verbs.contains(Endpoint::Outbox.name()) {
+    if has_failed || !endpoints.contains(Endpoint::Outbox.name()) {
         return found;
     }
     let outbox = match control::ask::<outbox::Outbox>(broker, service, Endpoint::Outbox.name()).await {

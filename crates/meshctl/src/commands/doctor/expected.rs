@@ -1,4 +1,4 @@
-//! What `doctor` compares a mesh with.
+//! Chooses the declarations that `doctor` compares a mesh with.
 
 use std::collections::BTreeMap;
 
@@ -12,15 +12,15 @@ use crate::project::nats::{Config, Declaration};
 /// The declarations on this machine.
 pub(super) struct Local {
     pub(super) submission: Option<Submission>,
-    /// Flags name them, so that they count more than what is installed.
+    /// Whether `--dir` selected them, in which case they take precedence over the installed ones.
     pub(super) is_chosen: bool,
 }
 
-/// What the mesh should be.
+/// The expected state of the mesh.
 pub(super) struct Expected {
     pub(super) submission: Submission,
     pub(super) installed: Installed,
-    /// Where that is known from.
+    /// The check that reports where the declarations came from.
     pub(super) check: Option<Check>,
 }
 
@@ -45,8 +45,8 @@ impl Local {
 }
 
 impl Expected {
-    /// Sends the reader to Helm for what a release owns: a project's files lack the release's values. `checks` begin with
-    /// one for each asset of the plan.
+    /// Suggests Helm as the remedy for assets that a release owns, because a project's files lack the release's values.
+    /// `checks` must begin with one check for each asset of the plan.
     pub(super) fn with_remedies(&self, plan: &Plan, mut checks: Vec<Check>) -> Vec<Check> {
         for (asset, check) in plan.assets.iter().zip(&mut checks).filter(|(_, check)| check.state == State::Failed) {
             if let Some(record) = self.installed.owner_of(asset.kind, &asset.name).filter(|record| record.is_of_helm())
@@ -60,7 +60,8 @@ impl Expected {
 
 const NAME: &str = "declarations";
 
-/// Nothing when none are installed, as in a mesh that is provisioned by other means.
+/// Compares the project's declarations with the installed ones. Returns `None` if none are installed, as in a mesh provisioned
+/// by other means.
 fn judge(project: Option<&Submission>, installed: &Installed) -> anyhow::Result<Option<Check>> {
     if installed.is_empty() {
         return Ok(None);
@@ -68,7 +69,7 @@ fn judge(project: Option<&Submission>, installed: &Installed) -> anyhow::Result<
     let detail = format!("installed by {}", installed.owners().join(", "));
     let Some(project) = project else { return Ok(Some(Check::ok(NAME, detail))) };
     let (finding, fault) = match Stored::of(project, installed)? {
-        // Releases install under names of their own, and `streams apply` would add what their values leave out.
+        // Helm releases install under their own names, and `streams apply` would add what their values leave out.
         Stored::NotInstalled if installed.0.iter().any(Record::is_of_helm) => return Ok(Some(Check::ok(NAME, detail))),
         Stored::NotInstalled => (Finding::AssetMissing, "are not among them"),
         Stored::Outdated => (Finding::AssetDrifted, "have changed since"),
@@ -79,7 +80,7 @@ fn judge(project: Option<&Submission>, installed: &Installed) -> anyhow::Result<
     Ok(Some(Check::bad(finding, State::Warning, NAME, detail, remedy)))
 }
 
-/// The shop would be a guess, and its services would be reported as down.
+/// A fallback that declares only the stream. Assuming the shop would report its services as down.
 fn only_the_stream() -> Submission {
     let declaration = Declaration {
         stream: Config::from_iter([("name".to_owned(), STREAM.into())]),

@@ -24,13 +24,13 @@ pub enum Finding {
     OperatorSpeaks,
     /// The operator's permissions could not be tested.
     PermissionsUntried,
-    /// What is on the server cannot be compared with `nats/`.
+    /// The server's configuration cannot be compared with `nats/`.
     StreamUnreadable,
-    /// Declared, and not on the server.
+    /// A declared stream, bucket or consumer does not exist on the server.
     AssetMissing,
-    /// Not as declared.
+    /// A stream, bucket or consumer differs from its declaration.
     AssetDrifted,
-    /// On the server, and declared nowhere.
+    /// A durable consumer exists on the server but is not declared.
     ConsumerUndeclared,
     /// The consumer's state cannot be read.
     DeliveryUnseen,

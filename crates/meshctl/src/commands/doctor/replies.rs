@@ -1,5 +1,5 @@
-//! Whether a service may publish to any subject that a request names for its reply (`allow_responses`). With that it can
-//! publish as any other service, by sending itself such a request.
+//! Checks whether a service may publish to any reply subject (`allow_responses`). If so, it can publish as any other service,
+//! by sending itself a request with that reply subject.
 
 use std::collections::BTreeSet;
 
@@ -20,12 +20,12 @@ struct Pong {
     name: String,
 }
 
-/// Pings all services with a reply subject that is no inbox. Nothing when none runs, or they cannot be asked.
+/// Pings all services with a reply subject that is not an inbox. Returns `None` if no service runs or the ping fails.
 pub(super) async fn check(broker: &Broker) -> Option<Check> {
     let subject = format!("{}.{}", nats_rules::REPLY_PROBE, clock::draw_id().simple());
     let mut replies = broker.client.subscribe(subject.clone()).await.ok()?;
     broker.client.publish_with_reply(PING, subject, "".into()).await.ok()?;
-    // Each answers in order: once it has answered this ping, its reply to the first has come or was refused.
+    // A service answers in order, so once it has answered this ping, its reply to the first has arrived or was denied.
     let running: Vec<Pong> = control::ask_everybody(broker, PING).await.ok()?;
     let mut unconfined = BTreeSet::new();
     while let Some(Some(reply)) = tokio::task::unconstrained(replies.next()).now_or_never() {
@@ -69,7 +69,7 @@ mod tests {
         {
             let client = nats.connect(name).await.unwrap();
             running.push(client.service_builder().start(name, "1.0.0").await.unwrap());
-            // Nobody listens there, which the server says after it has taken the subscriptions.
+            // Acts as a flush: the server reports "no responders" only after it has registered the subscriptions.
             client.request("_INBOX_operator.nobody", "".into()).await.unwrap_err();
             let found = check(&broker).await.unwrap();
             assert!(found.state == state && found.detail.starts_with(detail), "{found}");

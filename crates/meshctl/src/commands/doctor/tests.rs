@@ -31,7 +31,7 @@ fn a_server_before_2_14_is_too_old() {
 }
 
 #[test]
-fn acknowledging_before_the_disk_is_worth_a_warning() {
+fn acknowledging_before_fsync_is_a_warning() {
     assert_eq!(checks::sync(&json!({ "jetstream": { "config": { "sync_always": true } } })).state, State::Ok);
     let lazy = checks::sync(&json!({ "jetstream": { "config": { "sync_interval": 120_000_000_000_u64 } } }));
     assert_eq!(lazy.state, State::Warning);
@@ -39,7 +39,7 @@ fn acknowledging_before_the_disk_is_worth_a_warning() {
 }
 
 #[test]
-fn jetstream_that_is_off_is_not_taken_for_one_without_a_leader() {
+fn disabled_jetstream_is_distinguished_from_unavailable() {
     let api = |code| RequestError::Api { code, description: "in its words".to_owned() };
     let subject = "$JS.API.STREAM.INFO.EVT".to_owned();
     let late = RequestError::NoAnswer { subject: subject.clone(), why: "timed out".to_owned() };
@@ -48,7 +48,7 @@ fn jetstream_that_is_off_is_not_taken_for_one_without_a_leader() {
         (api(10_039), Some(Finding::JetstreamOff)),
         (api(10_008), Some(Finding::JetstreamAway)),
         (late, Some(Finding::JetstreamAway)),
-        // It is there: the stream is missing, or not for the operator to see.
+        // JetStream is available: the stream is missing, or the operator lacks access.
         (api(10_059), None),
         (RequestError::Refused("Permissions Violation".to_owned()), None),
     ] {
@@ -58,28 +58,28 @@ fn jetstream_that_is_off_is_not_taken_for_one_without_a_leader() {
 }
 
 #[test]
-fn a_copy_of_the_stream_that_is_behind_is_named_with_its_lag() {
+fn a_lagging_stream_replica_is_named_with_its_lag() {
     let judge = |copies: &[serde_json::Value]| {
         let check = checks::copies("EVT", &json!({ "cluster": { "leader": "a", "replicas": copies } }))?;
         Some((check.state, check.detail))
     };
     assert_eq!(judge(&[]), None, "one server has one copy");
     assert_eq!(checks::copies("EVT", &json!({ "state": {} })), None);
-    // What is on its way is no lag. Who is not offline is not called so.
-    let well = json!({ "name": "b", "current": true, "lag": 3 });
-    assert_eq!(judge(&[well.clone(), well.clone()]), Some((State::Ok, "all 3 agree".to_owned())));
+    // Operations in flight are not lag, and only an offline replica is reported as offline.
+    let healthy = json!({ "name": "b", "current": true, "lag": 3 });
+    assert_eq!(judge(&[healthy.clone(), healthy.clone()]), Some((State::Ok, "all 3 agree".to_owned())));
     for (bad, detail) in [
         (json!({ "name": "c", "current": false, "lag": 812 }), "c is 812 operations behind"),
         (json!({ "name": "c", "current": false }), "c is not responding"),
         (json!({ "name": "c", "current": false, "offline": true, "lag": 812 }), "c is offline, 812 operations behind"),
         (json!({ "name": "c", "current": true, "offline": true }), "c is offline, 0 operations behind"),
     ] {
-        assert_eq!(judge(&[well.clone(), bad]), Some((State::Warning, detail.to_owned())));
+        assert_eq!(judge(&[healthy.clone(), bad]), Some((State::Warning, detail.to_owned())));
     }
 }
 
 #[test]
-fn what_is_declared_is_called_what_it_is() {
+fn each_asset_is_reported_with_its_kind_and_state() {
     let asset = |kind, action| AssetPlan { kind, name: "x".to_owned(), action, changes: Vec::new() };
     let assets = vec![
         asset(AssetKind::Stream, Action::None),
@@ -98,7 +98,7 @@ fn what_is_declared_is_called_what_it_is() {
 }
 
 #[test]
-fn a_consumer_that_nobody_pulls_from_has_failed() {
+fn a_consumer_without_pull_requests_fails_the_check() {
     let idle = Load { waiting: 1, ..Load::default() };
     let deserted = Load { pending: 7, ..Load::default() };
     let busy = [Load { pending: 9, ..deserted }, deserted];
@@ -109,15 +109,15 @@ fn a_consumer_that_nobody_pulls_from_has_failed() {
 }
 
 #[test]
-fn a_consumer_with_everything_in_hand_is_stuck() {
+fn a_consumer_that_stays_at_max_ack_pending_fails_the_check() {
     let full = Load { pending: 7, ack_pending: 256, waiting: 1, ..Load::default() };
     assert_eq!(checks::pulling("orders", &[full, full], Some(256)).state, State::Failed);
     assert_eq!(checks::pulling("orders", &[full, Load { ack_pending: 200, ..full }], Some(256)).state, State::Ok);
 }
 
 #[test]
-fn a_service_is_as_well_as_its_replicas() {
-    let well = status(true, &json!([{ "name": "database", "ok": true }]));
+fn service_health_follows_its_replicas() {
+    let healthy = status(true, &json!([{ "name": "database", "ok": true }]));
     let shaky = status(true, &json!([{ "name": "broker", "ok": false, "detail": "no answer" }]));
     let down = status(false, &json!([{ "name": "database", "ok": false, "detail": "refused" }]));
     let of = |answers: &[&Status]| {
@@ -125,14 +125,14 @@ fn a_service_is_as_well_as_its_replicas() {
         let check = checks::replicas("orders", &answers);
         (check.state, check.detail)
     };
-    assert_eq!(of(&[&well, &well]), (State::Ok, "2 of 2 replicas are ready".into()));
-    assert_eq!(of(&[&well, &shaky]).0, State::Warning);
-    assert_eq!(of(&[&well, &down]), (State::Failed, "1 of 2 replicas are ready; database: refused".into()));
-    assert_eq!(of(&[]), (State::Failed, "nobody answers".into()));
+    assert_eq!(of(&[&healthy, &healthy]), (State::Ok, "2 of 2 replicas are ready".into()));
+    assert_eq!(of(&[&healthy, &shaky]).0, State::Warning);
+    assert_eq!(of(&[&healthy, &down]), (State::Failed, "1 of 2 replicas are ready; database: refused".into()));
+    assert_eq!(of(&[]), (State::Failed, "no replica answers".into()));
 }
 
 #[test]
-fn an_outbox_fails_by_age_or_by_giving_up() {
+fn an_outbox_with_stale_or_failed_events_fails_the_check() {
     assert_eq!(checks::outbox(&outbox(0, 0.0, 0)).state, State::Ok);
     assert_eq!(checks::outbox(&outbox(900, 2.0, 0)).state, State::Ok);
     assert_eq!(checks::outbox(&outbox(1, 31.0, 0)).state, State::Failed);
@@ -140,7 +140,7 @@ fn an_outbox_fails_by_age_or_by_giving_up() {
 }
 
 #[test]
-fn a_route_is_as_good_as_the_fact_that_came_by_it() {
+fn a_route_passes_only_if_the_probe_event_arrives() {
     let came = checks::route("orders", Ok(std::time::Duration::from_millis(7)));
     assert_eq!((came.state, came.detail.as_str()), (State::Ok, "an event went from the outbox to a reader in 7 ms"));
     let lost = checks::route("orders", Err("not in the stream".to_owned()));
@@ -163,7 +163,7 @@ FAILED   stream EVT: missing
 }
 
 #[test]
-fn a_paused_consumer_is_worth_a_warning() {
+fn a_paused_consumer_is_a_warning() {
     use crate::commands::streams::Verdict;
     use crate::commands::streams::plan::FieldChange;
 

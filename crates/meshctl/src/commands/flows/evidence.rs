@@ -1,4 +1,4 @@
-//! Asks the services about the deliveries of some flows.
+//! Queries the services about their deliveries in a set of flows.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use uuid::Uuid;
 use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
 use crate::client::{STREAM, control, heartbeat};
 
-/// Events, and keys, in one request: half of what a service takes.
-const ASKED_AT_ONCE: usize = 200;
+/// The maximum number of events, and of keys, in one request: half of a service's limit.
+const REQUEST_ITEMS_MAX: usize = 200;
 
 #[derive(Debug, Deserialize)]
 struct Explained {
@@ -25,7 +25,7 @@ struct Explained {
     scheduled: Vec<Scheduled>,
 }
 
-/// Asks the services that took part in a flow what they have scheduled in it. One that does not answer adds nothing.
+/// Asks a flow's services for the events that they have scheduled in it. Services that do not answer are skipped.
 pub(super) async fn scheduled(broker: &Broker, timeline: &Timeline, services: &[ServiceEntry]) -> Vec<Scheduled> {
     let question = json!({ "keys": [timeline.flow_id] });
     let asked = services.iter().filter(|entry| timeline.may_have_scheduled(entry));
@@ -33,10 +33,10 @@ pub(super) async fn scheduled(broker: &Broker, timeline: &Timeline, services: &[
     answers.into_iter().flatten().flat_map(|answer: Explained| answer.scheduled).collect()
 }
 
-/// Listens for heartbeats, then asks the services that owe these flows a step.
+/// Listens for heartbeats, then queries the services that have an outstanding step in these flows.
 ///
 /// # Errors
-/// When the broker cannot be listened to; a service that does not answer is seen as such.
+/// When subscribing to heartbeats fails. A service that does not answer is recorded in its evidence instead.
 pub async fn gather(
     broker: &Broker,
     timelines: &[Timeline],
@@ -48,7 +48,7 @@ pub async fn gather(
     Ok(gather_with(broker, timelines, services, &heartbeat::heartbeats(broker).await?, ANSWER_WITHIN).await)
 }
 
-/// The same for a caller that has the heartbeats. `timeout` applies to each request.
+/// Like [`gather`], for a caller that already has the heartbeats. `timeout` applies to each request.
 pub(crate) async fn gather_with(
     broker: &Broker,
     timelines: &[Timeline],
@@ -61,16 +61,16 @@ pub(crate) async fn gather_with(
         if let Err(error) = ask(broker, &service, (&events, &keys), timeout, &mut evidence).await {
             note_failure(&mut evidence, &error);
         }
-        if !evidence.alive && is_mute(broker, &service).await {
-            evidence.unasked = Some("its consumer says that it answers no control requests".to_owned());
+        if !evidence.alive && has_no_control_endpoints(broker, &service).await {
+            evidence.unasked = Some("according to its consumer's metadata, it answers no control requests".to_owned());
         }
         (service, evidence)
     });
     join_all(answers).await.into_iter().collect()
 }
 
-/// Whether a service is silent by design, as one in another language may be.
-async fn is_mute(broker: &Broker, service: &str) -> bool {
+/// Whether a service answers no control requests by design, as may be the case for one in another language.
+async fn has_no_control_endpoints(broker: &Broker, service: &str) -> bool {
     let info = broker.api(&format!("CONSUMER.INFO.{STREAM}.{service}"), &json!({})).await;
     info.is_ok_and(|info| !crate::client::services::should_answer(&info["config"]["metadata"]))
 }
@@ -82,7 +82,7 @@ async fn ask(
     timeout: Duration,
     evidence: &mut Evidence,
 ) -> Result<(), RequestError> {
-    let (mut events, mut keys) = (events.chunks(ASKED_AT_ONCE), keys.chunks(ASKED_AT_ONCE));
+    let (mut events, mut keys) = (events.chunks(REQUEST_ITEMS_MAX), keys.chunks(REQUEST_ITEMS_MAX));
     let late =
         |_| RequestError::NoAnswer { subject: control::subject(service, "explain"), why: "timed out".to_owned() };
     loop {
@@ -100,12 +100,12 @@ async fn ask(
     }
 }
 
-/// Earlier answers stay true, but are no longer complete.
+/// Records a failed request. Earlier answers stay valid, but the evidence is no longer complete.
 fn note_failure(evidence: &mut Evidence, error: &RequestError) {
-    // It is running, but its database is unavailable or its reply is of another build.
+    // The service is running, but its database is unavailable or its build replies in another format.
     evidence.alive |= matches!(error, RequestError::Api { .. } | RequestError::Unreadable { .. });
     evidence.explained = false;
-    // A service that sends no heartbeat either is down, which is cause enough.
+    // A service that also sends no heartbeat is down, which is a sufficient cause.
     let is_down = !evidence.alive && !matches!(error, RequestError::Refused(_));
     evidence.unasked = (!is_down).then(|| error.to_string());
 }
@@ -115,18 +115,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_that_fails_takes_back_that_all_was_said() {
+    fn a_failed_request_marks_the_evidence_incomplete() {
         let after = |alive: bool, error: RequestError| {
-            let mut sight = Sight { alive, explained: alive, ..Sight::default() };
-            note_failure(&mut sight, &error);
-            assert!(!sight.explained);
-            (sight.alive, sight.unasked)
+            let mut evidence = Sight { alive, explained: alive, ..Sight::default() };
+            note_failure(&mut evidence, &error);
+            assert!(!evidence.explained);
+            (evidence.alive, evidence.unasked)
         };
         let nobody = || RequestError::NobodyListens("mesh.ctl.orders.explain".to_owned());
         assert_eq!(after(false, nobody()), (false, None));
         assert_eq!(after(true, nobody()), (true, Some("nobody answers on mesh.ctl.orders.explain".to_owned())));
-        let api = RequestError::Api { code: 500, description: "the database is away".to_owned() };
-        assert_eq!(after(false, api), (true, Some("the database is away (500)".to_owned())));
+        let api = RequestError::Api { code: 500, description: "the database is unavailable".to_owned() };
+        assert_eq!(after(false, api), (true, Some("the database is unavailable (500)".to_owned())));
         let subject = "mesh.ctl.orders.explain".to_owned();
         let newer = RequestError::Unreadable { subject, why: "missing field `deliveries`".to_owned() };
         assert!(after(false, newer).0, "it has answered");

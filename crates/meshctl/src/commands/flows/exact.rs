@@ -1,4 +1,4 @@
-//! A timeline for output, with the numbers of its bodies as they were published.
+//! Serialises a timeline with the numbers in its bodies exactly as they were published.
 //!
 //! The public [`Timeline`] holds each body as a `serde_json::Value`, which rounds long numbers.
 

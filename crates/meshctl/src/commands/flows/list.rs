@@ -18,10 +18,10 @@ use crate::base::output::{Format, duration, say};
 use crate::client::broker::Broker;
 use crate::client::{dead_letters, services};
 
-/// Flows on one page unless it is said otherwise.
+/// The default page size.
 const PAGE: usize = 50;
 
-/// Which flows.
+/// The filters that select flows.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Selector {
     /// Only flows that started since then: 15m, 2h, 7d, or an instant like 2026-01-31T09:30:00Z
@@ -36,17 +36,17 @@ pub(crate) struct Selector {
     /// Only flows with this event: OrderCancelled, or orders.order_cancelled
     #[arg(long = "type", value_name = "EVENT")]
     fact: Option<String>,
-    /// Only flows in which this service published an event or owes one
+    /// Only flows in which this service published an event or has an outstanding step
     #[arg(long)]
     service: Option<String>,
 }
 
-/// Which flows, and which page of them.
+/// The arguments of `flows list`.
 #[derive(Debug, Clone, Args)]
 pub struct List {
     #[command(flatten)]
     selector: Selector,
-    /// Flows on one page, newest first
+    /// The number of flows on one page, newest first
     #[arg(long, value_name = "N", default_value_t = PAGE)]
     limit: usize,
     /// Continue before this stream sequence, which the previous page printed
@@ -54,40 +54,40 @@ pub struct List {
     before: Option<u64>,
 }
 
-/// One page.
+/// One page of flows.
 #[derive(Debug, Serialize)]
 struct Page {
-    /// The last place of the stream that was read.
+    /// The last stream sequence that was read.
     as_of: u64,
     flows: Vec<Summary>,
-    /// For the next page: what to say with --before.
+    /// The `--before` value for the next page.
     next: Option<u64>,
-    /// Flows that have events here and began before.
+    /// The number of flows that have events in the time window but began before it.
     begun_earlier: usize,
-    /// Services whose dead letters are not counted, or only the newest of them.
+    /// Services whose dead letters could not be counted, or only in part.
     uncounted: BTreeSet<String>,
 }
 
-/// One flow.
+/// One row of the list.
 #[derive(Debug, Serialize)]
 pub(super) struct Summary {
     pub(super) flow_id: Uuid,
-    /// The key that it started from.
+    /// The key that started the flow.
     key: String,
     kind: Option<String>,
     pub(super) state: FlowState,
     anomalous: bool,
     pub(super) started_at: Timestamp,
-    /// From its first fact to its last.
+    /// The time from the flow's first event to its last.
     duration_ms: i64,
-    /// From its first fact until now.
+    /// The time since the flow's first event.
     age_ms: i64,
     facts: usize,
     first_sequence: u64,
     last_fact: Option<String>,
     expected: Vec<Expected>,
     anomalies: Vec<String>,
-    /// Its deliveries that are parked or dead. The state comes from the stream alone, which does not show them.
+    /// The number of parked or dead deliveries. `state` does not reflect them, because it is derived from the stream alone.
     dead_letters: usize,
 }
 
@@ -105,11 +105,12 @@ impl List {
 
     fn page(&self, scanned: Scanned, now: Timestamp) -> Page {
         let Scanned { flows, as_of, begun_earlier } = scanned;
-        let place = |flow: &Timeline| flow.facts.first().map_or(0, |fact| fact.stream_sequence);
+        let first_sequence = |flow: &Timeline| flow.facts.first().map_or(0, |event| event.stream_sequence);
         let mut flows: Vec<Timeline> = flows.into_iter().filter(|flow| self.selector.wants(flow)).collect();
-        flows.sort_by_key(|flow| std::cmp::Reverse(place(flow)));
-        flows.retain(|flow| self.before.is_none_or(|before| place(flow) < before));
-        let next = (flows.len() > self.limit).then(|| flows.get(self.limit.saturating_sub(1)).map(place)).flatten();
+        flows.sort_by_key(|flow| std::cmp::Reverse(first_sequence(flow)));
+        flows.retain(|flow| self.before.is_none_or(|before| first_sequence(flow) < before));
+        let next =
+            (flows.len() > self.limit).then(|| flows.get(self.limit.saturating_sub(1)).map(first_sequence)).flatten();
         flows.truncate(self.limit);
         Page {
             as_of,
@@ -122,7 +123,7 @@ impl List {
 }
 
 impl Page {
-    /// The flows are listed even when no service can be asked.
+    /// Counts each flow's dead letters. Best effort: the flows are listed even when no service answers.
     async fn count_dead_letters(&mut self, broker: &Broker) {
         let found = match services::discover(broker, BTreeSet::new()).await {
             Ok(found) => found,
@@ -161,11 +162,11 @@ impl Selector {
 
     fn wants(&self, flow: &Timeline) -> bool {
         let of_service = |service: &String| {
-            flow.facts.iter().any(|fact| fact.service == *service)
+            flow.facts.iter().any(|event| event.service == *service)
                 || flow.expected.iter().any(|step| step.owner == *service)
         };
         let has =
-            |name: &String| flow.facts.iter().any(|fact| fact.fact() == name || display_name(fact.fact()) == *name);
+            |name: &String| flow.facts.iter().any(|event| event.fact() == name || display_name(event.fact()) == *name);
         (self.state.is_empty() || self.state.contains(&flow.state))
             && (!self.anomalous || !flow.anomalies.is_empty())
             && self.fact.as_ref().is_none_or(has)
@@ -195,8 +196,8 @@ impl Summary {
             duration_ms: flow.duration_ms,
             age_ms: now.unix_millis() - flow.started_at.unix_millis(),
             facts: flow.facts.len(),
-            first_sequence: flow.facts.first().map_or(0, |fact| fact.stream_sequence),
-            last_fact: flow.facts.last().map(|fact| fact.fact().to_owned()),
+            first_sequence: flow.facts.first().map_or(0, |event| event.stream_sequence),
+            last_fact: flow.facts.last().map(|event| event.fact().to_owned()),
             expected: flow.expected.clone(),
             anomalies: flow.anomalies.clone(),
             dead_letters: 0,
@@ -205,8 +206,8 @@ impl Summary {
 
     fn waits_for(&self) -> String {
         let Some(step) = self.expected.first() else { return String::new() };
-        let facts: Vec<String> = step.expect.iter().map(|fact| display_name(fact)).collect();
-        format!("waits for {} of {}", facts.join(" or "), step.owner)
+        let events: Vec<String> = step.expect.iter().map(|event| display_name(event)).collect();
+        format!("waits for {} of {}", events.join(" or "), step.owner)
     }
 }
 

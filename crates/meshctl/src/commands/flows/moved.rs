@@ -1,4 +1,4 @@
-//! The paths and names under which `meshctl` offers the types of the crate [`flows`].
+//! Re-exports the types of the crate [`flows`] under their public paths and names in `meshctl`.
 
 pub use flows::{cause, progress, state};
 
@@ -36,7 +36,7 @@ pub mod occurrence {
     pub use flows::NewerVersion as Twin;
 }
 
-/// The body of an event in a few words.
+/// Short summaries of event bodies.
 pub mod phrase {
     pub use flows::summary::{money, phrase};
 }

@@ -1,4 +1,4 @@
-//! How people name a flow: by its id, or by the key that it started from.
+//! Identifies a flow by its id, or by the key that started it.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -7,27 +7,27 @@ use std::str::FromStr;
 use envelope::{bucket, ids};
 use uuid::Uuid;
 
-/// A flow as the command line names it.
+/// A flow's id or key, as given on the command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FlowName(String);
 
 impl FlowName {
-    /// The correlation id of its events.
+    /// The correlation id of the flow's events.
     pub fn id(&self) -> Uuid {
         ids::flow(&self.0)
     }
 
-    /// Whether it is a key that is no UUID.
+    /// Whether the name is a key rather than a UUID.
     pub(super) fn is_key(&self) -> bool {
         Uuid::try_parse(&self.0).is_err()
     }
 
-    /// Whether it may be the id that was derived from a key, which does not tell the key's subjects.
+    /// Whether the name may be an id derived from a key. The key's subjects cannot be computed from such an id.
     pub(super) fn may_be_derived(&self) -> bool {
         Uuid::try_parse(&self.0).is_ok_and(|id| id.get_version() == Some(uuid::Version::Sha1))
     }
 
-    /// The subjects of the events that have it as their key. Services write a UUID in one form, however it is typed here.
+    /// The subject filter for events with this name as their key. A UUID is normalised to the form that services write.
     pub(super) fn subjects(&self) -> String {
         let key = if self.is_key() { self.0.clone() } else { self.id().to_string() };
         format!("evt.*.*.*.{}", bucket(&key))
@@ -43,7 +43,7 @@ impl From<Uuid> for FlowName {
 impl FromStr for FlowName {
     type Err = Infallible;
 
-    /// No key has white space in it, and what is pasted often has some around it.
+    /// Trims whitespace, which keys never contain but pasted text often does.
     fn from_str(text: &str) -> Result<Self, Infallible> {
         Ok(Self(text.trim().to_owned()))
     }

@@ -14,25 +14,26 @@ use crate::base::output::Progress;
 use crate::client::broker::Broker;
 use crate::client::reader::Scan;
 
-/// The one stream that carries all facts.
+/// The single stream that carries all events.
 pub const STREAM: &str = crate::client::STREAM;
 
-/// How far the clock that made an id may be ahead of the server's.
+/// How far the clock that generated an id may be ahead of the server's.
 const CLOCK_OFFSET: Duration = Duration::from_secs(3_600);
 
-/// The facts of a flow, copies included.
+/// The events of a flow, including duplicates.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Found {
-    /// In the order of the stream.
+    /// The events, in stream order.
     pub facts: Vec<RecordedEvent>,
-    /// What was stored since the flow began, when that was too much to look through for facts about other keys than its own.
+    /// The number of events stored since the flow began, if there were too many to search for its events on other keys.
     pub unread: Option<u64>,
 }
 
-/// The facts of a flow that are stored now, found among `most` at most.
+/// Finds a flow's stored events, searching at most `most` events of other flows.
 ///
-/// A flow begins with a fact about its own key, and most others are about that too: they share a bucket, and its id tells when
-/// it began. From there on, any fact may be one of it. When nothing is found so, everything is read.
+/// A flow's first event and most later ones have the flow's own key, so they share a bucket, and the flow's id gives its start
+/// time. Any event after the first may also belong to the flow. If the bucket has no event of the flow, the whole stream is
+/// read.
 ///
 /// # Errors
 /// When the stream cannot be read.
@@ -40,7 +41,7 @@ pub async fn flow(broker: &Broker, flow_id: Uuid, most: u64) -> anyhow::Result<F
     named(broker, &flow_id.into(), most).await
 }
 
-/// The same by id or by key. A key that its own bucket does not hold is looked for further only among `most` events.
+/// Like [`flow`], by id or by key. A key that is not in its own bucket is searched for only among `most` events.
 ///
 /// # Errors
 /// When the stream cannot be read.
@@ -52,20 +53,20 @@ pub async fn named(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Resul
 pub(super) async fn with_bodies(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Result<(Found, Bodies)> {
     let (flow_id, mut bodies) = (name.id(), Bodies::new());
     let mut own = stored(Scan::open(broker, &name.subjects(), since(flow_id)).await?, flow_id, &mut bodies).await?;
-    if name.may_be_derived() && own.iter().all(|fact| ids::flow(&fact.metadata.key) != flow_id) {
-        // They are in this bucket by chance, and the flow began in another.
+    if name.may_be_derived() && own.iter().all(|event| ids::flow(&event.metadata.key) != flow_id) {
+        // These events are in this bucket by chance; the flow began in another.
         own.clear();
     }
-    let first = own.first().map(|fact| fact.stream_sequence);
+    let first = own.first().map(|event| event.stream_sequence);
     let from = first.map_or(DeliverPolicy::All, |start_sequence| DeliverPolicy::ByStartSequence { start_sequence });
     let everything = Scan::open(broker, "evt.>", from).await?;
     let total = everything.total();
-    // The limit is on the messages of other flows, so that a long flow does not use it up.
+    // The limit counts only the messages of other flows, so that a long flow does not exhaust it.
     if (first.is_some() || name.is_key()) && total.saturating_sub(own.len() as u64) > most {
         return Ok((Found { facts: own, unread: Some(total) }, bodies));
     }
-    let facts = stored(everything, flow_id, &mut bodies).await?;
-    Ok((Found { facts, unread: None }, bodies))
+    let events = stored(everything, flow_id, &mut bodies).await?;
+    Ok((Found { facts: events, unread: None }, bodies))
 }
 
 async fn stored(mut scan: Scan, flow_id: Uuid, bodies: &mut Bodies) -> anyhow::Result<Vec<RecordedEvent>> {
@@ -84,12 +85,12 @@ async fn stored(mut scan: Scan, flow_id: Uuid, bodies: &mut Bodies) -> anyhow::R
     Ok(events)
 }
 
-/// A time-ordered id was made when its flow began, and no fact of it is older.
+/// Where to start reading a flow. A time-ordered id is generated when its flow begins, so no event of the flow is older.
 pub(crate) fn since(flow_id: Uuid) -> DeliverPolicy {
     before(flow_id, CLOCK_OFFSET).unwrap_or(DeliverPolicy::All)
 }
 
-/// From `margin` before the time in an id, if it has one.
+/// Starts delivery `margin` before the timestamp in an id, if it has one.
 pub(crate) fn before(id: Uuid, margin: Duration) -> Option<DeliverPolicy> {
     let made = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ids::millis(id)) * 1_000_000).ok()?;
     let start_time = Timestamp::from_offset(made - margin).as_offset();

@@ -1,4 +1,4 @@
-//! All flows of a while, out of the stream.
+//! Reads all flows in a time window from the stream.
 
 use std::collections::HashMap;
 
@@ -15,39 +15,39 @@ use crate::client::reader::{self, Scan};
 use crate::declarations;
 use crate::project::Project;
 
-/// Facts that are looked at together. All of them are in memory until their flows are told: half a gigabyte or so.
-const FACTS_MAX: u64 = 1_000_000;
+/// The maximum number of events in one scan. All stay in memory until their timelines are built: about half a gigabyte.
+const EVENTS_MAX: u64 = 1_000_000;
 
-/// What was read.
+/// The result of a scan.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Scanned {
-    /// Flows that began in the while, complete but for the bodies of their facts.
+    /// The flows that began in the window, complete except for their events' bodies.
     pub flows: Vec<Timeline>,
-    /// The last place of the stream that was read.
+    /// The last stream sequence that was read.
     pub as_of: u64,
-    /// Flows that have facts in the while and began before it, so that they would be told in part only.
+    /// The number of flows that have events in the window but began before it. Their timelines would be incomplete.
     pub begun_earlier: usize,
 }
 
-/// Reads everything that was stored since `start`, and tells the flows that began then or later as they stand at `now`.
+/// Reads everything stored since `start`, and builds the timelines, as of `now`, of the flows that began since then.
 ///
 /// # Errors
-/// When the stream cannot be read; a usage error when it has more since then than can be looked at.
+/// When the stream cannot be read; a usage error when the window holds too many events.
 pub async fn since(broker: &Broker, start: Timestamp, now: Timestamp) -> anyhow::Result<Scanned> {
     let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
     of_kinds(broker, &declarations.kinds(), start, now).await
 }
 
-/// The same by declarations that are at hand.
+/// Like [`since`], with declarations that are already loaded.
 ///
 /// # Errors
 /// As [`since`].
 pub async fn of_kinds(broker: &Broker, kinds: &Kinds, start: Timestamp, now: Timestamp) -> anyhow::Result<Scanned> {
     let mut scan = Scan::open(broker, "evt.>", DeliverPolicy::ByStartTime { start_time: start.as_offset() }).await?;
     let total = scan.total();
-    if total > FACTS_MAX {
+    if total > EVENTS_MAX {
         return Err(Failure::usage(format!(
-            "{total} events were stored since then, and no more than {FACTS_MAX} are looked at: name a later --since"
+            "{total} events were stored since then, and at most {EVENTS_MAX} can be scanned: use a later --since"
         )));
     }
     let mut flows: HashMap<Uuid, Vec<RecordedEvent>> = HashMap::new();
@@ -65,7 +65,7 @@ pub async fn of_kinds(broker: &Broker, kinds: &Kinds, start: Timestamp, now: Tim
         progress.at(read);
     }
     let window = Window { start, is_whole_stream: !reader::holds_older(broker, start).await?, as_of };
-    Ok(told(flows, kinds, window, now))
+    Ok(timelines_in_window(flows, kinds, window, now))
 }
 
 /// The part of the stream that was read.
@@ -76,21 +76,28 @@ pub(super) struct Window {
     pub(super) as_of: u64,
 }
 
-pub(super) fn told(flows: HashMap<Uuid, Vec<RecordedEvent>>, kinds: &Kinds, window: Window, now: Timestamp) -> Scanned {
-    let tell = |(flow_id, facts): (Uuid, Vec<RecordedEvent>)| Timeline::of(flow_id, facts, kinds, now);
-    let (earlier, flows): (Vec<Timeline>, Vec<Timeline>) =
-        flows.into_iter().filter_map(tell).partition(|flow| flow.kind.is_none() && began_before(flow, kinds, window));
+pub(super) fn timelines_in_window(
+    flows: HashMap<Uuid, Vec<RecordedEvent>>,
+    kinds: &Kinds,
+    window: Window,
+    now: Timestamp,
+) -> Scanned {
+    let timeline_of = |(flow_id, events): (Uuid, Vec<RecordedEvent>)| Timeline::of(flow_id, events, kinds, now);
+    let (earlier, flows): (Vec<Timeline>, Vec<Timeline>) = flows
+        .into_iter()
+        .filter_map(timeline_of)
+        .partition(|flow| flow.kind.is_none() && began_before(flow, kinds, window));
     Scanned { flows, as_of: window.as_of, begun_earlier: earlier.len() }
 }
 
-/// Whether a flow whose entry event was not read has it before the window.
+/// Whether a flow whose entry event was not read began before the window.
 fn began_before(flow: &Timeline, kinds: &Kinds, window: Window) -> bool {
     let is_earlier = |id: Uuid| {
         let made = i64::try_from(ids::millis(id)).unwrap_or(i64::MAX);
         matches!(id.get_version_num(), 7 | 8).then_some(made < window.start.unix_millis())
     };
-    // A time-ordered flow id tells. Else the id of a reaction has the time of the request behind it, and a later request, such as
-    // a cancellation, is known by being part of a declared flow.
+    // A time-ordered flow id decides. Otherwise, a reaction's id has the time of the request that caused it, and a later
+    // request, such as a cancellation, is recognised by being part of a declared flow.
     let is_sequel = |first: &TimelineEvent| match first.caused_by {
         Some(_) => is_earlier(first.occurrence_id).unwrap_or(true),
         None => kinds.mentions(first.fact()),

@@ -1,4 +1,5 @@
-//! Services that are stopped while events wait for them. This is seen from their consumers, whatever the flows declare.
+//! Finds services that are stopped while events wait for them. This uses their consumers' state, independent of the declared
+//! flows.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,18 +13,18 @@ use crate::client::broker::Broker;
 use crate::client::consumers;
 use crate::client::services;
 
-/// How long a subscriber that answers no control requests has to show that it pulls.
+/// How long to watch for pulls by a subscriber that answers no control requests.
 const PULLS_WITHIN: Duration = Duration::from_secs(1);
 
-/// One of them.
+/// A stopped service and its backlog.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Stopped {
     pub(super) service: String,
-    /// Events that it has not acknowledged.
+    /// The number of events that the service has not acknowledged.
     pub(super) waiting: u64,
 }
 
-/// The services with a backlog that do not answer or, if they never do, do not pull.
+/// Finds the services with a backlog that do not answer. One without control endpoints counts as stopped if it does not pull.
 pub(super) async fn find(broker: &Broker) -> anyhow::Result<Vec<Stopped>> {
     let mut behind = consumers::list(broker, STREAM).await?;
     behind.retain(|info| info["config"]["durable_name"].is_string() && backlog(info) > 0);

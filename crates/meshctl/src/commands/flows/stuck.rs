@@ -1,4 +1,4 @@
-//! `flows stuck`: the flows that are held up, by cause.
+//! `flows stuck`: groups the stuck flows by cause.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,13 +21,13 @@ use crate::base::output::duration;
 use crate::client::broker::Broker;
 use crate::declarations::Declarations;
 
-/// Which flows.
+/// The arguments of `flows stuck`.
 #[derive(Debug, Clone, Args)]
 pub struct Stuck {
     /// Only flows that started since then: 15m, 2h, 7d, or an instant like 2026-01-31T09:30:00Z
     #[arg(long, value_name = "TIME", default_value = "24h")]
     pub(super) since: Since,
-    /// Only the steps that this service owes
+    /// Only this service's outstanding steps
     #[arg(long)]
     pub(super) service: Option<String>,
     /// Include open flows that are on time
@@ -35,36 +35,36 @@ pub struct Stuck {
     pub(super) open: bool,
 }
 
-/// What was found.
+/// The output of `flows stuck`.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
-    /// Flows that began before were not looked at.
+    /// The start of the time window. Flows that began earlier were not checked.
     since: Timestamp,
-    /// Those of them that are known of, by a fact that was stored since then.
+    /// The number of earlier flows that have an event in the window.
     begun_earlier: usize,
     as_of: u64,
-    /// Flows that do not go on.
+    /// The number of stuck flows.
     flows: usize,
     groups: Vec<Group>,
-    /// Flows of which nothing can be said, by the declaration that is missing.
+    /// Flows whose state is unknown, grouped by the missing declaration.
     uncovered: Vec<Uncovered>,
     stopped: Vec<Stopped>,
 }
 
-/// Flows that do not go on for one cause.
+/// Flows that are stuck for the same cause.
 #[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Group {
     pub(super) service: String,
     pub(super) expect: Vec<String>,
-    /// The cause of the oldest of them.
+    /// The cause, as found for the oldest flow.
     #[serde(flatten)]
     pub(super) cause: Cause,
     pub(super) count: usize,
     pub(super) oldest: Timestamp,
     pub(super) newest: Timestamp,
-    /// The oldest hundred.
+    /// The ids of the oldest hundred flows.
     pub(super) flow_ids: Vec<Uuid>,
-    /// The keys that those started from.
+    /// The keys that started those flows.
     keys: Vec<String>,
     #[serde(skip)]
     age_ms: i64,
@@ -80,28 +80,29 @@ impl Stuck {
         let (now, services) = (clock::now(), &declarations.catalogue.services);
         let mut scanned = scan::of_kinds(broker, &declarations.kinds(), self.since.before(now), now).await?;
         scanned.flows.retain(|flow| flow.state.is_open() || is_uncovered(flow));
-        let (sights, mut stopped) =
+        let (by_service, mut stopped) =
             tokio::try_join!(evidence::gather(broker, &scanned.flows, services), stopped::find(broker))?;
         stopped.retain(|stopped| self.service.as_ref().is_none_or(|service| stopped.service == *service));
-        let report = Report { stopped, ..self.report(scanned, services, &sights, now) };
+        let report = Report { stopped, ..self.report(scanned, services, &by_service, now) };
         format.print(&report)?;
         Ok(Outcome::from_answer(report.is_fine()))
     }
 
-    /// Who owes an uncovered flow anything is not known, so it concerns whoever publishes or consumes one of its events.
+    /// Whether an uncovered flow matches `--service`. Its outstanding steps are unknown, so any service that publishes or
+    /// consumes one of its events matches.
     fn concerns(&self, flow: &Timeline, services: &[ServiceEntry]) -> bool {
         let Some(service) = &self.service else { return true };
         let mut reactions =
             services.iter().filter(|entry| entry.service == *service).flat_map(|entry| &entry.reactions);
-        flow.facts.iter().any(|fact| fact.service == *service) || reactions.any(|reaction| flow.has(&reaction.on))
+        flow.facts.iter().any(|event| event.service == *service) || reactions.any(|reaction| flow.has(&reaction.on))
     }
 
-    /// What holds up the flows that are open.
+    /// Builds the report of what blocks the open flows.
     pub(super) fn report(
         &self,
         open: Scanned,
         services: &[ServiceEntry],
-        sights: &BTreeMap<String, Evidence>,
+        by_service: &BTreeMap<String, Evidence>,
         now: Timestamp,
     ) -> Report {
         let Scanned { mut flows, as_of, begun_earlier } = open;
@@ -111,10 +112,10 @@ impl Stuck {
         let mut explained: Vec<(Timeline, Vec<Why>)> = Vec::new();
         let no_evidence = Evidence::default();
         for flow in flows {
-            let mut whys = cause::explain(&flow, services, |service| sights.get(service).unwrap_or(&no_evidence));
+            let mut whys = cause::explain(&flow, services, |service| by_service.get(service).unwrap_or(&no_evidence));
             whys.retain(|why| self.service.as_ref().is_none_or(|service| why.service == *service));
             let overdue = matches!(flow.state, FlowState::Late | FlowState::Stuck);
-            // The only way on may be behind a dead letter or a stopped service before anything is late.
+            // A dead letter or a stopped service can block a flow before any step is late.
             let is_blocked = whys.iter().any(|why| why.cause.needs_a_person() || why.cause == Cause::SubscriberDown);
             if !whys.is_empty() && (self.open || overdue || is_blocked) {
                 explained.push((flow, whys));
@@ -132,7 +133,7 @@ impl Report {
     }
 }
 
-/// Groups by cause, largest first; the flows are in the order of their age.
+/// Groups the flows by cause, largest group first. The flows must be sorted oldest first.
 fn groups(explained: Vec<(Timeline, Vec<Why>)>, now: Timestamp) -> Vec<Group> {
     let mut groups: BTreeMap<(String, String), Group> = BTreeMap::new();
     for (flow, whys) in explained {
@@ -162,7 +163,7 @@ fn groups(explained: Vec<(Timeline, Vec<Why>)>, now: Timestamp) -> Vec<Group> {
     groups
 }
 
-/// What two flows have in common that are held up by the same: who, and the error without its numbers and ids.
+/// The grouping key of a cause: the subscriber, and the error without its numbers and ids.
 fn signature(why: &Why) -> String {
     let (who, what) = match &why.cause {
         Cause::NotPublished { given_up, error, .. } => (given_up.to_string(), error.clone()),
@@ -192,7 +193,7 @@ impl fmt::Display for Report {
         }
         self.stopped.iter().try_for_each(|stopped| writeln!(f, "{stopped}"))?;
         if self.begun_earlier > 0 {
-            writeln!(f, "{} that began earlier were not looked at: name an earlier --since", self.begun_earlier)?;
+            writeln!(f, "{} flows that began earlier were not checked: use an earlier --since", self.begun_earlier)?;
         }
         self.groups.iter().try_for_each(|group| write!(f, "\n{group}"))?;
         self.uncovered.iter().try_for_each(|group| write!(f, "\n{group}"))
@@ -201,7 +202,7 @@ impl fmt::Display for Report {
 
 impl fmt::Display for Group {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let owed: Vec<String> = self.expect.iter().map(|fact| display_name(fact)).collect();
+        let owed: Vec<String> = self.expect.iter().map(|event| display_name(event)).collect();
         writeln!(
             f,
             "{} x {} of {}, the oldest since {}",

@@ -1,4 +1,4 @@
-//! `flows tail`: events as they are stored, one a line.
+//! `flows tail`: prints events as they are stored, one per line.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -17,10 +17,10 @@ use crate::base::output::{Escaped, Format, reader_gone, say};
 use crate::client::broker::Broker;
 use crate::client::reader::Following;
 
-/// What to follow.
+/// The arguments of `flows tail`.
 #[derive(Debug, Clone, Args)]
 pub struct Tail {
-    /// Only the events of this flow that are about its own key: that key, such as an order id or a booking code, or the flow's id
+    /// Only this flow's events on its own key; give that key, such as an order id or a booking code, or the flow's id
     #[arg(long, value_name = "KEY")]
     flow: Option<FlowName>,
     /// Start with the stored events, instead of the next one
@@ -31,14 +31,14 @@ pub struct Tail {
     count: Option<u64>,
 }
 
-/// One line.
+/// One line of output.
 #[derive(Debug, Serialize)]
 struct Line {
     stream_sequence: u64,
     stored_at: Timestamp,
     time: Timestamp,
     id: Uuid,
-    /// Shared by the major versions of a dual-published event; nothing when there is one.
+    /// Shared by the major versions of a dual-published event; `None` for a single version.
     occurrence_id: Option<Uuid>,
     flow_id: Uuid,
     key: String,
@@ -78,40 +78,40 @@ impl Tail {
                 () = reader_gone() => return Ok(Outcome::Yes),
             };
             match RecordedEvent::read(&message) {
-                Ok(fact) if flow_id.is_none_or(|flow| flow == fact.metadata.correlation_id) => {
-                    format.print_line(&Line::new(fact, exact::body(&message), personal))?;
+                Ok(event) if flow_id.is_none_or(|flow| flow == event.metadata.correlation_id) => {
+                    format.print_line(&Line::new(event, exact::body(&message), personal))?;
                     left -= 1;
                 }
                 Ok(_) => {}
-                Err(error) => say(format_args!("{}: {}", message.subject, Escaped(told(&error)))),
+                Err(error) => say(format_args!("{}: {}", message.subject, Escaped(with_causes(&error)))),
             }
         }
         Ok(Outcome::Yes)
     }
 }
 
-/// The error with its causes.
-fn told(error: &DecodeError) -> String {
+/// Formats the error with its chain of causes.
+fn with_causes(error: &DecodeError) -> String {
     let causes = std::iter::successors(std::error::Error::source(error), |error| error.source());
     causes.fold(format!("not an event: {error}"), |text, cause| format!("{text}: {cause}"))
 }
 
 impl Line {
-    fn new(fact: RecordedEvent, data: Json, personal: &BTreeSet<String>) -> Self {
+    fn new(event: RecordedEvent, data: Json, personal: &BTreeSet<String>) -> Self {
         Self {
-            stream_sequence: fact.stream_sequence,
-            stored_at: fact.stored_at,
-            time: fact.metadata.time,
-            id: fact.metadata.id,
-            occurrence_id: fact.metadata.occurrence_id,
-            flow_id: fact.metadata.correlation_id,
-            caused_by: fact.metadata.causation_id,
-            event_type: fact.metadata.event_type.to_string(),
-            service: fact.service().to_owned(),
-            speaker: fact.speaker().to_owned(),
-            fact: fact.fact(),
-            summary: summary::of_json(&data, &fact.metadata.key, personal),
-            key: fact.metadata.key,
+            stream_sequence: event.stream_sequence,
+            stored_at: event.stored_at,
+            time: event.metadata.time,
+            id: event.metadata.id,
+            occurrence_id: event.metadata.occurrence_id,
+            flow_id: event.metadata.correlation_id,
+            caused_by: event.metadata.causation_id,
+            event_type: event.metadata.event_type.to_string(),
+            service: event.service().to_owned(),
+            speaker: event.speaker().to_owned(),
+            fact: event.fact(),
+            summary: summary::of_json(&data, &event.metadata.key, personal),
+            key: event.metadata.key,
             data,
         }
     }
@@ -119,9 +119,9 @@ impl Line {
 
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { stored_at, flow_id, key, service, fact, summary, .. } = self;
+        let Self { stored_at, flow_id, key, service, fact: event, summary, .. } = self;
         let flow = if ids::flow(key) == *flow_id { key } else { &flow_id.to_string() };
-        let line = format!("{stored_at}  {flow}  {service:<10}  {:<17}  {}", display_name(fact), Escaped(summary));
+        let line = format!("{stored_at}  {flow}  {service:<10}  {:<17}  {}", display_name(event), Escaped(summary));
         f.write_str(line.trim_end())
     }
 }

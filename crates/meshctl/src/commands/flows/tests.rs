@@ -19,8 +19,8 @@ fn at(millis: i64) -> Timestamp {
     )
 }
 
-/// A fact of the flow under construction.
-struct Said {
+/// An event of the flow under test.
+struct SampleEvent {
     id: u128,
     cause: Option<u128>,
     emitter: &'static str,
@@ -31,7 +31,7 @@ struct Said {
     data: Value,
 }
 
-impl Said {
+impl SampleEvent {
     fn stored(&self, stream_sequence: u64, stored_ms: i64) -> StoredFact {
         let event_type: EventType = self.event_type.parse().unwrap();
         let service = self.emitter.split('/').next().unwrap();
@@ -64,8 +64,8 @@ fn euro(minor: i64) -> Value {
     json!({ "minor": minor, "currency": "EUR", "scale": 2 })
 }
 
-fn created() -> Said {
-    Said {
+fn created() -> SampleEvent {
+    SampleEvent {
         id: 1,
         cause: None,
         emitter: "orders/place-order@1.0",
@@ -77,8 +77,8 @@ fn created() -> Said {
     }
 }
 
-fn processed() -> Said {
-    Said {
+fn processed() -> SampleEvent {
+    SampleEvent {
         id: 2,
         cause: Some(1),
         emitter: "payments/charge-customer@1.0",
@@ -90,8 +90,8 @@ fn processed() -> Said {
     }
 }
 
-fn failed() -> Said {
-    Said {
+fn failed() -> SampleEvent {
+    SampleEvent {
         id: 3,
         cause: Some(2),
         emitter: "inventory/reserve-stock@1.0",
@@ -106,8 +106,8 @@ fn failed() -> Said {
     }
 }
 
-fn refunded() -> Said {
-    Said {
+fn refunded() -> SampleEvent {
+    SampleEvent {
         id: 4,
         cause: Some(3),
         emitter: "payments/refund-failed-order@1.0",
@@ -119,8 +119,8 @@ fn refunded() -> Said {
     }
 }
 
-fn cancelled() -> Said {
-    Said {
+fn cancelled() -> SampleEvent {
+    SampleEvent {
         id: 5,
         cause: Some(4),
         emitter: "orders/cancel-refunded-order@1.0",
@@ -132,20 +132,20 @@ fn cancelled() -> Said {
     }
 }
 
-fn told(facts: Vec<StoredFact>, now_ms: i64) -> Timeline {
-    Timeline::new(ORDER, facts, &events::flow::all(), at(now_ms)).unwrap()
+fn timeline_at(events: Vec<StoredFact>, now_ms: i64) -> Timeline {
+    Timeline::new(ORDER, events, &events::flow::all(), at(now_ms)).unwrap()
 }
 
 #[test]
-fn a_refunded_order_is_told_from_its_facts() {
-    let facts = vec![
+fn a_refunded_orders_timeline_is_built_from_its_events() {
+    let events = vec![
         created().stored(11, 3),
         processed().stored(14, 44),
         failed().stored(15, 190),
-        // The relay of payments was held up, and then said it twice.
+        // The relay of payments was delayed, and then published the event twice.
         refunded().stored(19, 2_802),
         refunded().stored(20, 2_803),
-        Said { at_ms: 2_825, ..cancelled() }.stored(23, 2_830),
+        SampleEvent { at_ms: 2_825, ..cancelled() }.stored(23, 2_830),
     ];
     let expected = "\
 order 0198c2f0-0000-7000-8000-000000000001: finished with OrderCancelled after 2825 ms, 5 events, 1 duplicate
@@ -157,12 +157,12 @@ order 0198c2f0-0000-7000-8000-000000000001: finished with OrderCancelled after 2
 InventoryFailed, published 2500 ms later, stored again at 20
   +2825 ms  orders             OrderCancelled  out_of_stock              cancel-refunded-order, because of RefundIssued
 ";
-    assert_eq!(told(facts, 5_000).to_string(), expected);
+    assert_eq!(timeline_at(events, 5_000).to_string(), expected);
 }
 
 #[test]
-fn what_is_still_owed_is_told_with_its_owner() {
-    let facts = vec![created().stored(11, 3), processed().stored(14, 44)];
+fn outstanding_steps_are_shown_with_their_owners() {
+    let events = vec![created().stored(11, 3), processed().stored(14, 44)];
     let expected = "\
 order 0198c2f0-0000-7000-8000-000000000001: not finished after 41 ms, 2 events
 
@@ -173,13 +173,13 @@ still expected:
   inventory owes InventoryReserved or InventoryFailed or OrderCancelled, because of PaymentProcessed; late by 9959 ms
   orders owes OrderConfirmed or OrderCancelled, because of OrderCreated; due in 80.0 s
 ";
-    assert_eq!(told(facts, 40_000).to_string(), expected);
+    assert_eq!(timeline_at(events, 40_000).to_string(), expected);
 }
 
 #[test]
 fn an_order_that_was_charged_and_cancelled_owes_the_refund_before_it_is_finished() {
-    let cancel = Said { cause: Some(1), emitter: "orders/cancel-order@1.0", ..cancelled() };
-    let timeline = told(vec![created().stored(1, 0), processed().stored(2, 50), cancel.stored(3, 420)], 1_000);
+    let cancel = SampleEvent { cause: Some(1), emitter: "orders/cancel-order@1.0", ..cancelled() };
+    let timeline = timeline_at(vec![created().stored(1, 0), processed().stored(2, 50), cancel.stored(3, 420)], 1_000);
     assert!(!timeline.finished);
     assert_eq!(timeline.ended_with, ["orders.order_cancelled"]);
     let owed: Vec<_> = timeline.expected.iter().map(|step| (step.owner.as_str(), step.expect.clone())).collect();
@@ -187,43 +187,43 @@ fn an_order_that_was_charged_and_cancelled_owes_the_refund_before_it_is_finished
 }
 
 #[test]
-fn the_order_is_that_of_the_stream_not_that_of_clocks() {
-    let ahead = Said { at_ms: -7, ..processed() };
-    let timeline = told(vec![ahead.stored(2, 1), created().stored(1, 0)], 10);
-    let order: Vec<_> = timeline.facts.iter().map(|fact| (fact.fact(), fact.delay_ms)).collect();
+fn events_are_ordered_by_stream_sequence_not_by_time() {
+    let ahead = SampleEvent { at_ms: -7, ..processed() };
+    let timeline = timeline_at(vec![ahead.stored(2, 1), created().stored(1, 0)], 10);
+    let order: Vec<_> = timeline.facts.iter().map(|event| (event.fact(), event.delay_ms)).collect();
     assert_eq!(order, [("orders.order_created", 0), ("payments.payment_processed", -7)]);
     assert!(timeline.to_string().contains("  -7 ms  payments"));
 }
 
 #[test]
-fn facts_of_other_flows_are_left_out() {
+fn events_of_other_flows_are_left_out() {
     let other = Uuid::from_u128(7);
     assert!(Timeline::new(other, vec![created().stored(1, 0)], &events::flow::all(), at(0)).is_none());
 }
 
 #[test]
 fn other_content_under_the_same_id_is_an_anomaly_and_no_duplicate() {
-    let other = Said { data: json!({ "order_id": ORDER, "total": euro(1) }), ..created() };
-    let timeline = told(vec![created().stored(1, 0), other.stored(5, 9)], 10);
+    let other = SampleEvent { data: json!({ "order_id": ORDER, "total": euro(1) }), ..created() };
+    let timeline = timeline_at(vec![created().stored(1, 0), other.stored(5, 9)], 10);
     assert_eq!(timeline.facts[0].conflicts, [5]);
     assert!(timeline.facts[0].duplicates.is_empty());
     assert_eq!(timeline.anomalies, ["OrderCreated has other content at 5 than at 1, under one id"]);
 }
 
 #[test]
-fn spelling_makes_no_other_content() {
+fn field_order_and_nulls_do_not_cause_a_conflict() {
     let mut again = created();
-    // Members in another order and a null one say the same.
+    // Field order and null fields do not change the content.
     again.data =
         json!({ "lines": [{ "quantity": 2, "sku": "mug" }], "total": euro(3998), "order_id": ORDER, "x": null });
-    let timeline = told(vec![created().stored(1, 0), again.stored(5, 9)], 10);
+    let timeline = timeline_at(vec![created().stored(1, 0), again.stored(5, 9)], 10);
     assert_eq!(timeline.facts[0].duplicates, [5]);
 }
 
 #[test]
-fn holes_and_lost_causes_are_anomalies() {
-    let refunded = Said { key_sequence: 3, ..refunded() };
-    let timeline = told(vec![created().stored(1, 0), processed().stored(2, 50), refunded.stored(9, 310)], 400);
+fn sequence_gaps_and_missing_causes_are_anomalies() {
+    let refunded = SampleEvent { key_sequence: 3, ..refunded() };
+    let timeline = timeline_at(vec![created().stored(1, 0), processed().stored(2, 50), refunded.stored(9, 310)], 400);
     assert_eq!(
         timeline.anomalies,
         [
@@ -231,7 +231,7 @@ fn holes_and_lost_causes_are_anomalies() {
             "event number 2 of payments is not in the stream",
         ]
     );
-    // The cause may be a fact about another key, and those were not read.
+    // The cause may be an event on another key, and those were not read.
     let part = timeline.without_other_keys(7_000_000);
     assert_eq!(part.anomalies, ["event number 2 of payments is not in the stream"]);
     let expected = "
@@ -242,19 +242,19 @@ not looked for:
 }
 
 #[test]
-fn each_key_has_its_own_numbers_and_may_belong_to_many_flows() {
+fn each_key_has_its_own_sequence_and_may_span_many_flows() {
     let numbered = |id, key_sequence, key: &str| {
-        let mut fact = Said { id, key_sequence, ..processed() }.stored(10 + key_sequence, 50);
-        fact.metadata.key = key.to_owned();
-        fact
+        let mut event = SampleEvent { id, key_sequence, ..processed() }.stored(10 + key_sequence, 50);
+        event.metadata.key = key.to_owned();
+        event
     };
     let own_key = ORDER.to_string();
     let order = own_key.as_str();
     let anomalies = |numbers: &[(u64, &str)]| {
         let paid = (10..).zip(numbers).map(|(id, (number, key))| numbered(id, *number, key));
-        told(std::iter::once(created().stored(1, 0)).chain(paid).collect(), 400).anomalies
+        timeline_at(std::iter::once(created().stored(1, 0)).chain(paid).collect(), 400).anomalies
     };
-    // What came first was said in another flow, or has expired.
+    // The earlier events were published in another flow, or have expired.
     assert_eq!(anomalies(&[(4, order), (5, order)]), [""; 0]);
     // Other orders of the customer were paid in between.
     assert_eq!(anomalies(&[(1, order), (41, "account"), (47, "account")]), [""; 0]);
@@ -263,9 +263,9 @@ fn each_key_has_its_own_numbers_and_may_belong_to_many_flows() {
 }
 
 #[test]
-fn two_ends_are_an_anomaly() {
-    let confirmed = Said { id: 6, event_type: "orders.order_confirmed.v1", key_sequence: 3, ..cancelled() };
-    let facts = vec![
+fn two_terminal_events_are_an_anomaly() {
+    let confirmed = SampleEvent { id: 6, event_type: "orders.order_confirmed.v1", key_sequence: 3, ..cancelled() };
+    let events = vec![
         created().stored(1, 0),
         processed().stored(2, 50),
         failed().stored(3, 190),
@@ -273,5 +273,5 @@ fn two_ends_are_an_anomaly() {
         cancelled().stored(5, 420),
         confirmed.stored(6, 430),
     ];
-    assert_eq!(told(facts, 1_000).anomalies, ["it ended in more than one way: OrderCancelled, OrderConfirmed"]);
+    assert_eq!(timeline_at(events, 1_000).anomalies, ["it ended in more than one way: OrderCancelled, OrderConfirmed"]);
 }

@@ -1,4 +1,4 @@
-//! Flows of which no declaration says how they go on. Pure.
+//! Finds and groups the flows for which no declaration defines the next step. Does no I/O.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,7 +7,7 @@ use flows::{FlowState, Timeline, TimelineEvent};
 use serde::Serialize;
 use uuid::Uuid;
 
-/// The most flows that a group of `flows stuck` names.
+/// The maximum number of flows that a group of `flows stuck` lists.
 pub(super) const NAMED: usize = 100;
 /// How many of them the text output shows.
 const SHOWN: usize = 3;
@@ -15,14 +15,14 @@ const SHOWN: usize = 3;
 /// Flows that lack the same declaration.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Uncovered {
-    /// The declared kind that has no step for them; nothing when they are of no declared kind.
+    /// The declared kind that has no step for these flows; `None` if they are of no declared kind.
     kind: Option<String>,
-    /// The last event of flows that have a kind, else the first, `<domain>.<event>`.
+    /// The flows' last event if they have a kind, otherwise their first, as `<domain>.<event>`.
     event: String,
     pub(super) count: usize,
-    /// The oldest hundred.
+    /// The ids of the oldest hundred flows.
     flow_ids: Vec<Uuid>,
-    /// The keys that those started from.
+    /// The keys that started those flows.
     keys: Vec<String>,
 }
 
@@ -31,7 +31,7 @@ pub(super) fn is_uncovered(flow: &Timeline) -> bool {
     flow.state == FlowState::Undeclared || flow.state.is_open() && flow.expected.is_empty()
 }
 
-/// Groups such flows, which are in the order of their age.
+/// Groups uncovered flows, which must be sorted oldest first.
 pub(super) fn groups<'a>(flows: impl Iterator<Item = &'a Timeline>) -> Vec<Uncovered> {
     let mut groups = BTreeMap::new();
     for flow in flows {
@@ -65,7 +65,7 @@ impl fmt::Display for Uncovered {
     }
 }
 
-/// The first few of `count` flows, one a line.
+/// Writes the keys of the first few of `count` flows, one per line.
 pub(super) fn some_of(f: &mut fmt::Formatter<'_>, keys: &[String], count: usize) -> fmt::Result {
     keys.iter().take(SHOWN).try_for_each(|key| writeln!(f, "  {key}"))?;
     if count > SHOWN {

@@ -1,4 +1,4 @@
-//! What is wrong with a catalogue, decided from the files alone. Pure.
+//! Checks a catalogue for defects, using only its files. Does no I/O.
 
 mod names;
 mod undo;
@@ -13,26 +13,26 @@ use super::model::Graph;
 use super::paths::reachable;
 use crate::project::catalogue::Catalogue;
 
-/// One thing that is wrong, or that is worth knowing.
+/// An error or warning from a check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// Which rule found it: a stable word for scripts and waivers.
+    /// The rule that produced the finding: a stable name for scripts and waivers.
     pub rule: &'static str,
-    /// Whether it makes the check fail.
+    /// Whether the finding fails the check.
     pub severity: Severity,
-    /// The event, subscriber or flow that it is about.
+    /// The affected event, subscriber or flow.
     pub subject: String,
-    /// What is wrong, in a sentence.
+    /// A one-sentence description of the problem.
     pub detail: String,
 }
 
-/// How bad it is.
+/// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// The check fails.
     Error,
-    /// It may be meant.
+    /// The check passes; the finding may be intended.
     Warning,
 }
 
@@ -42,7 +42,7 @@ impl Finding {
         Self { rule, severity: Severity::Error, subject: subject.into(), detail: detail.into() }
     }
 
-    /// A finding that does not.
+    /// A finding that does not fail the check.
     pub(crate) fn warning(rule: &'static str, subject: impl Into<String>, detail: impl Into<String>) -> Self {
         Self { severity: Severity::Warning, ..Self::error(rule, subject, detail) }
     }
@@ -63,13 +63,13 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Everything that is wrong, by rule.
+/// Runs all checks, and returns the findings in rule order.
 pub fn all(catalogue: &Catalogue) -> Vec<Finding> {
     let graph = Graph::new(catalogue);
     let mut findings = names::check(catalogue, &graph);
     findings.extend(endless_cycles(&graph));
-    findings.extend(unheard(&graph));
-    findings.extend(unsaid(&graph));
+    findings.extend(unconsumed(&graph));
+    findings.extend(unpublished(&graph));
     findings.extend(undo::check(&graph));
     findings.extend(flows(&graph));
     findings
@@ -85,59 +85,64 @@ fn endless_cycles(graph: &Graph) -> Vec<Finding> {
 }
 
 /// Events without a subscriber. Only a failure needs one: any other event may be published for other teams.
-fn unheard(graph: &Graph) -> Vec<Finding> {
+fn unconsumed(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for fact in graph.facts.iter().filter(|fact| graph.hearing(&fact.fact).next().is_none()) {
-        if fact.is(OutcomeKind::Failure) {
-            findings.push(Finding::error("unheard-failure", &fact.fact, "the flow fails, and nobody reacts to it"));
-        } else if !fact.is(OutcomeKind::End) && !fact.is(OutcomeKind::Undo) {
-            findings.push(Finding::warning("unheard-fact", &fact.fact, "no service here subscribes to it"));
+    for event in graph.facts.iter().filter(|event| graph.hearing(&event.fact).next().is_none()) {
+        if event.is(OutcomeKind::Failure) {
+            findings.push(Finding::error("unheard-failure", &event.fact, "this failure event has no subscriber"));
+        } else if !event.is(OutcomeKind::End) && !event.is(OutcomeKind::Undo) {
+            findings.push(Finding::warning("unheard-fact", &event.fact, "no service here subscribes to it"));
         }
     }
     findings
 }
 
-/// Events that nobody publishes, and reactions that therefore never run.
-fn unsaid(graph: &Graph) -> Vec<Finding> {
+/// Finds events without a publisher, and reactions that therefore never run.
+fn unpublished(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
     let edges = graph.edges();
-    let by_themselves = graph.speakers.iter().filter(|speaker| speaker.on.is_none());
-    let roots: Vec<&str> = by_themselves.flat_map(|speaker| speaker.emits.iter().map(String::as_str)).collect();
-    let said = |fact: &str| roots.contains(&fact) || roots.iter().any(|root| reachable(root, &edges).contains(fact));
-    for fact in &graph.facts {
-        if graph.saying(&fact.fact).next().is_none() {
-            findings.push(Finding::error("unsaid-fact", &fact.fact, "it is declared, and nothing publishes it"));
+    let actions = graph.speakers.iter().filter(|publisher| publisher.on.is_none());
+    let roots: Vec<&str> = actions.flat_map(|publisher| publisher.emits.iter().map(String::as_str)).collect();
+    let is_published =
+        |event: &str| roots.contains(&event) || roots.iter().any(|root| reachable(root, &edges).contains(event));
+    for event in &graph.facts {
+        if graph.saying(&event.fact).next().is_none() {
+            findings.push(Finding::error("unsaid-fact", &event.fact, "it is declared, and nothing publishes it"));
         }
     }
-    for hearer in &graph.speakers {
-        let Some(on) = &hearer.on else { continue };
-        if graph.fact(on).is_some() && !said(on) {
+    for subscriber in &graph.speakers {
+        let Some(on) = &subscriber.on else { continue };
+        if graph.fact(on).is_some() && !is_published(on) {
             let detail = format!("no request or timer leads to {}, so it never runs", display_name(on));
-            findings.push(Finding::error("unfed-subscriber", format!("{}/{}", hearer.service, hearer.name), detail));
+            findings.push(Finding::error(
+                "unfed-subscriber",
+                format!("{}/{}", subscriber.service, subscriber.name),
+                detail,
+            ));
         }
     }
     findings
 }
 
-/// The declared flows against what the services can do.
+/// Checks that the services can carry out the declared flows.
 fn flows(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
     let edges = graph.edges();
     for flow in &graph.flows {
-        let is_entry = graph.fact(&flow.entry).is_some_and(|fact| fact.is(OutcomeKind::Entry));
+        let is_entry = graph.fact(&flow.entry).is_some_and(|event| event.is(OutcomeKind::Entry));
         if !is_entry {
-            findings.push(Finding::error("flow-entry", &flow.name, format!("{} is no entry event", flow.entry)));
+            findings.push(Finding::error("flow-entry", &flow.name, format!("{} is not an entry event", flow.entry)));
         }
         let reached = reachable(&flow.entry, &edges);
         for end in flow.terminal.iter().filter(|end| !reached.contains(end.as_str())) {
             findings.push(Finding::error("flow-end", &flow.name, format!("{end} cannot be reached from its entry")));
         }
         for step in &flow.steps {
-            let hears = |fact: &String| *fact == step.after || step.given.as_ref() == Some(fact);
-            let settles = |emits: &[String]| emits.iter().any(|said| step.expect.contains(said));
-            let able = graph.speakers.iter().filter(|speaker| speaker.service == step.owner);
-            let mut able = able.filter(|speaker| speaker.on.as_ref().is_none_or(hears));
-            if !able.any(|speaker| settles(&speaker.emits)) {
+            let is_trigger = |event: &String| *event == step.after || step.given.as_ref() == Some(event);
+            let settles = |emits: &[String]| emits.iter().any(|emitted| step.expect.contains(emitted));
+            let able = graph.speakers.iter().filter(|publisher| publisher.service == step.owner);
+            let mut able = able.filter(|publisher| publisher.on.as_ref().is_none_or(is_trigger));
+            if !able.any(|publisher| settles(&publisher.emits)) {
                 let detail = format!(
                     "{} owes {} after {}, and cannot publish it",
                     step.owner,

@@ -1,4 +1,4 @@
-//! The graph for tools that draw. Pure.
+//! Renders the graph as Mermaid or Graphviz. Does no I/O.
 
 use std::fmt::Write;
 
@@ -7,7 +7,7 @@ use flows::display_name;
 
 use super::model::{FactNode, Graph, Speaker};
 
-/// A flowchart: services as boxes, events as ovals, speakers as rectangles.
+/// Renders a Mermaid flowchart: services as boxes, events as ovals, and subscribers, requests and timers as rectangles.
 pub(super) fn mermaid(graph: &Graph) -> String {
     let mut out = String::from("flowchart LR\n");
     for service in services(graph) {
@@ -15,8 +15,8 @@ pub(super) fn mermaid(graph: &Graph) -> String {
         for speaker in graph.speakers.iter().filter(|speaker| speaker.service == service) {
             let _ = writeln!(out, "    {}[\"{}\"]", speaker_id(speaker), speaker.name);
         }
-        for fact in graph.facts.iter().filter(|fact| fact.service == service) {
-            let _ = writeln!(out, "    {}([\"{}\"])", id("fact", &fact.fact), display_name(&fact.fact));
+        for event in graph.facts.iter().filter(|event| event.service == service) {
+            let _ = writeln!(out, "    {}([\"{}\"])", id("fact", &event.fact), display_name(&event.fact));
         }
         let _ = writeln!(out, "  end");
     }
@@ -25,17 +25,17 @@ pub(super) fn mermaid(graph: &Graph) -> String {
         let label = bounded.map(|times| format!("|at most {times} for a key|")).unwrap_or_default();
         let _ = writeln!(out, "  {from} {arrow}{label} {to}");
     }
-    for (name, style, part) in CLASSES {
-        let facts: Vec<String> =
-            graph.facts.iter().filter(|fact| fact.is(part)).map(|fact| id("fact", &fact.fact)).collect();
-        if !facts.is_empty() {
-            let _ = writeln!(out, "  classDef {name} {style}\n  class {} {name}", facts.join(","));
+    for (name, style, role) in CLASSES {
+        let events: Vec<String> =
+            graph.facts.iter().filter(|event| event.is(role)).map(|event| id("fact", &event.fact)).collect();
+        if !events.is_empty() {
+            let _ = writeln!(out, "  classDef {name} {style}\n  class {} {name}", events.join(","));
         }
     }
     out
 }
 
-/// How events of a part look: shape of the line, never colour alone.
+/// The style of each event role. Roles differ in line style, never in colour alone.
 const CLASSES: [(&str, &str, OutcomeKind); 3] = [
     ("failure", "stroke:#b3261e,stroke-dasharray:4 2", OutcomeKind::Failure),
     ("undo", "stroke:#8a5a00,stroke-dasharray:1 2", OutcomeKind::Undo),
@@ -50,13 +50,13 @@ pub(super) fn dot(graph: &Graph) -> String {
         for speaker in graph.speakers.iter().filter(|speaker| speaker.service == service) {
             let _ = writeln!(out, "    {} [shape=box, label=\"{}\"];", speaker_id(speaker), speaker.name);
         }
-        for fact in graph.facts.iter().filter(|fact| fact.service == service) {
+        for event in graph.facts.iter().filter(|event| event.service == service) {
             let _ = writeln!(
                 out,
                 "    {} [label=\"{}\"{}];",
-                id("fact", &fact.fact),
-                display_name(&fact.fact),
-                dot_style(fact)
+                id("fact", &event.fact),
+                display_name(&event.fact),
+                dot_style(event)
             );
         }
         let _ = writeln!(out, "  }}");
@@ -69,25 +69,25 @@ pub(super) fn dot(graph: &Graph) -> String {
     out
 }
 
-fn dot_style(fact: &FactNode) -> &'static str {
-    if fact.is(OutcomeKind::Failure) {
+fn dot_style(event: &FactNode) -> &'static str {
+    if event.is(OutcomeKind::Failure) {
         ", style=dashed"
-    } else if fact.is(OutcomeKind::End) {
+    } else if event.is(OutcomeKind::End) {
         ", peripheries=2"
-    } else if fact.is(OutcomeKind::Undo) {
+    } else if event.is(OutcomeKind::Undo) {
         ", style=dotted"
     } else {
         ""
     }
 }
 
-/// From event to hearer and from speaker to event, with the bound of the speaker.
+/// The arrows from each event to its subscribers, and from each publisher to its events, with the publisher's `at_most_per_key`.
 fn arrows(graph: &Graph) -> Vec<(String, String, Option<u32>)> {
     let of = |speaker: &Speaker| -> Vec<(String, String, Option<u32>)> {
         let me = speaker_id(speaker);
-        let heard = speaker.on.iter().map(|fact| (id("fact", fact), me.clone(), None));
-        let said = speaker.emits.iter().map(|fact| (me.clone(), id("fact", fact), speaker.at_most_per_key));
-        heard.chain(said).collect()
+        let consumed = speaker.on.iter().map(|event| (id("fact", event), me.clone(), None));
+        let published = speaker.emits.iter().map(|event| (me.clone(), id("fact", event), speaker.at_most_per_key));
+        consumed.chain(published).collect()
     };
     graph.speakers.iter().flat_map(of).collect()
 }
@@ -95,7 +95,8 @@ fn arrows(graph: &Graph) -> Vec<(String, String, Option<u32>)> {
 /// The services in the order of the catalogue.
 pub(super) fn services(graph: &Graph) -> Vec<&str> {
     let mut names: Vec<&str> = Vec::new();
-    let all = graph.facts.iter().map(|fact| &fact.service).chain(graph.speakers.iter().map(|speaker| &speaker.service));
+    let all =
+        graph.facts.iter().map(|event| &event.service).chain(graph.speakers.iter().map(|speaker| &speaker.service));
     for service in all {
         if !names.contains(&service.as_str()) {
             names.push(service);
@@ -108,8 +109,8 @@ fn speaker_id(speaker: &Speaker) -> String {
     id("by", &format!("{}_{}", speaker.service, speaker.name))
 }
 
-/// A name that both languages take as it is.
+/// A node id that is valid unquoted in both Mermaid and Graphviz.
 fn id(kind: &str, name: &str) -> String {
-    let plain = |letter: char| if letter.is_ascii_alphanumeric() { letter } else { '_' };
+    let plain = |character: char| if character.is_ascii_alphanumeric() { character } else { '_' };
     format!("{kind}_{}", name.chars().map(plain).collect::<String>())
 }

@@ -1,4 +1,4 @@
-//! The graph of a catalogue: events, their publishers and their subscribers. Pure.
+//! The graph of a catalogue: events, their publishers and their subscribers. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +16,9 @@ pub struct Graph {
     pub facts: Vec<FactNode>,
     /// Everything that publishes or subscribes: subscribers, requests and timers.
     pub speakers: Vec<Speaker>,
-    /// Events that lead to each other.
+    /// The groups of events that cause each other.
     pub cycles: Vec<Cycle>,
-    /// What is expected after what.
+    /// The declared flows.
     pub flows: Vec<Flow>,
 }
 
@@ -29,53 +29,53 @@ pub struct FactNode {
     pub fact: String,
     /// The service that publishes it.
     pub service: String,
-    /// The majors that are published.
+    /// The published major versions.
     pub majors: Vec<u16>,
-    /// The parts that it plays.
+    /// The event's roles in a flow.
     pub outcome: Vec<OutcomeKind>,
     /// For an effect: the event that undoes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub undone_by: Option<String>,
 }
 
-/// A subscriber, or a request or timer that publishes on its own account.
+/// A subscriber, or a request or timer that publishes without consuming an event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Speaker {
-    /// Where it runs.
+    /// The service that runs it.
     pub service: String,
     /// Its durable name.
     pub name: String,
-    /// The event that it subscribes to; nothing for a request or a timer.
+    /// The event that it subscribes to; `None` for a request or a timer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on: Option<String>,
-    /// What it may publish.
+    /// The events that it may publish.
     pub emits: Vec<String>,
-    /// How often it publishes for one key at most.
+    /// The maximum number of times that it publishes for one key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at_most_per_key: Option<u32>,
 }
 
-/// Events of which each leads to each other one.
+/// A set of events that all lead to each other.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Cycle {
     /// The events, sorted.
     pub facts: Vec<String>,
-    /// What ends it; empty when nothing does.
+    /// The bounded reactions that end the cycle; empty if there are none.
     pub ended_by: Vec<Bound>,
-    /// Whether it ends: no cycle is left without the reactions that bound themselves.
+    /// Whether the cycle terminates, which it does if removing the bounded reactions leaves no cycle.
     pub ends: bool,
 }
 
 /// A reaction of a cycle that publishes a limited number of times for one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Bound {
-    /// Where it runs.
+    /// The subscriber's service.
     pub service: String,
-    /// Which subscriber.
+    /// The subscriber's name.
     pub subscriber: String,
     /// The events of the cycle that it publishes a limited number of times.
     pub facts: Vec<String>,
-    /// How often.
+    /// The maximum number of times for one key.
     pub at_most_per_key: u32,
 }
 
@@ -88,27 +88,27 @@ impl Graph {
 
     /// The event of this name, `<domain>.<event>`.
     pub fn fact(&self, name: &str) -> Option<&FactNode> {
-        self.facts.iter().find(|fact| fact.fact == name)
+        self.facts.iter().find(|event| event.fact == name)
     }
 
     /// The publishers of this event.
-    pub fn saying<'a>(&'a self, fact: &'a str) -> impl Iterator<Item = &'a Speaker> {
-        self.speakers.iter().filter(move |speaker| speaker.emits.iter().any(|said| said == fact))
+    pub fn saying<'a>(&'a self, event: &'a str) -> impl Iterator<Item = &'a Speaker> {
+        self.speakers.iter().filter(move |speaker| speaker.emits.iter().any(|emitted| emitted == event))
     }
 
     /// The subscribers of this event.
-    pub fn hearing<'a>(&'a self, fact: &'a str) -> impl Iterator<Item = &'a Speaker> {
-        self.speakers.iter().filter(move |speaker| speaker.on.as_deref() == Some(fact))
+    pub fn hearing<'a>(&'a self, event: &'a str) -> impl Iterator<Item = &'a Speaker> {
+        self.speakers.iter().filter(move |speaker| speaker.on.as_deref() == Some(event))
     }
 
-    /// What leads from event to event.
+    /// The edges from each event to the events that it may cause.
     pub(super) fn edges(&self) -> Edges<'_> {
         edges(&self.speakers, |_| true)
     }
 }
 
 impl FactNode {
-    /// Whether it plays this part.
+    /// Whether the event has this role.
     pub fn is(&self, part: OutcomeKind) -> bool {
         self.outcome.contains(&part)
     }
@@ -168,22 +168,22 @@ fn edges(speakers: &[Speaker], keep: impl Fn(&Speaker) -> bool) -> Edges<'_> {
 
 fn cycles(speakers: &[Speaker]) -> Vec<Cycle> {
     let unbounded = components(&edges(speakers, |speaker| speaker.at_most_per_key.is_none()));
-    let cycle = |facts: Vec<&str>| Cycle {
-        ended_by: speakers.iter().filter_map(|speaker| bound(speaker, &facts)).collect(),
-        ends: !unbounded.iter().any(|rest| rest.iter().any(|fact| facts.contains(fact))),
-        facts: facts.into_iter().map(str::to_owned).collect(),
+    let cycle = |events: Vec<&str>| Cycle {
+        ended_by: speakers.iter().filter_map(|speaker| bound(speaker, &events)).collect(),
+        ends: !unbounded.iter().any(|rest| rest.iter().any(|event| events.contains(event))),
+        facts: events.into_iter().map(str::to_owned).collect(),
     };
     components(&edges(speakers, |_| true)).into_iter().map(cycle).collect()
 }
 
 fn bound(speaker: &Speaker, cycle: &[&str]) -> Option<Bound> {
-    let within = |fact: &str| cycle.contains(&fact);
-    let facts: Vec<String> = speaker.emits.iter().filter(|fact| within(fact)).cloned().collect();
+    let within = |event: &str| cycle.contains(&event);
+    let events: Vec<String> = speaker.emits.iter().filter(|event| within(event)).cloned().collect();
     let at_most_per_key = speaker.at_most_per_key?;
-    (within(speaker.on.as_deref()?) && !facts.is_empty()).then(|| Bound {
+    (within(speaker.on.as_deref()?) && !events.is_empty()).then(|| Bound {
         service: speaker.service.clone(),
         subscriber: speaker.name.clone(),
-        facts,
+        facts: events,
         at_most_per_key,
     })
 }

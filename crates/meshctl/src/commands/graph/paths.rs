@@ -1,11 +1,11 @@
-//! What can be reached from where. Pure.
+//! Computes reachability and cycles in a directed graph. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// From each node to those that follow it directly.
+/// Maps each node to its direct successors.
 pub(super) type Edges<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
-/// Everything that follows `from`, in one step or more. `from` itself only when it lies on a cycle.
+/// The nodes reachable from `from` in one or more steps. Includes `from` only if it lies on a cycle.
 pub(super) fn reachable<'a>(from: &str, edges: &Edges<'a>) -> BTreeSet<&'a str> {
     let mut found = BTreeSet::new();
     let mut next: Vec<&'a str> = edges.get(from).into_iter().flatten().copied().collect();
@@ -17,7 +17,7 @@ pub(super) fn reachable<'a>(from: &str, edges: &Edges<'a>) -> BTreeSet<&'a str> 
     found
 }
 
-/// The sets of nodes of which each reaches each other one, sorted; a node that follows itself is one.
+/// The strongly connected components that contain a cycle, sorted. A node with a self-loop counts as one.
 pub(super) fn components<'a>(edges: &Edges<'a>) -> Vec<Vec<&'a str>> {
     let reach: BTreeMap<&'a str, BTreeSet<&'a str>> =
         edges.keys().map(|node| (*node, reachable(node, edges))).collect();

@@ -23,11 +23,11 @@ fn effect(name: &str, undone_by: &str) -> Value {
     json!({ "type": format!("{name}.v1"), "revision": 1, "outcome": ["effect"], "undone_by": undone_by })
 }
 
-fn on(subscriber: &str, heard: &str, emits: &[&str]) -> Value {
-    json!({ "subscriber": subscriber, "on": heard, "majors": [1], "emits": emits })
+fn on(subscriber: &str, consumed: &str, emits: &[&str]) -> Value {
+    json!({ "subscriber": subscriber, "on": consumed, "majors": [1], "emits": emits })
 }
 
-/// Parcels are booked; a carrier takes or refuses them; a refusal takes the booking back. Sound.
+/// A valid catalogue entry: parcels are booked, a carrier takes or refuses them, and a refusal withdraws the booking.
 fn parcels() -> Value {
     json!({
         "service": "parcels",
@@ -52,7 +52,7 @@ fn carrier() -> Value {
     })
 }
 
-/// Rule and subject of everything that is wrong.
+/// The rule and subject of every error.
 fn wrong(catalogue: &Catalogue) -> Vec<(&'static str, String)> {
     check::all(catalogue).into_iter().filter(Finding::is_error).map(|finding| (finding.rule, finding.subject)).collect()
 }
@@ -80,12 +80,12 @@ fn the_shop_is_sound_and_its_one_cycle_ends() {
 }
 
 #[test]
-fn a_sound_catalogue_of_others_is_sound() {
+fn a_valid_third_party_catalogue_has_no_errors() {
     assert_eq!(wrong(&catalogue(vec![parcels(), carrier()])), []);
 }
 
 #[test]
-fn a_cycle_that_nothing_ends_is_found_and_one_bound_on_it_is_enough() {
+fn an_endless_cycle_is_found_and_one_bound_ends_it() {
     let mut carrier = carrier();
     // A parcel that was taken is booked again, for ever.
     let mut again = parcels();
@@ -99,24 +99,24 @@ fn a_cycle_that_nothing_ends_is_found_and_one_bound_on_it_is_enough() {
 }
 
 #[test]
-fn a_fact_that_leads_to_itself_is_a_cycle() {
+fn a_event_that_leads_to_itself_is_a_cycle() {
     let mut parcels = parcels();
     parcels["reactions"].as_array_mut().unwrap().push(on("echo", "parcels.delivered", &["parcels.delivered"]));
     assert_eq!(wrong(&catalogue(vec![parcels, carrier()])), [pair("endless-cycle", "parcels.delivered")]);
 }
 
 #[test]
-fn facts_that_nobody_hears_and_failures_that_nobody_hears_are_told_apart() {
-    let mut deaf = parcels();
-    deaf["reactions"] = json!([]);
-    let found = wrong(&catalogue(vec![deaf, carrier()]));
+fn only_a_failure_without_a_subscriber_is_an_error() {
+    let mut unsubscribed = parcels();
+    unsubscribed["reactions"] = json!([]);
+    let found = wrong(&catalogue(vec![unsubscribed, carrier()]));
     assert_eq!(
         found,
         [
             pair("unheard-failure", "carrier.refused"),
             pair("unsaid-fact", "parcels.withdrawn"),
             pair("unsaid-fact", "parcels.delivered"),
-            // Nothing leads from the refusal to what takes the booking back.
+            // No path leads from the refusal to the event that undoes the booking.
             pair("undo-unreachable", "parcels.booked"),
         ]
     );
@@ -137,7 +137,7 @@ fn an_event_for_other_teams_is_a_warning() {
 }
 
 #[test]
-fn a_subscriber_that_nothing_feeds_is_found() {
+fn an_unreachable_subscriber_is_found() {
     let mut parcels = parcels();
     parcels["actions"] = json!([]);
     let found = wrong(&catalogue(vec![parcels, carrier()]));
@@ -153,7 +153,7 @@ fn a_subscriber_that_nothing_feeds_is_found() {
 }
 
 #[test]
-fn an_effect_names_an_undo_that_exists_and_is_one() {
+fn an_effect_must_name_a_declared_undo_event() {
     let of = |undone_by: &str| {
         let mut parcels = parcels();
         parcels["facts"][0]["undone_by"] = json!(undone_by);
@@ -166,7 +166,7 @@ fn an_effect_names_an_undo_that_exists_and_is_one() {
     assert_eq!(wrong(&catalogue(vec![nothing, carrier()])), [pair("undo-missing", "parcels.booked")]);
 }
 
-/// A step that can fail behind an effect makes the missing way to its undo a live hole.
+/// If a step after an effect can fail, the effect's undo must be reachable from that failure.
 #[test]
 fn an_effect_whose_undo_cannot_be_reached_from_a_later_failure_is_found() {
     let customs = json!({
@@ -177,9 +177,13 @@ fn an_effect_whose_undo_cannot_be_reached_from_a_later_failure_is_found() {
         "reactions": [on("declare", "carrier.taken", &["customs.declared"]),
                       on("inspect", "customs.declared", &["customs.rejected"])],
     });
-    let mut told = parcels();
-    told["reactions"].as_array_mut().unwrap().push(on("withdraw-rejected", "customs.rejected", &["parcels.withdrawn"]));
-    let found = wrong(&catalogue(vec![told, carrier(), customs]));
+    let mut subscribed = parcels();
+    subscribed["reactions"].as_array_mut().unwrap().push(on(
+        "withdraw-rejected",
+        "customs.rejected",
+        &["parcels.withdrawn"],
+    ));
+    let found = wrong(&catalogue(vec![subscribed, carrier(), customs]));
     assert_eq!(found, [pair("undo-unreachable", "customs.declared")]);
 }
 
@@ -192,7 +196,7 @@ fn a_failure_that_leads_to_no_end_is_found() {
 }
 
 #[test]
-fn names_that_mean_nothing_are_found() {
+fn unknown_foreign_and_duplicate_names_are_found() {
     let stranger = json!({
         "service": "stranger",
         "facts": [fact("parcels.booked", &["note"])],
@@ -213,16 +217,16 @@ fn names_that_mean_nothing_are_found() {
     assert_eq!(found, expected);
 }
 
-/// Without an entry every question about ways from it would be answered by "there is none".
+/// Without an entry event, every path check would pass vacuously.
 #[test]
-fn a_catalogue_without_a_beginning_is_no_sound_one() {
+fn a_catalogue_without_an_entry_event_is_an_error() {
     let mut parcels = parcels();
     parcels["facts"][0]["outcome"] = json!(["effect"]);
     assert_eq!(wrong(&catalogue(vec![parcels, carrier()])), [pair("no-entry", "catalogue")]);
 }
 
 #[test]
-fn a_flow_that_its_services_cannot_keep_is_found() {
+fn a_flow_that_its_services_cannot_complete_is_found() {
     let mut all = catalogue(vec![parcels(), carrier()]);
     all.flows = serde_json::from_value(json!([{
         "name": "parcel", "entry": "parcels.booked", "terminal": ["parcels.delivered", "parcels.lost"],
@@ -240,7 +244,7 @@ fn drawings_have_every_node_and_edge_once() {
     let graph = Graph::new(&catalogue(vec![parcels(), carrier()]));
     let mermaid = draw::mermaid(&graph);
     let dot = draw::dot(&graph);
-    // book, withdraw, close, take: one arrow in for each but the first, one out for each event that they say.
+    // book, withdraw, close, take: one incoming arrow for each but the first, and one outgoing for each published event.
     let arrows = 3 + 5;
     assert_eq!(mermaid.matches("-->").count(), arrows, "{mermaid}");
     assert_eq!(dot.matches(" -> ").count(), arrows, "{dot}");
@@ -256,7 +260,7 @@ fn drawings_have_every_node_and_edge_once() {
 }
 
 #[test]
-fn the_text_says_who_hears_what() {
+fn the_text_lists_publishers_and_subscribers() {
     let text = Graph::new(&catalogue(vec![parcels(), carrier()])).to_string();
     let expected = "\
 parcels
@@ -290,14 +294,14 @@ fn a_folder_of_files_is_the_built_in_catalogue() {
 }
 
 #[test]
-fn a_reaction_to_a_newer_major_lifts_the_older_ones_that_are_published() {
+fn a_subscriber_of_a_newer_version_must_upcast_the_older_ones() {
     let mut parcels = parcels();
     let mut carrier = carrier();
     carrier["facts"]
         .as_array_mut()
         .unwrap()
         .push(json!({ "type": "carrier.refused.v2", "revision": 1, "outcome": ["failure"] }));
-    assert_eq!(wrong(&catalogue(vec![parcels.clone(), carrier.clone()])), [], "nobody has to move");
+    assert_eq!(wrong(&catalogue(vec![parcels.clone(), carrier.clone()])), [], "no subscriber has to upgrade");
     parcels["reactions"][0]["majors"] = json!([2]);
     let unlifted = pair("unlifted-major", "parcels/withdraw");
     assert_eq!(wrong(&catalogue(vec![parcels.clone(), carrier.clone()])), std::slice::from_ref(&unlifted));

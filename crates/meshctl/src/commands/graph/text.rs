@@ -1,4 +1,4 @@
-//! The graph as people read it.
+//! Renders the graph as plain text.
 
 use std::fmt;
 
@@ -17,8 +17,8 @@ impl fmt::Display for Graph {
             let rows: Vec<[String; 3]> =
                 self.speakers.iter().filter(|speaker| speaker.service == service).map(row).collect();
             f.write_str(&table("  ", rows))?;
-            for fact in self.facts.iter().filter(|fact| fact.service == service) {
-                writeln!(f, "  {}", about(self, fact))?;
+            for event in self.facts.iter().filter(|event| event.service == service) {
+                writeln!(f, "  {}", about(self, event))?;
             }
             writeln!(f)?;
         }
@@ -27,31 +27,34 @@ impl fmt::Display for Graph {
 }
 
 fn row(speaker: &Speaker) -> [String; 3] {
-    let on = speaker.on.as_deref().map_or("request or timer".to_owned(), |fact| format!("on {}", display_name(fact)));
-    let said: Vec<String> = speaker.emits.iter().map(|fact| display_name(fact)).collect();
-    let says =
-        if said.is_empty() { "publishes nothing".to_owned() } else { format!("publishes {}", said.join(" or ")) };
+    let on = speaker.on.as_deref().map_or("request or timer".to_owned(), |event| format!("on {}", display_name(event)));
+    let published: Vec<String> = speaker.emits.iter().map(|event| display_name(event)).collect();
+    let publishes = if published.is_empty() {
+        "publishes nothing".to_owned()
+    } else {
+        format!("publishes {}", published.join(" or "))
+    };
     let bound = speaker.at_most_per_key.map(|times| format!(", at most {times} for a key")).unwrap_or_default();
-    [speaker.name.clone(), on, says + &bound]
+    [speaker.name.clone(), on, publishes + &bound]
 }
 
-/// Its parts, what undoes it, who subscribes to it.
-fn about(graph: &Graph, fact: &FactNode) -> String {
-    let mut parts: Vec<String> = fact.outcome.iter().map(|part| word(*part).to_owned()).collect();
-    parts.extend(fact.undone_by.iter().map(|undo| format!("undone by {}", display_name(undo))));
-    if let [_, _, ..] = fact.majors[..] {
-        let majors: Vec<String> = fact.majors.iter().map(|major| format!("v{major}")).collect();
+/// Describes an event: its roles, its undo event and its subscribers.
+fn about(graph: &Graph, event: &FactNode) -> String {
+    let mut parts: Vec<String> = event.outcome.iter().map(|role| word(*role).to_owned()).collect();
+    parts.extend(event.undone_by.iter().map(|undo| format!("undone by {}", display_name(undo))));
+    if let [_, _, ..] = event.majors[..] {
+        let majors: Vec<String> = event.majors.iter().map(|major| format!("v{major}")).collect();
         parts.push(format!("published as {}", majors.join("+")));
     }
-    let hearers: Vec<String> =
-        graph.hearing(&fact.fact).map(|hearer| format!("{}/{}", hearer.service, hearer.name)).collect();
-    let heard = if hearers.is_empty() { "nobody".to_owned() } else { hearers.join(", ") };
-    format!("{} ({}), consumed by {heard}", display_name(&fact.fact), parts.join(", "))
+    let subscribers: Vec<String> =
+        graph.hearing(&event.fact).map(|subscriber| format!("{}/{}", subscriber.service, subscriber.name)).collect();
+    let consumers = if subscribers.is_empty() { "nobody".to_owned() } else { subscribers.join(", ") };
+    format!("{} ({}), consumed by {consumers}", display_name(&event.fact), parts.join(", "))
 }
 
-/// The part in a word, as in the catalogue.
-pub(crate) fn word(part: OutcomeKind) -> &'static str {
-    match part {
+/// The name of an event role, as in the catalogue.
+pub(crate) fn word(role: OutcomeKind) -> &'static str {
+    match role {
         OutcomeKind::Entry => "entry",
         OutcomeKind::Note => "note",
         OutcomeKind::Effect => "effect",
@@ -61,26 +64,26 @@ pub(crate) fn word(part: OutcomeKind) -> &'static str {
     }
 }
 
-/// The cycles, each with what ends it.
+/// Writes each cycle with the bounds that end it.
 pub(super) fn cycles(f: &mut fmt::Formatter<'_>, cycles: &[Cycle]) -> fmt::Result {
     for cycle in cycles {
-        let facts: Vec<String> = cycle.facts.iter().map(|fact| display_name(fact)).collect();
+        let events: Vec<String> = cycle.facts.iter().map(|event| display_name(event)).collect();
         let ends: Vec<String> = cycle
             .ended_by
             .iter()
             .map(|bound| {
-                let said: Vec<String> = bound.facts.iter().map(|fact| display_name(fact)).collect();
+                let published: Vec<String> = bound.facts.iter().map(|event| display_name(event)).collect();
                 let times = bound.at_most_per_key;
                 format!(
                     "{} of {}/{}, published at most {times} for a key",
-                    said.join(", "),
+                    published.join(", "),
                     bound.service,
                     bound.subscriber
                 )
             })
             .collect();
         let ended = if cycle.ends { format!("ended by {}", ends.join("; ")) } else { "nothing ends it".to_owned() };
-        writeln!(f, "cycle of {}: {ended}", facts.join(" and "))?;
+        writeln!(f, "cycle of {}: {ended}", events.join(" and "))?;
     }
     Ok(())
 }

@@ -19,8 +19,8 @@ pub struct Keys {
     /// The folder for the seeds, <USER>.nk, readable only by you; existing seeds are kept
     #[arg(value_name = "FOLDER")]
     seeds: PathBuf,
-    /// Only this user, who need not be in users.json; may be repeated [default: all in users.json, and
-    /// everybody who has a seed in the folder]
+    /// Only this user, which need not be in users.json; may be repeated [default: all users in users.json or with a seed in the
+    /// folder]
     #[arg(long, value_name = "NAME")]
     user: Vec<String>,
     #[command(flatten)]
@@ -40,28 +40,29 @@ struct Authorization {
 }
 
 impl Keys {
-    /// Whether flags say who the users are.
+    /// Whether the flags define the users.
     pub(super) fn names_users(&self) -> bool {
         !self.user.is_empty() || self.folder.dir.is_some()
     }
 }
 
-/// Makes what is missing and prints the public keys.
+/// Generates the missing seeds and prints the public keys.
 ///
 /// # Errors
 /// When a seed cannot be read or written.
 pub(super) fn run(Keys { seeds, user, folder }: &Keys, sources: &Sources) -> anyhow::Result<Outcome> {
     let users = match user.as_slice() {
-        [] => everybody(seeds, super::declaration(folder, sources)?.users.into_iter().map(|user| user.name))?,
+        [] => all_users(seeds, super::declaration(folder, sources)?.users.into_iter().map(|user| user.name))?,
         chosen => chosen.to_vec(),
     };
-    // A file for Helm either way.
+    // Always JSON, because the output is a Helm values file.
     Format::Json.print(&values(seeds, users)?)?;
     Ok(Outcome::Yes)
 }
 
-/// The output replaces the server's users, so a key that is left out would lock its user out.
-fn everybody(seeds: &Path, declared: impl Iterator<Item = String>) -> anyhow::Result<Vec<String>> {
+/// The declared users plus all that have a seed. The output replaces the server's users, so an omitted key would lock its user
+/// out.
+fn all_users(seeds: &Path, declared: impl Iterator<Item = String>) -> anyhow::Result<Vec<String>> {
     let mut users = if seeds.exists() { Seeds(seeds).users()? } else { BTreeSet::new() };
     users.extend(declared);
     Ok(users.into_iter().collect())
@@ -92,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_is_made_once_and_for_its_owner_alone() {
+    fn a_seed_is_generated_once_and_readable_only_by_its_owner() {
         let home = tempfile::tempdir().unwrap();
         let seeds = home.path().join("keys");
         let users = || vec!["orders".to_owned(), "operator".to_owned()];
@@ -111,14 +112,14 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         values(home.path(), vec!["loyalty".to_owned()]).unwrap();
         Seeds(home.path()).create("orders", Key::Next).unwrap();
-        let users = everybody(home.path(), ["orders".to_owned()].into_iter()).unwrap();
+        let users = all_users(home.path(), ["orders".to_owned()].into_iter()).unwrap();
         let keys = values(home.path(), users).unwrap().authorization.public_keys;
         let counted: Vec<_> = keys.iter().map(|(user, keys)| (user.as_str(), keys.len())).collect();
         assert_eq!(counted, [("loyalty", 1), ("orders", 2)]);
     }
 
     #[test]
-    fn a_file_that_is_no_seed_is_left_alone() {
+    fn an_invalid_seed_file_is_not_overwritten() {
         let home = tempfile::tempdir().unwrap();
         fs::write(home.path().join("orders.nk"), "mine\n").unwrap();
         let error = values(home.path(), vec!["orders".to_owned()]).unwrap_err().to_string();

@@ -73,7 +73,7 @@ impl Retry {
             work.add(self.order.begin(broker, &preview.service, Endpoint::OutboxRetry.name(), details).await);
         }
         let all_right = work.tell(format)?;
-        missing.ended(Outcome::from_answer(all_right && !previews.are_cut()))
+        missing.ended(Outcome::from_answer(all_right && !previews.are_truncated()))
     }
 
     async fn found(&self, broker: &Broker) -> anyhow::Result<Asked<()>> {
@@ -86,8 +86,8 @@ impl Retry {
 }
 
 impl Previews {
-    /// Whether more was given up than one retry takes: the rest stays.
-    fn are_cut(&self) -> bool {
+    /// Whether more events failed than one retry can process, so that some will remain.
+    fn are_truncated(&self) -> bool {
         self.0.iter().any(|preview| preview.content.more)
     }
 }
@@ -96,12 +96,12 @@ impl fmt::Display for Previews {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for preview in &self.0 {
             let Reply { service, content: RetryPreview { eligible, included, more, .. }, .. } = &preview.parsed;
-            writeln!(f, "{service}: {eligible} to put back")?;
+            writeln!(f, "{service}: {eligible} to retry")?;
             if *included > 0 {
-                writeln!(f, "  {included} of them before those in their keys")?;
+                writeln!(f, "  {included} of them included as earlier events of the same keys")?;
             }
             if *more {
-                writeln!(f, "  there are more than one retry takes: repeat it afterwards")?;
+                writeln!(f, "  more events match than one retry can process: run it again afterwards")?;
             }
         }
         Ok(())
@@ -113,22 +113,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_one_retry_does_not_take_is_said_and_stays() {
+    fn a_truncated_preview_is_reported() {
         let preview = |more: bool| -> Preview {
             let preview = json!({
                 "service": "orders", "action": "retry", "token": null, "eligible": 7, "included": 2, "more": more
             });
             serde_json::from_value(preview).unwrap()
         };
-        assert!(!Previews(vec![preview(false)]).are_cut());
+        assert!(!Previews(vec![preview(false)]).are_truncated());
         let cut = Previews(vec![preview(false), preview(true)]);
-        assert!(cut.are_cut());
+        assert!(cut.are_truncated());
         let expected = "\
-orders: 7 to put back
-  2 of them before those in their keys
-orders: 7 to put back
-  2 of them before those in their keys
-  there are more than one retry takes: repeat it afterwards
+orders: 7 to retry
+  2 of them included as earlier events of the same keys
+orders: 7 to retry
+  2 of them included as earlier events of the same keys
+  more events match than one retry can process: run it again afterwards
 ";
         assert_eq!(cut.to_string(), expected);
     }

@@ -33,12 +33,12 @@ pub struct Why {
 
 type Explanation = Received<Reply<outbox::Explanation>>;
 
-/// The answers of those that know anything of it.
+/// The replies of the services that know the event or key.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 struct Explanations {
     known: Vec<Explanation>,
-    /// Whether a key was asked about. What of it was sent is no part of the answer, however well it is known.
+    /// Whether the query was by key. Such a reply omits the events that were already published.
     #[serde(skip)]
     about_key: bool,
 }
@@ -59,8 +59,10 @@ impl Why {
 impl fmt::Display for Explanations {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.known.is_empty(), self.about_key) {
-            (true, true) => f.write_str("nothing of this key waits"),
-            (true, false) => f.write_str("nothing of it waits: it was never committed, or was sent and is forgotten"),
+            (true, true) => f.write_str("no event of this key is pending"),
+            (true, false) => f.write_str(
+                "the event is not pending: it was never committed, or was published and its record has expired",
+            ),
             (false, _) => self.known.iter().try_for_each(|explanation| writeln!(f, "{explanation}")),
         }
     }
@@ -80,14 +82,14 @@ impl fmt::Display for Explanation {
     }
 }
 
-/// `json` is the event as it was received, for a cause that only a newer service knows.
+/// Describes an event's status. `json` is the event as received, for a cause that only a newer service knows.
 fn status(event: &Event, json: &Value) -> String {
     let waiting = seconds(event.waiting_seconds);
     let error = Escaped(event.last_error.as_deref().unwrap_or("no error recorded"));
     let held_by = event.held_by.map(|event| event.to_string()).unwrap_or_default();
     match event.cause {
         Cause::Sent => {
-            format!("sent after {waiting}, number {} of the stream", event.stream_sequence.unwrap_or_default())
+            format!("sent after {waiting}, stream sequence {}", event.stream_sequence.unwrap_or_default())
         }
         Cause::GivenUp => format!("retries exhausted after {} attempts: {error}", event.attempts),
         Cause::BehindGivenUp => {
@@ -106,8 +108,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_fact_says_what_it_waits_for() {
-        let fact = |n: u128, cause: &str, held_by: Option<u128>| {
+    fn each_event_is_shown_with_what_blocks_it() {
+        let event = |n: u128, cause: &str, held_by: Option<u128>| {
             json!({
                 "event_id": Uuid::from_u128(n), "event_type": "t", "place": "outbox", "cause": cause,
                 "held_by": held_by.map(Uuid::from_u128), "attempts": 10, "last_error": "too large",
@@ -116,7 +118,7 @@ mod tests {
         };
         let explanation: Explanation = serde_json::from_value(json!({
             "service": "orders", "key": "k1", "lease": { "bucket_group": 3, "owner": null, "label": null },
-            "facts": [fact(1, "given_up", None), fact(2, "behind_given_up", Some(1))]
+            "facts": [event(1, "given_up", None), event(2, "behind_given_up", Some(1))]
         }))
         .unwrap();
         let expected = "\
@@ -141,9 +143,9 @@ orders: key k1, bucket group 3 published by nobody
     }
 
     #[test]
-    fn nothing_of_a_key_waits_when_all_of_it_was_sent() {
-        let told = |about_key| Explanations { known: Vec::new(), about_key }.to_string();
-        assert_eq!(told(true), "nothing of this key waits");
-        assert!(told(false).contains("never committed"));
+    fn a_fully_published_key_has_nothing_pending() {
+        let render = |about_key| Explanations { known: Vec::new(), about_key }.to_string();
+        assert_eq!(render(true), "no event of this key is pending");
+        assert!(render(false).contains("never committed"));
     }
 }

@@ -1,4 +1,4 @@
-//! Whether today's contracts read the events of a file.
+//! Checks that the current contracts can read the events in a file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -17,16 +17,16 @@ pub(super) struct Contracts {
     schemas: BTreeMap<String, jsonschema::Validator>,
     /// Types that a service of the catalogue publishes or consumes.
     listed: BTreeSet<String>,
-    /// Services whose catalogue entry lists all that they publish.
+    /// Services whose catalogue entry lists every event that they publish.
     publishers: BTreeSet<String>,
 }
 
-/// What is worth saying about a file that can be replayed.
+/// Problems in a file that do not prevent a replay.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// What the file lacks, beside the gaps that it lists.
+    /// Gaps in addition to those that the file lists.
     pub(super) gaps: Vec<String>,
-    /// Events that break their schema.
+    /// Events that violate their schema.
     pub(super) unreadable: Vec<String>,
 }
 
@@ -34,7 +34,7 @@ impl Contracts {
     pub(super) fn of(project: &Project, catalogue: &Catalogue) -> anyhow::Result<Self> {
         let mut schemas = BTreeMap::new();
         if project.contracts.join("schemas").is_dir() {
-            // Sorted by revision, so the newest stays.
+            // The files are sorted by revision, so the newest wins.
             for file in ContractFolder::read(&project.contracts)?.schemas {
                 let schema = jsonschema::options().should_validate_formats(true).build(&file.schema);
                 let schema = schema.map_err(|error| Failure::usage(format!("{}: {error}", file.name)))?;
@@ -50,19 +50,21 @@ impl Contracts {
     }
 
     /// # Errors
-    /// A usage error for an event type that the project should know and does not.
+    /// A usage error for an unknown event type from one of the project's own services.
     pub(super) fn check(&self, path: &Path, capture: &Capture) -> anyhow::Result<Findings> {
         let (mut findings, mut foreign) = (Findings::default(), BTreeSet::new());
         for flow in &capture.flows {
             let line = |event: &StoredEvent| capture.lines.get(&event.id()).copied().unwrap_or_default();
             for event in &flow.events {
                 let (name, line) = (event.metadata().event_type.to_string(), line(event));
-                // An event that was a dead letter in production is in the file because it cannot be read.
+                // Skip an event that was dead-lettered in production: it may have been captured because it is unreadable.
                 if failed(flow, event) {
                     continue;
                 }
                 if let Some(schema) = self.schemas.get(&name) {
-                    findings.unreadable.extend(breach(schema, event).map(|why| format!("line {line}: {name}: {why}")));
+                    findings
+                        .unreadable
+                        .extend(violation(schema, event).map(|why| format!("line {line}: {name}: {why}")));
                 } else if !self.listed.contains(&name) {
                     if self.publishers.contains(event.service()) {
                         return Err(Failure::usage(format!(
@@ -92,7 +94,7 @@ fn failed(flow: &Flow, event: &StoredEvent) -> bool {
     flow.deliveries.iter().any(|delivery| delivery.event == event.occurrence() && delivery.ending.is_failure())
 }
 
-fn breach(schema: &jsonschema::Validator, event: &StoredEvent) -> Option<String> {
+fn violation(schema: &jsonschema::Validator, event: &StoredEvent) -> Option<String> {
     if let Err(error) = envelope::profile::check(&event.raw().body) {
         return Some(error.to_string());
     }

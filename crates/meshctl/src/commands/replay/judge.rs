@@ -1,4 +1,4 @@
-//! How a flow stands against its declaration.
+//! Evaluates a flow against its declaration.
 
 use replay::{Flow, Services};
 
@@ -11,7 +11,7 @@ use crate::project::catalogue::Catalogue;
 /// The timeline of a flow that a declaration covers.
 fn declared(flow: &Flow, catalogue: &Catalogue) -> Option<Timeline> {
     let events = flow.events.iter().zip(1..);
-    let events = events.filter_map(|(event, place)| StoredFact::new(place, event.stored_at(), event.raw()).ok());
+    let events = events.filter_map(|(event, sequence)| StoredFact::new(sequence, event.stored_at(), event.raw()).ok());
     Timeline::new(flow.id, events.collect(), &catalogue.flows, clock::now()).filter(|timeline| timeline.kind.is_some())
 }
 
@@ -23,7 +23,7 @@ fn owed(step: &Expected) -> String {
     format!("{} owes {}, because of {}", step.owner, names(&step.expect, " or "), names(&step.because_of, " and "))
 }
 
-/// In a few words; none for a flow that is not declared.
+/// Summarises the flow's state in a few words; `None` for an undeclared flow.
 pub(super) fn state(flow: &Flow, catalogue: &Catalogue) -> Option<String> {
     let timeline = declared(flow, catalogue)?;
     Some(if timeline.finished {
@@ -33,7 +33,7 @@ pub(super) fn state(flow: &Flow, catalogue: &Catalogue) -> Option<String> {
     })
 }
 
-/// Why a mutated run did not end well.
+/// Lists the reasons why a mutated run failed.
 pub(super) fn problems(captured: &Flow, replayed: &Flow, catalogue: &Catalogue, services: &Services) -> Vec<String> {
     let mut problems = Vec::new();
     for delivery in replayed.deliveries.iter().filter(|delivery| delivery.ending.is_failure()) {
@@ -46,7 +46,7 @@ pub(super) fn problems(captured: &Flow, replayed: &Flow, catalogue: &Catalogue, 
         problems.push("it has no event".to_owned());
     }
     let Some(timeline) = declared(replayed, catalogue) else { return problems };
-    // The events of a service that does not run cannot follow a flow that takes another way, so the end may be missing.
+    // Captured events of a service that is not running cannot adapt to a flow that takes another path, so the end may be missing.
     let all_run = captured.events.iter().all(|event| services.contains_key(event.service()));
     let steps = timeline.expected.iter().filter(|step| all_run || services.contains_key(&step.owner));
     problems.extend(steps.map(owed));
@@ -60,7 +60,7 @@ pub(super) fn problems(captured: &Flow, replayed: &Flow, catalogue: &Catalogue, 
     problems
 }
 
-/// Whether a declaration says how the flow has to end.
+/// Whether a declaration defines how the flow must end.
 pub(super) fn is_declared(flow: &Flow, catalogue: &Catalogue) -> bool {
     declared(flow, catalogue).is_some()
 }

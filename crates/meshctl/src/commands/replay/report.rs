@@ -1,4 +1,4 @@
-//! What `replay` prints.
+//! The report that `replay` prints.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -11,13 +11,13 @@ use super::contracts::Findings;
 use crate::base::output::Escaped;
 use crate::client::target::DevRecord;
 
-/// The text shows so many flows, or failed runs, of one file. JSON has all.
+/// The maximum number of flows, or failed runs, that the text shows for one file. JSON has all.
 const SHOWN_MAX: usize = 5;
 
-/// All files.
+/// The results of all files.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
-    /// What the exit code says.
+    /// Whether all files passed; determines the exit code.
     pub(crate) passed: bool,
     files: Vec<FileReport>,
     /// The sandbox, with `--keep`.
@@ -33,7 +33,7 @@ pub(super) struct Kept {
     pub(super) record: DevRecord,
 }
 
-/// One file.
+/// The results of one file.
 #[derive(Debug, Serialize)]
 pub(super) struct FileReport {
     pub(super) file: PathBuf,
@@ -41,20 +41,20 @@ pub(super) struct FileReport {
     pub(super) updated: bool,
     flow_count: usize,
     event_count: usize,
-    /// What the file lacks.
+    /// Data that is missing from the file.
     pub(super) gaps: Vec<String>,
-    /// Events that today's schemas refuse.
+    /// Events that the current schemas reject.
     unreadable: Vec<String>,
     runs: u64,
     runs_passed: u64,
-    /// Of the first run that differs, else of the first.
+    /// The flows of the first run that differs, or else of the first run.
     flows: Vec<FlowReport>,
-    /// Of the mutated runs.
+    /// The seeds of the mutated runs.
     seeds: Vec<u64>,
     failed_runs: Vec<FailedRun>,
 }
 
-/// A flow that did not end well in a mutated run.
+/// A flow that failed in a mutated run.
 #[derive(Debug, Serialize)]
 pub(super) struct FailedRun {
     pub(super) seed: u64,
@@ -68,13 +68,13 @@ impl Report {
         Self { passed: files.iter().all(|file| file.passed), files, sandbox: None }
     }
 
-    /// The same with another name for its file, whose real place is of no use to a reader.
-    pub(crate) fn calling_the_file(mut self, name: &str) -> Self {
+    /// Replaces the file's name in the report, for a file whose real path is useless to the reader.
+    pub(crate) fn with_display_name(mut self, name: &str) -> Self {
         self.files.iter_mut().for_each(|file| file.file = name.into());
         self
     }
 
-    /// Without a run, the contracts decide.
+    /// The report of `--dry`: a file passes if the contracts can read it.
     pub(super) fn dry(files: Vec<FileReport>) -> Self {
         Self::new(files.into_iter().map(|file| FileReport { passed: file.unreadable.is_empty(), ..file }).collect())
     }
@@ -136,7 +136,7 @@ impl FileReport {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // What differs comes first.
+        // Print the failed files first.
         let (passed, failed): (Vec<_>, Vec<_>) = self.files.iter().partition(|file| file.passed);
         for file in failed.into_iter().chain(passed) {
             file.details(f, self.files.len() == 1)?;

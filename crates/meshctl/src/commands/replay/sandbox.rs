@@ -1,4 +1,4 @@
-//! The private servers of a replay, and a fresh mesh on them for each run.
+//! Starts the private servers of a replay, and a fresh mesh on them for each run.
 
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -35,7 +35,7 @@ pub(super) struct Load {
     file: PathBuf,
 }
 
-/// What all runs of a replay share. Dropping it ends everything; so does the end of this process, however it comes.
+/// The resources that all runs of a replay share. Its processes end when it is dropped, or when this process exits in any way.
 #[derive(Debug)]
 pub(super) struct Servers {
     postgres: Option<Postgres>,
@@ -65,7 +65,7 @@ impl Load {
         readable.map_err(|error| Failure::usage(format!("cannot read {}: {error}", self.file.display())))
     }
 
-    /// By psql, so that the output of pg_dump works as it is.
+    /// Runs the SQL file with psql, so that pg_dump output works unchanged.
     async fn run(&self, postgres: &Postgres, url: &str) -> anyhow::Result<()> {
         let mut psql = tokio::process::Command::new(postgres.programs().join("psql"));
         psql.args(["--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--single-transaction", "--dbname", url]);
@@ -90,7 +90,7 @@ impl Servers {
                 ));
             }
         }
-        // Nothing here outlives this process, so nothing has to reach the disk.
+        // The data does not outlive this process, so fsync is unnecessary.
         let postgres = match project.services.iter().any(|service| service.database) {
             true => Some(Postgres::start(PostgresOptions::new().without_fsync()).await?),
             false => None,
@@ -105,13 +105,13 @@ impl Servers {
         })
     }
 
-    /// A mesh with an empty stream and empty databases. The one before it has to be dropped.
+    /// Starts a mesh with an empty stream and empty databases. The previous mesh must have been dropped.
     pub(super) async fn open(&mut self) -> anyhow::Result<SteppedMesh> {
         self.runs += 1;
         let injector = NatsUser::new(INJECTOR).publish(["evt.>"]).subscribe(["_INBOX.>"]);
         let users = nats_users(&self.declaration.users).into_iter().chain([injector]);
         let nats = Nats::start(NatsOptions::new().default_sync().users(users).tokens()).await?;
-        // The server is ours, and its end is no news.
+        // Do not report a lost connection: this process stops the server itself.
         let operator =
             Broker::connect_with(&Target::of_run(record(&nats, &[])?, "the sandbox"), OPERATOR, || ()).await?;
         let applied = streams::apply(&operator, &self.declaration).await.context("cannot apply nats/")?;
@@ -119,7 +119,7 @@ impl Servers {
         let begun = try_join_all(self.launches.iter().map(|launch| self.begin(launch, &nats))).await?;
         let (replicas, relays): (Vec<_>, Vec<_>) = begun.into_iter().unzip();
         let relays: Vec<Replica> = relays.into_iter().flatten().collect();
-        // A program that is not stepped has only a moment to publish.
+        // Wait for the relays, because a program that is not stepped has only a short time to publish.
         let http = probes()?;
         try_join_all(relays.iter().map(|relay| relay.ready(&http))).await?;
         let injector = async_nats::jetstream::new(nats.connect(INJECTOR).await?);
@@ -137,7 +137,7 @@ impl Servers {
         Ok(mesh)
     }
 
-    /// The process of a service, and that of its relay if it has one.
+    /// Starts a service's process, and its relay if it has one.
     async fn begin(&self, launch: &Launch, nats: &Nats) -> anyhow::Result<(Replica, Option<Replica>)> {
         let name = &launch.service.name;
         let files = self.directory.path().join(format!("run-{}", self.runs));
@@ -160,12 +160,12 @@ impl Servers {
             plan.database_url = Some(postgres.url_for(&postgres_name(name), &database(name, self.runs)));
             plan.migrate().await?;
         }
-        // Not `serve`, which would offer to take the service's steps.
+        // Use `relay`, because `serve` would answer the replay requests meant for the service.
         let relay = plan.relay("relay")?.map(|relay| relay.begin(Port::take(None)?)).transpose()?;
         Ok((plan.begin(Port::take(None)?)?, relay))
     }
 
-    /// Lets other commands find the mesh, as they find a `dev` run, for as long as the result lives.
+    /// Makes the mesh discoverable by other commands, like a `dev` run, until the returned lock is dropped.
     pub(super) async fn announce(&self, mesh: &SteppedMesh, report: &mut Report) -> anyhow::Result<RunLock> {
         let (state_dir, record) = (self.directory.path().to_owned(), record(&mesh.nats, &mesh.replicas)?);
         let lock = StateDir::new(&state_dir).lock().await?;

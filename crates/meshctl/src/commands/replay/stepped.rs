@@ -1,7 +1,7 @@
-//! A mesh of real processes that takes one step at a time.
+//! Drives a mesh of real processes one step at a time.
 //!
-//! A service of the runtime is told each step over NATS, and its relay publishes as in production. Any other program
-//! consumes from the stream, and each step waits until it has acknowledged everything.
+//! A service built on the runtime receives each step over NATS, and its relay publishes as in production. Any other program
+//! consumes from the stream, and each step waits until that program has acknowledged everything.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::commands::dev::replica::Replica;
 use crate::commands::flows::read::STREAM;
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// All attempts of a handler that runs into its time-out.
+/// Long enough for all attempts of a handler that times out.
 const STEP_WITHIN: Duration = Duration::from_secs(360);
 const AT_REST_WITHIN: Duration = Duration::from_secs(30);
 /// How long a program that is not stepped may take to publish after it has acknowledged.
@@ -29,7 +29,7 @@ const PUBLISHES_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(super) struct SteppedMesh {
-    // Dropped before the server that they talk to.
+    // The services are dropped before the server that they connect to.
     pub(super) replicas: Vec<Replica>,
     /// `meshctl relay`, beside the services that publish through SQL.
     pub(super) relays: Vec<Replica>,
@@ -56,12 +56,13 @@ impl SteppedMesh {
         Ok(mesh)
     }
 
-    /// The description of a service that can be stepped; none for one that pulls from its consumer, or has none.
+    /// Waits until a service is ready. Returns its description if it can be stepped, and `None` if it pulls from its consumer
+    /// or has none.
     async fn ready(&self, replica: &Replica) -> anyhow::Result<Option<Description>> {
         let (name, begun) = (replica.service(), Instant::now());
         let ready = wait::until(name, READY_WITHIN, || async {
             if let Some(status) = replica.process().exit_status() {
-                return Ok(Err(anyhow::anyhow!("{name} ended with {status}:\n{}", replica.last_words())));
+                return Ok(Err(anyhow::anyhow!("{name} ended with {status}:\n{}", replica.recent_log())));
             }
             match self.request(name, &Request::Describe).await {
                 Ok(Reply::Described(description)) => return Ok(Ok(Some(description))),
@@ -75,7 +76,7 @@ impl SteppedMesh {
                 _ => Err("it neither takes steps nor pulls from its consumer".to_owned()),
             }
         });
-        ready.await.map_err(|late| anyhow::anyhow!("{late}:\n{}", replica.last_words()))?
+        ready.await.map_err(|late| anyhow::anyhow!("{late}:\n{}", replica.recent_log()))?
     }
 
     async fn request(&self, service: &str, request: &Request) -> anyhow::Result<Reply> {
@@ -96,7 +97,7 @@ impl SteppedMesh {
         self.replicas.iter().find(|replica| replica.service() == service).context("no such service")
     }
 
-    /// Waits until the programs that are not stepped have acknowledged all that is in the stream.
+    /// Waits until the programs that are not stepped have acknowledged every event in the stream.
     async fn at_rest(&self) -> anyhow::Result<()> {
         for (name, _) in self.services.iter().filter(|(_, description)| description.is_none()) {
             let acknowledged = wait::until("its acknowledgements", AT_REST_WITHIN, || async {
@@ -108,7 +109,7 @@ impl SteppedMesh {
                 }
             });
             let replica = self.replica(name)?;
-            acknowledged.await.map_err(|late| anyhow::anyhow!("{name}: {late}:\n{}", replica.last_words()))?;
+            acknowledged.await.map_err(|late| anyhow::anyhow!("{name}: {late}:\n{}", replica.recent_log()))?;
         }
         Ok(())
     }
@@ -127,18 +128,18 @@ impl Sandbox for SteppedMesh {
         tokio::select! {
             reply = self.request(service, &request) => reply.with_context(|| format!("{service} does not answer")),
             Ok(status) = process.wait_exit(STEP_WITHIN) => {
-                anyhow::bail!("{service} ended with {status}:\n{}", replica.last_words())
+                anyhow::bail!("{service} ended with {status}:\n{}", replica.recent_log())
             }
         }
     }
 
     async fn ask_and_kill(&mut self, service: &str, request: Request, after: Duration) -> anyhow::Result<()> {
         let replica = self.replica(service)?;
-        // Whether it has answered by then makes no difference: the answer is lost, as an acknowledgement would be.
+        // Discard any reply, as a crash would lose an acknowledgement.
         let _ = tokio::time::timeout(after, self.request(service, &request)).await;
         replica.process().kill9().await;
         replica.restart()?;
-        // The server may still route a request to the dead process, where nobody would ever answer it.
+        // Retry with a timeout: the server may still route a request to the dead process, which never answers.
         let answers = wait::until("the new process", READY_WITHIN, || async {
             let ready = tokio::time::timeout(PUBLISHES_WITHIN, self.ready(replica)).await;
             ready.map_err(|_| "no answer")
@@ -157,7 +158,7 @@ impl Sandbox for SteppedMesh {
         self.at_rest().await?;
         if patient {
             let next = || async { event_at(&self.operator, self.collected + 1).await.ok().flatten().ok_or("no event") };
-            // That none comes is an answer too.
+            // A timeout is not an error: the program may publish nothing.
             let _ = wait::until("an event", PUBLISHES_WITHIN, next).await;
             self.at_rest().await?;
         }
@@ -165,7 +166,7 @@ impl Sandbox for SteppedMesh {
         while let Some(event) = event_at(&self.operator, self.collected + 1).await? {
             self.collected += 1;
             events.push(
-                event.with_context(|| format!("message {} of the sandbox's stream is no event", self.collected))?,
+                event.with_context(|| format!("message {} of the sandbox's stream is not an event", self.collected))?,
             );
         }
         Ok(events)

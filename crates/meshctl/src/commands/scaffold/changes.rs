@@ -1,4 +1,4 @@
-//! What a scaffold writes: all of it, or nothing when a file is in the way.
+//! Collects a scaffold's file changes and writes them, or writes nothing if a new file already exists.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -19,11 +19,11 @@ pub(super) struct Changes {
     root: PathBuf,
     created: BTreeMap<PathBuf, String>,
     edited: BTreeMap<PathBuf, String>,
-    /// What the user does next.
+    /// The next steps to suggest to the user.
     pub(super) next: String,
 }
 
-/// What was written. Paths are relative to `root`.
+/// The files that were written. Paths are relative to `root`.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
     pub(super) root: PathBuf,
@@ -38,12 +38,12 @@ impl Changes {
         Self { root: root.to_owned(), created: BTreeMap::new(), edited: BTreeMap::new(), next: String::new() }
     }
 
-    /// A new file; a relative path is below the root.
+    /// Adds a new file; a relative path is resolved against the root.
     pub(super) fn create(&mut self, path: impl AsRef<Path>, text: impl Into<String>) {
         self.created.insert(self.root.join(path), text.into());
     }
 
-    /// Adds to a file, which keeps its byte order mark and its line ends. Rust that was formatted stays formatted.
+    /// Edits a file, preserving its byte order mark and line endings. Rust code is reformatted if it was formatted before.
     pub(super) fn edit(
         &mut self,
         path: impl AsRef<Path>,
@@ -70,7 +70,7 @@ impl Changes {
     pub(super) fn write(self) -> anyhow::Result<Report> {
         let relative = |path: &PathBuf| path.strip_prefix(&self.root).unwrap_or(path).to_owned();
         refuse_existing(self.created.keys().cloned())?;
-        // Rust comes last, since a new project brings the settings of rustfmt with it.
+        // Write Rust files last, because formatting them needs the new project's rustfmt settings.
         let (rust, others): (Vec<_>, Vec<_>) = self.created.iter().partition(|(path, _)| is_rust(path));
         for (path, text) in others.into_iter().chain(rust) {
             let tidy = if is_rust(path) { formatted(&self.root, text) } else { None };
@@ -85,7 +85,7 @@ impl Changes {
     }
 }
 
-/// A usage error that names those of the paths that exist. A link that leads nowhere exists too.
+/// Fails with a usage error that lists the paths which exist, including dangling symlinks.
 pub(super) fn refuse_existing(paths: impl IntoIterator<Item = PathBuf>) -> anyhow::Result<()> {
     let taken = paths.into_iter().filter(|path| path.symlink_metadata().is_ok());
     let taken: String = taken.map(|path| format!("\n  {}", path.display())).collect();

@@ -1,4 +1,4 @@
-//! `new event`.
+//! `new event`: generates an event type and registers it with its service.
 
 use std::path::PathBuf;
 
@@ -60,7 +60,8 @@ impl NewEvent {
         Ok(changes)
     }
 
-    /// The events of one flow share their key, so a new event takes that of the others: its own service's first.
+    /// Chooses the key field. The events of a flow share a key, so the default is that of an existing event, preferably of the
+    /// same service.
     fn key_field(&self, project: &Project) -> anyhow::Result<(String, String)> {
         let mut events = published(project)?;
         events.sort_by_key(|event| event.event_type.domain != self.service);
@@ -76,7 +77,7 @@ impl NewEvent {
     }
 }
 
-/// Adds a module to the crate of events and re-exports its type. Returns the new file.
+/// Adds a module to the `events` crate and re-exports its type. Returns the new file.
 pub(super) fn add_module(
     changes: &mut Changes,
     project: &Project,
@@ -96,14 +97,14 @@ pub(super) fn add_module(
     Ok(path)
 }
 
-/// Whether the root of the crate of events has a type of this name.
+/// Whether the root of the `events` crate has a type of this name.
 pub(super) fn exports(project: &Project, camel: &str) -> anyhow::Result<bool> {
     let text = read(&project.root.join(EVENTS))?;
     let code = text.lines().filter(|line| !line.trim_start().starts_with("//"));
-    Ok(code.flat_map(|line| line.split(|letter: char| !letter.is_alphanumeric())).any(|word| word == camel))
+    Ok(code.flat_map(|line| line.split(|character: char| !character.is_alphanumeric())).any(|word| word == camel))
 }
 
-/// Every major of every event in the project's catalogue.
+/// Every major version of every event in the project's catalogue.
 pub(super) fn published(project: &Project) -> anyhow::Result<Vec<FactEntry>> {
     Ok(project.catalogue()?.services.into_iter().flat_map(|entry| entry.facts).collect())
 }

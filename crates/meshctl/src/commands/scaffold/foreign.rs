@@ -1,4 +1,4 @@
-//! A Rust type for reading an event that has none in this project, made from its schema.
+//! Generates a Rust type from the schema of an event that has no type in this project.
 
 use std::fmt::Write;
 

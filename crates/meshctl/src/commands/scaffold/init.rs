@@ -1,4 +1,4 @@
-//! `init`: a new project.
+//! `init`: creates a new project.
 
 use std::path::{Path, PathBuf};
 
@@ -39,7 +39,7 @@ pub struct Init {
 }
 
 impl Init {
-    /// The project for a service that is asked for outside any.
+    /// The arguments for creating a project when `new service` runs outside one.
     pub(super) fn around(service: &NewService) -> Self {
         let NewService { name, mesh, no_database } = service.clone();
         Self { folder: PathBuf::from("."), mesh, service: Some(name), no_database }
@@ -48,7 +48,7 @@ impl Init {
     /// Creates the project. Nothing is built.
     ///
     /// # Errors
-    /// A usage error when a file is in the way, or the mesh's sources cannot be found.
+    /// A usage error when a file already exists, or the mesh's sources cannot be found.
     pub fn run(self, format: Format) -> anyhow::Result<Outcome> {
         let mut report = self.changes(&self.folder)?.write()?;
         report.synced = Some(SyncFiles::default().with(&Project::load(&report.root)?, &self.descriptions()?)?);
@@ -56,7 +56,7 @@ impl Init {
         Ok(Outcome::Yes)
     }
 
-    /// What the services would answer to `describe`, so that `init` need not build them.
+    /// The services' `describe` output, precomputed so that `init` need not build them.
     fn descriptions(&self) -> anyhow::Result<Vec<ServiceDescription>> {
         let Some(name) = &self.service else {
             return serde_json::from_str(template!("travel/described.json")).context("cannot read the example");
@@ -88,7 +88,7 @@ impl Init {
             changes.next = changes.next.replacen('\n', &format!("\n  cd {}\n", folder.display()), 1);
         }
         let first = self.service.as_ref().map_or("trips", Name::snake);
-        // Kubernetes takes no underscore in a name.
+        // Kubernetes names cannot contain underscores.
         let namespace = project.replace('_', "-");
         let values = [
             ("project", &*project),
@@ -111,7 +111,7 @@ impl Init {
     }
 }
 
-/// Adds the travel booking. Returns its parts of the README and of `mesh.toml`.
+/// Adds the travel booking example. Returns its parts of the README and of `mesh.toml`.
 fn example(changes: &mut Changes, project: &str) -> (&'static str, String) {
     for (path, text) in travel![
         "events/src/lib.rs",
@@ -135,10 +135,10 @@ fn example(changes: &mut Changes, project: &str) -> (&'static str, String) {
     (template!("travel/about.md.in"), template!("travel/mesh.toml.in").to_owned())
 }
 
-/// The folder's name, as far as Cargo takes it for a package, Docker for an image and Kubernetes for a namespace.
+/// Derives from the folder's name a project name that is valid as a Cargo package, a Docker image and a Kubernetes namespace.
 fn project_name(root: &Path) -> anyhow::Result<String> {
     let folder = root.file_name().unwrap_or_default().to_string_lossy().to_lowercase().replace("__", "-");
-    let words = folder.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    let words = folder.split(|character: char| !character.is_ascii_alphanumeric() && character != '_');
     let name = words.map(|word| word.trim_matches('_')).filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-");
     if name.starts_with(|first: char| first.is_ascii_lowercase()) && name.len() <= 63 {
         return Ok(name);

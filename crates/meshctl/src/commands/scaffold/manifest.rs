@@ -1,5 +1,5 @@
-//! A new project's `Cargo.toml`. Versions, features and the dev profile are the mesh's own, so that a project is built from
-//! the dependencies that the mesh was tested with.
+//! Generates a new project's `Cargo.toml`. Versions, features and the dev profile are copied from the mesh, so that a project
+//! builds with the dependencies that the mesh was tested with.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use crate::base::outcome::Failure;
 use crate::project::source::{self, Source};
 
 const OURS: &str = include_str!("../../../../../Cargo.toml");
-/// Cargo keeps the versions in it, and drops the packages that the project does not use.
+/// The mesh's lock file. Cargo keeps its versions, and drops the packages that the project does not use.
 pub(super) const LOCK: &str = include_str!("../../../../../Cargo.lock");
 
 const MESH_CRATES: [&str; 3] = ["contracts", "mesh", "testkit"];
@@ -25,7 +25,7 @@ pub(super) enum Origin {
 }
 
 impl Origin {
-    /// What `--mesh` names, else what this program was installed from.
+    /// The source given by `--mesh`, or else the one that this program was installed from.
     pub(super) fn choose(chosen: Option<&str>) -> anyhow::Result<Self> {
         let Some(chosen) = chosen else {
             return Ok(match source::installed()? {

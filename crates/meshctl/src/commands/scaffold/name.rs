@@ -1,4 +1,4 @@
-//! A name as a user types it, in the spellings that Rust, subjects and the inbox ask for.
+//! Validates a user-supplied name, and converts it to the spellings that Rust, subjects and the inbox need.
 
 use envelope::EventType;
 use heck::{ToKebabCase, ToSnakeCase, ToUpperCamelCase};
@@ -15,15 +15,15 @@ const TAKEN: &str =
 /// Types that an event's file refers to.
 const IN_EVENT_FILE: [&str; 6] = ["Deserialize", "JsonSchema", "Option", "Serialize", "String", "Vec"];
 
-/// Words that make a module, a type and a part of a subject.
+/// A snake-case name that is valid as a module, a type and a subject token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Name(String);
 
 impl Name {
-    /// Takes `send-mail`, `send_mail` and `SendMail` alike. For clap.
+    /// A clap value parser that accepts `send-mail`, `send_mail` and `SendMail` alike.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let snake = text.to_snake_case();
-        let plain = text.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
+        let plain = text.chars().all(|character| character.is_ascii_alphanumeric() || "-_".contains(character));
         if !plain || !envelope::is_token(&snake) {
             return Err("begin with a letter, and use at most 32 letters, digits, - and _".to_owned());
         }
@@ -33,7 +33,7 @@ impl Name {
         Ok(Self(snake))
     }
 
-    /// The same for an event's type.
+    /// Like [`Self::parse`], with the additional restrictions on an event's type name.
     pub(super) fn parse_event(text: &str) -> Result<Self, String> {
         let name = Self::parse(text)?;
         if IN_EVENT_FILE.contains(&name.camel().as_str()) {
@@ -66,7 +66,7 @@ fn is_keyword(word: &str) -> bool {
     KEYWORDS.split(' ').any(|keyword| keyword == word)
 }
 
-/// The Rust field for a field of a body, and its declaration as a field of type `kind`.
+/// Returns the Rust identifier for a body field, and its declaration with the type `kind`.
 pub(super) fn field(json_name: &str, kind: &str) -> (String, String) {
     let snake: String = json_name.to_snake_case().chars().filter(char::is_ascii).collect();
     let usable = snake.starts_with(|first: char| first.is_ascii_lowercase()) && !is_keyword(&snake);

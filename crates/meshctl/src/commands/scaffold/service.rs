@@ -1,4 +1,4 @@
-//! `new service`.
+//! `new service`: generates a service's package and adds it to `mesh.toml`.
 
 use clap::Args;
 
@@ -10,11 +10,11 @@ use crate::base::outcome::Failure;
 use crate::project::permissions::{OBSERVER, OPERATOR};
 use crate::project::{FILE, Project};
 
-/// Folders of Cargo's output, which no binary may be named after.
-const OF_CARGO: [&str; 4] = ["build", "deps", "examples", "incremental"];
-/// Words that YAML reads as a boolean or null, so that a Kubernetes manifest cannot have them as a plain name or label.
-const OF_YAML: [&str; 7] = ["n", "no", "null", "off", "on", "y", "yes"];
-/// Dependencies that the generated code does not use yet. A service goes without those that its workspace lacks.
+/// Folders in Cargo's output directory, which cannot be used as binary names.
+const RESERVED_BY_CARGO: [&str; 4] = ["build", "deps", "examples", "incremental"];
+/// Words that YAML parses as a boolean or null, which a Kubernetes manifest cannot use as an unquoted name or label.
+const RESERVED_BY_YAML: [&str; 7] = ["n", "no", "null", "off", "on", "y", "yes"];
+/// Dependencies that the generated code does not use yet. They are omitted if the workspace lacks them.
 const OPTIONAL: [&str; 2] = ["anyhow", "axum"];
 
 #[derive(Debug, Clone, Args)]
@@ -36,8 +36,8 @@ pub(super) fn parse_name(text: &str) -> Result<Name, String> {
         OPERATOR => "the NATS user of meshctl",
         _ if name.kebab() == OBSERVER => "the NATS user of the observer",
         "flows" => "the catalogue's flows.json",
-        snake if OF_CARGO.contains(&snake) => "Cargo",
-        snake if OF_YAML.contains(&snake) => "YAML",
+        snake if RESERVED_BY_CARGO.contains(&snake) => "Cargo",
+        snake if RESERVED_BY_YAML.contains(&snake) => "YAML",
         _ => return Ok(name),
     };
     Err(format!("`{}` is reserved by {reserved_by}: choose another name", name.snake()))
@@ -68,8 +68,8 @@ impl NewService {
     }
 }
 
-/// A workspace that `init` did not make may lack what the new package inherits. Returns the optional dependencies that
-/// it lacks.
+/// Checks that the workspace has the settings that the new package inherits; one not created by `init` may not. Returns the
+/// missing optional dependencies.
 fn check_workspace(project: &Project, service: &str) -> anyhow::Result<Vec<&'static str>> {
     let path = project.root.join("Cargo.toml");
     let manifest: toml::Table = toml::from_str(read(&path)?.trim_start_matches('\u{feff}'))?;
@@ -96,9 +96,9 @@ fn check_workspace(project: &Project, service: &str) -> anyhow::Result<Vec<&'sta
     Err(Failure::usage(format!("nothing was written: first add to {}: {}", path.display(), missing.join(", "))))
 }
 
-/// The files that every service has, whatever its code.
+/// Adds the package files that every service has.
 pub(super) fn package(changes: &mut Changes, project: &str, service: &str, database: bool, omitted: &[&str]) {
-    // A project's name may begin with a digit, and a package's may not.
+    // A project's name may begin with a digit, but a package's may not.
     let prefix =
         if project.starts_with(char::is_alphabetic) { project.to_owned() } else { format!("project-{project}") };
     let manifest = fill(template!("service/Cargo.toml.in"), &[("project", &prefix), ("service", service)]);
@@ -124,7 +124,7 @@ pub(super) fn create(changes: &mut Changes, project: &str, name: &Name, database
     }
 }
 
-/// Its table in `mesh.toml`.
+/// The service's table in `mesh.toml`.
 pub(super) fn table(name: &Name, database: bool) -> String {
     format!("\n[services.{}]\n{}", name.snake(), if database { "" } else { "database = false\n" })
 }

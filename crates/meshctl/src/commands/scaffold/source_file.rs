@@ -1,4 +1,4 @@
-//! Finds the Rust file in which a service is put together, and adds lines to Rust files.
+//! Finds the Rust file that constructs a service, and adds lines to Rust files.
 
 use std::fs;
 use std::io::{Seek, Write};
@@ -46,27 +46,27 @@ fn crate_roots(folder: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Where the call `Service::new("name", ...)` ends.
+/// The offset just after the call `Service::new("name", ...)`.
 fn constructor_end(text: &str, service: &str) -> Option<usize> {
     let calls = ["Service::new(", "Service::without_database("];
     let mut opened = calls.iter().flat_map(|call| text.match_indices(call)).map(|(at, call)| at + call.len());
     let is_code = |at: usize| !text[..at].rsplit('\n').next().unwrap_or_default().contains("//");
     let start = opened.find(|at| is_code(*at) && text[*at..].trim_start().starts_with(&format!("\"{service}\"")))?;
     let mut depth = 1;
-    let closes = |letter: char| {
-        depth += i32::from(letter == '(') - i32::from(letter == ')');
+    let closes = |character: char| {
+        depth += i32::from(character == '(') - i32::from(character == ')');
         depth == 0
     };
     text[start..].find(closes).map(|length| start + length + 1)
 }
 
-/// Adds a call of the builder, such as `.subscribe(A)`, behind the service's constructor.
+/// Adds a builder call, such as `.subscribe(A)`, after the service's constructor.
 pub(super) fn add_call(text: &str, service: &str, call: &str) -> anyhow::Result<String> {
     let (before, after) = text.split_at(constructor_end(text, service).context("the service's constructor is gone")?);
     Ok(format!("{before}\n        {call}{after}"))
 }
 
-/// Adds `line` behind the last item that begins with `kind` and has no attribute, else as a paragraph at the top.
+/// Adds `line` after the last item that begins with `kind` and has no attribute, or else as a paragraph at the top.
 pub(super) fn add_item(text: &str, kind: &str, line: &str) -> String {
     let mut lines: Vec<&str> = text.lines().collect();
     let is_like = |at: &usize| lines[*at].starts_with(kind) && lines[*at].ends_with(';');
@@ -82,7 +82,7 @@ pub(super) fn add_item(text: &str, kind: &str, line: &str) -> String {
     lines.join("\n") + "\n"
 }
 
-/// How many lines the file's own comments and attributes take. No item may come before them.
+/// The number of leading lines with the file's comments and inner attributes. No item may precede them.
 fn header_lines(lines: &[&str]) -> usize {
     let mut in_attribute = false;
     let is_header = |line: &&&str| {
@@ -93,7 +93,7 @@ fn header_lines(lines: &[&str]) -> usize {
     lines.iter().take_while(is_header).count()
 }
 
-/// The text as the project's rustfmt lays it out; none where rustfmt is not installed.
+/// Formats the text with the project's rustfmt; `None` if rustfmt is not installed or fails.
 pub(super) fn formatted(root: &Path, text: &str) -> Option<String> {
     let mut input = tempfile::tempfile().ok()?;
     input.write_all(text.as_bytes()).and_then(|()| input.rewind()).ok()?;

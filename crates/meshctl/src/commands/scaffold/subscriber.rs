@@ -1,4 +1,4 @@
-//! `new subscriber`.
+//! `new subscriber`: generates a subscriber with its table and conformance test.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ pub(super) struct NewSubscriber {
 
 /// The event that is subscribed to.
 struct Consumed {
-    /// Its type in the crate of events.
+    /// The name of its type in the `events` crate.
     camel: String,
     sample: Sample,
 }
@@ -54,7 +54,7 @@ enum Sample {
 }
 
 impl Consumed {
-    /// What follows `use events::`, and the type's name in the subscriber's file.
+    /// Returns the path to put after `use events::`, and the type's name in the subscriber's file.
     fn import(&self) -> (String, String) {
         let camel = &self.camel;
         if IMPORTED.contains(&camel.as_str()) {
@@ -85,7 +85,7 @@ impl NewSubscriber {
         let values = [
             ("import", &*import),
             ("Event", &event),
-            ("Subscriber", &camel),
+            ("function", module),
             ("subscriber", &kebab),
             ("table", &table),
             ("Context", if database { "Tx" } else { "Kv" }),
@@ -112,7 +112,7 @@ impl NewSubscriber {
     }
 
     fn test(&self, project: &Project, package: &Path, main: &Path, sample: &Sample) -> String {
-        // Tests run in the package's folder; `include_str!` starts from the file's.
+        // Tests run in the package's folder, but `include_str!` paths are relative to the source file.
         let from = |folder: &Path, path: &Path| {
             let up = folder.strip_prefix(&project.root).map_or(0, |inside| inside.components().count());
             path.strip_prefix(&project.root).map_or(path.to_owned(), |down| Path::new(&"../".repeat(up)).join(down))
@@ -155,7 +155,7 @@ impl NewSubscriber {
         Ok(Consumed { camel, sample: file.map_or_else(|| Sample::Body(sample::of(&schema)), Sample::File) })
     }
 
-    /// The newest major of the event that `--on` names.
+    /// Selects the newest major version of the event given by `--on`.
     fn choose<'a, T>(&self, events: impl Iterator<Item = (&'a EventType, T)>) -> anyhow::Result<Option<T>> {
         let words = |name: &str| name.split('.').map(str::to_snake_case).collect::<Vec<_>>();
         let is_named = |event: &EventType| match self.on.matches('.').count() {
@@ -186,7 +186,7 @@ impl NewSubscriber {
         })
     }
 
-    /// An event of which only the key is known.
+    /// Builds a minimal schema for an event of which only the key field is known.
     fn by_key(&self, own: &[FactEntry]) -> anyhow::Result<(EventType, Value)> {
         let event_type = self.on.parse().or_else(|_| format!("{}.v1", self.on).parse::<EventType>());
         let (Ok(event_type), Some(key)) = (event_type, &self.key) else {
@@ -205,7 +205,7 @@ impl NewSubscriber {
     }
 }
 
-/// The type for an event that the project does not define; it is added unless an earlier subscriber has done so.
+/// Returns the type for an event that the project does not define, generating it unless an earlier subscriber already did.
 fn foreign_type(changes: &mut Changes, project: &Project, of: &EventType, schema: &Value) -> anyhow::Result<String> {
     for name in Name::candidates(of) {
         let (module, camel) =

@@ -1,4 +1,4 @@
-//! What needs no compiler. `tests/scaffold.rs` builds and runs what is generated.
+//! Scaffold tests that need no compiler. `tests/scaffold.rs` builds and runs the generated code.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -62,7 +62,7 @@ async fn the_example_is_short_and_named_after_its_folder() {
 }
 
 #[tokio::test]
-async fn init_writes_nothing_when_one_file_is_in_the_way() {
+async fn init_writes_nothing_when_one_file_exists() {
     for existing in ["README.md", "services/trips/src/main.rs", "nats/users.json"] {
         let parent = tempfile::tempdir().unwrap();
         let folder = parent.path().join("travel");
@@ -103,7 +103,7 @@ async fn new_changes_nothing_when_it_refuses() {
 }
 
 #[tokio::test]
-async fn an_edited_file_keeps_its_lines_and_how_it_was_saved() {
+async fn an_edited_file_keeps_its_lines_bom_and_line_endings() {
     let (_parent, folder) = travel().await;
     let main = folder.join("services/trips/src/main.rs");
     let saved = format!("\u{feff}{}", fs::read_to_string(&main).unwrap().replace('\n', "\r\n"));
@@ -133,7 +133,7 @@ async fn a_service_is_added_to_a_workspace_without_axum_and_to_a_file_in_utf_16(
 }
 
 #[tokio::test]
-async fn an_event_of_another_project_gets_its_domain_where_its_name_is_reserved_or_taken() {
+async fn a_foreign_event_with_a_taken_name_is_prefixed_with_its_domain() {
     let (_parent, folder) = travel().await;
     for (subscriber, event, expected) in [
         ("a", "rooms.created", "Created"),
@@ -161,7 +161,7 @@ fn an_item_goes_below_the_header_and_not_under_an_attribute() {
 }
 
 #[test]
-fn a_call_goes_behind_the_constructor_of_the_named_service() {
+fn a_call_is_added_after_the_named_services_constructor() {
     let code = "// Service::new(\"b\")\nService::new(\"a\", f()); Service::new(\n\"b\", env!(\"V\"), g(())).main()";
     assert!(add_call(code, "b", ".x()").unwrap().ends_with("g(()))\n        .x().main()"));
 }

@@ -1,4 +1,4 @@
-//! The certificates of the NATS servers: one for clients, and one by which the servers admit each other.
+//! Generates the NATS servers' certificates: one that they present to clients, and one with which they authenticate each other.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,14 +18,14 @@ use crate::base::outcome::Failure;
 use crate::base::{clock, json};
 use crate::client::seeds::write_private;
 
-/// The authority, the servers' certificate and its key.
+/// The CA certificate, the servers' certificate and its key.
 pub(super) const FOR_CLIENTS: [&str; 3] = ["ca.crt", "server.crt", "server.key"];
-/// A certificate that is its own authority, and its key.
+/// A self-signed certificate and its key.
 pub(super) const FOR_ROUTES: [&str; 2] = ["routes.crt", "routes.key"];
 
 const VALID_FOR: Duration = Duration::days(3650);
 
-/// Generates each set of files, unless the folder has it: they may come from another authority.
+/// Generates each set of files that the folder lacks. Existing files are kept, since they may come from another CA.
 pub(super) fn create(folder: &Path, namespace: &str) -> anyhow::Result<()> {
     create_for_clients(folder, namespace)?;
     create_for_routes(folder)
@@ -58,7 +58,7 @@ pub(super) fn verify(folder: &Path, namespace: &str) -> anyhow::Result<()> {
     })
 }
 
-/// The blocks of one kind in a PEM file, of which there is at least one.
+/// Reads the blocks of one type from a PEM file, and fails if there are none.
 fn read_pem<T: PemObject>(folder: &Path, name: &str) -> anyhow::Result<Vec<T>> {
     let bytes = json::read_bytes(&folder.join(name))?;
     let blocks: Vec<T> = T::pem_slice_iter(&json::plain(&bytes)).collect::<Result<_, _>>().context(name.to_owned())?;
@@ -80,7 +80,7 @@ fn write_missing<const N: usize>(
     }
 }
 
-/// The authority's key is not kept, so it can sign nothing else.
+/// Generates a CA and a server certificate. The CA's key is discarded, so it can sign nothing else.
 fn for_clients(namespace: &str) -> Result<[String; 3], rcgen::Error> {
     let mut authority = parameters("event mesh NATS authority", Vec::new())?;
     authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

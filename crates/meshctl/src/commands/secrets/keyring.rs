@@ -1,4 +1,4 @@
-//! The folder: `mesh.json` with the admitted users, their seeds, the certificates, and `values/<SECRET>/<KEY>`.
+//! Manages the key folder: `mesh.json` with the admitted users, their seeds, the certificates, and `values/<SECRET>/<KEY>`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,7 +21,7 @@ const VALUES: &str = "values";
 /// The contents of a Secret by key.
 pub(super) type Data = BTreeMap<String, Vec<u8>>;
 
-/// Which mesh a folder is for.
+/// Identifies the mesh that a folder belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Place {
     pub(super) project: String,
@@ -39,7 +39,8 @@ pub(super) struct Keyring {
 }
 
 impl Keyring {
-    /// Only `create` starts a folder: after a typing error, new keys would replace those of the whole mesh.
+    /// Opens an existing folder. Only `create` makes a new one: otherwise a mistyped path would replace the keys of the whole
+    /// mesh.
     pub(super) fn open(folder: PathBuf) -> anyhow::Result<Self> {
         let file = folder.join(FILE);
         if !file.exists() {
@@ -103,7 +104,7 @@ impl Keyring {
         self.save()
     }
 
-    /// A step that has been taken can be repeated, since its output may not have been applied.
+    /// Performs one step of a key rotation. The last step can be repeated, since its output may not have been applied.
     pub(super) fn rotate(&self, user: &str, step: Step) -> anyhow::Result<()> {
         self.has(user)?;
         let [current, next, old] = [Key::Current, Key::Next, Key::Old].map(|key| self.seeds().file(user, key));
@@ -136,7 +137,7 @@ impl Keyring {
         )))
     }
 
-    /// Makes sure that users and seeds match, so that the output locks nobody out.
+    /// Checks that users and seeds match, so that applying the output locks no user out.
     pub(super) fn check(&self) -> anyhow::Result<()> {
         for Admitted { name, .. } in &self.users {
             let file = self.seeds().file(name, Key::Current);
@@ -149,14 +150,14 @@ impl Keyring {
         }
         match self.seeds().users()?.iter().find(|name| self.has(name).is_err()) {
             Some(name) => Err(Failure::usage(format!(
-                "{} has a key for {name}, which is no user: admit its project, or move the key away",
+                "{} has a key for {name}, which is not a user: admit its project, or move the key away",
                 self.folder.display()
             ))),
             None => Ok(()),
         }
     }
 
-    /// Draws a token, unless the entry has a value.
+    /// Generates a random token, unless the entry has a value.
     pub(super) fn add_token(&self, entry: &Entry) -> anyhow::Result<()> {
         if self.file_of(entry).exists() {
             return Ok(());
@@ -164,7 +165,7 @@ impl Keyring {
         let mut random = [0_u8; 32];
         fs::File::open("/dev/urandom")
             .and_then(|mut source| source.read_exact(&mut random))
-            .context("cannot draw a token")?;
+            .context("cannot generate a token")?;
         self.set(entry, &random.map(|byte| format!("{byte:02x}")).concat())
     }
 
@@ -189,7 +190,7 @@ impl Keyring {
     }
 }
 
-/// The entries of a folder by name, without those that editors and file managers leave.
+/// Lists a folder's entries with their names, skipping the hidden and backup files of editors and file managers.
 fn visible(folder: &Path) -> anyhow::Result<Vec<(String, PathBuf)>> {
     let entries = if folder.is_dir() { json::entries(folder)? } else { Vec::new() };
     let named = entries.into_iter().filter_map(|path| Some((path.file_name()?.to_str()?.to_owned(), path)));

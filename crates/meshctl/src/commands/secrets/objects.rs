@@ -1,4 +1,4 @@
-//! A folder of keys as Kubernetes objects. Their names are those that the charts default to.
+//! Renders the key folder as Kubernetes objects, under the charts' default names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::base::json::read_bytes;
 use crate::base::outcome::Failure;
 use crate::client::seeds::Key;
 
-/// Everything, as one `List`.
+/// Renders all objects as one `List`.
 pub(super) fn list(keyring: &Keyring) -> anyhow::Result<Value> {
     keyring.check()?;
     let Place { namespace, nats_namespace, .. } = &keyring.place;
@@ -37,7 +37,7 @@ pub(super) fn list(keyring: &Keyring) -> anyhow::Result<Value> {
             ("ca.crt".to_owned(), read(authority)?),
             ("url".to_owned(), format!("tls://nats.{nats_namespace}.svc:4222").into_bytes()),
         ]);
-        // Kubernetes takes no underscore in a name.
+        // Kubernetes names cannot contain underscores.
         items.push(secret(&user.namespace, &format!("{}-nats", user.name.replace('_', "-")), &data));
     }
     items.extend(keyring.values()?.iter().map(|(name, data)| secret(namespace, name, data)));
@@ -45,7 +45,7 @@ pub(super) fn list(keyring: &Keyring) -> anyhow::Result<Value> {
     Ok(json!({ "apiVersion": "v1", "kind": "List", "items": items }))
 }
 
-/// The part of the servers' configuration that says who may do what.
+/// The `authorization` section of the servers' configuration: each user's keys and permissions.
 fn authorization(keyring: &Keyring) -> anyhow::Result<String> {
     let mut users = Vec::new();
     for user in &keyring.users {
@@ -66,7 +66,7 @@ fn object(kind: &str, namespace: &str, name: &str, data: &Value) -> Value {
     json!({ "apiVersion": "v1", "kind": kind, "metadata": metadata, "data": data })
 }
 
-/// Of two objects with one name, `kubectl` would apply the later one over the earlier.
+/// Rejects two Secrets with the same name, because `kubectl` would overwrite the first with the second.
 fn refuse_duplicates(items: &[Value]) -> anyhow::Result<()> {
     let mut seen = BTreeSet::new();
     let mut secrets = items.iter().filter(|item| item["kind"] == "Secret").map(|item| &item["metadata"]);

@@ -1,7 +1,7 @@
 //! Replaces the certificates of NATS without an outage.
 //!
-//! The new files wait in `next/`, and the replaced authorities in `old/`. Clients and servers trust both generations meanwhile,
-//! so it does not matter which pod sees a step first.
+//! The new files are staged in `next/`, and the replaced CA certificates move to `old/`. Clients and servers trust both
+//! generations during the renewal, so it does not matter which pod sees a step first.
 
 use std::fs;
 use std::path::Path;
@@ -16,13 +16,13 @@ use crate::client::seeds::write_private;
 
 const NEXT: &str = "next";
 const OLD: &str = "old";
-/// The files that others trust. The certificate of the routes is its own authority.
+/// The trust anchors. The routes' certificate is self-signed, so it is its own CA.
 const AUTHORITIES: [&str; 2] = [FOR_CLIENTS[0], FOR_ROUTES[0]];
 
-/// How far a renewal is, according to the files.
+/// The progress of a renewal, derived from the files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// None has begun. `next/` may hold the user's own certificate.
+    /// No renewal has begun. `next/` may hold a certificate supplied by the user.
     Idle,
     Added,
     /// `switch` was interrupted while it moved the files.
@@ -37,7 +37,7 @@ fn files() -> impl Iterator<Item = &'static str> {
 fn phase(folder: &Path) -> Phase {
     let is_next = |name: &str| folder.join(NEXT).join(name).exists();
     match AUTHORITIES.iter().all(|name| folder.join(OLD).join(name).exists()) {
-        // The key of the routes is the last file to be written, and the last to be moved.
+        // The routes' key is the last file to be written, and the last to be moved.
         true if is_next(FOR_ROUTES[1]) => Phase::Switching,
         true => Phase::Switched,
         false if files().all(is_next) => Phase::Added,
@@ -45,7 +45,7 @@ fn phase(folder: &Path) -> Phase {
     }
 }
 
-/// A step that has been taken can be repeated, since its output may not have been applied.
+/// Performs one step of a renewal. The last step can be repeated, since its output may not have been applied.
 pub(super) fn take(step: Step, folder: &Path, namespace: &str) -> anyhow::Result<()> {
     let (next, old) = (folder.join(NEXT), folder.join(OLD));
     match (step, phase(folder)) {
@@ -85,15 +85,15 @@ fn due(step: &str) -> anyhow::Error {
     Failure::usage(format!("the next step of `meshctl secrets renew` is `{step}`"))
 }
 
-/// A PEM file as its Secret holds it. During a renewal an authority is followed by that of the other generation. A server
-/// presents the first certificate of the routes' file and trusts all of them, so that needs no other configuration.
+/// Reads a PEM file for its Secret. During a renewal, a CA certificate is followed by that of the other generation. A server
+/// presents the first certificate in the routes' file and trusts all of them, so routes need no other configuration.
 pub(super) fn read(folder: &Path, name: &str) -> anyhow::Result<Vec<u8>> {
     let plain = |file: &Path| json::read_bytes(file).map(|bytes| json::plain(&bytes).into_owned());
     let other = match phase(folder) {
         Phase::Idle => None,
         Phase::Added => Some(NEXT),
         Phase::Switched => Some(OLD),
-        // A certificate and its key may be of different generations.
+        // After an interrupted switch, a certificate and its key may be of different generations.
         Phase::Switching => return Err(due("switch")),
     };
     let mut pem = plain(&folder.join(name))?;

@@ -1,4 +1,4 @@
-//! The NATS users that a project brings to a mesh.
+//! Derives the NATS users that a project adds to a mesh.
 
 use contracts::catalogue::ServiceEntry;
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ use crate::project::permissions::{self, OPERATOR};
 pub(super) struct Admitted {
     pub(super) name: String,
     pub(super) project: String,
-    /// Where its Secret goes.
+    /// The namespace of the user's Secret.
     pub(super) namespace: String,
     pub(super) permissions: Permissions,
 }
@@ -58,7 +58,7 @@ fn with_deploy_users(users: Vec<User>, project: &Project, declaration: &Declarat
     users.into_iter().chain(deploying).map(admitted).collect()
 }
 
-/// What `streams apply --for-service` needs for one service's consumer, buckets and declarations, and for no other's.
+/// The user for `streams apply --for-service`, which may manage only this service's consumer, buckets and declarations.
 fn deploy_user(service: &str, project: &Project, declaration: &Declaration, namespace: &str) -> User {
     let stream = declaration.stream_name();
     let mut requests = vec![
@@ -71,10 +71,10 @@ fn deploy_user(service: &str, project: &Project, declaration: &Declaration, name
     ];
     let is_own = |bucket: &&String| permissions::bucket_owner(bucket, project.service_names()) == Some(service);
     for bucket in declaration.buckets.keys().filter(is_own) {
-        requests.extend(["INFO", "CREATE", "UPDATE"].map(|verb| format!("STREAM.{verb}.KV_{bucket}")));
+        requests.extend(["INFO", "CREATE", "UPDATE"].map(|operation| format!("STREAM.{operation}.KV_{bucket}")));
     }
     let mut publish: Vec<String> = requests.iter().map(|request| format!("$JS.API.{request}")).collect();
-    // The owner that the chart `service` names.
+    // This is the owner name that the chart `service` uses.
     publish.push(store::subject(&format!("helm/{namespace}/service/{service}"), ">"));
     let name = permissions::deploy_user(service);
     permissions::user(&name, publish, vec![format!("{}.>", permissions::inbox_prefix(&name))])

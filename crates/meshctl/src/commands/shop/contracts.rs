@@ -58,11 +58,11 @@ fn fresh(folder: &ContractFolder, declared: &FactDeclaration) -> Option<Finding>
     (!same).then(|| Finding::error("stale", event_type.to_string(), detail))
 }
 
-/// Every body of every major that was ever released is read, and one of today's is written back as it was.
+/// Checks that the samples of every released major version can be read, and that those of the current version round-trip.
 fn samples(folder: &ContractFolder, declared: &FactDeclaration) -> Vec<Finding> {
-    let fact = declared.event_type.fact();
+    let event = declared.event_type.fact();
     let mut findings = Vec::new();
-    for sample in folder.samples.iter().filter(|sample| sample.fact == fact) {
+    for sample in folder.samples.iter().filter(|sample| sample.fact == event) {
         match (declared.read)(&message(declared, sample)) {
             Err(error) => findings.push(Finding::error("sample-unread", &sample.name, error.to_string())),
             Ok(read) => {
@@ -76,7 +76,7 @@ fn samples(folder: &ContractFolder, declared: &FactDeclaration) -> Vec<Finding> 
     findings
 }
 
-/// A sample as it would arrive.
+/// Wraps a sample in a message, as a consumer would receive it.
 fn message(declared: &FactDeclaration, sample: &SampleFile) -> RawMessage {
     let event_type = EventType { major: sample.major, ..declared.event_type.clone() };
     let id = Uuid::from_u128(1).to_string();
@@ -96,7 +96,7 @@ fn message(declared: &FactDeclaration, sample: &SampleFile) -> RawMessage {
         ("ce-emitter", "contracts/check@0".to_owned()),
     ];
     RawMessage {
-        // Samples have no subject of their own; one that cannot be made is found by the reader.
+        // Samples have no subject. If none can be built, the reader reports the empty one.
         subject: Subject::new(&event_type, &id).map(|subject| subject.as_str().to_owned()).unwrap_or_default(),
         headers: headers.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
         body: sample.body.clone(),

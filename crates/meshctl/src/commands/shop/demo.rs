@@ -1,4 +1,4 @@
-//! Places the four orders, one after the other, and waits for the end of each.
+//! The shop's demo: places four orders in turn, and waits for each to end.
 
 mod report;
 mod scenario;
@@ -26,14 +26,14 @@ use scenario::{Scenario, UNIT_PRICE};
 /// How long one step of an order may take on a busy machine.
 const STEP_WITHIN: Duration = Duration::from_secs(30);
 
-/// What a run of the demonstration works with.
+/// The mesh and clients that the demo uses.
 struct Stage<'a> {
     mesh: &'a DevMesh,
     shop: Shop,
     broker: Broker,
 }
 
-/// Money, stock and mails that an order may move.
+/// The balance, reserved stock and mail count, which an order may change.
 #[derive(Debug, Clone, Copy)]
 struct Holdings {
     balance: i64,
@@ -41,7 +41,7 @@ struct Holdings {
     mails: usize,
 }
 
-/// Plays all scenarios.
+/// Runs all scenarios.
 pub(crate) async fn all(mesh: &DevMesh) -> anyhow::Result<Report> {
     let target = mesh.target();
     let broker = Broker::connect(&target, OPERATOR).await?;
@@ -62,7 +62,7 @@ impl Stage<'_> {
         } else {
             self.place(scenario).await?.order_id
         };
-        // What does not come in time is told by the report: it compares everything that is there.
+        // A timeout is not fatal here: the report lists it, and compares whatever has arrived.
         let complete = self.complete(order_id, scenario).await;
         self.quiet().await?;
         let order = self.shop.order(order_id).await?;
@@ -83,20 +83,20 @@ impl Stage<'_> {
         self.shop.place(&order, &clock::draw_id().to_string()).await
     }
 
-    /// Holds inventory still, so that the order surely is in flight when it is cancelled: charged and not reserved.
+    /// Suspends inventory, so that the order is certain to be in flight when it is cancelled: charged but not reserved.
     async fn place_and_cancel(&self, scenario: &Scenario) -> anyhow::Result<Uuid> {
         let _still = self.mesh.hold("inventory");
         let order = self.place(scenario).await?;
-        self.has_fact(order.order_id, "payments.payment_processed").await?;
+        self.has_event(order.order_id, "payments.payment_processed").await?;
         self.shop.cancel(order.order_id, &clock::draw_id().to_string()).await?;
-        self.has_fact(order.order_id, "payments.refund_issued").await?;
+        self.has_event(order.order_id, "payments.refund_issued").await?;
         Ok(order.order_id)
     }
 
-    async fn has_fact(&self, order_id: Uuid, fact: &str) -> anyhow::Result<()> {
-        let seen = wait::until(fact, STEP_WITHIN, || async {
+    async fn has_event(&self, order_id: Uuid, event: &str) -> anyhow::Result<()> {
+        let seen = wait::until(event, STEP_WITHIN, || async {
             match flows::timeline(&self.broker, order_id).await {
-                Ok(Some(timeline)) if timeline.has(fact) => Ok(()),
+                Ok(Some(timeline)) if timeline.has(event) => Ok(()),
                 Ok(timeline) => Err(timeline.map_or("no event".to_owned(), |timeline| facts(&timeline).join(", "))),
                 Err(error) => Err(format!("{error:#}")),
             }
@@ -104,15 +104,15 @@ impl Stage<'_> {
         Ok(seen.await?)
     }
 
-    /// Waits until the flow has every fact of the scenario and the order has its status.
+    /// Waits until the flow has every event of the scenario and the order has its final status.
     async fn complete(&self, order_id: Uuid, scenario: &Scenario) -> anyhow::Result<()> {
-        for fact in scenario.facts {
-            self.has_fact(order_id, fact).await?;
+        for event in scenario.facts {
+            self.has_event(order_id, event).await?;
         }
         self.shop.settled(order_id, STEP_WITHIN).await.map(drop)
     }
 
-    /// Waits until every service has handled everything, so that nothing comes after the comparison.
+    /// Waits until every service has handled all events, so that nothing changes after the comparison.
     async fn quiet(&self) -> anyhow::Result<()> {
         let quiet = wait::until("all events to be handled", STEP_WITHIN, || async {
             let consumers = streams::consumers(&self.broker, STREAM).await.map_err(|error| format!("{error:#}"))?;

@@ -24,10 +24,10 @@ use mix::Mix;
 use report::Report;
 use watch::Watched;
 
-/// Orders in one run at most: every one of them is remembered until its end.
+/// The maximum number of orders in one run, since each is held in memory until it ends.
 const ORDERS_MAX: u64 = 200_000;
-/// How often progress is told.
-const TOLD_EVERY: Duration = Duration::from_millis(500);
+/// The interval between progress updates.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The arguments of `load`.
 #[derive(Debug, Clone, Args)]
@@ -47,7 +47,7 @@ pub struct Load {
     /// The number of customers and products that share the load; fewer cause more contention
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     customers: u32,
-    /// The maximum of requests in flight; at the limit, the rate drops
+    /// The maximum number of requests in flight; at the limit, the rate drops
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     at_once: u32,
     /// Seconds to wait for the last order to end
@@ -71,7 +71,7 @@ impl Load {
         let shop = if urls.is_empty() { Shop::of(target)? } else { Shop::among(urls)? };
         say(format_args!("making {} customers and goods for {orders} orders", self.customers));
         let goods = Goods::make(&shop, self.customers, orders).await?;
-        // Before the first order, so that none of its facts is missed.
+        // Start reading before the first order, so that none of its events is missed.
         let watched = Watched::begin(&broker).await?;
         let begun = Instant::now();
         let sending = send::Sending::begin(shop, goods, self.mix.clone(), self.pace(orders));
@@ -83,7 +83,7 @@ impl Load {
         Ok(Outcome::from_answer(report.all_right()))
     }
 
-    /// How many orders.
+    /// The number of orders to send.
     fn orders(&self) -> anyhow::Result<u64> {
         if !self.rate.is_finite() || self.rate <= 0.0 || self.rate > 10_000.0 {
             return Err(Failure::usage("the rate is between 0 and 10000 orders a second"));
@@ -101,14 +101,14 @@ impl Load {
         send::Pace { orders, every, at_once: self.at_once as usize }
     }
 
-    /// Until everything was sent, or somebody wants it to end.
+    /// Shows progress until all orders are sent, or until Ctrl-C.
     async fn until_sent(&self, sending: &send::Sending, watched: &Watched, orders: u64) -> anyhow::Result<()> {
         let begun = Instant::now();
         let mut live = Live::default();
         loop {
             tokio::select! {
                 () = sending.finished() => return Ok(()),
-                () = tokio::time::sleep(TOLD_EVERY) => {}
+                () = tokio::time::sleep(PROGRESS_INTERVAL) => {}
                 interrupted = tokio::signal::ctrl_c() => {
                     interrupted?;
                     say("no more orders; waiting for the ends of those that were sent");
@@ -124,7 +124,7 @@ impl Load {
         }
     }
 
-    /// Until every order has ended, or time is up: what is missing then is told by the report.
+    /// Waits until every order has ended or the timeout expires. The report lists the unfinished orders.
     async fn until_ended(&self, sending: &send::Sending, watched: &Watched) -> anyhow::Result<()> {
         let deadline = Instant::now() + Duration::from_secs(self.timeout);
         let mut live = Live::default();
@@ -142,7 +142,7 @@ impl Load {
             }
             live.show(format_args!("{ended} of {} ended", sent.len()));
             tokio::select! {
-                () = tokio::time::sleep(TOLD_EVERY) => {}
+                () = tokio::time::sleep(PROGRESS_INTERVAL) => {}
                 interrupted = tokio::signal::ctrl_c() => return interrupted.map_err(Into::into),
             }
         }

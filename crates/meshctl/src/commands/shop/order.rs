@@ -48,7 +48,7 @@ impl PlaceOrder {
     /// Places the order.
     ///
     /// # Errors
-    /// When it is refused, or orders does not answer.
+    /// When the order is refused, or the orders service does not answer.
     pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let shop = match &self.orders_url {
             Some(url) => Shop::at(url)?,

@@ -1,4 +1,4 @@
-//! The limits of the NATS account, as a shared or hosted server sets them, against what a plan would create or update.
+//! Checks a plan against the NATS account's limits, which shared or hosted servers set.
 
 use nats_rules::{Violation, limit, text};
 use serde_json::{Value, json};
@@ -8,7 +8,8 @@ use super::rules;
 use crate::client::broker::Broker;
 use crate::project::nats::{Config, Declaration};
 
-/// Refuses in the plan what the account does not allow. Where the server does not tell its limits, it has the last word.
+/// Refuses the planned changes that exceed the account's limits. If the server does not report its limits, it enforces them on
+/// apply.
 pub(super) async fn check(broker: &Broker, declaration: &Declaration, live: &Live, plan: &mut Plan) {
     let Ok(mut account) = broker.api("INFO", &json!({})).await else { return };
     let server = broker.client.server_info();
@@ -32,7 +33,7 @@ pub(super) async fn check(broker: &Broker, declaration: &Declaration, live: &Liv
     }
 }
 
-/// An account has one set of limits and usage, or one for each number of replicas.
+/// Selects a stream's limits and usage. An account has either one set, or one tier for each replica count.
 fn tier<'a>(account: &'a mut Value, stream: &Config) -> &'a mut Value {
     let name = format!("R{}", limit(stream, "num_replicas").unwrap_or(1));
     if account["tiers"][&name].is_object() { &mut account["tiers"][&name] } else { account }
@@ -42,7 +43,7 @@ fn most(limits: &Value, name: &str) -> Option<u64> {
     limits[name].as_u64().filter(|most| *most > 0)
 }
 
-/// Checks a stream, and counts it into the usage of its tier for those that follow.
+/// Checks a stream, and adds it to its tier's usage for the checks that follow.
 fn stream(declared: &Config, live: Option<&Config>, tier: &mut Value) -> Vec<Violation> {
     let store = if text(declared, "storage") == Some("memory") { "memory" } else { "storage" };
     let limits = tier["limits"].clone();
@@ -72,7 +73,7 @@ fn stream(declared: &Config, live: Option<&Config>, tier: &mut Value) -> Vec<Vio
     found
 }
 
-/// Checks a consumer of the stream `events`; a new one is its `number`th.
+/// Checks a consumer of the stream `events`. For a new consumer, `number` is the consumer count including it.
 fn consumer(declared: &Config, limits: &Value, events: &Config, number: Option<u64>) -> Vec<Violation> {
     let mut found = Vec::new();
     if let Some(most) = most(limits, "max_ack_pending").filter(|most| limit(declared, "max_ack_pending") > Some(*most))

@@ -1,4 +1,4 @@
-//! `streams` on the command line: the subcommand, and as whom it runs.
+//! The command line of `streams`: the subcommand, and the owner that it runs as.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
-use super::patience::Patience;
+use super::patience::WaitOptions;
 use super::{Folders, Verb, install};
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::Format;
@@ -26,7 +26,7 @@ pub(crate) struct Streams {
     #[command(flatten)]
     pub(super) owner: Owner,
     #[command(flatten)]
-    pub(super) patience: Patience,
+    pub(super) patience: WaitOptions,
 }
 
 #[derive(Debug, Clone, Default, Args)]
@@ -80,7 +80,7 @@ impl Streams {
 }
 
 impl Owner {
-    /// Files are read before the server is asked, so that a mistake in them is reported without one.
+    /// Reads the files before connecting, so that an error in them is reported even without a server.
     async fn open(
         &self,
         folders: &Folders,
@@ -112,15 +112,15 @@ impl Owner {
     }
 }
 
-/// Fits a service's declarations to the mesh that it joins. A service that created the stream would own it, and the
-/// platform's release could not set its size or replicas.
+/// Adapts a service's declarations to the mesh that it joins. The stream must exist: a service that created it would own it,
+/// and the platform's release could not set its size or replicas.
 async fn join(broker: &Broker, declaration: &mut Declaration) -> anyhow::Result<()> {
     let stream = declaration.stream_name();
     let info = match broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await {
         Err(error) if error.is_not_found() => {
             return Err(Failure::unreachable(format!("there is no stream {stream} yet: install the chart mesh")));
         }
-        info => info.map_err(|error| error.during(format!("cannot look at the stream {stream}")))?,
+        info => info.map_err(|error| error.during(format!("cannot read the configuration of stream {stream}")))?,
     };
     let replicas = &info["config"]["num_replicas"];
     for bucket in declaration.buckets.values_mut() {
@@ -128,7 +128,7 @@ async fn join(broker: &Broker, declaration: &mut Declaration) -> anyhow::Result<
             bucket.insert("num_replicas".to_owned(), replicas.clone());
         }
     }
-    // They are the platform's, and a deploy user may not look at them.
+    // Side streams belong to the platform, and a deploy user may not read them.
     declaration.side_streams.clear();
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Which fields of a declaration differ from the server's, apart from spelling and from what the server fills in. Pure.
+//! Finds the fields of a declaration that differ from the server's, ignoring equivalent notations and server defaults. Does no
+//! I/O.
 
 use envelope::Timestamp;
 use nats_rules::{limit, list};
@@ -9,9 +10,9 @@ use crate::project::nats::Config;
 
 const SECOND: u64 = 1_000_000_000;
 
-/// Each field that differs, with its value on the server and in the declaration; `null` is an absent one.
+/// Lists each differing field with its live and declared values; `null` stands for an absent field.
 pub(super) fn differences(kind: AssetKind, declared: &Config, live: &Config) -> Vec<(String, Value, Value)> {
-    let (declared, live) = (spelled_alike(declared), spelled_alike(live));
+    let (declared, live) = (normalised(declared), normalised(live));
     let mut fields: Vec<&String> = declared.keys().chain(live.keys()).collect();
     fields.sort();
     fields.dedup();
@@ -19,16 +20,16 @@ pub(super) fn differences(kind: AssetKind, declared: &Config, live: &Config) -> 
         let of = |config: &Config| config.get(field).cloned().unwrap_or(Value::Null);
         let (is, wanted) = (of(&live), of(&declared));
         let differs = meaning(kind, field, &is) != meaning(kind, field, &wanted);
-        let is_the_servers = is_kept(field) || (is_unset(&wanted) && is_filled_in(field, &is, &declared));
+        let is_the_servers = is_ignored_by_update(field) || (is_unset(&wanted) && is_filled_in(field, &is, &declared));
         (differs && !is_the_servers).then(|| (field.clone(), is, wanted))
     };
     fields.into_iter().filter_map(difference).collect()
 }
 
-/// The configuration without the server's own notes, and with one name and one order for the filters.
-fn spelled_alike(config: &Config) -> Config {
+/// Normalises a configuration: removes the server's own metadata, and gives the filters one field name and one order.
+fn normalised(config: &Config) -> Config {
     let alike = |(field, value): (&String, &Value)| match (field.as_str(), value) {
-        // One filter may be reported under another name than several.
+        // The server may report a single filter under a different field name than a list.
         ("filter_subject", one) => ("filter_subjects".to_owned(), Value::from(vec![one.clone()])),
         ("filter_subjects", Value::Array(none)) if none.is_empty() => {
             (field.clone(), config.get("filter_subject").into_iter().cloned().collect())
@@ -40,7 +41,7 @@ fn spelled_alike(config: &Config) -> Config {
 
 fn canonical(field: &str, value: &Value) -> Value {
     match value {
-        // One instant has many spellings.
+        // The same instant can be written in many ways.
         Value::String(text) if field == "opt_start_time" => {
             Timestamp::from_rfc3339(text).map_or_else(|_| value.clone(), |instant| instant.to_string().into())
         }
@@ -61,9 +62,9 @@ fn canonical(field: &str, value: &Value) -> Value {
     }
 }
 
-/// The value, or nothing when it says no more than leaving the field out does.
+/// Returns the value, or `None` if it is equivalent to omitting the field.
 fn meaning<'a>(kind: AssetKind, field: &str, value: &'a Value) -> Option<&'a Value> {
-    // The one limit whose default is not "none".
+    // This is the only limit whose default is not unlimited.
     let is_unlimited = field == "max_ack_pending" && *value == -1;
     (is_unlimited || !(is_unset(value) || is_default(kind, field, value))).then_some(value)
 }
@@ -79,7 +80,7 @@ pub(super) fn is_unset(value: &Value) -> bool {
     }
 }
 
-/// Whether every server takes `value` when `field` is left out.
+/// Whether `value` is every server's default for `field`.
 fn is_default(kind: AssetKind, field: &str, value: &Value) -> bool {
     match field {
         "retention" => value == "limits",
@@ -103,7 +104,7 @@ fn is_default(kind: AssetKind, field: &str, value: &Value) -> bool {
 fn is_filled_in(field: &str, live: &Value, declared: &Config) -> bool {
     match field {
         "subjects" => live.as_array().is_some_and(|subjects| subjects.iter().eq(declared.get("name"))),
-        // Two minutes, or less where `max_age` or a limit of the server is.
+        // The default is two minutes, or less if `max_age` or a server limit is lower.
         "duplicate_window" => live.as_u64().is_some_and(|window| window <= 120 * SECOND),
         "allow_msg_ttl" => limit(declared, "subject_delete_marker_ttl").is_some(),
         "mirror_direct" => declared.contains_key("mirror"),
@@ -112,7 +113,7 @@ fn is_filled_in(field: &str, live: &Value, declared: &Config) -> bool {
     }
 }
 
-/// Whether an update leaves the field as it is, whatever it says.
-fn is_kept(field: &str) -> bool {
+/// Whether the server ignores this field in an update.
+fn is_ignored_by_update(field: &str) -> bool {
     field == "pause_until"
 }

@@ -1,14 +1,14 @@
-//! Replica counts. The declared count is a minimum: a stream that was given more replicas keeps them. Pure.
+//! Treats the declared replica count as a minimum: a stream that was given more replicas keeps them. Does no I/O.
 
 use serde_json::Value;
 
 use super::plan::Live;
 use crate::project::nats::{Config, Declaration};
 
-const COPIES: &str = "num_replicas";
+const REPLICAS: &str = "num_replicas";
 
-/// The declaration with as many copies as the server has, where those are more. An update sends every member of a
-/// configuration, so that one for the sake of another member would lower this one, too.
+/// Raises the declared replica counts to the server's, where those are higher. An update sends the whole configuration, so
+/// changing another field would otherwise lower the count.
 pub(super) fn kept(declaration: &Declaration, live: &Live) -> Declaration {
     let mut kept = declaration.clone();
     raise(&mut kept.stream, live.stream.as_ref());
@@ -22,9 +22,9 @@ pub(super) fn kept(declaration: &Declaration, live: &Live) -> Declaration {
 }
 
 fn raise(declared: &mut Config, live: Option<&Config>) {
-    let copies = |config: &Config| config.get(COPIES).and_then(Value::as_u64).unwrap_or(1);
+    let copies = |config: &Config| config.get(REPLICAS).and_then(Value::as_u64).unwrap_or(1);
     let living = live.map_or(0, copies);
     if living > copies(declared) {
-        declared.insert(COPIES.to_owned(), living.into());
+        declared.insert(REPLICAS.to_owned(), living.into());
     }
 }

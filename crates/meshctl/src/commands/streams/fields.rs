@@ -1,4 +1,4 @@
-//! Every field of JetStream's configurations, and how a declaration may write its value. Pure.
+//! Lists every field of JetStream's configurations, with the value formats that a declaration may use. Does no I/O.
 
 mod shape;
 
@@ -9,7 +9,7 @@ use super::plan::AssetKind;
 use crate::project::nats::{Config, Declaration};
 use shape::Shape::{self, Choice, Count, Duration, Flag, Labels, Limit, List, Object, Subject, Text, Time};
 
-/// The shortest that the server takes. Nobody watches a bucket, so its markers have nobody to tell.
+/// The shortest marker TTL that the server accepts. Buckets have no watchers, so no client needs the markers.
 const MARKER_TTL: u64 = 1_000_000_000;
 
 const TRANSFORM: Shape = Object(&[("src", Text), ("dest", Text)]);
@@ -24,7 +24,7 @@ const SOURCE: Shape = Object(&[
     ("consumer", Object(&[("name", Text), ("deliver_subject", Text)])),
 ]);
 
-/// As of nats-server 2.15.
+/// The stream fields, as of nats-server 2.15.
 const STREAM: &[(&str, Shape)] = &[
     ("allow_atomic", Flag),
     ("allow_batched", Flag),
@@ -66,7 +66,7 @@ const STREAM: &[(&str, Shape)] = &[
     ("subjects", List(&Subject)),
 ];
 
-/// As of nats-server 2.15, without `direct` and `sourcing`, which are for the server's own consumers.
+/// The consumer fields, as of nats-server 2.15, without `direct` and `sourcing`, which are for the server's own consumers.
 const CONSUMER: &[(&str, Shape)] = &[
     ("ack_policy", Choice(&["none", "all", "explicit", "flow_control"])),
     ("ack_wait", Duration),
@@ -103,14 +103,14 @@ const CONSUMER: &[(&str, Shape)] = &[
     ("sample_freq", Text),
 ];
 
-/// The declaration as the server is sent it. What cannot be read stays as it is, for [`unreadable`] to name.
+/// Converts the declaration to the form that is sent to the server. Invalid values stay unchanged, for [`unreadable`] to report.
 pub(super) fn normalised(declaration: &Declaration) -> Declaration {
     let mut all = declaration.clone();
     let streams = std::iter::once(&mut all.stream).chain(all.side_streams.values_mut()).chain(all.buckets.values_mut());
     streams.for_each(|config| normalise(STREAM, config));
     all.consumers.values_mut().for_each(|config| normalise(CONSUMER, config));
     for bucket in all.buckets.values_mut() {
-        // Markers are rollups; a bucket that forbids those is left as it is.
+        // Markers are rollups, so a bucket that forbids rollups is left unchanged.
         if forgets_at_restart(bucket) && flag(bucket, "allow_msg_ttl") && flag(bucket, "allow_rollup_hdrs") {
             bucket.entry("subject_delete_marker_ttl").or_insert_with(|| MARKER_TTL.into());
         }
@@ -129,7 +129,7 @@ fn normalise(fields: &[(&str, Shape)], config: &mut Config) {
     });
 }
 
-/// The fields that JetStream does not have, or whose values it would not take.
+/// Finds the fields that JetStream does not have, or whose values it would reject.
 pub(super) fn unreadable(kind: AssetKind, config: &Config) -> Vec<Violation> {
     let fields = if kind == AssetKind::Consumer { CONSUMER } else { STREAM };
     let problem = |(field, value): (&String, &Value)| {

@@ -1,4 +1,4 @@
-//! `plan`, `diff` and `apply` for one owner of a mesh: the server's assets, and the declarations that are stored beside them.
+//! Implements `plan`, `diff` and `apply` for one owner of a mesh, covering the server's assets and the stored declarations.
 
 use std::fmt;
 
@@ -16,27 +16,27 @@ use crate::project::nats::Declaration;
 /// How a mesh differs from what one owner declares.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
-    /// Of `apply`: whether everything was done. When anything is refused, nothing is done.
+    /// For `apply`: whether the changes were made. If any is refused, none is made.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) applied: Option<bool>,
     #[serde(flatten)]
     pub(crate) plan: Plan,
     owner: Option<String>,
-    /// What belongs to other owners, and is no drift.
+    /// The assets of other owners, which do not count as drift.
     of_others: Vec<Foreign>,
     declarations: Stored,
 }
 
-/// How the owner's declarations are in the mesh.
+/// The state of the owner's stored declarations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Stored {
-    /// No drift: earlier releases installed none, and neither do other ways to provision.
+    /// None are stored. This is not drift: earlier releases and other provisioning methods store none.
     NotInstalled,
     /// Catalogue, flows or schemas have changed since they were installed.
     Outdated,
     Current,
-    /// By this `apply`.
+    /// This `apply` stored them.
     Installed,
 }
 
@@ -89,7 +89,7 @@ pub(crate) async fn install(
     report.applied = Some(true);
     let Some(owner) = submission.owner.clone() else { return Ok(report) };
     let (before, packed) = (installed.record(&owner), Packed::new(&submission.contracts)?);
-    // Folders outside a project say nothing about contracts, so those that are installed stay.
+    // Folders outside a project carry no contracts, so keep the installed ones.
     let kept = before.filter(|_| submission.contracts.is_empty()).and_then(|before| before.contracts.clone());
     let replicas = [live.stream.as_ref(), Some(&declaration.stream)].into_iter().flatten();
     let replicas = replicas.filter_map(|config| config.get("num_replicas").and_then(Value::as_u64)).fold(1, u64::max);
@@ -98,7 +98,7 @@ pub(crate) async fn install(
     match store::write(broker, (&record, before), packed.as_ref(), replicas).await {
         Ok(()) if before == Some(&record) => {}
         Ok(()) => report.declarations = Stored::Installed,
-        // The services run without them, so narrow permissions or limits do not hold up a deployment.
+        // Services run without stored declarations, so missing permissions or tight limits must not block a deployment.
         Err(error @ (RequestError::Refused(_) | RequestError::Api { .. })) if !error.is_unavailable() => {
             say(format_args!(
                 "warning: the declarations are not stored in the stream {}: {error}. Commands are right for this mesh only in \
@@ -133,7 +133,7 @@ impl fmt::Display for Report {
         self.owner.iter().try_for_each(|owner| writeln!(f, "declarations of {owner}: {state}"))?;
         match (self.applied, self.plan.changes_anything() || self.declarations == Stored::Installed) {
             (None, _) => Ok(()),
-            (Some(false), _) => writeln!(f, "nothing was changed, because a part of it is refused"),
+            (Some(false), _) => writeln!(f, "nothing was changed, because part of the plan is refused"),
             (Some(true), false) => writeln!(f, "nothing to do"),
             (Some(true), true) => writeln!(f, "done"),
         }

@@ -1,4 +1,4 @@
-//! Who may change what: an owner its own streams, buckets and consumers, and those that nobody owns. Pure.
+//! Enforces ownership: an owner may change its own streams, buckets and consumers, and unowned ones. Does no I/O.
 
 use std::collections::BTreeSet;
 
@@ -10,11 +10,11 @@ use crate::declarations::{Installed, Record, Submission, asset};
 use crate::project::nats::Declaration;
 use crate::project::nats::config::without_server_notes;
 
-/// One owner's declarations among those of the others.
+/// One owner's declarations, together with those that are installed.
 pub(super) struct Ownership<'a> {
     pub(super) submission: &'a Submission,
     pub(super) installed: &'a Installed,
-    /// Whether it claims what it declares even where that is another's.
+    /// Whether to claim declared assets that belong to another owner.
     pub(super) take_over: bool,
 }
 
@@ -33,7 +33,7 @@ impl Ownership<'_> {
         self.installed.owner_of(kind, name).filter(|record| record.owner != *me)
     }
 
-    /// Whether a stream is in the declaration only as a default, and somebody else has made it.
+    /// Whether a stream is in the declaration only as a default, and was not created by this owner.
     fn is_borrowed(&self, name: &str, live: &Live) -> bool {
         let is_main = name == self.submission.declaration.stream_name();
         let is_there = if is_main { live.stream.is_some() } else { live.side_streams.contains_key(name) };
@@ -44,7 +44,7 @@ impl Ownership<'_> {
             }
     }
 
-    /// The declaration in which the stream of somebody else is as they made it, and its defaults do not count.
+    /// The effective declaration: another owner's stream keeps its configuration, and this owner's defaults for it are ignored.
     pub(super) fn declaration(&self, live: &Live) -> Declaration {
         let mut declaration = self.submission.declaration.clone();
         let stream = self.submission.declaration.stream_name();
@@ -59,7 +59,7 @@ impl Ownership<'_> {
         declaration
     }
 
-    /// The assets of a plan that are the owner's once it is applied.
+    /// The assets that the owner will own once the plan is applied.
     pub(super) fn claims(&self, plan: &Plan, live: &Live) -> BTreeSet<String> {
         let claimed = plan.assets.iter().filter(|planned| self.claims_asset(planned.kind, &planned.name, live));
         claimed.map(|planned| asset(planned.kind, &planned.name)).collect()
@@ -70,7 +70,7 @@ impl Ownership<'_> {
         !is_borrowed && (self.take_over || self.other(kind, name).is_none())
     }
 
-    /// Refuses the changes to what is another's, and takes the consumers of others out of the drift. Returns what is another's.
+    /// Refuses changes to other owners' assets, and excludes their consumers from the drift. Returns the other owners' assets.
     pub(super) fn review(&self, plan: &mut Plan, live: &Live) -> Vec<Foreign> {
         let me = self.submission.owner.as_deref();
         let mut foreign = Vec::new();
@@ -94,7 +94,7 @@ impl Ownership<'_> {
             }
             foreign.push(Foreign { kind, name, owner: owner.clone() });
         }
-        // A consumer that nobody owns is for the owner of the stream to explain.
+        // An unowned consumer counts as drift only for the stream's owner.
         let owns_stream = self.claims_asset(AssetKind::Stream, self.submission.declaration.stream_name(), live);
         let kind = AssetKind::Consumer;
         plan.unknown_consumers.retain(|name| match self.other(kind, name) {

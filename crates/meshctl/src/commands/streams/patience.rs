@@ -1,4 +1,4 @@
-//! Waiting for NATS, for a Job that starts together with it.
+//! Retries while NATS is unavailable, for a Kubernetes Job that starts at the same time.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use crate::base::output::say;
 use crate::client::broker::RequestError;
 
 const PAUSE: Duration = Duration::from_secs(1);
-/// How often another error is retried. A cluster that has just elected its leaders can give a stale answer.
+/// The number of retries for other errors. A cluster that has just elected its leaders can give a stale answer.
 const RETRIES: u32 = 3;
 
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Waiting")]
-pub(super) struct Patience {
-    /// Retry for this long while NATS is unreachable or its cluster is incomplete; a refused change ends at once
+pub(super) struct WaitOptions {
+    /// Retry for this long while NATS is unreachable or its cluster is incomplete; a refused change is not retried
     #[arg(long, global = true, value_name = "SECONDS", default_value_t = 0)]
     wait: u32,
     /// Exit with 0 when NATS stays unreachable
@@ -24,7 +24,7 @@ pub(super) struct Patience {
     if_reachable: bool,
 }
 
-impl Patience {
+impl WaitOptions {
     pub(super) async fn retry(&self, attempt: impl AsyncFn() -> anyhow::Result<Outcome>) -> anyhow::Result<Outcome> {
         let deadline = Instant::now() + Duration::from_secs(self.wait.into());
         let (mut retries, mut reported) = (RETRIES, String::new());

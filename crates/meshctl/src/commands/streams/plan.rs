@@ -1,4 +1,4 @@
-//! The changes that would make the server match `nats/`. Pure.
+//! Computes the changes that would make the server match `nats/`. Does no I/O.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -42,14 +42,14 @@ pub struct AssetPlan {
     pub kind: AssetKind,
     /// Its name.
     pub name: String,
-    /// What `apply` does with it.
+    /// The action that `apply` takes.
     pub action: Action,
-    /// Field by field: what an update changes, and what is refused or worth a note.
+    /// The fields that an update changes, and those that are refused or have a note.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<FieldChange>,
 }
 
-/// What `apply` does with an asset.
+/// The action that `apply` takes on an asset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
@@ -66,16 +66,17 @@ pub enum Action {
 pub struct FieldChange {
     /// Its name in the JetStream API.
     pub field: String,
-    /// On the server.
+    /// The value on the server.
     pub live: Value,
-    /// In `nats/`.
+    /// The value in `nats/`.
     pub declared: Value,
-    /// Whether it may be made.
+    /// Whether the change is allowed.
     pub verdict: Verdict,
 }
 
 impl Plan {
-    /// Compares the configurations. A tighter limit is refused: only [`super::plan`](fn@super::plan) knows what a stream holds.
+    /// Compares the configurations. A tighter limit is always refused here, because only [`super::plan`](fn@super::plan) knows
+    /// how much a stream holds.
     pub fn new(declaration: &Declaration, live: &Live) -> Self {
         let declaration = &fields::normalised(declaration);
         let streams =
@@ -121,13 +122,13 @@ impl AssetPlan {
             asset.action = if asset.changes.is_empty() { Action::None } else { Action::Update };
             known = requirements::violations(kind, name, living, live.stream.as_ref().unwrap_or(&declaration.stream));
         }
-        // A rule would misread a value that cannot be read, and blame another field for it.
+        // Check the rules only if all values are valid: a rule would misread an invalid value, and blame another field.
         let mut violations = fields::unreadable(kind, declared);
         if violations.is_empty() && fields::unreadable(AssetKind::Stream, &declaration.stream).is_empty() {
             violations = requirements::violations(kind, name, declared, &declaration.stream);
         }
         for violation in violations {
-            // What is so on the server already holds up no other change.
+            // A violation that already exists on the server does not block other changes.
             let verdict = if known.contains(&violation) { rules::note } else { rules::refused };
             let Violation { field, why } = violation;
             asset.judge(&field, living, declared, verdict(why));
@@ -135,7 +136,7 @@ impl AssetPlan {
         asset
     }
 
-    /// Its configuration in the declaration that it was planned from.
+    /// The asset's configuration in the declaration that it was planned from.
     pub(super) fn config_in<'a>(&self, declaration: &'a Declaration) -> &'a Config {
         match self.kind {
             AssetKind::Stream => declaration.side_streams.get(&self.name).unwrap_or(&declaration.stream),
@@ -144,7 +145,7 @@ impl AssetPlan {
         }
     }
 
-    /// Its configuration on the server, if it is there.
+    /// The asset's configuration on the server, if it exists.
     pub(super) fn config_on<'a>(&self, live: &'a Live) -> Option<&'a Config> {
         let is_named = |config: &&Config| nats_rules::text(config, "name") == Some(&self.name);
         match self.kind {
@@ -154,7 +155,7 @@ impl AssetPlan {
         }
     }
 
-    /// Gives a field a verdict, whether it differs or not. A refusal is never replaced by a note.
+    /// Sets a field's verdict, whether or not the field differs. A refusal is never replaced by a note.
     pub(super) fn judge(&mut self, field: &str, live: Option<&Config>, declared: &Config, verdict: Verdict) {
         let is_refusal = |verdict: &Verdict| matches!(verdict, Verdict::Refused { .. });
         if is_refusal(&verdict) && self.action == Action::None {
@@ -176,7 +177,7 @@ impl AssetPlan {
         }
     }
 
-    /// Takes back the difference in a field that the server has filled in.
+    /// Removes the difference in a field that the server has filled in.
     pub(super) fn forget(&mut self, field: &str) {
         self.changes.retain(|change| change.field != field);
         let is_remark = |change: &FieldChange| {

@@ -1,5 +1,5 @@
-//! What a configuration has to be, whether it is created or updated: for the services, for the mesh's guarantees, and for the
-//! server. Pure.
+//! Validates a configuration, new or updated, against the requirements of the services, the mesh's guarantees and the server.
+//! Does no I/O.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use serde_json::Value;
 use super::plan::AssetKind;
 use crate::project::nats::Config;
 
-/// The shortest `max_age` and `duplicate_window` that the server takes.
+/// The shortest `max_age` and `duplicate_window` that the server accepts.
 const SHORTEST: Duration = Duration::from_millis(100);
 const DESCRIPTION_BYTES_MAX: usize = 4_096;
 
-/// One rule: whether it is broken, the field, and the rest of the sentence.
+/// One rule: whether it is violated, the field, and the message that follows the field's name.
 type Rule = (bool, &'static str, &'static str);
 
-/// What is wrong with the asset `name`, beside the stream of events with the configuration `events`.
+/// Lists the violations of the asset `name`. `events` is the configuration of the event stream.
 pub(super) fn violations(kind: AssetKind, name: &str, config: &Config, events: &Config) -> Vec<Violation> {
     let (mut found, mut rules) = match kind {
         AssetKind::Consumer => {
@@ -39,7 +39,7 @@ pub(super) fn violations(kind: AssetKind, name: &str, config: &Config, events: &
     found
 }
 
-/// What the server refuses of any stream.
+/// The rules that the server enforces for every stream.
 fn stream(config: &Config) -> Vec<Rule> {
     let (age, window) = (duration(config, "max_age"), duration(config, "duplicate_window"));
     let markers = duration(config, "subject_delete_marker_ttl");
@@ -86,7 +86,7 @@ fn stream(config: &Config) -> Vec<Rule> {
     ]
 }
 
-/// What a write to the stream of events or to a bucket relies on.
+/// The rules that writes to the event stream or a bucket rely on.
 fn stores(config: &Config) -> Vec<Rule> {
     let is_transformed = config.get("subject_transform").is_some_and(|transform| transform["dest"].is_string());
     vec![
@@ -100,7 +100,7 @@ fn stores(config: &Config) -> Vec<Rule> {
     ]
 }
 
-/// The stream of events lets go of an event for its age only.
+/// The rules which ensure that the event stream deletes events only by age.
 fn log(config: &Config) -> Vec<Rule> {
     let other_than = |field, needed| text(config, field).is_some_and(|value| value != needed);
     let idle = config.get("consumer_limits").and_then(|limits| limits["inactive_threshold"].as_u64());
@@ -111,16 +111,8 @@ fn log(config: &Config) -> Vec<Rule> {
             "is not limits, so events are deleted before late readers have them",
         ),
         (other_than("storage", "file"), "storage", "is not file, so a restart loses every event"),
-        (
-            text(config, "discard") != Some("new"),
-            "discard",
-            "is not new, so a full stream deletes events that nobody has read",
-        ),
-        (
-            limit(config, "max_msgs_per_subject").is_some(),
-            "max_msgs_per_subject",
-            "deletes events that nobody has read",
-        ),
+        (text(config, "discard") != Some("new"), "discard", "is not new, so a full stream deletes unread events"),
+        (limit(config, "max_msgs_per_subject").is_some(), "max_msgs_per_subject", "deletes unread events"),
         (flag(config, "allow_rollup_hdrs"), "allow_rollup_hdrs", "lets a publisher delete stored events"),
         (flag(config, "allow_msg_ttl"), "allow_msg_ttl", "lets a publisher have events expire early"),
         (
@@ -142,7 +134,7 @@ fn bucket(config: &Config) -> Vec<Rule> {
     ]
 }
 
-/// What a durable of the stream `events` cannot be.
+/// The rules for a durable consumer of the stream `events`.
 fn durable(config: &Config, events: &Config) -> Vec<Rule> {
     let most_pending = events.get("consumer_limits").and_then(|limits| limits["max_ack_pending"].as_u64());
     let most_pending = most_pending.filter(|most| *most > 0);
@@ -164,14 +156,14 @@ fn durable(config: &Config, events: &Config) -> Vec<Rule> {
     ]
 }
 
-/// What the server refuses of a consumer, or would silently replace.
+/// The rules for consumer settings that the server would reject or silently replace.
 fn contradictions(config: &Config) -> Vec<Rule> {
     let policy = text(config, "deliver_policy").unwrap_or("all");
     let (first_step, wait) = (list(config, "backoff").first().and_then(Value::as_u64), limit(config, "ack_wait"));
     let filters = list(config, "filter_subjects");
     let is_group = |name: &str| {
         (1..=16).contains(&name.len())
-            && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "/_=-".contains(letter))
+            && name.chars().all(|character| character.is_ascii_alphanumeric() || "/_=-".contains(character))
     };
     let is_share = |share: &str| share.strip_suffix('%').unwrap_or(share).parse::<u32>().is_ok();
     vec![
@@ -211,15 +203,15 @@ fn contradictions(config: &Config) -> Vec<Rule> {
             "priority_groups",
             "have 1 to 16 letters, digits, /, _, = or -",
         ),
-        (!text(config, "sample_freq").is_none_or(is_share), "sample_freq", "is no percentage such as \"10%\""),
+        (!text(config, "sample_freq").is_none_or(is_share), "sample_freq", "is not a percentage such as \"10%\""),
     ]
 }
 
-/// Whether one of the subjects takes all that another does.
+/// Whether one of the subjects matches everything that another does.
 fn overlap(subjects: &[Value]) -> bool {
     let subjects: Vec<&str> = subjects.iter().filter_map(Value::as_str).collect();
-    let overlaps_a_later = |(place, one): (usize, &&str)| {
-        subjects[place + 1..].iter().any(|other| covers(one, other) || covers(other, one))
+    let overlaps_a_later = |(index, one): (usize, &&str)| {
+        subjects[index + 1..].iter().any(|other| covers(one, other) || covers(other, one))
     };
     subjects.iter().enumerate().any(overlaps_a_later)
 }

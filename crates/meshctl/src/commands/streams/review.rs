@@ -1,4 +1,4 @@
-//! The part of a plan that depends on more than configurations: what the streams hold, and what the server allows.
+//! Completes a plan with the checks that need the server: how much the streams hold, and which limits apply.
 
 use envelope::Timestamp;
 use nats_rules::{limit, text};
@@ -11,14 +11,14 @@ use crate::base::clock;
 use crate::client::broker::{Broker, RequestError};
 use crate::project::nats::{Config, Declaration};
 
-/// Fields of a consumer that a server may limit without telling, each with the error for too high a value. One that is left out
-/// gets the limit.
+/// Consumer fields that a server may limit without reporting the limit, each with the error code for too high a value. An
+/// omitted field defaults to the limit.
 const LIMITED: [(&str, u64); 2] = [("max_ack_pending", 10_121), ("max_batch", 10_125)];
 
 /// Compares a normalised declaration with the server.
 pub(super) async fn plan(broker: &Broker, declaration: &Declaration, live: &Live) -> anyhow::Result<Plan> {
     let mut plan = Plan::new(declaration, live);
-    // The server answers by the stream as it is now.
+    // The server validates against the stream's current `consumer_limits`, so probe only if those do not change.
     let stream = declaration.stream_name();
     let can_try = live.stream.as_ref().is_some_and(|live| {
         let most =
@@ -42,7 +42,7 @@ pub(super) async fn plan(broker: &Broker, declaration: &Declaration, live: &Live
     Ok(plan)
 }
 
-/// A pause is an operator's, and no drift: an update neither sets nor ends it.
+/// Reviews `pause_until`. A pause is an operator's action, not drift: an update neither sets nor ends it.
 fn pause(asset: &mut AssetPlan, declared: &Config, live: Option<&Config>) {
     const FIELD: &str = "pause_until";
     let Some(live) = live else { return };
@@ -73,10 +73,10 @@ async fn hidden_limits(broker: &Broker, stream: &str, asset: &mut AssetPlan, dec
     }
 }
 
-/// Tries a value without changing anything: the server checks a configuration before it finds that there is no such consumer
-/// to update.
+/// Probes a value without side effects, by updating a nonexistent consumer: the server validates the configuration before it
+/// looks the consumer up.
 async fn refusal(broker: &Broker, stream: &str, field: &str, value: u64, too_high: u64) -> Option<String> {
-    // An older one would ignore the action, and create it.
+    // An older server would ignore the action and create the consumer.
     if !broker.client.is_server_compatible(2, 10, 0) {
         return None;
     }
@@ -89,11 +89,11 @@ async fn refusal(broker: &Broker, stream: &str, field: &str, value: u64, too_hig
     }
 }
 
-/// Lets a tighter limit pass when the stream is within it.
+/// Allows a tighter limit if the stream is already within it.
 async fn tighter_limits(broker: &Broker, asset: &mut AssetPlan) -> anyhow::Result<()> {
     let stream = if asset.kind == AssetKind::Bucket { format!("KV_{}", asset.name) } else { asset.name.clone() };
     let info = broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await;
-    let info = info.map_err(|error| error.during(format!("cannot look at the stream {stream}")))?;
+    let info = info.map_err(|error| error.during(format!("cannot read the state of stream {stream}")))?;
     for change in asset.changes.iter_mut().filter(|change| rules::tightens(&change.verdict)) {
         if let (Some(held), Some(limit)) = (held(&info, &change.field), change.declared.as_u64()) {
             change.verdict = within(&change.field, held, limit);
@@ -102,7 +102,7 @@ async fn tighter_limits(broker: &Broker, asset: &mut AssetPlan) -> anyhow::Resul
     Ok(())
 }
 
-/// How much of what `field` limits the stream holds, in the unit of the field.
+/// The stream's current usage of the limit `field`, in that field's unit.
 fn held(info: &Value, field: &str) -> Option<u64> {
     let state = &info["state"];
     let time = |value: &Value| Timestamp::from_rfc3339(value.as_str()?).ok().map(|time| time.as_offset());
@@ -115,7 +115,7 @@ fn held(info: &Value, field: &str) -> Option<u64> {
     }
 }
 
-/// The server deletes what is beyond a new limit, and the stream grows between this look and the update: a tenth is kept free.
+/// Requires 10% headroom, because the server deletes whatever exceeds a new limit, and the stream may grow before the update.
 fn within(field: &str, held: u64, limit: u64) -> Verdict {
     let holds = match field {
         "max_age" => format!("its oldest message is {} s old", held / 1_000_000_000),

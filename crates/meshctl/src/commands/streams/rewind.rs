@@ -64,7 +64,7 @@ pub struct Rewound {
 impl Rewind {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let Some((sequence, most)) = self.place(broker).await? else {
-            say(format!("{} has not come so far: it consumes everything since then anyway", self.service));
+            say(format!("{} has not reached that position, so it will consume those events anyway", self.service));
             return Ok(Outcome::Yes);
         };
         let what = format!("have {} consume up to {most} events again", self.service);
@@ -76,34 +76,35 @@ impl Rewind {
         Ok(Outcome::Yes)
     }
 
-    /// The place, and how many facts the service is beyond it at most. Nothing when it is not: no fact is ever skipped.
+    /// Returns the stream sequence to resume at, and the maximum number of events to redeliver. `None` if the service has not
+    /// reached it, since a rewind never skips events.
     async fn place(&self, broker: &Broker) -> anyhow::Result<Option<(u64, u64)>> {
         let info = broker.api(&format!("CONSUMER.INFO.{STREAM}.{}", self.service), &json!({})).await;
         let info = info.map_err(|error| match error.is_not_found() {
             true => Failure::usage(format!("{} has no durable consumer on {STREAM}", self.service)),
-            false => error.during(format!("cannot look at the durable consumer of {}", self.service)),
+            false => error.during(format!("cannot read the durable consumer of {}", self.service)),
         })?;
         let Some(beginning) = beginning(broker, &info["config"]).await? else { return Ok(None) };
         let asked = match self.to {
             Place::Start => Some(beginning),
             Place::Since(since) => first_since(broker, since).await?,
         };
-        Ok(asked.and_then(|asked| goes_on_at(asked, beginning, &info)))
+        Ok(asked.and_then(|asked| resume_position(asked, beginning, &info)))
     }
 }
 
-/// Where a durable of this state goes on when it is to hear again what is stored from `asked` on, and how many places it takes
-/// back. Nothing when it has not come so far.
+/// Computes where a durable consumer resumes in order to redeliver from `asked` on, and by how many sequences it moves back.
+/// `None` if it has not reached `asked`.
 ///
-/// The server forgets what was delivered and is not acknowledged, what it would deliver again included. So the durable never
-/// goes on behind the first of these: other subscribers of the service have still to settle it.
-fn goes_on_at(asked: u64, beginning: u64, info: &Value) -> Option<(u64, u64)> {
+/// A reset makes the server forget unacknowledged deliveries, including pending redeliveries. So the consumer never resumes
+/// after the first of them, which the service's other subscribers must still handle.
+fn resume_position(asked: u64, beginning: u64, info: &Value) -> Option<(u64, u64)> {
     let place = |of: &str| info[of]["stream_seq"].as_u64().unwrap_or_default();
     let (reached, settled) = (place("delivered"), place("ack_floor"));
     if asked.max(beginning) > reached {
         return None;
     }
-    // Without any, the floor may stand before places that were only passed over.
+    // With no ack pending, the floor may lag behind sequences that the filter merely skipped, so ignore it.
     let is_open = info["num_ack_pending"].as_u64() != Some(0);
     let sequence = if is_open { asked.min(settled + 1) } else { asked };
     let sequence = sequence.max(beginning);
@@ -133,7 +134,7 @@ pub async fn beginning(broker: &Broker, config: &Value) -> anyhow::Result<Option
     }
 }
 
-/// The first fact that was stored since then, of whatever type.
+/// The stream sequence of the first event of any type stored since then.
 async fn first_since(broker: &Broker, since: Since) -> anyhow::Result<Option<u64>> {
     let start_time = since.before(clock::now()).as_offset();
     let mut scan = Scan::open(broker, "evt.>", DeliverPolicy::ByStartTime { start_time }).await?;
@@ -157,7 +158,7 @@ pub async fn rewind(broker: &Broker, service: &str, sequence: u64) -> anyhow::Re
 impl fmt::Display for Rewound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { service, sequence, pending } = self;
-        write!(f, "{service} goes on at {sequence} of the stream, with {pending} events before it")
+        write!(f, "{service} resumes at stream sequence {sequence}, with {pending} events pending")
     }
 }
 
@@ -165,29 +166,33 @@ impl fmt::Display for Rewound {
 mod tests {
     use super::*;
 
-    fn goes_on(asked: u64, beginning: u64, [reached, settled, open]: [u64; 3]) -> Option<(u64, u64)> {
+    fn resumes_at(asked: u64, beginning: u64, [reached, settled, open]: [u64; 3]) -> Option<(u64, u64)> {
         let info = json!({
             "delivered": { "consumer_seq": 70, "stream_seq": reached },
             "ack_floor": { "consumer_seq": 40, "stream_seq": settled },
             "num_ack_pending": open, "num_redelivered": open,
         });
-        goes_on_at(asked, beginning, &info)
+        resume_position(asked, beginning, &info)
     }
 
     #[test]
-    fn a_durable_goes_on_where_it_is_asked_to_and_never_behind_what_is_not_acknowledged() {
-        assert_eq!(goes_on(80, 1, [100, 100, 0]), Some((80, 21)));
-        assert_eq!(goes_on(80, 1, [100, 90, 3]), Some((80, 21)), "all of them come again");
-        assert_eq!(goes_on(80, 1, [100, 59, 3]), Some((60, 41)), "60 is not acknowledged");
-        assert_eq!(goes_on(80, 1, [100, 0, 100]), Some((1, 100)), "nothing is acknowledged");
-        assert_eq!(goes_on(80, 1, [100, 59, 0]), Some((80, 21)), "what is behind the floor was for others");
+    fn a_rewind_never_resumes_after_an_unacknowledged_event() {
+        assert_eq!(resumes_at(80, 1, [100, 100, 0]), Some((80, 21)));
+        assert_eq!(resumes_at(80, 1, [100, 90, 3]), Some((80, 21)), "all unacknowledged events are redelivered");
+        assert_eq!(resumes_at(80, 1, [100, 59, 3]), Some((60, 41)), "60 is not acknowledged");
+        assert_eq!(resumes_at(80, 1, [100, 0, 100]), Some((1, 100)), "nothing is acknowledged");
+        assert_eq!(
+            resumes_at(80, 1, [100, 59, 0]),
+            Some((80, 21)),
+            "the events after the floor did not match the filter"
+        );
     }
 
     #[test]
-    fn a_durable_is_taken_neither_forward_nor_before_its_beginning() {
-        assert_eq!(goes_on(101, 1, [100, 59, 3]), None);
-        assert_eq!(goes_on(5, 101, [100, 59, 3]), None);
-        assert_eq!(goes_on(5, 30, [100, 100, 0]), Some((30, 71)));
-        assert_eq!(goes_on(80, 30, [100, 10, 3]), Some((30, 71)), "what was before has expired");
+    fn a_rewind_never_moves_forward_or_before_the_consumers_start() {
+        assert_eq!(resumes_at(101, 1, [100, 59, 3]), None);
+        assert_eq!(resumes_at(5, 101, [100, 59, 3]), None);
+        assert_eq!(resumes_at(5, 30, [100, 100, 0]), Some((30, 71)));
+        assert_eq!(resumes_at(80, 30, [100, 10, 3]), Some((30, 71)), "earlier events have expired");
     }
 }

@@ -1,4 +1,4 @@
-//! Which changes to an existing stream, bucket or consumer are allowed. Pure.
+//! Decides which changes to an existing stream, bucket or consumer are allowed. Does no I/O.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -10,26 +10,26 @@ use crate::project::nats::AssetKind;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "verdict", rename_all = "snake_case")]
 pub enum Verdict {
-    /// It loses nothing.
+    /// The change loses nothing.
     Safe,
-    /// It is made, and has an effect that is easily overlooked.
+    /// The change is made, but has an effect that is easily overlooked.
     Note {
         /// The effect.
         text: String,
     },
-    /// It is refused: events or consumer positions would be lost, or the server does not support it.
+    /// The change is refused: events or consumer positions would be lost, or the server does not support it.
     Refused {
-        /// What would be lost, and what to do instead.
+        /// The data that would be lost, and the remedy.
         why: String,
     },
 }
 
-/// The limits beyond which the server deletes what is stored.
+/// The limits above which the server deletes stored messages.
 const DELETING: [&str; 4] = ["max_age", "max_bytes", "max_msgs", "max_msgs_per_subject"];
 
 const TIGHTER: &str = "what is beyond the new limit would be deleted at once";
 
-/// Whether a change is refused for no other reason than that it tightens a limit, which the stream may well be within.
+/// Whether a change is refused only because it tightens a limit, which the stream may already satisfy.
 pub(super) fn tightens(verdict: &Verdict) -> bool {
     matches!(verdict, Verdict::Refused { why } if why == TIGHTER)
 }
@@ -50,9 +50,9 @@ fn judge_stream(field: &str, live: &Value, declared: &Value) -> Verdict {
             missing(live, declared).join(", ")
         )),
         "retention" => refused("events would be deleted by other rules than those that their readers rely on"),
-        // The server would do it, and there would be two streams that take facts.
+        // The server would allow it, but then two streams would accept events.
         "mirror" if declared.is_null() => refused(
-            "it is a copy of the stream at another site; when that is lost, an operator makes it the stream itself \
+            "it mirrors the stream at another site; if that site is lost, an operator promotes the mirror \
              (docs/operate.md, Another site)",
         ),
         "storage" | "mirror" | "sources" | "first_seq" | "sealed" | "persist_mode" | "allow_msg_counter" => {
@@ -60,7 +60,7 @@ fn judge_stream(field: &str, live: &Value, declared: &Value) -> Verdict {
         }
         "discard" => refused("a full stream would delete events instead of refusing new ones, or the other way round"),
         _ if DELETING.contains(&field) && is_tighter(live, declared) => refused(TIGHTER),
-        // Such a limit is often set by hand or by the chart, and missing from the folder that somebody applies later.
+        // Such a limit is often set by hand or by the chart, and is missing from a folder that is applied later.
         "max_bytes" | "max_msgs" if is_unset(declared) => refused(
             "without the limit it may fill the server's disk; declare the limit, or remove it by hand with `nats stream edit`",
         ),
@@ -83,7 +83,7 @@ fn judge_stream(field: &str, live: &Value, declared: &Value) -> Verdict {
 
 fn judge_bucket(field: &str, live: &Value, declared: &Value) -> Verdict {
     match field {
-        // Its only writer is the service that it belongs to, which lets entries expire and takes them back.
+        // A bucket's only writer is its own service, which relies on expiring and removing entries.
         "allow_rollup_hdrs" | "allow_msg_ttl" if !is_unset(declared) => Verdict::Safe,
         "max_msgs_per_subject" => refused("a bucket keeps the last entry of each key, neither more nor fewer"),
         _ => judge_stream(field, live, declared),
@@ -114,14 +114,14 @@ fn judge_filters(live: &Value, declared: &Value) -> Verdict {
     note(effects.join("; "))
 }
 
-/// The texts of `from` that `in_` does not have.
+/// The strings in `from` that are not in `in_`.
 fn missing<'a>(from: &'a Value, in_: &Value) -> Vec<&'a str> {
     let texts = |value: &'a Value| value.as_array().into_iter().flatten().filter_map(Value::as_str);
     let has = |text: &str| in_.as_array().is_some_and(|items| items.iter().any(|item| item == text));
     texts(from).filter(|text| !has(text)).collect()
 }
 
-/// Whether a limit becomes smaller; absent, zero and negative ones are no limit.
+/// Whether a limit decreases. Absent, zero and negative values mean unlimited.
 fn is_tighter(live: &Value, declared: &Value) -> bool {
     let limit = |value: &Value| value.as_i64().filter(|limit| *limit > 0);
     match (limit(live), limit(declared)) {

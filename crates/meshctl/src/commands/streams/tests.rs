@@ -13,7 +13,7 @@ fn config(value: &Value) -> Config {
     value.as_object().unwrap().clone()
 }
 
-/// The declaration as a server reports it: its own notes added, defaults spelled out, filters in another order.
+/// The declaration as a server reports it: with its metadata, explicit defaults, and filters in another order.
 fn as_reported() -> Live {
     let declaration = declared();
     let notes = json!({ "_nats.level": "5", "_nats.req.level": "2", "_nats.ver": "2.15.1" });
@@ -44,7 +44,7 @@ fn verdict(kind: AssetKind, field: &str, live: &Value, declared: &Value) -> &'st
 }
 
 #[test]
-fn the_declared_stream_is_the_one_of_the_design() {
+fn the_event_stream_has_the_required_settings() {
     const DAY: u64 = 24 * 60 * 60 * 1_000_000_000;
     let stream = declared().stream;
     let expected = json!({
@@ -57,9 +57,9 @@ fn the_declared_stream_is_the_one_of_the_design() {
     }
 }
 
-/// Old news makes room for new, within a week and a size that nobody notices; no fact is among it.
+/// The stream of operational events discards old messages after a week or at a small size, and holds no domain events.
 #[test]
-fn operational_events_are_kept_apart_from_facts() {
+fn operational_events_have_their_own_stream() {
     const DAY: u64 = 24 * 60 * 60 * 1_000_000_000;
     let declaration = declared();
     let ops = &declaration.side_streams["OPS"];
@@ -70,7 +70,7 @@ fn operational_events_are_kept_apart_from_facts() {
         assert_eq!(ops.get(field), Some(value), "{field}");
     }
     assert!(ops["max_bytes"].as_u64().unwrap() <= 100 * 1024 * 1024);
-    // Whoever may say an event has somebody to keep it.
+    // Every service may publish to a subject that this stream stores.
     for entry in events::catalogue::services().unwrap() {
         let users = crate::project::permissions::users(std::slice::from_ref(&entry), "EVT", &[]).users;
         assert!(users[0].permissions.publish.allow.contains(&format!("mesh.ops.{}.events", entry.service)));
@@ -78,7 +78,7 @@ fn operational_events_are_kept_apart_from_facts() {
 }
 
 #[test]
-fn each_service_hears_what_its_catalogue_entry_says() {
+fn each_consumers_filters_match_its_catalogue_entry() {
     let consumers = declared().consumers;
     let services = events::catalogue::services().unwrap();
     let reacting: Vec<_> = services.iter().filter(|entry| !entry.reactions.is_empty()).collect();
@@ -93,7 +93,7 @@ fn each_service_hears_what_its_catalogue_entry_says() {
 }
 
 #[test]
-fn what_a_server_adds_by_itself_is_no_drift() {
+fn server_defaults_and_metadata_are_not_drift() {
     let plan = Plan::new(&declared(), &as_reported());
     assert!(plan.is_empty(), "{plan}");
 }
@@ -117,7 +117,7 @@ consumer payments: create
 }
 
 #[test]
-fn drift_is_told_field_by_field() {
+fn drift_is_reported_field_by_field() {
     let mut live = as_reported();
     live.stream.as_mut().unwrap().insert("discard".into(), json!("old"));
     let payments = live.consumers.get_mut("payments").unwrap();
@@ -146,7 +146,7 @@ consumer reports: not declared; left alone
 }
 
 #[test]
-fn a_consumer_that_nobody_declared_is_drift_and_nothing_to_do() {
+fn an_undeclared_consumer_is_drift_but_is_left_alone() {
     let mut live = as_reported();
     live.consumers.insert("reports".into(), config(&json!({ "durable_name": "reports" })));
     let plan = Plan::new(&declared(), &live);
@@ -154,9 +154,9 @@ fn a_consumer_that_nobody_declared_is_drift_and_nothing_to_do() {
     assert_eq!(plan.unknown_consumers, ["reports"]);
 }
 
-/// What is declared suits one server. A cluster that was given three copies is never taken back to one by it.
+/// The declaration suits a single server. Applying it must not reduce a cluster's three replicas to one.
 #[test]
-fn more_copies_than_are_declared_are_kept_and_are_no_drift() {
+fn extra_replicas_are_kept_and_are_not_drift() {
     let mut live = as_reported();
     let stored = live.stream.iter_mut().chain(live.side_streams.values_mut()).chain(live.buckets.values_mut());
     stored.for_each(|config| drop(config.insert("num_replicas".into(), json!(3))));
@@ -164,7 +164,7 @@ fn more_copies_than_are_declared_are_kept_and_are_no_drift() {
     let plan = Plan::new(&kept, &live);
     assert!(plan.is_empty(), "{plan}");
 
-    // Every member goes with the change of another one.
+    // An update of one field sends all the others too.
     live.stream.as_mut().unwrap().insert("description".into(), json!("other"));
     let kept = copies::kept(&declared(), &live);
     let plan = Plan::new(&kept, &live);
@@ -172,20 +172,20 @@ fn more_copies_than_are_declared_are_kept_and_are_no_drift() {
     assert_eq!((fields, &kept.stream["num_replicas"]), (vec!["description"], &json!(3)));
 }
 
-/// Whoever upgrades the charts at a second site must not have two streams by that.
+/// Upgrading the charts at a second site must not turn its mirror into a second writable stream.
 #[test]
-fn the_copy_of_another_site_stays_one_until_an_operator_makes_it_the_stream() {
+fn a_mirror_stays_a_mirror_until_an_operator_promotes_it() {
     let mut live = as_reported();
     let copy = live.stream.as_mut().unwrap();
-    for member in ["subjects", "allow_atomic", "duplicate_window"] {
-        copy.remove(member);
+    for field in ["subjects", "allow_atomic", "duplicate_window"] {
+        copy.remove(field);
     }
     copy.insert("mirror".into(), json!({ "name": "EVT", "external": { "api": "$JS.one.API", "deliver": "" } }));
     let plan = Plan::new(&declared(), &live);
     let refused: Vec<&str> = plan.refused().map(|(_, change)| change.field.as_str()).collect();
     assert_eq!(refused, ["mirror"], "{plan}");
 
-    // By `nats stream edit EVT --no-mirror --subjects 'evt.>'`.
+    // As after `nats stream edit EVT --no-mirror --subjects 'evt.>'`.
     let stream = live.stream.as_mut().unwrap();
     stream.remove("mirror");
     stream.insert("subjects".into(), json!(["evt.>"]));
@@ -194,14 +194,17 @@ fn the_copy_of_another_site_stays_one_until_an_operator_makes_it_the_stream() {
 }
 
 #[test]
-fn copies_are_added_where_the_declaration_asks_for_more() {
+fn replicas_are_added_when_more_are_declared() {
     let mut declaration = declared();
     let asked = |declaration: &Declaration, live: &Live| copies::kept(declaration, live).stream["num_replicas"].clone();
     assert_eq!(asked(&declaration, &Live::default()), 1);
     declaration.stream.insert("num_replicas".into(), json!(3));
     assert_eq!(asked(&declaration, &as_reported()), 3);
     declaration.stream.remove("num_replicas");
-    assert!(!copies::kept(&declaration, &as_reported()).stream.contains_key("num_replicas"), "one is what is left out");
+    assert!(
+        !copies::kept(&declaration, &as_reported()).stream.contains_key("num_replicas"),
+        "an omitted count means one replica"
+    );
 }
 
 #[test]
@@ -218,7 +221,7 @@ fn one_filter_and_a_list_of_one_are_the_same() {
 }
 
 #[test]
-fn a_stream_change_that_loses_facts_is_refused() {
+fn a_stream_change_that_loses_events_is_refused() {
     let stream = |field: &str, live: Value, declared: Value| verdict(AssetKind::Stream, field, &live, &declared);
     assert_eq!(stream("subjects", json!(["evt.>", "old.>"]), json!(["evt.>"])), "refused");
     assert_eq!(stream("subjects", json!(["evt.>"]), json!(["evt.>", "new.>"])), "safe");
@@ -239,7 +242,7 @@ fn a_stream_change_that_loses_facts_is_refused() {
 }
 
 #[test]
-fn a_consumer_change_that_loses_a_position_is_refused_and_one_that_skips_facts_is_noted() {
+fn a_consumer_change_that_loses_a_position_is_refused_and_one_that_skips_events_is_noted() {
     let consumer = |field: &str, live: Value, declared: Value| verdict(AssetKind::Consumer, field, &live, &declared);
     assert_eq!(consumer("deliver_policy", json!("all"), json!("new")), "refused");
     assert_eq!(consumer("ack_policy", json!("explicit"), json!("none")), "refused");
@@ -250,7 +253,7 @@ fn a_consumer_change_that_loses_a_position_is_refused_and_one_that_skips_facts_i
 }
 
 #[test]
-fn a_bucket_may_forget_later_but_not_earlier() {
+fn a_buckets_max_age_may_grow_but_not_shrink() {
     let (shorter, longer) = (json!(1), json!(2));
     assert_eq!(verdict(AssetKind::Bucket, "max_age", &longer, &shorter), "refused");
     assert_eq!(verdict(AssetKind::Bucket, "max_age", &Value::Null, &shorter), "refused");
@@ -261,7 +264,7 @@ fn a_bucket_may_forget_later_but_not_earlier() {
 }
 
 #[test]
-fn an_inbox_remembers_longer_than_a_fact_may_come_again() {
+fn inbox_entries_outlive_the_streams_events() {
     let declaration = declared();
     let age = |config: &Config| config.get("max_age").and_then(Value::as_u64).unwrap_or_default();
     for (name, bucket) in &declaration.buckets {

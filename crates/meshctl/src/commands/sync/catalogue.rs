@@ -1,4 +1,4 @@
-//! `catalogue/`, `flows.json`, `personal.json` and `asyncapi.json`.
+//! Generates `catalogue/`, `flows.json`, `personal.json` and `asyncapi.json`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use crate::base::outcome::Failure;
 use crate::project::Project;
 use crate::project::catalogue::FLOWS;
 
-/// The whole catalogue as it will be: the entries of the described services follow their code, the others stay.
+/// Computes the new catalogue: the entries of described services are updated from their code, and the others are kept.
 pub(super) fn entries(
     plan: &Plan,
     project: &Project,
@@ -49,7 +49,8 @@ pub(super) fn entry_path(project: &Project, service: &str) -> PathBuf {
     project.contracts.join("catalogue").join(format!("{service}.json"))
 }
 
-/// The code decides what it states. What it leaves unstated stays as a person wrote it.
+/// Merges a service's description into its entry. The code takes precedence, and hand-written parts that it does not cover are
+/// kept.
 fn entry(
     plan: &Plan,
     project: &Project,
@@ -87,7 +88,7 @@ fn entry(
     Ok(entry)
 }
 
-/// Whether an event of the file stays although the code does not describe it.
+/// Whether to keep an event that is in the file although the code does not describe it.
 fn is_hand_written(
     plan: &Plan,
     project: &Project,
@@ -123,7 +124,7 @@ fn reaction(subscriber: &SubscriberDescription, before: &ServiceEntry) -> anyhow
     })
 }
 
-/// Puts what the file already lists in the file's order, and the rest behind it: reordering code changes no file.
+/// Sorts known items in the file's order and new items last, so that reordering code changes no file.
 pub(super) fn keep_order<T, K: PartialEq>(items: &mut [T], before: &[T], key: impl Fn(&T) -> K) {
     items.sort_by_key(|item| before.iter().position(|known| key(known) == key(item)).unwrap_or(usize::MAX));
 }
@@ -168,11 +169,11 @@ fn flows(plan: &mut Plan, project: &Project, services: &[ServiceDescription]) ->
     let hand_written: Vec<Flow> = before.iter().filter(|old| !is_replaced(old)).cloned().collect();
     flows.extend(hand_written);
     keep_order(&mut flows, &before, |flow| flow.name.clone());
-    // Compared as they are written: a step's time is in whole seconds there.
+    // Compare the serialised forms, which have a step's timeout in whole seconds.
     if json!(flows) == json!(before) { Ok(()) } else { plan.set_json(path, &flows) }
 }
 
-/// Names are only ever added: events that were published with a personal field stay in the stream after the code has changed.
+/// Updates `personal.json`. Names are only added, because events with a personal field stay in the stream after the code changes.
 fn personal(plan: &mut Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<()> {
     let path = project.contracts.join("personal.json");
     let mut file: Map<String, Value> = plan.json(&path)?.unwrap_or_default();

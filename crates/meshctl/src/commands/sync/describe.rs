@@ -1,4 +1,4 @@
-//! Asks each Cargo service what its code declares.
+//! Runs `describe` on each Cargo service, to learn what its code declares.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::base::output::say;
 use crate::project::programs::Launch;
 use crate::project::{FILE, Program};
 
-/// A program that takes longer has started to serve instead.
+/// A program that takes longer is assumed to have started serving instead.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
-/// The services that describe themselves. The others keep their hand-written catalogue entries.
+/// Collects the descriptions of the services that support `describe`. The others keep their hand-written catalogue entries.
 pub(super) async fn all(launches: &[Launch]) -> anyhow::Result<Vec<ServiceDescription>> {
     let mut described = Vec::new();
     for launch in launches.iter().filter(|launch| matches!(launch.service.program, Program::Cargo(_))) {

@@ -1,4 +1,4 @@
-//! `helm/values/`: each service's values for the chart `service`.
+//! Generates `helm/values/`: each service's values for the chart `service`.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ use crate::project::nats::Config;
 
 pub(super) const FOLDER: &str = "helm/values";
 
-/// The first line of a file that follows the code. Helm merges several files, so a person's own values go into a second one.
+/// The first line of a generated file. Helm merges several files, so a user's own values belong in a second one.
 const MARK: &str =
     "# Written by `meshctl sync`. Put your own values into a second file, or remove this line to edit this one.";
 
@@ -32,9 +32,9 @@ pub(super) fn path(project: &Project, service: &str) -> PathBuf {
     project.root.join(FOLDER).join(format!("{service}.yaml"))
 }
 
-/// Whether the service has values that `sync` wrote for it, and that nobody has taken over.
+/// Whether the service has a values file that `sync` generated and still manages.
 pub(super) fn is_generated(plan: &Plan, project: &Project, service: &str) -> anyhow::Result<bool> {
-    // A copy under another name, such as staging.yaml, has the mark too.
+    // Also check the service's name, because a copy such as staging.yaml has the marker too.
     let own_name = format!("\n  service: {}\n", json!(service));
     Ok(read(plan, project, service)?.is_some_and(|written| written.starts_with(MARK) && written.contains(&own_name)))
 }
@@ -45,10 +45,10 @@ fn read(plan: &Plan, project: &Project, service: &str) -> anyhow::Result<Option<
 }
 
 fn values(project: &str, service: &ServiceDescription) -> String {
-    // Kubernetes takes no underscore in a name.
+    // Kubernetes names cannot contain underscores.
     let name = service.service.replace('_', "-");
     let database = if service.database { format!("existingSecret: {name}-app") } else { "enabled: false".to_owned() };
-    // An image's name begins and ends with a letter or a digit.
+    // An image name must begin and end with a letter or a digit.
     let project = project.trim_matches(['-', '_']).to_lowercase();
     format!(
         "{MARK}\nnameOverride: \"{name}\"\nimage:\n  repository: {project}/{name}\nnats:\n  existingSecret: {name}-nats\n\
@@ -56,7 +56,7 @@ fn values(project: &str, service: &ServiceDescription) -> String {
     )
 }
 
-/// What the release declares in NATS, copied from the project's files. JSON is YAML, so no value needs quoting of ours.
+/// Renders the release's NATS declarations from the project's files. JSON is valid YAML, so values need no further quoting.
 fn provisioning(
     plan: &Plan,
     project: &Project,
@@ -77,7 +77,7 @@ fn provisioning(
     }
     let read = |file: &str| plan.json::<Value>(&project.contracts.join(file));
     let flows = read(&format!("catalogue/{FLOWS}"))?.or(read(FLOWS)?).unwrap_or_default();
-    // A flow goes with the service that starts it, so that no other release holds an older copy.
+    // A flow belongs to the service that starts it, so that no other release holds an older copy.
     let is_of =
         |flow: &Value, name: &str| flow["entry"].as_str().is_some_and(|entry| entry.starts_with(&format!("{name}.")));
     let is_ours = |flow: &&Value| is_of(flow, name) || services.iter().all(|other| !is_of(flow, &other.service));
@@ -91,7 +91,7 @@ fn provisioning(
     Ok(text + &block(1, "contracts", &contracts))
 }
 
-/// A map with a line for each field.
+/// Renders a YAML map with one line for each field.
 fn block(depth: usize, key: &str, fields: &Config) -> String {
     let indent = "  ".repeat(depth);
     let lines: Vec<String> = fields.iter().map(|(field, value)| format!("\n{indent}  {field}: {value}")).collect();

@@ -1,4 +1,4 @@
-//! `consumers/`, `buckets/` and `users.json`.
+//! Generates `consumers/`, `buckets/` and `users.json`.
 
 use contracts::catalogue::ServiceEntry;
 use contracts::description::ServiceDescription;
@@ -12,8 +12,8 @@ use crate::project::nats::{User, Users};
 use crate::project::permissions::{self, OPERATOR};
 
 const SECOND_NS: u64 = 1_000_000_000;
-/// Well above what the default stream retains, so that an inbox remembers every event that can be delivered again.
-const REMEMBERED_NS: u64 = 30 * 24 * 3600 * SECOND_NS;
+/// An inbox bucket's minimum retention: well above the default stream's, so that it covers every event that can be redelivered.
+const INBOX_MAX_AGE_NS: u64 = 30 * 24 * 3600 * SECOND_NS;
 
 pub(super) fn plan(
     plan: &mut Plan,
@@ -29,7 +29,7 @@ pub(super) fn plan(
     let stream = plan.config(&project.nats.join("stream.json"))?.map_or(Value::Null, Value::Object);
     for name in services.iter().flat_map(|service| &service.buckets) {
         let path = project.nats.join("buckets").join(format!("{name}.json"));
-        // Nothing in an existing bucket follows from the code.
+        // Keep an existing bucket file: none of its settings derive from the code.
         if plan.bytes(&path)?.is_none() {
             plan.set_json(path, &bucket(name, &stream))?;
         }
@@ -44,7 +44,7 @@ pub(super) fn plan(
     let mut derived = permissions::users(entries, stream["name"].as_str().unwrap_or("EVT"), &buckets);
     permissions::extend_to_domain(&mut derived, &domain(&before).unwrap_or_default());
     for user in derived.users {
-        // The operator comes with the stream, so a project that only adds to a mesh does not declare it again.
+        // The operator user belongs with the stream, so a project that only joins a mesh does not declare it again.
         let is_ours = if user.name == OPERATOR { !stream.is_null() } else { is_listed(&user.name) };
         if is_ours && users.iter().all(|kept| kept.name != user.name) {
             users.push(user);
@@ -54,13 +54,13 @@ pub(super) fn plan(
     if users == before { Ok(()) } else { plan.set_json(path, &Users { users }) }
 }
 
-/// The JetStream domain that `nats permissions --domain` has written the users for.
+/// The JetStream domain for which `nats permissions --domain` generated the users.
 fn domain(users: &[User]) -> Option<Api> {
     let mut subjects = users.iter().flat_map(|user| &user.permissions.publish.allow);
     subjects.find_map(|subject| Api::of_domain(subject.strip_prefix("$JS.")?.split_once(".API.")?.0).ok())
 }
 
-/// The filters follow the catalogue; every other setting of an existing file stays.
+/// Updates a consumer's filters from the catalogue, and keeps every other setting of an existing file.
 fn consumer(plan: &mut Plan, project: &Project, entry: &ServiceEntry, is_described: bool) -> anyhow::Result<()> {
     let name = &entry.service;
     let path = project.nats.join("consumers").join(format!("{name}.json"));
@@ -100,9 +100,10 @@ fn consumer(plan: &mut Plan, project: &Project, entry: &ServiceEntry, is_describ
 
 fn bucket(name: &str, stream: &Value) -> Value {
     let retained = stream["max_age"].as_u64();
-    // Dead letters stay until a person settles them, and a stream without an age limit can deliver any event again.
+    // Never expire dead letters, which wait for an operator, nor the inbox of a stream without an age limit, which can
+    // redeliver any event.
     let for_ever = name.starts_with("dead_") || retained == Some(0);
-    let max_age = if for_ever { 0 } else { REMEMBERED_NS.max(retained.unwrap_or_default().saturating_mul(2)) };
+    let max_age = if for_ever { 0 } else { INBOX_MAX_AGE_NS.max(retained.unwrap_or_default().saturating_mul(2)) };
     json!({
         "name": format!("KV_{name}"),
         "description": format!("The bucket {name}"),

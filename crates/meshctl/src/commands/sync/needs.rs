@@ -1,4 +1,4 @@
-//! `needs/`: what each service relies on in the events that it consumes.
+//! Generates `needs/`: the fields that each service relies on in the events that it consumes.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,11 @@ use super::plan::Plan;
 use super::schemas::Schemas;
 use crate::project::Project;
 
-/// The code shows which type a body is read into, not which of its fields a handler uses. A person who narrows the file to
-/// those takes it over by removing this comment.
+/// Marks a generated file. The code reveals a body's type but not which fields a handler uses, so a user may remove this marker
+/// and narrow the file by hand.
 const MARK: &str = "Written by `meshctl sync`. To edit this file, remove this comment.";
 
-/// Writes the files, and names them in the services' entries.
+/// Plans the files, and references them in the services' catalogue entries.
 pub(super) fn plan(
     plan: &mut Plan,
     project: &Project,
@@ -55,7 +55,7 @@ pub(super) fn is_generated(need: &Value) -> bool {
     need["$comment"] == MARK
 }
 
-/// For each type that the service consumes, what its subscribers read together; none where no schema is known.
+/// For each consumed event type, the union of the fields that the service's subscribers read; `None` if no schema is known.
 fn needs(service: &ServiceDescription, schemas: &Schemas) -> anyhow::Result<BTreeMap<String, Option<Value>>> {
     let mut needs: BTreeMap<String, Option<Value>> = BTreeMap::new();
     for subscriber in &service.subscribers {
@@ -68,7 +68,7 @@ fn needs(service: &ServiceDescription, schemas: &Schemas) -> anyhow::Result<BTre
     Ok(needs)
 }
 
-/// Adds the fields and types of `schema` to `need`, without the ranges and patterns that only a publisher has to keep.
+/// Adds the fields and types of `schema` to `need`, without the ranges and patterns that bind only the publisher.
 fn add_shape(need: &mut Value, schema: &Value) {
     if let Some(kind) = [&schema["type"], &schema["anyOf"][0]["type"]].into_iter().find(|kind| !kind.is_null()) {
         need["type"] = kind.clone();

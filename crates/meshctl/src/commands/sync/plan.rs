@@ -1,4 +1,4 @@
-//! The files that `sync` is going to change. Reading through the plan shows the project as it will be.
+//! Stages the file changes of `sync`. Reads through the plan see the project as it will be after them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use crate::base::json;
 use crate::base::outcome::Failure;
 use crate::project::nats::{Config, config};
 
-/// New contents by absolute path; none for a file that goes.
+/// New file contents by absolute path; `None` for a file to remove.
 #[derive(Debug)]
 pub(super) struct Plan {
     root: PathBuf,
@@ -23,7 +23,7 @@ pub(super) struct Plan {
 /// One file that differs.
 #[derive(Debug, Serialize)]
 pub(super) struct Change {
-    /// From the project's root.
+    /// Relative to the project's root.
     pub(super) path: PathBuf,
     pub(super) action: Action,
 }
@@ -54,7 +54,7 @@ impl Plan {
         Self { root: root.to_owned(), files: BTreeMap::new() }
     }
 
-    /// The bytes of a file; none when there is no such file.
+    /// Reads a file; `None` if it does not exist.
     pub(super) fn bytes(&self, path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
         if let Some(planned) = self.files.get(path) {
             return Ok(planned.clone());
@@ -66,7 +66,7 @@ impl Plan {
         }
     }
 
-    /// A JSON file. One that cannot be read is an error, never replaced: it may hold a person's settings.
+    /// Reads a JSON file. An unreadable file is an error and is never replaced, because it may hold a user's settings.
     pub(super) fn json<T: DeserializeOwned>(&self, path: &Path) -> anyhow::Result<Option<T>> {
         let Some(bytes) = self.bytes(path)? else { return Ok(None) };
         json::parse(&bytes, path).map_err(|error| Failure::usage(format!("{error}; correct the file, or delete it")))
@@ -77,7 +77,7 @@ impl Plan {
         self.json(path)?.map(|file| config::of_file(file, path)).transpose()
     }
 
-    /// Every file below a folder, sorted.
+    /// Lists the JSON files under a folder, sorted.
     pub(super) fn files_below(&self, folder: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
         let mut found: BTreeSet<PathBuf> = self.files.keys().filter(|path| path.starts_with(folder)).cloned().collect();
         if folder.is_dir() {
@@ -142,7 +142,7 @@ impl Plan {
     }
 }
 
-/// The form in which JSON files are written.
+/// Serialises a value in the format of the generated JSON files.
 pub(super) fn pretty(value: &impl Serialize) -> serde_json::Result<Vec<u8>> {
     let mut bytes = serde_json::to_vec_pretty(value)?;
     bytes.push(b'\n');

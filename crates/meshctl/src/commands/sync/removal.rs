@@ -1,7 +1,7 @@
-//! Finds and removes the files of services that have left `mesh.toml`.
+//! Finds and removes the files of services that are no longer in `mesh.toml`.
 //!
-//! Removal is asked for by name, because it drops released schemas and tuned consumers, and a service may be left out of
-//! `mesh.toml` for a while only.
+//! Removal must be requested by name, because it drops released schemas and tuned consumers, and a service may be left out of
+//! `mesh.toml` only temporarily.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -38,7 +38,7 @@ pub(super) fn leftovers(plan: &Plan, project: &Project) -> anyhow::Result<Vec<St
     Ok(found)
 }
 
-/// Plans the removal of these services. Returns what remains for a person to do.
+/// Plans the removal of these services. Returns the remaining manual steps.
 pub(super) fn plan(plan: &mut Plan, project: &Project, typed: &[String]) -> anyhow::Result<Vec<String>> {
     let respell = |name: &String| if envelope::is_token(name) { name.clone() } else { name.to_snake_case() };
     let names: BTreeSet<String> = typed.iter().map(respell).collect();
@@ -91,7 +91,7 @@ fn contracts(plan: &mut Plan, project: &Project, name: &str) -> anyhow::Result<(
             plan.set_json(path, &flows)?;
         }
     }
-    // It is written again from the catalogue, unless no service remains.
+    // `asyncapi.json` is regenerated from the catalogue, so remove it only if no service remains.
     if plan.files_below(&project.contracts.join("catalogue"))?.iter().all(|path| path.ends_with(FLOWS)) {
         plan.remove(project.contracts.join("asyncapi.json"));
     }

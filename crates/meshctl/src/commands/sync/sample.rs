@@ -1,4 +1,4 @@
-//! A body that satisfies a schema, the same in every run.
+//! Generates a deterministic sample body that satisfies a schema.
 
 use regex_syntax::hir::{Class, ClassUnicodeRange, Hir, HirKind};
 use serde_json::{Map, Value, json};
@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 /// The name of the sample that `sync` writes.
 pub(crate) const FIRST: &str = "first.json";
 
-/// Tried in this order, since they read better than the shortest text that a pattern takes.
+/// Candidate strings, tried in this order. They read better than the shortest match of a pattern.
 const TEXTS: [&str; 9] = [
     "example",
     "EUR",
@@ -24,7 +24,7 @@ pub(crate) fn fits(schema: &Value, body: &Value) -> bool {
     jsonschema::options().should_validate_formats(true).build(schema).is_ok_and(|validator| validator.is_valid(body))
 }
 
-/// A value for `schema`. The caller checks it: some schemas ask for more than can be guessed.
+/// Generates a value for `schema`. The caller must validate it, because some constraints cannot be satisfied by guessing.
 pub(crate) fn of(schema: &Value) -> Value {
     let given = [&schema["examples"][0], &schema["const"], &schema["enum"][0]];
     if let Some(value) = given.into_iter().find(|value| !value.is_null()) {
@@ -51,7 +51,7 @@ fn list(schema: &Value) -> Value {
     if let Some(positions) = schema["prefixItems"].as_array() {
         return positions.iter().map(of).collect();
     }
-    // A reference is a type that contains itself, and only an empty list ends that.
+    // A `$ref` indicates a recursive type, and only an empty list ends the recursion.
     let least = schema["minItems"].as_u64().unwrap_or(u64::from(schema["items"]["$ref"].is_null()));
     (0..least).map(|_| of(&schema["items"])).collect()
 }
@@ -68,13 +68,13 @@ fn text(schema: &Value) -> Value {
     TEXTS.into_iter().map(Value::from).find(|text| fits(schema, text)).unwrap_or_else(|| made.into())
 }
 
-/// A short text that matches.
+/// Generates a short string that matches the pattern.
 fn shortest(pattern: &Hir) -> String {
     match pattern.kind() {
         HirKind::Empty | HirKind::Look(_) | HirKind::Class(Class::Bytes(_)) => String::new(),
         HirKind::Literal(literal) => String::from_utf8_lossy(&literal.0).into_owned(),
         HirKind::Class(Class::Unicode(class)) => {
-            let takes = |letter: &char| class.iter().any(|range| (range.start()..=range.end()).contains(letter));
+            let takes = |character: &char| class.iter().any(|range| (range.start()..=range.end()).contains(character));
             let readable = ['A', 'a', '1'].into_iter().find(takes);
             readable.or_else(|| class.iter().next().map(ClassUnicodeRange::start)).into_iter().collect()
         }

@@ -1,7 +1,7 @@
-//! `schemas/`: a schema for each revision, a first sample, and the lock.
+//! Generates `schemas/`: a schema for each revision, a first sample, and the lock file.
 //!
-//! An event is a draft, whose files follow the code, until something declares that it publishes the event. From then on a
-//! stream may hold it, so its files are locked.
+//! An event is a draft, whose files are regenerated from the code, until a subscriber, operation or timer declares that it
+//! publishes the event. From then on a stream may hold it, so its files are locked.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use crate::commands::contracts::compatible;
 use crate::project::Project;
 use crate::project::contracts::folder::hash;
 
-/// The newest schema of each published major.
+/// The newest schema of each published major version.
 pub(super) type Schemas = BTreeMap<EventType, Value>;
 /// Hashes by path below `schemas/`.
 type Lock = BTreeMap<String, String>;
@@ -98,7 +98,7 @@ fn read(plan: &Plan, path: &Path) -> anyhow::Result<Option<Value>> {
     Ok(schema)
 }
 
-/// A revision follows the released ones without a gap and is compatible with them. Once locked, it could not be corrected.
+/// Checks that a revision directly follows the released ones and is compatible with them. It cannot be corrected once locked.
 fn check_revision(plan: &Plan, root: &Path, lock: &Lock, event: &EventDescription) -> anyhow::Result<()> {
     let FactEntry { event_type, revision, .. } = &event.entry;
     let newest = (1..u16::MAX).take_while(|revision| root_has(plan, root, event_type, *revision)).last().unwrap_or(0);
@@ -159,7 +159,8 @@ fn redraft(event_type: &EventType) -> String {
     format!("If the event was never deployed, `meshctl sync --redraft {}` starts it anew.", event_type.fact())
 }
 
-/// Writes `samples/first.json` for a major without samples, and again while it is a draft that its schema has outgrown.
+/// Writes `samples/first.json` for a major version without samples, and rewrites it if it is a draft that no longer fits the
+/// schema.
 fn first_sample(plan: &mut Plan, root: &Path, lock: &Lock, event: &EventDescription) -> anyhow::Result<()> {
     let samples: PathBuf = root.join(folder(&event.entry.event_type)).join("samples");
     let first = samples.join(sample::FIRST);

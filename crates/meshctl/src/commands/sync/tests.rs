@@ -1,4 +1,4 @@
-//! `sync` over the descriptions of the example project, changed as a change of its code would change them.
+//! Tests `sync` on the example project's descriptions, edited to simulate changes to its code.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,7 +14,7 @@ const REQUESTED: &str = "contracts/schemas/trips.trip_requested/v1";
 
 struct Travel {
     folder: tempfile::TempDir,
-    /// The answers of `flights` and `trips`.
+    /// The `describe` output of `flights` and `trips`.
     code: Value,
 }
 
@@ -71,7 +71,7 @@ impl Travel {
 }
 
 #[test]
-fn what_is_written_passes_the_gate_and_is_written_once() {
+fn generated_files_pass_the_check_and_sync_is_idempotent() {
     let travel = Travel::synced();
     assert_eq!(check::all(&[ContractFolder::read(&travel.folder.path().join("contracts")).unwrap()]), []);
     assert_eq!(travel.json("nats/consumers/flights.json")["filter_subjects"], json!(["evt.trips.trip_requested.v1.*"]));
@@ -92,7 +92,7 @@ fn a_check_names_the_files_and_writes_none() {
 }
 
 #[test]
-fn what_a_person_tuned_stays() {
+fn hand_edited_settings_are_kept() {
     let mut travel = Travel::synced();
     let (consumer, need) = ("nats/consumers/trips.json", "contracts/needs/trips/flights.flight_refused.v1.schema.json");
     travel.edit(consumer, |config| (config["ack_wait"], config["deliver_policy"]) = (json!(5), json!("new")));
@@ -156,7 +156,7 @@ fn a_released_schema_is_followed_by_a_revision_and_never_edited() {
 }
 
 #[test]
-fn a_breaking_change_takes_a_major_or_an_explicit_new_start() {
+fn a_breaking_change_needs_a_major_version_or_a_redraft() {
     let mut travel = Travel::synced();
     travel.requested()["schema"]["properties"]["seats"] = json!({ "type": "boolean" });
     for revision in [2, 1] {
@@ -189,7 +189,7 @@ fn hand_written_entries_stay_and_get_their_consumer_and_user() {
     let reaction = json!({ "subscriber": "log", "on": "trips.trip_cancelled", "majors": [1], "emits": [] });
     let audit = json!({ "service": "audit", "facts": [], "reactions": [reaction] });
     travel.write("contracts/catalogue/audit.json", &audit.to_string());
-    // Code from before `publishes![]` states neither events nor operations.
+    // Code that predates `publishes![]` declares neither events nor operations.
     let trips = &mut travel.code[1];
     (trips["events"], trips["actions"], trips["flows"]) = (json!([]), json!([]), json!([]));
     trips["subscribers"][0]["publishes"] = Value::Null;

@@ -21,7 +21,7 @@ pub(crate) struct ContractFiles {
     pub(crate) name: String,
     /// The title of its AsyncAPI document.
     pub(crate) title: String,
-    /// The folder, or what messages call the place when there is none.
+    /// The folder, or a label for messages when the files are not on disk.
     pub(crate) path: PathBuf,
     /// Contents by path below the folder.
     pub(crate) files: BTreeMap<String, Vec<u8>>,
@@ -35,7 +35,7 @@ struct Personal {
 }
 
 impl ContractFiles {
-    /// Reads a folder that somebody named, which therefore has to hold contracts.
+    /// Reads a folder that the user named, and fails unless it holds contracts.
     pub(crate) fn named(folder: &Path) -> anyhow::Result<Self> {
         if !folder.join("schemas").is_dir() && !folder.join("catalogue").is_dir() {
             return Err(Failure::usage(format!("{} has neither schemas nor a catalogue", folder.display())));
@@ -43,9 +43,9 @@ impl ContractFiles {
         Self::read("events", folder)
     }
 
-    /// Reads what there is of a project's contracts, which may be nothing yet.
+    /// Reads a project's contracts, which may not exist yet.
     pub(crate) fn read(name: &str, folder: &Path) -> anyhow::Result<Self> {
-        // Only its title is wanted, so one that is broken is left to `sync --check`.
+        // Only the title is needed, so a broken file is left for `sync --check` to report.
         let asyncapi: Value = json::read_json(&folder.join("asyncapi.json")).unwrap_or_default();
         let title = asyncapi["info"]["title"].as_str().unwrap_or(name).to_owned();
         let mut read = Self { name: name.to_owned(), title, path: folder.to_owned(), files: BTreeMap::new() };
@@ -56,7 +56,7 @@ impl ContractFiles {
             read.add(file)?;
         }
         for need in read.catalogue()?.services.iter().flat_map(|entry| entry.needs.values()) {
-            // Only `contracts` reads these, and it reports one that is missing.
+            // Only `meshctl contracts` reads these files, and it reports missing ones.
             if folder.join(need).is_file() {
                 read.add(need)?;
             }

@@ -1,4 +1,4 @@
-//! A folder of contracts, as `events/README.md` lays it out.
+//! Reads a contracts folder in the layout that `events/README.md` describes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -64,12 +64,12 @@ pub struct SampleFile {
     pub body: Vec<u8>,
 }
 
-/// What a path below `schemas` stands for.
+/// A parsed path below `schemas`.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Place<'a> {
-    /// `<domain>.<fact>/v<major>/r<revision>.schema.json`
+    /// `<domain>.<event>/v<major>/r<revision>.schema.json`
     Schema(&'a str, u16, u16),
-    /// `<domain>.<fact>/v<major>/samples/<name>.json`
+    /// `<domain>.<event>/v<major>/samples/<name>.json`
     Sample(&'a str, u16),
 }
 
@@ -103,17 +103,17 @@ impl ContractFolder {
 
     fn take(&mut self, files: &ContractFiles, name: &str, bytes: &[u8]) -> anyhow::Result<()> {
         let body = json::plain(bytes).into_owned();
-        // A released file is not edited by being saved with a byte order mark, or checked out with other line ends.
+        // Adding a byte order mark or changing line endings does not count as editing a released file.
         let clean = hash(String::from_utf8_lossy(&body).replace("\r\n", "\n").as_bytes());
         let is_as_released = self.locked.get(name) == Some(&clean);
         self.hashes.insert(name.to_owned(), if is_as_released { clean } else { hash(bytes) });
         match place(name) {
-            Some(Place::Schema(fact, major, revision)) => {
-                let (fact, schema) = (fact.to_owned(), read_schema(files, &format!("schemas/{name}"))?);
-                self.schemas.push(SchemaFile { fact, major, revision, name: name.to_owned(), schema });
+            Some(Place::Schema(event, major, revision)) => {
+                let (event, schema) = (event.to_owned(), read_schema(files, &format!("schemas/{name}"))?);
+                self.schemas.push(SchemaFile { fact: event, major, revision, name: name.to_owned(), schema });
             }
-            Some(Place::Sample(fact, major)) => {
-                self.samples.push(SampleFile { fact: fact.to_owned(), major, name: name.to_owned(), body });
+            Some(Place::Sample(event, major)) => {
+                self.samples.push(SampleFile { fact: event.to_owned(), major, name: name.to_owned(), body });
             }
             None => self.strays.push(name.to_owned()),
         }
@@ -126,13 +126,13 @@ impl ContractFolder {
     }
 
     /// All revisions of one major version, oldest first.
-    pub fn revisions(&self, fact: &str, major: u16) -> Vec<&SchemaFile> {
-        self.schemas.iter().filter(|schema| schema.fact == fact && schema.major == major).collect()
+    pub fn revisions(&self, event: &str, major: u16) -> Vec<&SchemaFile> {
+        self.schemas.iter().filter(|schema| schema.fact == event && schema.major == major).collect()
     }
 
     /// The newest revision of one major version.
-    pub fn newest(&self, fact: &str, major: u16) -> Option<&SchemaFile> {
-        self.revisions(fact, major).pop()
+    pub fn newest(&self, event: &str, major: u16) -> Option<&SchemaFile> {
+        self.revisions(event, major).pop()
     }
 
     /// Adds new files to the lock file, and returns their names.
@@ -154,14 +154,14 @@ impl ContractFolder {
     }
 }
 
-/// Reads a path below `schemas`.
+/// Parses a path below `schemas`.
 pub(crate) fn place(name: &str) -> Option<Place<'_>> {
     let mut parts = name.split('/');
-    let (fact, major) = (parts.next()?, number(parts.next()?, "v", "")?);
-    fact.split_once('.').filter(|(domain, fact)| envelope::is_token(domain) && envelope::is_token(fact))?;
+    let (event, major) = (parts.next()?, number(parts.next()?, "v", "")?);
+    event.split_once('.').filter(|(domain, event)| envelope::is_token(domain) && envelope::is_token(event))?;
     match (parts.next()?, parts.next(), parts.next()) {
-        ("samples", Some(sample), None) if sample.ends_with(".json") => Some(Place::Sample(fact, major)),
-        (schema, None, None) => Some(Place::Schema(fact, major, number(schema, "r", ".schema.json")?)),
+        ("samples", Some(sample), None) if sample.ends_with(".json") => Some(Place::Sample(event, major)),
+        (schema, None, None) => Some(Place::Schema(event, major, number(schema, "r", ".schema.json")?)),
         _ => None,
     }
 }
@@ -171,7 +171,7 @@ fn number(text: &str, before: &str, after: &str) -> Option<u16> {
     digits.parse().ok().filter(|number: &u16| *number > 0 && *digits == number.to_string())
 }
 
-/// A file as the lock knows it.
+/// A file's hash, as recorded in the lock file.
 pub(crate) fn hash(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -186,7 +186,7 @@ fn needs(files: &ContractFiles, catalogue: &Catalogue) -> anyhow::Result<Vec<(St
     Ok(needs)
 }
 
-/// "Optional" is written in several ways, and is one thing to every rule.
+/// Reads a schema, and normalizes the several ways to write an optional field, so that rules see only one.
 fn read_schema(files: &ContractFiles, name: &str) -> anyhow::Result<Value> {
     let missing = || Failure::usage(format!("there is no file {}", files.path.join(name).display()));
     let mut schema: Value = files.json(name)?.ok_or_else(missing)?;

@@ -16,10 +16,10 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Config> {
     of_file(read_json(path)?, path)
 }
 
-/// The configuration in the content of the file `path`.
+/// Extracts the configuration from `file`, the parsed content of `path`.
 pub(crate) fn of_file(file: Config, path: &Path) -> anyhow::Result<Config> {
     let Some(config) = file.get("config").and_then(Value::as_object) else { return Ok(file) };
-    // A setting that was added at the top would be ignored silently.
+    // A setting added at the top level, outside `config`, would be ignored silently.
     if let Some(field) = file.keys().find(|field| config.contains_key(*field) && !REPEATED.contains(&field.as_str())) {
         let path = path.display();
         return Err(Failure::usage(format!("{path}: only `config` is read, and {field} is beside it: move it in")));
@@ -32,7 +32,7 @@ pub(crate) fn of_file(file: Config, path: &Path) -> anyhow::Result<Config> {
     Ok(config)
 }
 
-/// The server notes its version in the metadata, which no declaration may repeat.
+/// Removes the `_nats.` metadata, in which the server records its version. A declaration must not contain it.
 pub(crate) fn without_server_notes(live: &Config) -> Config {
     let mut config = live.clone();
     if let Some(metadata) = config.get_mut("metadata").and_then(|metadata| metadata.as_object_mut()) {

@@ -1,4 +1,4 @@
-//! The files of one folder, each held to its name.
+//! Reads a folder of stream, bucket or consumer configurations, and checks that each file is named after its content.
 
 use std::collections::BTreeMap;
 use std::path::{Display, Path};
@@ -11,8 +11,8 @@ use super::{Config, config};
 use crate::base::json::json_files;
 use crate::base::outcome::Failure;
 
-/// The configurations in a folder, by file name. A missing folder declares nothing. `mistake` gets each one's path, file
-/// name, declared name and fields.
+/// Reads the configurations in a folder, by file name. A missing folder declares nothing. `mistake` validates each one, given
+/// its path, file name, declared name and fields.
 fn read(
     directory: &Path,
     mistake: impl Fn(Display<'_>, &str, &str, &Config) -> Option<anyhow::Error>,
@@ -48,22 +48,24 @@ pub(crate) fn consumers(directory: &Path) -> anyhow::Result<BTreeMap<String, Con
         } else if config.get("durable_name").and_then(Value::as_str) != Some(name) {
             Some(Failure::usage(format!("{path}: durable_name must be {name}")))
         } else {
-            (!says_where_it_begins(config)).then(|| Failure::usage(format!("{path}: {BEGINNINGS}")))
+            (!declares_start_position(config)).then(|| Failure::usage(format!("{path}: {NO_START_POSITION}")))
         }
     })
 }
 
-const BEGINNINGS: &str = "deliver_policy must say where a new consumer begins: `all`, `new`, `by_start_time` with \
+const NO_START_POSITION: &str = "deliver_policy must say where a new consumer begins: `all`, `new`, `by_start_time` with \
      opt_start_time, or `by_start_sequence` with opt_start_seq";
 
-/// What the server takes for granted is everything since the beginning, which surprises whoever sends mails. The policies
-/// that pass over facts in between are none.
-pub(super) fn says_where_it_begins(config: &Config) -> bool {
+/// Whether a consumer declares its start position. The server's default is the whole stream, which would surprise a service
+/// that sends mail. Policies that skip events in between are not accepted.
+pub(super) fn declares_start_position(config: &Config) -> bool {
     let time = || config.get("opt_start_time").and_then(Value::as_str);
     match config.get("deliver_policy").and_then(Value::as_str) {
         Some("all" | "new") => true,
         Some("by_start_time") => time().is_some_and(|time| Timestamp::from_rfc3339(time).is_ok()),
-        Some("by_start_sequence") => config.get("opt_start_seq").and_then(Value::as_u64).is_some_and(|place| place > 0),
+        Some("by_start_sequence") => {
+            config.get("opt_start_seq").and_then(Value::as_u64).is_some_and(|sequence| sequence > 0)
+        }
         _ => false,
     }
 }

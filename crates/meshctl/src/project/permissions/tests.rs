@@ -15,12 +15,12 @@ fn derived() -> Vec<User> {
 }
 
 #[test]
-fn the_committed_users_are_the_derived_ones() {
+fn users_json_matches_the_derived_permissions() {
     assert_eq!(declaration().users, derived());
 }
 
 #[test]
-fn nobody_may_say_anothers_fact_or_touch_anothers_durable() {
+fn a_user_is_limited_to_its_own_event_subjects_and_inbox() {
     let services: Vec<String> = events::catalogue::names().map(str::to_owned).collect();
     for user in derived() {
         for other in services.iter().filter(|other| **other != user.name) {
@@ -28,9 +28,9 @@ fn nobody_may_say_anothers_fact_or_touch_anothers_durable() {
                 assert!(!subject.starts_with(&format!("evt.{other}")), "{} may publish {subject}", user.name);
             }
         }
-        let says_facts = user.permissions.publish.allow.iter().any(|subject| subject.starts_with("evt."));
-        let speaks = events::catalogue::service(&user.name).is_ok_and(|entry| !entry.facts.is_empty());
-        assert_eq!(says_facts, speaks, "{}", user.name);
+        let may_publish = user.permissions.publish.allow.iter().any(|subject| subject.starts_with("evt."));
+        let has_events = events::catalogue::service(&user.name).is_ok_and(|entry| !entry.facts.is_empty());
+        assert_eq!(may_publish, has_events, "{}", user.name);
         if user.name == OPERATOR {
             assert_eq!(user.permissions.subscribe.allow, [">"], "it may read everything");
             continue;
@@ -44,14 +44,14 @@ fn nobody_may_say_anothers_fact_or_touch_anothers_durable() {
 
 #[test]
 fn only_a_service_with_a_database_may_read_events_by_their_sequence() {
-    let may_look = |entry: ServiceEntry| {
+    let may_read = |entry: ServiceEntry| {
         let user = users(&[entry], "EVT", &["inbox_notifications".to_owned()]).users.swap_remove(0);
         user.permissions.publish.allow.iter().any(|subject| subject == "$JS.API.STREAM.MSG.GET.EVT")
     };
     for entry in events::catalogue::services().unwrap() {
         let has_database = entry.service != "notifications";
-        assert_eq!(may_look(entry.clone()), has_database, "{}", entry.service);
-        assert_eq!(may_look(ServiceEntry { facts: Vec::new(), ..entry }), has_database, "it may have lost deliveries");
+        assert_eq!(may_read(entry.clone()), has_database, "{}", entry.service);
+        assert_eq!(may_read(ServiceEntry { facts: Vec::new(), ..entry }), has_database, "it may have lost deliveries");
     }
 }
 
@@ -67,7 +67,7 @@ fn only_a_service_with_a_database_may_rewind_a_consumer_and_only_its_own() {
 }
 
 #[test]
-fn a_service_that_hears_nothing_gets_no_consumer() {
+fn a_service_without_subscribers_gets_no_consumer_permissions() {
     let entry = json!({ "service": "clock", "facts": [], "reactions": [] });
     let entry: ServiceEntry = serde_json::from_value(entry).unwrap();
     let clock = &users(&[entry], "EVT", &[]).users[0];
@@ -78,7 +78,7 @@ fn a_service_that_hears_nothing_gets_no_consumer() {
 }
 
 #[test]
-fn a_bucket_is_for_its_service_alone() {
+fn only_the_owning_service_may_use_a_bucket() {
     let buckets: Vec<String> = declaration().buckets.into_keys().collect();
     assert!(!buckets.is_empty());
     for user in derived().iter().filter(|user| user.name != OPERATOR) {
@@ -88,7 +88,7 @@ fn a_bucket_is_for_its_service_alone() {
             let expected = if bucket.ends_with(&format!("_{}", user.name)) { 3 } else { 0 };
             assert_eq!(about, expected, "{} on {bucket}", user.name);
         }
-        // Purging, deleting, and subscribing to what others write are for nobody.
+        // No service may purge, delete, or subscribe to bucket updates.
         assert!(allowed.iter().all(|subject| !subject.contains("PURGE") && !subject.contains("DELETE")));
         assert!(user.permissions.subscribe.allow.iter().all(|subject| !subject.starts_with("$KV")));
     }

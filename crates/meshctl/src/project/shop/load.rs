@@ -1,4 +1,4 @@
-//! The shop as a project, for `dev` and `demo` in a folder that has none.
+//! Loads the shop as a project, for `dev` and `demo` in a folder without `mesh.toml`.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use crate::project::{FILE, Project};
 
 const MESH_TOML: &[u8] = include_bytes!("../../../../../mesh.toml");
 
-/// The checkout's shop for a program that was built there, so that changes to its code show; else the one that is built in.
+/// Loads the shop from the checkout that `meshctl` was built in, so that code changes take effect; else the built-in shop.
 pub(crate) fn load() -> anyhow::Result<Project> {
     if let Some(checkout) = checkout() {
         return Project::load(&checkout);

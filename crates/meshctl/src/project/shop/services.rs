@@ -9,13 +9,13 @@ use anyhow::Context;
 use crate::base::outcome::{Failure, exit_code};
 use crate::project::{Program, Service};
 
-/// Names the service that this process is to be. It is no argument, because the command line is the service's own.
+/// The variable that selects the service to run. It is not an argument, because the command line belongs to the service.
 const SERVICE: &str = "MESHCTL_SHOP_SERVICE";
 
 /// Whether this program's `main` calls [`run_if_asked`]. Another program that uses this library does not.
 static IS_HOST: AtomicBool = AtomicBool::new(false);
 
-/// Runs one of the services to its end, if this process was started for that. To be called first in `main`.
+/// Runs a shop service until it exits, if this process was started as one. Call it first in `main`.
 pub async fn run_if_asked() -> Option<ExitCode> {
     IS_HOST.store(true, Ordering::Relaxed);
     let name = std::env::var_os(SERVICE)?;
@@ -24,9 +24,9 @@ pub async fn run_if_asked() -> Option<ExitCode> {
         Some("payments") => payments::run().await,
         Some("inventory") => inventory::run().await,
         Some("notifications") => notifications::run().await,
-        _ => {
-            exit_code(Err(Failure::usage(format!("{SERVICE} is {name:?}, which is no service of the shop: unset it"))))
-        }
+        _ => exit_code(Err(Failure::usage(format!(
+            "{SERVICE} is {name:?}, which is not a service of the shop: unset it"
+        )))),
     })
 }
 
@@ -34,8 +34,8 @@ pub(super) fn is_host() -> bool {
     IS_HOST.load(Ordering::Relaxed)
 }
 
-/// Has the services run without Cargo: by their programs where all of them are beside this one, as in the release archive,
-/// else by this program.
+/// Configures the services to run without Cargo: as their own binaries if all are next to this executable, as in the release
+/// archive, else inside this executable.
 pub(super) fn without_cargo(services: &mut [Service]) -> anyhow::Result<()> {
     let own = std::env::current_exe().context("cannot find this program's own file")?;
     let missing = services.iter().map(|service| own.with_file_name(&service.name)).find(|program| !program.is_file());

@@ -1,4 +1,4 @@
-//! `secrets renew` on real servers, and the warning of `doctor` that leads to it.
+//! Tests `secrets renew` on real servers, and the `doctor` warning about expiring certificates.
 
 use std::fs;
 
@@ -80,7 +80,7 @@ impl Server {
         Self::start(desk, folder, CLUSTER, &["--routes", &route]).await
     }
 
-    /// A server with the files of a folder can join, and a client with them can connect.
+    /// Asserts that a server with a folder's files can join, and that a client with them can connect.
     async fn admits(&self, desk: &Desk, folder: &str) {
         let peer = self.joined_by(desk, folder).await;
         let client = self.connect(desk, folder).await.map_err(|error| format!("{folder}: {error}")).unwrap();
@@ -124,7 +124,7 @@ async fn certificates_are_renewed_whichever_pod_sees_a_step_first() {
     assert_eq!(desk.value("trips-nats", "ca.crt"), fs::read(desk.path("keys/ca.crt")).unwrap());
 }
 
-/// Puts an authority and a certificate of the user's own into `keys/next`, which expire after so many days.
+/// Writes a user-supplied CA and server certificate into `keys/next`, which expire after these numbers of days.
 fn issue(desk: &Desk, name: &str, [authority_days, server_days]: [i64; 2]) -> OffsetDateTime {
     let now = System.now().as_offset();
     let mut authority = CertificateParams::default();

@@ -6,8 +6,8 @@ use crate::commands::contracts::compatible::{codes_of, takes_any_text};
 use crate::commands::graph::Finding;
 use crate::project::contracts::folder::SchemaFile;
 
-/// Everything that a schema may be built of. `default` would give meaning to what is absent, `additionalProperties` would
-/// close what has to stay open, `enum` would close a set of codes.
+/// The keywords that a schema may use. `default` is excluded because it gives meaning to an absent field,
+/// `additionalProperties` because objects must stay open, and `enum` because it closes a set of codes.
 const KEYWORDS: [&str; 16] = [
     "$id",
     "$schema",
@@ -27,8 +27,8 @@ const KEYWORDS: [&str; 16] = [
     "x-event",
 ];
 
-/// Fewer letters than this describe nothing.
-const WORDS_MIN: usize = 4;
+/// The minimum length of a description, in characters.
+const DESCRIPTION_LEN_MIN: usize = 4;
 
 pub(super) fn check(file: &SchemaFile) -> Vec<Finding> {
     let mut problems = Vec::new();
@@ -37,13 +37,13 @@ pub(super) fn check(file: &SchemaFile) -> Vec<Finding> {
 }
 
 fn walk(path: &str, schema: &Value, problems: &mut Vec<String>) {
-    let Some(members) = schema.as_object() else {
-        return problems.push(format!("{path} is no schema"));
+    let Some(keywords) = schema.as_object() else {
+        return problems.push(format!("{path} is not a schema"));
     };
-    for keyword in members.keys().filter(|keyword| !KEYWORDS.contains(&keyword.as_str())) {
-        problems.push(format!("{path}: `{keyword}` is no keyword that events may use"));
+    for keyword in keywords.keys().filter(|keyword| !KEYWORDS.contains(&keyword.as_str())) {
+        problems.push(format!("{path}: `{keyword}` is not allowed in an event's schema"));
     }
-    if schema["description"].as_str().is_none_or(|words| words.chars().count() < WORDS_MIN) {
+    if schema["description"].as_str().is_none_or(|words| words.chars().count() < DESCRIPTION_LEN_MIN) {
         problems.push(format!("{path} is not described"));
     }
     match (schema["anyOf"].as_array(), schema["type"].as_str()) {
@@ -56,21 +56,23 @@ fn walk(path: &str, schema: &Value, problems: &mut Vec<String>) {
         (None, Some(_)) => {}
         (None, None) => problems.push(format!("{path} has no single type")),
     }
-    for (name, member) in schema["properties"].as_object().into_iter().flatten() {
-        walk(&format!("{path}.{name}"), member, problems);
+    for (name, field) in schema["properties"].as_object().into_iter().flatten() {
+        walk(&format!("{path}.{name}"), field, problems);
     }
     if let Some(items) = schema.get("items") {
         walk(&format!("{path}[]"), items, problems);
     }
 }
 
-/// JavaScript and others count exactly up to 2^53 - 1.
+/// Requires bounds within 2^53 - 1, the largest integer that JavaScript and others represent exactly.
 fn bounds(path: &str, schema: &Value, problems: &mut Vec<String>) {
     for bound in ["minimum", "maximum"] {
         match schema[bound].as_i64() {
             None => problems.push(format!("{path} has no {bound}")),
             Some(value) if value.unsigned_abs() > envelope::INTEGER_MAX.unsigned_abs() => {
-                problems.push(format!("{path}: {bound} {value} is more than every reader can count"));
+                problems.push(format!(
+                    "{path}: {bound} {value} exceeds 2^53 - 1, the largest integer that every consumer reads exactly"
+                ));
             }
             Some(_) => {}
         }
@@ -86,7 +88,7 @@ fn codes(path: &str, branches: &[Value], problems: &mut Vec<String>) {
     }
     for code in named.iter().flat_map(codes_of) {
         if !code.as_str().is_some_and(envelope::is_token) {
-            problems.push(format!("{path}: {code} is no code"));
+            problems.push(format!("{path}: {code} is not a valid code"));
         }
     }
 }

@@ -5,16 +5,20 @@ use serde_json::Value;
 use crate::commands::graph::Finding;
 use crate::project::contracts::folder::{ContractFolder, SampleFile};
 
-/// Samples are publishable, and satisfy the newest and the first revision of their major: last month's reader reads
-/// today's facts.
+/// Checks that samples are publishable and satisfy the first and newest revisions of their major version, so that old consumers
+/// can read new events.
 pub(super) fn check(folder: &ContractFolder) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (fact, major) in folder.facts() {
-        let samples = of(folder, fact, major);
+    for (event, major) in folder.facts() {
+        let samples = of(folder, event, major);
         if samples.is_empty() {
-            findings.push(Finding::error("no-sample", format!("{fact}.v{major}"), "nobody can try a reader on it"));
+            findings.push(Finding::error(
+                "no-sample",
+                format!("{event}.v{major}"),
+                "it has no sample to test consumers with",
+            ));
         }
-        let revisions = folder.revisions(fact, major);
+        let revisions = folder.revisions(event, major);
         let ends = [revisions.first(), revisions.last().filter(|_| revisions.len() > 1)];
         for file in ends.into_iter().flatten() {
             findings.extend(satisfied(&samples, &file.schema, "sample-invalid", &file.name));
@@ -29,23 +33,25 @@ pub(super) fn check(folder: &ContractFolder) -> Vec<Finding> {
     findings
 }
 
-/// Every sample of a fact is what a reader needs.
-pub(super) fn satisfy(folder: &ContractFolder, fact: &str, major: u16, need: &Value, subject: &str) -> Vec<Finding> {
-    satisfied(&of(folder, fact, major), need, "need-sample", subject)
+/// Checks that every sample of an event satisfies a consumer's need.
+pub(super) fn satisfy(folder: &ContractFolder, event: &str, major: u16, need: &Value, subject: &str) -> Vec<Finding> {
+    satisfied(&of(folder, event, major), need, "need-sample", subject)
 }
 
-fn of<'a>(folder: &'a ContractFolder, fact: &str, major: u16) -> Vec<&'a SampleFile> {
-    folder.samples.iter().filter(|sample| sample.fact == fact && sample.major == major).collect()
+fn of<'a>(folder: &'a ContractFolder, event: &str, major: u16) -> Vec<&'a SampleFile> {
+    folder.samples.iter().filter(|sample| sample.fact == event && sample.major == major).collect()
 }
 
 fn satisfied(samples: &[&SampleFile], schema: &Value, rule: &'static str, schema_name: &str) -> Vec<Finding> {
     let validator = match jsonschema::options().should_validate_formats(true).build(schema) {
         Ok(validator) => validator,
-        Err(error) => return vec![Finding::error("no-schema", schema_name, format!("it is no JSON Schema: {error}"))],
+        Err(error) => {
+            return vec![Finding::error("no-schema", schema_name, format!("it is not a valid JSON Schema: {error}"))];
+        }
     };
     let mut findings = Vec::new();
     for sample in samples {
-        // What is no JSON is found as not publishable.
+        // `publishable` reports invalid JSON.
         let Ok(body) = serde_json::from_slice::<Value>(&sample.body) else { continue };
         for error in validator.iter_errors(&body) {
             let detail = format!("{error} at {:?}, by {schema_name}", error.instance_path().to_string());
@@ -55,7 +61,7 @@ fn satisfied(samples: &[&SampleFile], schema: &Value, rule: &'static str, schema
     findings
 }
 
-/// A body that the outbox would take: inside the JSON profile, without nulls.
+/// Checks that the outbox would accept the body: it must fit the JSON profile and have no nulls.
 fn publishable(sample: &SampleFile) -> Option<Finding> {
     if let Err(error) = envelope::profile::check(&sample.body) {
         return Some(Finding::error("sample-unpublishable", &sample.name, error.to_string()));

@@ -1,11 +1,11 @@
-//! A fact that is told in two majors is one line of its story.
+//! Tests that a dual-published event is one line of the timeline.
 
 use super::*;
 
-/// [`failed`] as a build publishes it that knows two majors.
-fn twins() -> [Said; 2] {
-    let older = Said { occurrence: Some(3), ..failed() };
-    let newer = Said {
+/// [`failed`] as published by a build that has two major versions.
+fn both_versions() -> [SampleEvent; 2] {
+    let older = SampleEvent { occurrence: Some(3), ..failed() };
+    let newer = SampleEvent {
         id: 33,
         event_type: "inventory.inventory_failed.v2",
         key_sequence: 2,
@@ -13,26 +13,26 @@ fn twins() -> [Said; 2] {
             "order_id": ORDER, "reason": "out_of_stock",
             "shortages": [{ "sku": "mug", "requested": 2, "missing": 2 }]
         }),
-        ..Said { occurrence: Some(3), ..failed() }
+        ..SampleEvent { occurrence: Some(3), ..failed() }
     };
     [older, newer]
 }
 
-/// The refund names the major that payments handled.
+/// A refunded order. The refund's cause is the version that payments handled.
 fn flow(cause: u128) -> Vec<StoredFact> {
-    let [older, newer] = twins();
+    let [older, newer] = both_versions();
     vec![
         created().stored(11, 3),
         processed().stored(14, 44),
         older.stored(15, 190),
         newer.stored(16, 190),
-        Said { cause: Some(cause), ..refunded() }.stored(19, 310),
+        SampleEvent { cause: Some(cause), ..refunded() }.stored(19, 310),
         cancelled().stored(23, 420),
     ]
 }
 
 #[test]
-fn twins_are_one_line_whichever_of_them_was_handled() {
+fn dual_published_versions_are_one_line_whichever_was_handled() {
     let expected = "\
 order 0198c2f0-0000-7000-8000-000000000001: finished with OrderCancelled after 412 ms, 5 events
 
@@ -44,9 +44,9 @@ published as v1+v2
   +412 ms  orders             OrderCancelled  out_of_stock              cancel-refunded-order, because of RefundIssued
 ";
     for cause in [3, 33] {
-        let timeline = told(flow(cause), 5_000);
+        let timeline = timeline_at(flow(cause), 5_000);
         assert_eq!(timeline.to_string(), expected);
-        assert_eq!(timeline.anomalies, Vec::<String>::new(), "both have a number in inventory's row of numbers");
+        assert_eq!(timeline.anomalies, Vec::<String>::new(), "both versions are in inventory's key sequence");
         let failed = &timeline.facts[2];
         assert_eq!((failed.id, failed.occurrence_id), (Uuid::from_u128(3), Uuid::from_u128(3)));
         assert_eq!((failed.event_type.as_str(), failed.last_place()), ("inventory.inventory_failed.v1", 16));
@@ -54,39 +54,41 @@ published as v1+v2
 }
 
 #[test]
-fn the_order_in_which_they_are_stored_makes_no_difference_to_the_line() {
-    let [older, newer] = twins();
-    let facts =
-        |places: [u64; 2]| vec![created().stored(11, 3), older.stored(places[0], 9), newer.stored(places[1], 9)];
-    let (forth, back) = (told(facts([15, 16]), 500), told(facts([16, 15]), 500));
+fn the_stream_order_of_the_versions_does_not_change_the_line() {
+    let [older, newer] = both_versions();
+    let events = |sequences: [u64; 2]| {
+        vec![created().stored(11, 3), older.stored(sequences[0], 9), newer.stored(sequences[1], 9)]
+    };
+    let (forth, back) = (timeline_at(events([15, 16]), 500), timeline_at(events([16, 15]), 500));
     assert_eq!(forth.facts[1].event_type, back.facts[1].event_type);
     assert_eq!(back.facts[1].twins[0].stream_sequence, 15);
 }
 
 #[test]
-fn copies_of_either_twin_are_duplicates_and_other_content_is_a_conflict() {
-    let [older, newer] = twins();
-    let other = Said { data: json!({ "reason": "unknown_sku" }), ..twins().into_iter().next_back().unwrap() };
-    let facts =
+fn duplicates_and_conflicts_are_detected_for_either_version() {
+    let [older, newer] = both_versions();
+    let other =
+        SampleEvent { data: json!({ "reason": "unknown_sku" }), ..both_versions().into_iter().next_back().unwrap() };
+    let events =
         vec![older.stored(1, 0), newer.stored(2, 0), newer.stored(3, 0), older.stored(4, 0), other.stored(5, 0)];
-    let fact = told(facts, 10).facts.remove(0);
-    assert_eq!((fact.duplicates, fact.conflicts), (vec![3, 4], vec![5]));
+    let event = timeline_at(events, 10).facts.remove(0);
+    assert_eq!((event.duplicates, event.conflicts), (vec![3, 4], vec![5]));
 }
 
-/// When the first major is published no more, its id is still what services remember.
+/// After the first major version is retired, services still deduplicate by its id.
 #[test]
-fn a_newer_major_alone_is_asked_about_by_its_occurrence() {
-    let [_, newer] = twins();
-    let fact = told(vec![newer.stored(1, 0)], 10).facts.remove(0);
-    assert_eq!((fact.id, fact.occurrence_id), (Uuid::from_u128(33), Uuid::from_u128(3)));
-    assert!(fact.twins.is_empty());
+fn a_newer_version_alone_keeps_its_occurrence_id() {
+    let [_, newer] = both_versions();
+    let event = timeline_at(vec![newer.stored(1, 0)], 10).facts.remove(0);
+    assert_eq!((event.id, event.occurrence_id), (Uuid::from_u128(33), Uuid::from_u128(3)));
+    assert!(event.twins.is_empty());
 }
 
 #[test]
-fn a_missing_twin_is_a_hole() {
-    let mut facts = flow(3);
-    facts.remove(3);
-    let later = Said { id: 9, event_type: "inventory.inventory_released.v1", key_sequence: 3, ..failed() };
-    facts.push(later.stored(24, 500));
-    assert_eq!(told(facts, 5_000).anomalies, ["event number 2 of inventory is not in the stream"]);
+fn a_missing_version_is_a_sequence_gap() {
+    let mut events = flow(3);
+    events.remove(3);
+    let later = SampleEvent { id: 9, event_type: "inventory.inventory_released.v1", key_sequence: 3, ..failed() };
+    events.push(later.stored(24, 500));
+    assert_eq!(timeline_at(events, 5_000).anomalies, ["event number 2 of inventory is not in the stream"]);
 }

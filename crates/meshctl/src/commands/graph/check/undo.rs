@@ -1,4 +1,4 @@
-//! Effects that stay although their flow failed.
+//! Finds effects that would not be undone when their flow fails.
 
 use contracts::OutcomeKind;
 use flows::display_name;
@@ -7,11 +7,11 @@ use super::Finding;
 use crate::commands::graph::model::{FactNode, Graph};
 use crate::commands::graph::paths::{Edges, reachable};
 
-/// For every way from a beginning over an effect to a failure, the undo of the effect has to be reachable from the failure.
+/// Checks that for every path from an entry through an effect to a failure, the effect's undo is reachable from the failure.
 pub(super) fn check(graph: &Graph) -> Vec<Finding> {
     let edges = graph.edges();
     let mut findings = Vec::new();
-    for effect in graph.facts.iter().filter(|fact| fact.is(OutcomeKind::Effect)) {
+    for effect in graph.facts.iter().filter(|event| event.is(OutcomeKind::Effect)) {
         let Some(undo) = effect.undone_by.as_deref() else {
             findings.push(Finding::error(
                 "undo-missing",
@@ -22,11 +22,11 @@ pub(super) fn check(graph: &Graph) -> Vec<Finding> {
         };
         match graph.fact(undo) {
             None => {
-                let detail = format!("{undo} is to undo it, and nobody declares that");
+                let detail = format!("its undo event {undo} is not declared by any service");
                 findings.push(Finding::error("undo-missing", &effect.fact, detail));
             }
-            Some(fact) if !fact.is(OutcomeKind::Undo) => {
-                let detail = format!("{undo} is to undo it, and is not declared as an undo");
+            Some(event) if !event.is(OutcomeKind::Undo) => {
+                let detail = format!("its undo event {undo} is not declared as an undo");
                 findings.push(Finding::error("undo-missing", &effect.fact, detail));
             }
             Some(_) => findings.extend(unreachable(graph, &edges, effect, undo)),
@@ -39,7 +39,7 @@ pub(super) fn check(graph: &Graph) -> Vec<Finding> {
 fn unreachable(graph: &Graph, edges: &Edges<'_>, effect: &FactNode, undo: &str) -> Vec<Finding> {
     let after = reachable(&effect.fact, edges);
     let failures =
-        graph.facts.iter().filter(|fact| fact.is(OutcomeKind::Failure) && after.contains(fact.fact.as_str()));
+        graph.facts.iter().filter(|event| event.is(OutcomeKind::Failure) && after.contains(event.fact.as_str()));
     let stranded = failures.filter(|failure| failure.fact != undo && !reachable(&failure.fact, edges).contains(undo));
     stranded
         .map(|failure| {
@@ -53,16 +53,16 @@ fn unreachable(graph: &Graph, edges: &Edges<'_>, effect: &FactNode, undo: &str) 
         .collect()
 }
 
-/// Failures and undos after which a flow cannot come to an end, where there are ends at all.
+/// Finds failures from which no terminal event is reachable. Skipped if the catalogue has no terminal events.
 fn dead_ends(graph: &Graph, edges: &Edges<'_>) -> Vec<Finding> {
     let ends: Vec<&str> =
-        graph.facts.iter().filter(|fact| fact.is(OutcomeKind::End)).map(|fact| fact.fact.as_str()).collect();
+        graph.facts.iter().filter(|event| event.is(OutcomeKind::End)).map(|event| event.fact.as_str()).collect();
     if ends.is_empty() {
         return Vec::new();
     }
-    let failures = graph.facts.iter().filter(|fact| fact.is(OutcomeKind::Failure) && !fact.is(OutcomeKind::End));
-    let heard = failures.filter(|fact| graph.hearing(&fact.fact).next().is_some());
-    heard
+    let failures = graph.facts.iter().filter(|event| event.is(OutcomeKind::Failure) && !event.is(OutcomeKind::End));
+    let consumed = failures.filter(|event| graph.hearing(&event.fact).next().is_some());
+    consumed
         .filter(|failure| {
             let after = reachable(&failure.fact, edges);
             !ends.iter().any(|end| after.contains(end))

@@ -1,4 +1,4 @@
-//! What the demonstration found.
+//! Checks and reports the outcome of the demo's orders.
 
 use std::fmt;
 
@@ -20,32 +20,32 @@ pub(crate) struct Report {
 /// How one order ended.
 #[derive(Debug, Serialize)]
 pub(super) struct Ended {
-    /// Which of the four.
+    /// The scenario's title.
     pub(super) title: &'static str,
-    /// The order at last.
+    /// The order's final state.
     pub(super) order: Order,
-    /// Its story.
+    /// The timeline of the order's flow.
     pub(super) timeline: Option<Timeline>,
-    /// What it moved.
+    /// The order's effects.
     #[serde(flatten)]
     pub(super) moved: Moved,
-    /// What is not as it has to be.
+    /// The deviations from the expected outcome.
     pub(super) problems: Vec<String>,
 }
 
-/// What an order moved.
+/// An order's effect on money, stock and mails.
 #[derive(Debug, Clone, Copy, Serialize)]
 pub(super) struct Moved {
-    /// Minor units that the customer has less than before.
+    /// The decrease of the customer's balance, in minor units.
     pub(super) charged: i64,
-    /// Pieces that are reserved more than before.
+    /// The increase in reserved units.
     pub(super) reserved: i64,
-    /// Mails that the customer was sent.
+    /// The number of mails sent to the customer.
     pub(super) mails: usize,
 }
 
-/// The facts that a customer is told of.
-const TOLD: [&str; 3] = ["orders.order_confirmed", "orders.order_cancelled", "payments.refund_issued"];
+/// The events that trigger a mail to the customer.
+const MAILED_EVENTS: [&str; 3] = ["orders.order_confirmed", "orders.order_cancelled", "payments.refund_issued"];
 
 impl Report {
     pub(crate) fn has_no_problems(&self) -> bool {
@@ -59,10 +59,10 @@ impl Report {
 }
 
 impl Ended {
-    /// Compares how an order ended with how it has to.
+    /// Compares an order's outcome with the scenario's expectations.
     pub(super) fn new(scenario: &Scenario, order: Order, timeline: Option<Timeline>, moved: Moved) -> Self {
         let Moved { charged, reserved, mails } = moved;
-        let told = scenario.facts.iter().filter(|fact| TOLD.contains(fact)).count();
+        let expected_mails = scenario.facts.iter().filter(|event| MAILED_EVENTS.contains(event)).count();
         let mut problems = Vec::new();
         let mut expect = |right: bool, problem: String| {
             if !right {
@@ -74,13 +74,16 @@ impl Ended {
         expect(reason == scenario.reason, format!("its reason is {reason:?}, not {:?}", scenario.reason));
         expect(charged == scenario.charged, format!("it costs {charged}, not {}", scenario.charged));
         expect(reserved == scenario.reserved, format!("it keeps {reserved} reserved, not {}", scenario.reserved));
-        expect(mails == told, format!("its customer was sent {mails} mails, not {told}"));
+        expect(mails == expected_mails, format!("its customer was sent {mails} mails, not {expected_mails}"));
         match &timeline {
             None => expect(false, "the stream has no event of it".to_owned()),
             Some(timeline) => {
-                let facts = facts(timeline);
+                let events = facts(timeline);
                 let expected = sorted(scenario.facts.to_vec());
-                expect(facts == expected, format!("its events are {}, not {}", facts.join(", "), expected.join(", ")));
+                expect(
+                    events == expected,
+                    format!("its events are {}, not {}", events.join(", "), expected.join(", ")),
+                );
                 expect(timeline.finished, "its flow is not finished".to_owned());
                 timeline.anomalies.iter().for_each(|anomaly| expect(false, anomaly.clone()));
             }
@@ -89,7 +92,7 @@ impl Ended {
     }
 }
 
-/// The names of the facts of a flow, sorted.
+/// The names of a flow's events, sorted.
 pub(super) fn facts(timeline: &Timeline) -> Vec<&str> {
     sorted(timeline.facts.iter().map(crate::commands::flows::timeline::TimelineFact::fact).collect())
 }
@@ -143,8 +146,8 @@ mod tests {
         let problems = |scenario: &Scenario, order: Order, (charged, reserved, mails): (i64, i64, usize)| {
             Ended::new(scenario, order, None, Moved { charged, reserved, mails }).problems
         };
-        let no_facts = "the stream has no event of it";
-        assert_eq!(problems(&confirmed, order("confirmed", None), (1_999, 1, 1)), [no_facts]);
+        let no_events = "the stream has no event of it";
+        assert_eq!(problems(&confirmed, order("confirmed", None), (1_999, 1, 1)), [no_events]);
         assert_eq!(
             problems(&confirmed, order("pending", None), (0, 0, 0)),
             [
@@ -152,12 +155,12 @@ mod tests {
                 "it costs 0, not 1999",
                 "it keeps 0 reserved, not 1",
                 "its customer was sent 0 mails, not 1",
-                no_facts
+                no_events
             ]
         );
         assert_eq!(
             problems(&refunded, order("cancelled", Some("deadline")), (1_999, 0, 2)),
-            ["its reason is Some(\"deadline\"), not Some(\"out_of_stock\")", "it costs 1999, not 0", no_facts]
+            ["its reason is Some(\"deadline\"), not Some(\"out_of_stock\")", "it costs 1999, not 0", no_events]
         );
     }
 

@@ -1,30 +1,30 @@
-//! The four ways in which an order of the demonstration ends.
+//! The demo's four orders and their expected outcomes.
 
 use uuid::Uuid;
 
 use crate::client::shop::demo_data::{PLENTY, POOR, RICH, SOLD_OUT};
 
-/// The price of one piece in minor units: more than the poor customer has.
+/// The price of one unit, in minor units: more than the poor customer has.
 pub(super) const UNIT_PRICE: i64 = 1_999;
 
-/// One order and how it has to end.
+/// One order and its expected outcome.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Scenario {
-    /// What is shown.
+    /// The title in the output.
     pub(super) title: &'static str,
     pub(super) customer: Uuid,
     pub(super) sku: &'static str,
     /// Whether the customer cancels between charge and reservation.
     pub(super) cancelled_in_flight: bool,
-    /// The status in the end.
+    /// The expected final status.
     pub(super) status: &'static str,
-    /// Why it was cancelled.
+    /// The expected cancellation reason.
     pub(super) reason: Option<&'static str>,
-    /// All facts of the flow, `<domain>.<fact>`, in any order, and no others.
+    /// The exact set of expected events, as `<domain>.<event>`, in any order.
     pub(super) facts: &'static [&'static str],
-    /// What it costs the customer in the end.
+    /// The expected net charge.
     pub(super) charged: i64,
-    /// How many pieces it keeps reserved in the end.
+    /// The expected number of units that stay reserved.
     pub(super) reserved: i64,
 }
 
@@ -80,8 +80,8 @@ pub(super) const ALL: [Scenario; 4] = [
         cancelled_in_flight: true,
         status: "cancelled",
         reason: Some("customer"),
-        // Inventory stands still until the refund is there. Then it hears the payment before the cancellation, because
-        // that is their order in the stream: it reserves and releases.
+        // Inventory is suspended until the refund is issued. It then consumes the payment before the cancellation, in stream
+        // order, so it reserves and then releases.
         facts: &[
             "orders.order_created",
             "payments.payment_processed",

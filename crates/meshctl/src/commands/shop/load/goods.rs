@@ -1,4 +1,4 @@
-//! Customers and goods of one run, made for it: whatever else the shop does, their orders end as meant.
+//! Creates dedicated customers and products for one run, so that other activity in the shop cannot change how its orders end.
 
 use anyhow::Context;
 use uuid::Uuid;
@@ -8,10 +8,10 @@ use crate::base::clock;
 use crate::client::shop::demo_data::CURRENCY;
 use crate::client::shop::{NewLine, NewOrder, Shop};
 
-/// Minor units for one piece.
+/// The price of one unit, in minor units.
 const PRICE: i64 = 1_999;
 
-/// What there is.
+/// The customers and products of a run.
 #[derive(Debug, Clone)]
 pub(super) struct Goods {
     rich: Vec<Uuid>,
@@ -21,7 +21,7 @@ pub(super) struct Goods {
 }
 
 impl Goods {
-    /// Opens accounts and fills shelves, enough for so many orders.
+    /// Creates accounts and stock, sufficient for `orders` orders.
     pub(super) async fn make(shop: &Shop, customers: u32, orders: u64) -> anyhow::Result<Self> {
         let run = clock::draw_id();
         let enough = i64::try_from(orders).context("too many orders")?;
@@ -45,7 +45,7 @@ impl Goods {
         Ok(goods)
     }
 
-    /// The order number `number`, to end as `kind`.
+    /// Builds order number `number` so that it ends as `kind`.
     pub(super) fn order(&self, number: u64, kind: Kind) -> NewOrder {
         let at = usize::try_from(number).unwrap_or_default();
         let customer = if kind == Kind::Declined { self.poor } else { self.rich[at % self.rich.len()] };

@@ -1,10 +1,10 @@
-//! Which kinds of orders are sent, and in which order. Pure.
+//! Chooses the kinds of orders to send, and their sequence. Does no I/O.
 
 use std::str::FromStr;
 
 use serde::Serialize;
 
-/// The way of an order through the shop.
+/// The intended outcome of an order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Kind {
@@ -31,14 +31,14 @@ impl Kind {
     }
 }
 
-/// How many parts of each kind.
+/// The relative weight of each kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Mix {
     parts: Vec<(Kind, i64)>,
 }
 
 impl Mix {
-    /// The kinds in their parts, spread evenly and the same in every run: the one that is behind most comes next.
+    /// Yields the kinds by weight, evenly spread and deterministic: the kind furthest behind its share comes next.
     pub(super) fn kinds(&self) -> impl Iterator<Item = Kind> + use<> {
         let parts = self.parts.clone();
         let all: i64 = parts.iter().map(|(_, parts)| parts).sum();
@@ -64,14 +64,14 @@ impl FromStr for Mix {
             let kind = Kind::ALL.into_iter().find(|kind| kind.word() == word.trim());
             let kind =
                 kind.ok_or_else(|| format!("{word:?} is none of confirmed, declined, out_of_stock, cancelled"))?;
-            let number: u16 = number.trim().parse().map_err(|_| format!("{number:?} is no number of parts"))?;
+            let number: u16 = number.trim().parse().map_err(|_| format!("{number:?} is not a valid weight"))?;
             if parts.iter().any(|(known, _)| *known == kind) {
-                return Err(format!("{word} is there twice"));
+                return Err(format!("{word} is given twice"));
             }
             if number > 0 {
                 parts.push((kind, number.into()));
             }
         }
-        if parts.is_empty() { Err("nothing is left to send".to_owned()) } else { Ok(Self { parts }) }
+        if parts.is_empty() { Err("at least one weight must be above 0".to_owned()) } else { Ok(Self { parts }) }
     }
 }

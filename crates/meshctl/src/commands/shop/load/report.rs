@@ -1,4 +1,4 @@
-//! How the orders of a run ended, against how they were meant to. Pure.
+//! Compares the outcomes of a run's orders with the intended ones. Does no I/O.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,47 +9,47 @@ use uuid::Uuid;
 
 use super::mix::Kind;
 use super::send::Sent;
-use super::watch::{Facts, Seen};
+use super::watch::{EventsByFlow, Seen};
 use crate::base::output::duration;
 
-/// Orders that are named of those that ended wrong.
+/// The maximum number of wrong orders, and of refusals, that the report lists.
 const NAMED: usize = 20;
 
-/// What a run found.
+/// The result of a run.
 #[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Report {
     /// Orders that were placed.
     sent: usize,
     /// Requests that were refused or not answered.
     refused: usize,
-    /// Why, the first ones.
+    /// The errors of the first refused requests.
     refusals: Vec<String>,
     /// Orders by how they ended.
     ended: BTreeMap<Kind, usize>,
-    /// Orders without an end in the stream.
+    /// Orders without a terminal event in the stream.
     unfinished: usize,
-    /// Orders that ended otherwise than they were meant to, the first ones.
+    /// The first orders that did not end as intended.
     wrong: Vec<Wrong>,
-    /// All of them.
+    /// The total number of orders that did not end as intended.
     wrong_count: usize,
-    /// Orders placed in a second.
+    /// Orders placed per second.
     rate: f64,
-    /// From the moment an order was created until its end was stored.
+    /// The time from an order's creation until its terminal event was stored.
     latency: Option<Latency>,
-    /// The same by how they ended.
+    /// The latency by outcome.
     latency_by_end: BTreeMap<Kind, Latency>,
 }
 
-/// An order that did not end as it was meant.
+/// An order that did not end as intended.
 #[derive(Debug, PartialEq, Serialize)]
 struct Wrong {
     order_id: Uuid,
     meant: Kind,
-    /// The last fact, and the reason if it has one.
+    /// The last event, with its reason if it has one.
     found: String,
 }
 
-/// Milliseconds below which this part of the orders ended.
+/// Latency percentiles, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 struct Latency {
     p50_ms: i64,
@@ -58,17 +58,17 @@ struct Latency {
     max_ms: i64,
 }
 
-/// How many of the orders have an end.
-pub(super) fn ended(sent: &[Sent], facts: &Facts) -> usize {
-    sent.iter().filter(|sent| facts.get(&sent.order_id).is_some_and(|seen| end(seen).is_some())).count()
+/// Counts the orders that have ended.
+pub(super) fn ended(sent: &[Sent], events: &EventsByFlow) -> usize {
+    sent.iter().filter(|sent| events.get(&sent.order_id).is_some_and(|seen| end(seen).is_some())).count()
 }
 
-/// The fact that ends a flow, and whether everything that follows from it is there as well.
-fn end(facts: &[Seen]) -> Option<&Seen> {
-    let has = |name: &str| facts.iter().any(|seen| seen.fact == name);
-    let end = facts.iter().find(|seen| matches!(&*seen.fact, "orders.order_confirmed" | "orders.order_cancelled"))?;
+/// The flow's terminal event, provided that all required compensations are also present.
+fn end(events: &[Seen]) -> Option<&Seen> {
+    let has = |name: &str| events.iter().any(|seen| seen.fact == name);
+    let end = events.iter().find(|seen| matches!(&*seen.fact, "orders.order_confirmed" | "orders.order_cancelled"))?;
     let cancelled = end.fact == "orders.order_cancelled";
-    // What was done before a cancellation is undone, or the flow has not ended.
+    // A cancelled flow has ended only when its earlier effects are undone.
     let owes_refund = cancelled && has("payments.payment_processed") && !has("payments.refund_issued");
     let owes_release = cancelled && has("inventory.inventory_reserved") && !has("inventory.inventory_released");
     (!owes_refund && !owes_release).then_some(end)
@@ -85,7 +85,7 @@ fn kind(end: &Seen) -> Option<Kind> {
 }
 
 impl Report {
-    pub(super) fn new(sent: Vec<Sent>, refused: Vec<String>, facts: &Facts, sent_in: Duration) -> Self {
+    pub(super) fn new(sent: Vec<Sent>, refused: Vec<String>, events: &EventsByFlow, sent_in: Duration) -> Self {
         let mut report = Self {
             sent: sent.len(),
             refused: refused.len(),
@@ -100,7 +100,7 @@ impl Report {
         };
         let mut times: BTreeMap<Kind, Vec<i64>> = BTreeMap::new();
         for order in sent {
-            report.take(order, facts.get(&order.order_id).map(Vec::as_slice).unwrap_or_default(), &mut times);
+            report.take(order, events.get(&order.order_id).map(Vec::as_slice).unwrap_or_default(), &mut times);
         }
         report.latency = Latency::of(times.values().flatten().copied().collect());
         report.latency_by_end =
@@ -108,42 +108,42 @@ impl Report {
         report
     }
 
-    fn take(&mut self, order: Sent, facts: &[Seen], times: &mut BTreeMap<Kind, Vec<i64>>) {
-        let Some(end) = end(facts) else {
+    fn take(&mut self, order: Sent, events: &[Seen], times: &mut BTreeMap<Kind, Vec<i64>>) {
+        let Some(end) = end(events) else {
             self.unfinished += 1;
-            return self.is_wrong(order, facts.last());
+            return self.record_wrong(order, events.last());
         };
         let found = kind(end);
         if let Some(kind) = found {
             *self.ended.entry(kind).or_default() += 1;
-            let begun = facts.iter().find(|seen| seen.fact == "orders.order_created").unwrap_or(end);
+            let begun = events.iter().find(|seen| seen.fact == "orders.order_created").unwrap_or(end);
             times.entry(kind).or_default().push(end.stored_at.unix_millis() - begun.time.unix_millis());
         }
         if found != Some(order.meant) {
-            self.is_wrong(order, Some(end));
+            self.record_wrong(order, Some(end));
         }
     }
 
-    fn is_wrong(&mut self, order: Sent, last: Option<&Seen>) {
+    fn record_wrong(&mut self, order: Sent, last: Option<&Seen>) {
         self.wrong_count += 1;
         if self.wrong.len() < NAMED {
             let found = match last {
                 None => "no event".to_owned(),
-                Some(Seen { fact, reason: None, .. }) => fact.clone(),
-                Some(Seen { fact, reason: Some(reason), .. }) => format!("{fact} ({reason})"),
+                Some(Seen { fact: event, reason: None, .. }) => event.clone(),
+                Some(Seen { fact: event, reason: Some(reason), .. }) => format!("{event} ({reason})"),
             };
             self.wrong.push(Wrong { order_id: order.order_id, meant: order.meant, found });
         }
     }
 
-    /// Whether every order was taken and ended as it was meant.
+    /// Whether every order was accepted and ended as intended.
     pub(super) fn all_right(&self) -> bool {
         self.refused == 0 && self.wrong_count == 0
     }
 }
 
 impl Latency {
-    /// Of every single time: the smallest one that so many are not above.
+    /// Computes nearest-rank percentiles over all measurements.
     fn of(mut times: Vec<i64>) -> Option<Self> {
         times.sort_unstable();
         let rank = |percent: usize| (times.len() * percent).div_ceil(100).saturating_sub(1);
@@ -168,8 +168,8 @@ impl fmt::Display for Report {
             writeln!(f, "WRONG: order {} was to be {}, and is {}", wrong.order_id, wrong.meant.word(), wrong.found)?;
         }
         match self.wrong_count {
-            0 => write!(f, "every order ended as it was meant"),
-            wrong => write!(f, "{wrong} orders did not end as they were meant"),
+            0 => write!(f, "every order ended as intended"),
+            wrong => write!(f, "{wrong} orders did not end as intended"),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Sends the orders at their pace, whatever becomes of the ones before: a slow shop does not slow the load down, up to the
-//! number of requests that may be under way.
+//! Sends orders at a fixed rate without waiting for earlier ones. A slow shop does not reduce the load until the limit of
+//! requests in flight is reached.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::mix::{Kind, Mix};
 use crate::base::clock;
 use crate::client::shop::Shop;
 
-/// How fast, and how many.
+/// The number of orders, their interval, and the limit of requests in flight.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pace {
     pub(super) orders: u64,
@@ -25,18 +25,18 @@ pub(super) struct Pace {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Sent {
     pub(super) order_id: Uuid,
-    /// The end that it has to come to.
+    /// The expected outcome.
     pub(super) meant: Kind,
 }
 
-/// A run of the sender.
+/// A handle to the running sender.
 pub(super) struct Sending {
     done: Arc<Done>,
     stop: watch::Sender<bool>,
     finished: watch::Receiver<bool>,
 }
 
-/// What came of the requests.
+/// The results of the requests so far.
 #[derive(Debug, Default)]
 struct Done {
     sent: Mutex<Vec<Sent>>,
@@ -44,27 +44,27 @@ struct Done {
 }
 
 impl Sending {
-    /// Begins to send.
+    /// Starts sending in a background task.
     pub(super) fn begin(shop: Shop, goods: Goods, mix: Mix, pace: Pace) -> Self {
         let done = Arc::new(Done::default());
         let (stop, stopped) = watch::channel(false);
-        let (told, finished) = watch::channel(false);
+        let (finished_tx, finished) = watch::channel(false);
         let work = send_all(shop, goods, mix, pace, Arc::clone(&done), stopped);
         tokio::spawn(async move {
             work.await;
-            told.send_replace(true);
+            finished_tx.send_replace(true);
         });
         Self { done, stop, finished }
     }
 
-    /// No more orders.
+    /// Stops sending new orders.
     pub(super) fn stop(&self) {
         self.stop.send_replace(true);
     }
 
     /// Waits until every request is answered.
     pub(super) async fn finished(&self) {
-        // A sender that is gone has finished, too.
+        // A closed channel also means that the sender has finished.
         let _ = self.finished.clone().wait_for(|finished| *finished).await;
     }
 
@@ -73,14 +73,14 @@ impl Sending {
         self.done.sent.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Why others were not.
+    /// The errors of the requests that failed so far.
     pub(super) fn refused(&self) -> Vec<String> {
         self.done.refused.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
 async fn send_all(shop: Shop, goods: Goods, mix: Mix, pace: Pace, done: Arc<Done>, mut stopped: watch::Receiver<bool>) {
-    let room = Arc::new(Semaphore::new(pace.at_once));
+    let permits = Arc::new(Semaphore::new(pace.at_once));
     let goods = Arc::new(goods);
     let mut due = Instant::now();
     for (number, kind) in (0..pace.orders).zip(mix.kinds()) {
@@ -89,7 +89,7 @@ async fn send_all(shop: Shop, goods: Goods, mix: Mix, pace: Pace, done: Arc<Done
             _ = stopped.wait_for(|stop| *stop) => break,
         }
         due += pace.every;
-        let Ok(permit) = Arc::clone(&room).acquire_owned().await else { break };
+        let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { break };
         let (shop, goods, done) = (shop.clone(), Arc::clone(&goods), Arc::clone(&done));
         tokio::spawn(async move {
             let placed = place(&shop, &goods, number, kind).await;
@@ -100,9 +100,9 @@ async fn send_all(shop: Shop, goods: Goods, mix: Mix, pace: Pace, done: Arc<Done
             drop(permit);
         });
     }
-    // All permits are back when all requests are answered.
+    // All permits are available again once every request is answered.
     let all = u32::try_from(pace.at_once).unwrap_or(u32::MAX);
-    let _ = room.acquire_many(all).await;
+    let _ = permits.acquire_many(all).await;
 }
 
 async fn place(shop: &Shop, goods: &Goods, number: u64, kind: Kind) -> anyhow::Result<Sent> {
@@ -113,7 +113,7 @@ async fn place(shop: &Shop, goods: &Goods, number: u64, kind: Kind) -> anyhow::R
     }
     match shop.cancel(order_id, &clock::draw_id().to_string()).await {
         Ok(()) => Ok(Sent { order_id, meant: Kind::Cancelled }),
-        // The shop was faster: what is confirmed cannot be cancelled, and stays as it is.
+        // The order may have been confirmed first, in which case it cannot be cancelled.
         Err(error) => match shop.order(order_id).await {
             Ok(order) if order.status == "confirmed" => Ok(Sent { order_id, meant: Kind::Confirmed }),
             _ => Err(error),

@@ -7,7 +7,7 @@ use super::mix::{Kind, Mix};
 use super::report::{self, Report};
 use super::send::Sent;
 use super::service_url;
-use super::watch::{Facts, Seen};
+use super::watch::{EventsByFlow, Seen};
 
 /// 2026-01-31T09:30:00.000Z
 const START_MS: i64 = 1_769_851_800_000;
@@ -17,11 +17,16 @@ fn at(millis: i64) -> Timestamp {
     Timestamp::from_offset(time::OffsetDateTime::from_unix_timestamp_nanos(nanos).unwrap())
 }
 
-fn seen(fact: &str, stored_ms: i64, reason: Option<&str>) -> Seen {
-    Seen { fact: fact.to_owned(), time: at(stored_ms - 1), stored_at: at(stored_ms), reason: reason.map(str::to_owned) }
+fn seen(event: &str, stored_ms: i64, reason: Option<&str>) -> Seen {
+    Seen {
+        fact: event.to_owned(),
+        time: at(stored_ms - 1),
+        stored_at: at(stored_ms),
+        reason: reason.map(str::to_owned),
+    }
 }
 
-/// Created at 0, and one end.
+/// The events of an order that is created at time 0 and has one terminal event.
 fn order(end: &str, stored_ms: i64, reason: Option<&str>) -> Vec<Seen> {
     vec![seen("orders.order_created", 1, None), seen(end, stored_ms, reason)]
 }
@@ -31,9 +36,9 @@ fn sent(id: u128, meant: Kind) -> Sent {
 }
 
 fn report(orders: &[(Sent, Vec<Seen>)]) -> (Report, serde_json::Value) {
-    let facts: Facts = orders.iter().map(|(sent, facts)| (sent.order_id, facts.clone())).collect();
+    let events: EventsByFlow = orders.iter().map(|(sent, events)| (sent.order_id, events.clone())).collect();
     let report =
-        Report::new(orders.iter().map(|(sent, _)| *sent).collect(), Vec::new(), &facts, Duration::from_secs(2));
+        Report::new(orders.iter().map(|(sent, _)| *sent).collect(), Vec::new(), &events, Duration::from_secs(2));
     let json = serde_json::to_value(&report).unwrap();
     (report, json)
 }
@@ -51,14 +56,14 @@ fn a_mix_is_spread_evenly_and_the_same_in_every_run() {
 }
 
 #[test]
-fn a_mix_that_says_nothing_usable_is_refused() {
+fn an_invalid_or_empty_mix_is_rejected() {
     for text in ["", "confirmed", "confirmed=x", "confirmed=-1", "lost=1", "confirmed=0", "confirmed=1,confirmed=2"] {
         assert!(text.parse::<Mix>().is_err(), "{text}");
     }
 }
 
 #[test]
-fn every_end_is_told_by_its_facts() {
+fn each_outcome_is_recognised_from_its_events() {
     let cancelled = "orders.order_cancelled";
     let (all, json) = report(&[
         (sent(1, Kind::Confirmed), order("orders.order_confirmed", 40, None)),
@@ -74,7 +79,7 @@ fn every_end_is_told_by_its_facts() {
 
 #[test]
 fn an_order_that_ends_otherwise_or_not_at_all_is_wrong() {
-    let of = |meant, facts| report(&[(sent(1, meant), facts)]);
+    let of = |meant, events| report(&[(sent(1, meant), events)]);
     let (late, json) = of(Kind::Confirmed, order("orders.order_cancelled", 20, Some("deadline")));
     assert!(!late.all_right());
     assert_eq!(json["wrong"][0]["found"], "orders.order_cancelled (deadline)");
@@ -86,30 +91,30 @@ fn an_order_that_ends_otherwise_or_not_at_all_is_wrong() {
     assert_eq!(json["wrong"][0]["found"], "no event");
 }
 
-/// An order is cancelled before its refund is issued; it has ended with the refund.
+/// A cancellation precedes its refund, and the order has ended only after the refund.
 #[test]
 fn a_cancelled_order_has_ended_when_everything_is_undone() {
-    let mut facts = order("orders.order_cancelled", 20, Some("customer"));
+    let mut events = order("orders.order_cancelled", 20, Some("customer"));
     let one = [sent(1, Kind::Cancelled)];
-    let ended = |facts: &[Seen]| report::ended(&one, &Facts::from([(Uuid::from_u128(1), facts.to_vec())]));
-    assert_eq!(ended(&facts), 1);
-    facts.push(seen("payments.payment_processed", 25, None));
-    assert_eq!(ended(&facts), 0);
-    facts.push(seen("payments.refund_issued", 30, None));
-    facts.push(seen("inventory.inventory_reserved", 35, None));
-    assert_eq!(ended(&facts), 0);
-    facts.push(seen("inventory.inventory_released", 40, None));
-    assert_eq!(ended(&facts), 1);
+    let ended = |events: &[Seen]| report::ended(&one, &EventsByFlow::from([(Uuid::from_u128(1), events.to_vec())]));
+    assert_eq!(ended(&events), 1);
+    events.push(seen("payments.payment_processed", 25, None));
+    assert_eq!(ended(&events), 0);
+    events.push(seen("payments.refund_issued", 30, None));
+    events.push(seen("inventory.inventory_reserved", 35, None));
+    assert_eq!(ended(&events), 0);
+    events.push(seen("inventory.inventory_released", 40, None));
+    assert_eq!(ended(&events), 1);
 }
 
 #[test]
-fn percentiles_are_times_that_were_measured() {
+fn percentiles_use_the_nearest_rank() {
     let orders = (1..=200).map(|number| {
         let end = order("orders.order_confirmed", i64::try_from(number).unwrap(), None);
         (sent(number, Kind::Confirmed), end)
     });
     let (_, json) = report(&orders.collect::<Vec<_>>());
-    // Of 200 times 1..=200: half are not above 100, 190 not above 190, 198 not above 198.
+    // Of the 200 latencies 1..=200, the 100th, 190th and 198th are the nearest ranks.
     let latency = &json["latency"];
     let found = ["p50_ms", "p95_ms", "p99_ms", "max_ms"].map(|name| latency[name].as_i64().unwrap());
     assert_eq!(found, [100, 190, 198, 200]);
@@ -117,8 +122,12 @@ fn percentiles_are_times_that_were_measured() {
 
 #[test]
 fn one_refused_request_makes_the_run_wrong() {
-    let report =
-        Report::new(Vec::new(), vec!["orders does not answer".to_owned()], &Facts::new(), Duration::from_secs(1));
+    let report = Report::new(
+        Vec::new(),
+        vec!["orders does not answer".to_owned()],
+        &EventsByFlow::new(),
+        Duration::from_secs(1),
+    );
     assert!(!report.all_right());
     assert!(report.to_string().contains("refused: orders does not answer"));
 }

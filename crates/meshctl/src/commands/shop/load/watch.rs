@@ -1,4 +1,4 @@
-//! The ends of orders as the stream tells them, read while they come.
+//! Follows the stream during a run, to find out how each order ends.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,10 +13,10 @@ use crate::client::broker::Broker;
 use crate::client::reader::Following;
 use crate::commands::flows::fact::StoredFact;
 
-/// What is kept of one fact: enough to say how its flow ended and when, not its body.
+/// An event without its body: enough to determine how and when its flow ended.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Seen {
-    /// `<domain>.<fact>`.
+    /// `<domain>.<event>`.
     pub(super) fact: String,
     /// When it happened.
     pub(super) time: Timestamp,
@@ -26,38 +26,38 @@ pub(super) struct Seen {
     pub(super) reason: Option<String>,
 }
 
-/// The facts of flows by their id.
-pub(super) type Facts = HashMap<Uuid, Vec<Seen>>;
+/// The events of each flow, by flow id.
+pub(super) type EventsByFlow = HashMap<Uuid, Vec<Seen>>;
 
-/// A reader of everything that is stored from now on.
+/// A background reader of all events stored from now on.
 pub(super) struct Watched {
-    facts: Arc<Mutex<Facts>>,
+    facts: Arc<Mutex<EventsByFlow>>,
     reading: JoinHandle<()>,
 }
 
 impl Watched {
-    /// Begins to read.
+    /// Starts reading.
     pub(super) async fn begin(broker: &Broker) -> anyhow::Result<Self> {
         let mut messages = Following::from_now_on(broker, "evt.>").await?;
-        let facts: Arc<Mutex<Facts>> = Arc::default();
-        let read = Arc::clone(&facts);
+        let events: Arc<Mutex<EventsByFlow>> = Arc::default();
+        let read = Arc::clone(&events);
         let reading = tokio::spawn(async move {
             while let Ok(message) = messages.next().await.inspect_err(|error| say(format_args!("{error:#}"))) {
-                if let Ok(fact) = StoredFact::read(&message) {
-                    let mut facts = read.lock().unwrap_or_else(PoisonError::into_inner);
-                    facts.entry(fact.metadata.correlation_id).or_default().push(Seen::of(&fact));
+                if let Ok(event) = StoredFact::read(&message) {
+                    let mut events = read.lock().unwrap_or_else(PoisonError::into_inner);
+                    events.entry(event.metadata.correlation_id).or_default().push(Seen::of(&event));
                 }
             }
         });
-        Ok(Self { facts, reading })
+        Ok(Self { facts: events, reading })
     }
 
-    /// Everything that was read.
-    pub(super) fn facts(&self) -> MutexGuard<'_, Facts> {
+    /// The events read so far.
+    pub(super) fn facts(&self) -> MutexGuard<'_, EventsByFlow> {
         self.facts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether more is coming.
+    /// Fails if the reader has stopped.
     pub(super) fn still_reading(&self) -> anyhow::Result<()> {
         if self.reading.is_finished() {
             Err(Failure::unreachable("the stream ended in the middle of the run"))
@@ -74,12 +74,12 @@ impl Drop for Watched {
 }
 
 impl Seen {
-    fn of(fact: &StoredFact) -> Self {
+    fn of(event: &StoredFact) -> Self {
         Self {
-            fact: fact.fact(),
-            time: fact.metadata.time,
-            stored_at: fact.stored_at,
-            reason: fact.data["reason"].as_str().map(str::to_owned),
+            fact: event.fact(),
+            time: event.metadata.time,
+            stored_at: event.stored_at,
+            reason: event.data["reason"].as_str().map(str::to_owned),
         }
     }
 }

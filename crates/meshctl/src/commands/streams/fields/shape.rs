@@ -1,4 +1,4 @@
-//! Reads one value of a declaration into the form that the JetStream API takes.
+//! Parses one value of a declaration into the form that the JetStream API accepts.
 
 use envelope::Timestamp;
 use serde_json::{Map, Value};
@@ -6,30 +6,30 @@ use serde_json::{Map, Value};
 /// How Go, and so the `nats` command line, writes a time that is not set.
 const NO_TIME: &str = "0001-01-01T00:00:00Z";
 
-/// What a field holds.
+/// The type of a field's value.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Shape {
     Text,
     Flag,
-    /// A whole number from 0.
+    /// A non-negative integer.
     Count,
-    /// The same, or -1 for none.
+    /// A non-negative integer, or -1 for no limit.
     Limit,
     /// Nanoseconds, or text such as `336h`.
     Duration,
     Time,
     Subject,
     Choice(&'static [&'static str]),
-    /// Texts by any name.
+    /// An object of strings with arbitrary keys.
     Labels,
     List(&'static Shape),
     Object(&'static [(&'static str, Shape)]),
 }
 
-/// The value of the member `name`; `null` when it is not set. An error is a sentence that begins with the path of the field.
+/// Parses the value of the field `name`; `null` if it is not set. An error message begins with the field's path.
 pub(super) fn member(fields: &[(&str, Shape)], name: &str, value: &Value) -> Result<Value, String> {
     match fields.iter().find(|(known, _)| *known == name) {
-        None => Err(format!("{name} is no field of JetStream{}", nearest(fields, name))),
+        None => Err(format!("{name} is not a JetStream field{}", nearest(fields, name))),
         Some(_) if value.is_null() => Ok(Value::Null),
         Some((_, Shape::Time | Shape::Subject | Shape::Choice(_))) if value == "" || value == NO_TIME => {
             Ok(Value::Null)
@@ -56,7 +56,7 @@ impl Shape {
             (Self::Choice(choices), Value::String(text)) => choices.contains(&text.as_str()).then(|| value.clone()),
             (Self::Labels, Value::Object(labels)) => labels.values().all(Value::is_string).then(|| value.clone()),
             (Self::List(shape), Value::Array(items)) => {
-                let item = |(place, item)| shape.read(item).map_err(|rest| format!("[{place}]{rest}"));
+                let item = |(index, item)| shape.read(item).map_err(|rest| format!("[{index}]{rest}"));
                 return items.iter().enumerate().map(item).collect();
             }
             (Self::Object(fields), Value::Object(members)) => {
@@ -89,7 +89,7 @@ impl Shape {
     }
 }
 
-/// Tools that know one kind of number write `64.0` and `1.2096e+15`.
+/// Parses an integer, also in the forms `64.0` and `1.2096e+15`, which tools with a single number type write.
 fn whole(value: &Value) -> Option<i64> {
     value.as_i64().or_else(|| format!("{:.0}", value.as_f64().filter(|number| number.fract() == 0.0)?).parse().ok())
 }
@@ -97,7 +97,7 @@ fn whole(value: &Value) -> Option<i64> {
 fn nanoseconds(value: &Value) -> Option<i64> {
     match value.as_str() {
         Some(text) => humantime::parse_duration(text).ok()?.as_nanos().try_into().ok(),
-        // As for every other limit, -1 is none; the server takes only 0 for that here.
+        // Accept -1 for no limit, as in other fields. The server accepts only 0 for that here.
         None => whole(value).filter(|number| *number >= -1).map(|number| number.max(0)),
     }
 }

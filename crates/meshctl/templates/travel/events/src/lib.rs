@@ -49,7 +49,7 @@ pub struct TripCancelled {
     pub trip_id: Uuid,
 }
 
-/// What is expected after what. Nothing conducts the flow: this is how `meshctl flows stuck` knows who is late.
+/// The expected order of a trip's events. No service acts on it: `meshctl flows stuck` uses it to find the late step.
 pub fn trip() -> Flow {
     Flow::new::<TripRequested>("trip")
         .step(Step::after::<TripRequested>().expect::<FlightBooked>().or::<FlightRefused>())

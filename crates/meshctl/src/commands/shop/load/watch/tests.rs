@@ -17,7 +17,7 @@ use crate::project::permissions::OPERATOR;
 
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// Stores the first fact of an order.
+/// Stores the first event of an order.
 async fn store(broker: &Broker, order_id: Uuid) {
     let event_type: EventType = "orders.order_created.v1".parse().unwrap();
     let metadata = Metadata {
@@ -42,9 +42,9 @@ async fn store(broker: &Broker, order_id: Uuid) {
     broker.jetstream.publish_with_headers(subject, headers, "{}".into()).await.unwrap().await.unwrap();
 }
 
-/// The lost consumer had delivered nothing, so its successor cannot start after a delivery.
+/// The lost consumer had delivered nothing, so its replacement has no last delivery to resume after.
 #[tokio::test]
-async fn a_reader_that_loses_its_consumer_is_told_nothing_older() {
+async fn a_reader_that_loses_its_consumer_receives_no_older_events() {
     let nats = Nats::start(NatsOptions::new()).await.unwrap();
     nats.apply(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../nats")).await.unwrap();
     let (tls, origin) = (NatsTls::default(), "the test".to_owned());
@@ -62,10 +62,10 @@ async fn a_reader_that_loses_its_consumer_is_told_nothing_older() {
     let consumer = consumer.await.unwrap();
     broker.api(&format!("CONSUMER.DELETE.{STREAM}.{consumer}"), &json!({})).await.unwrap();
     store(&broker, after).await;
-    let told = wait::until("what was stored since then", WITHIN, || async {
-        let facts = watched.facts();
-        if facts.contains_key(&after) { Ok(()) } else { Err(format!("{facts:?}")) }
+    let received = wait::until("what was stored since then", WITHIN, || async {
+        let events = watched.facts();
+        if events.contains_key(&after) { Ok(()) } else { Err(format!("{events:?}")) }
     });
-    told.await.unwrap();
+    received.await.unwrap();
     assert_eq!(watched.facts().keys().collect::<Vec<_>>(), [&after]);
 }

@@ -1,5 +1,5 @@
 use events::{FlightBooked, FlightRefused, TripRequested};
-use mesh::testing::{Declared, TestBed, conformance, migrate};
+use mesh::testing::{Declared, TestBed, conformance};
 use testkit::TestDatabase;
 use uuid::Uuid;
 
@@ -10,9 +10,7 @@ const DECLARED: Declared =
 
 /// The service on a database of its own, without a broker.
 pub async fn bed() -> (TestDatabase, TestBed) {
-    let database = testkit::database("flights", |url| async move { migrate(&service(), &url).await }).await.unwrap();
-    let bed = TestBed::new(service(), database.pool().clone());
-    (database, bed)
+    TestBed::start(service()).await.unwrap()
 }
 
 fn trip(number: u128, seats: u8) -> TripRequested {

@@ -1,8 +1,7 @@
 use std::num::NonZeroU8;
 
 use events::TripRequested;
-use mesh::http::{Operation, Problem, Reply};
-use mesh::{Publishes, Tx, publishes};
+use mesh::prelude::*;
 
 /// `POST /trips`. A request that is repeated with its `Idempotency-Key` gets the first reply, and no second trip.
 pub struct RequestTrip;

@@ -1,5 +1,5 @@
 use events::{FlightRefused, TripCancelled};
-use mesh::testing::{Declared, TestBed, conformance, migrate};
+use mesh::testing::{Declared, TestBed, conformance};
 use testkit::TestDatabase;
 use uuid::Uuid;
 
@@ -11,9 +11,7 @@ const TRIP: Uuid = Uuid::from_u128(1);
 
 /// The service on a database of its own, without a broker.
 pub async fn bed() -> (TestDatabase, TestBed) {
-    let database = testkit::database("trips", |url| async move { migrate(&service(), &url).await }).await.unwrap();
-    let bed = TestBed::new(service(), database.pool().clone());
-    (database, bed)
+    TestBed::start(service()).await.unwrap()
 }
 
 async fn bed_with_a_trip() -> (TestDatabase, TestBed) {
