@@ -6,12 +6,12 @@ use serde_json::Value;
 use crate::catalogue::{CatalogueError, services};
 use crate::published;
 
-/// The document.
+/// Generates the document from the events and the catalogue.
 ///
 /// # Errors
-/// When a catalogue file is not an entry.
+/// When a catalogue file is malformed.
 pub fn document() -> Result<Value, CatalogueError> {
     let events = published();
     let schemas = events.iter().map(|event| (event.event_type.clone(), &event.schema));
-    Ok(contracts::asyncapi::document("The shop's facts", schemas, &services()?))
+    Ok(contracts::asyncapi::document("The shop's events", schemas, &services()?))
 }

@@ -9,18 +9,18 @@ const FILES: [(&str, &str); 4] = [
     ("notifications", include_str!("../catalogue/notifications.json")),
 ];
 
-/// Why there is no entry.
+/// Why a catalogue entry cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum CatalogueError {
     /// No file for this service.
     #[error("the catalogue has no service named {0:?}")]
     UnknownService(String),
-    /// The file is not an entry.
+    /// The file is not a valid entry.
     #[error("the catalogue entry of {service} cannot be read")]
     Malformed {
-        /// Whose file.
+        /// The service that the file belongs to.
         service: String,
-        /// What is wrong.
+        /// The parse error.
         source: serde_json::Error,
     },
 }
@@ -33,7 +33,7 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 /// The entry of one service.
 ///
 /// # Errors
-/// When there is none, or its file is not an entry.
+/// When the service is unknown or its file is malformed.
 pub fn service(name: &str) -> Result<ServiceEntry, CatalogueError> {
     let file = FILES.iter().find(|(service, _)| *service == name);
     let (_, text) = file.ok_or_else(|| CatalogueError::UnknownService(name.to_owned()))?;
@@ -43,7 +43,7 @@ pub fn service(name: &str) -> Result<ServiceEntry, CatalogueError> {
 /// All entries.
 ///
 /// # Errors
-/// When a file is not an entry.
+/// When a file is malformed.
 pub fn services() -> Result<Vec<ServiceEntry>, CatalogueError> {
     FILES.iter().map(|(name, text)| parse(name, text)).collect()
 }

@@ -9,7 +9,7 @@ use crate::{
     PaymentDeclined, PaymentProcessed, RefundIssued,
 };
 
-/// From then on an order that has not ended is stuck: longer than any chain of punctual steps.
+/// An order that has not ended after this long is stuck: no chain of on-time steps takes longer.
 const ORDER_WITHIN: Duration = Duration::from_secs(120);
 
 /// Every kind of flow.
@@ -23,7 +23,7 @@ pub fn order() -> Flow {
         .ends_with::<OrderConfirmed>()
         .ends_with::<OrderCancelled>()
         .step(Step::after::<OrderCreated>().expect::<OrderConfirmed>().or::<OrderCancelled>().within(ORDER_WITHIN))
-        // An order that is cancelled before it is charged is never charged: then nothing is owed here.
+        // An order that is cancelled before it is charged is never charged, so no payment event is expected.
         .step(Step::after::<OrderCreated>().expect::<PaymentProcessed>().or::<PaymentDeclined>().or::<OrderCancelled>())
         .step(
             Step::after::<PaymentProcessed>()

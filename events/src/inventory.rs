@@ -25,7 +25,7 @@ pub struct InventoryReserved {
 /// Nothing is set aside for an order, and nothing will be.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Event)]
 #[event(domain = "inventory", key = order_id, failure)]
-#[event(major = 2, upcast(from = 1, with = v1::lift_failed), also_publish = v1::InventoryFailed)]
+#[event(major = 2, upcast(from = 1, with = v1::upcast_failed), also_publish = v1::InventoryFailed)]
 pub struct InventoryFailed {
     /// The order that gets nothing.
     pub order_id: Uuid,

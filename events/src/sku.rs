@@ -13,13 +13,13 @@ const LEN_MAX: usize = 64;
 #[serde(try_from = "String", into = "String")]
 pub struct Sku(String);
 
-/// The text is no SKU.
+/// The text is not a valid SKU.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a SKU: it must match {PATTERN}")]
 pub struct SkuError(String);
 
 impl Sku {
-    /// Checks and takes a SKU.
+    /// Validates and wraps a SKU.
     pub fn parse(text: &str) -> Result<Self, SkuError> {
         let legal = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
         let begins = text.bytes().next().is_some_and(|b| b.is_ascii_alphanumeric());

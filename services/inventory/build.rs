@@ -1,4 +1,4 @@
-//! New migration files are invisible to cargo unless their folder is named here.
+//! Makes cargo rebuild when a migration is added; it would not notice a new file otherwise.
 fn main() {
     println!("cargo:rerun-if-changed=../../migrations/inventory");
 }

@@ -53,24 +53,24 @@ impl From<&super::Shortage> for Shortage {
     }
 }
 
-/// Says of each shortage how much was missing instead of how much there was.
+/// Upcasts a version 1 body: each shortage's `available` becomes `missing`.
 ///
 /// # Errors
-/// When there was as much as the order asked for: that is no shortage, and no number of missing pieces says it.
-pub(super) fn lift_failed(mut body: Value) -> Result<Value, String> {
+/// When `available` is at least `requested`: that is not a shortage, and `missing` cannot express it.
+pub(super) fn upcast_failed(mut body: Value) -> Result<Value, String> {
     for shortage in body["shortages"].as_array_mut().into_iter().flatten() {
-        let members = shortage.as_object_mut().ok_or("a shortage is no object")?;
-        let (requested, available) = (count(members, "requested")?, count(members, "available")?);
+        let fields = shortage.as_object_mut().ok_or("a shortage is not an object")?;
+        let (requested, available) = (count(fields, "requested")?, count(fields, "available")?);
         let missing = requested.checked_sub(available).filter(|missing| *missing > 0);
         let missing =
-            missing.ok_or_else(|| format!("{available} available of {requested} requested is no shortage"))?;
-        members.remove("available");
-        members.insert("missing".to_owned(), missing.into());
+            missing.ok_or_else(|| format!("{available} available of {requested} requested is not a shortage"))?;
+        fields.remove("available");
+        fields.insert("missing".to_owned(), missing.into());
     }
     Ok(body)
 }
 
-fn count(shortage: &Map<String, Value>, member: &str) -> Result<u64, String> {
-    let count = shortage.get(member).and_then(Value::as_u64);
-    count.ok_or_else(|| format!("`{member}` of a shortage is no number of pieces"))
+fn count(shortage: &Map<String, Value>, field: &str) -> Result<u64, String> {
+    let count = shortage.get(field).and_then(Value::as_u64);
+    count.ok_or_else(|| format!("`{field}` of a shortage is not a non-negative integer"))
 }

@@ -1,4 +1,4 @@
-//! The AsyncAPI document: committed as generated, whole, and true to the envelope.
+//! Checks that the AsyncAPI document is up to date, complete and consistent with the envelope.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -11,7 +11,7 @@ fn document() -> Value {
     asyncapi::document().expect("a readable catalogue")
 }
 
-/// Generated from what is released, so `BLESS=1` may write it anew.
+/// The document is generated from released contracts, so `BLESS=1` may rewrite it.
 #[test]
 fn the_committed_document_is_the_generated_one() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("asyncapi.json");
@@ -45,9 +45,9 @@ fn every_reference_resolves() {
     }
 }
 
-/// What the mesh writes satisfies the header schema that others read, with what the relay adds.
+/// The headers that the mesh writes, plus those that the relay adds, satisfy the published header schema.
 #[test]
-fn the_header_schema_describes_what_is_written() {
+fn the_header_schema_matches_the_written_headers() {
     let schema = document()["components"]["schemas"]["headers"].take();
     let declared: BTreeSet<&str> =
         schema["properties"].as_object().expect("members").keys().map(String::as_str).collect();
@@ -63,7 +63,7 @@ fn the_header_schema_describes_what_is_written() {
     let validator = validator(&schema);
     let errors: Vec<_> = validator.iter_errors(&written).map(|error| error.to_string()).collect();
     assert_eq!(errors, Vec::<String>::new());
-    // And each required one is missed.
+    // Removing any required header makes them invalid.
     for name in schema["required"].as_array().expect("a list").iter().filter_map(Value::as_str) {
         let mut without = written.clone();
         without.as_object_mut().expect("an object").remove(name).unwrap_or_else(|| panic!("{name} is not written"));

@@ -1,4 +1,4 @@
-//! The catalogue against the code and against itself.
+//! Checks that the catalogue matches the code and is internally consistent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,21 +22,21 @@ fn an_entry_is_found_by_its_service() {
 }
 
 #[test]
-fn the_declared_facts_are_those_of_the_code() {
+fn the_catalogue_lists_the_events_of_the_code() {
     let committed: Vec<_> = services()
         .into_iter()
         .flat_map(|entry| {
             let service = entry.service;
-            entry.facts.into_iter().map(move |fact| (service.clone(), fact))
+            entry.facts.into_iter().map(move |event| (service.clone(), event))
         })
-        .map(|(service, fact)| (service, fact.event_type, fact.revision, fact.outcome, fact.undone_by))
+        .map(|(service, event)| (service, event.event_type, event.revision, event.outcome, event.undone_by))
         .collect();
     let code: Vec<_> = events::published()
         .into_iter()
-        .map(|fact| {
-            let kinds: Vec<_> = fact.outcomes.iter().map(|outcome| outcome.kind()).collect();
-            let undone_by = fact.undone_by().map(str::to_owned);
-            (fact.publisher.to_owned(), fact.event_type, fact.revision, kinds, undone_by)
+        .map(|event| {
+            let kinds: Vec<_> = event.outcomes.iter().map(|outcome| outcome.kind()).collect();
+            let undone_by = event.undone_by().map(str::to_owned);
+            (event.publisher.to_owned(), event.event_type, event.revision, kinds, undone_by)
         })
         .collect();
     assert_eq!(committed, code);
@@ -68,49 +68,50 @@ fn the_reactions_are_these() {
     );
 }
 
-/// `<domain>.<fact>` of everything that exists, with its publisher and majors.
+/// Every declared event by its name without a version, with its publisher and major versions.
 fn published() -> BTreeMap<String, (String, BTreeSet<u16>)> {
-    let mut facts: BTreeMap<String, (String, BTreeSet<u16>)> = BTreeMap::new();
+    let mut events: BTreeMap<String, (String, BTreeSet<u16>)> = BTreeMap::new();
     for entry in services() {
-        for fact in entry.facts {
-            let name = fact.event_type.fact();
-            facts
+        for event in entry.facts {
+            let name = event.event_type.fact();
+            events
                 .entry(name)
                 .or_insert_with(|| (entry.service.clone(), BTreeSet::new()))
                 .1
-                .insert(fact.event_type.major);
+                .insert(event.event_type.major);
         }
     }
-    facts
+    events
 }
 
 #[test]
-fn everything_named_exists_and_only_its_owner_says_it() {
+fn every_named_event_exists_and_only_its_owner_publishes_it() {
     let published = published();
     let mut names = BTreeSet::new();
     for entry in services() {
         for reaction in &entry.reactions {
             let (_, majors) = published.get(&reaction.on).unwrap_or_else(|| panic!("{} does not exist", reaction.on));
-            assert_eq!(reaction.majors.len(), 1, "{}: one major of a fact at a time", reaction.subscriber);
+            assert_eq!(reaction.majors.len(), 1, "{}: one major version of an event at a time", reaction.subscriber);
             assert!(reaction.majors.iter().all(|major| majors.contains(major)), "{}", reaction.subscriber);
-            let fact = all().into_iter().find(|fact| fact.event_type.fact() == reaction.on).expect("a fact");
+            let event =
+                all().into_iter().find(|event| event.event_type.fact() == reaction.on).expect("a declared event");
             assert_eq!(
                 (&reaction.majors[..], &reaction.lifts),
-                (&[fact.event_type.major][..], &fact.lifts_from),
-                "{}: the current major, and all that are lifted to it",
+                (&[event.event_type.major][..], &event.lifts_from),
+                "{}: the current major version, and all that are upcast to it",
                 reaction.subscriber
             );
             assert!(names.insert(reaction.subscriber.clone()), "{} is there twice", reaction.subscriber);
         }
         let actions = entry.actions.iter().map(|action| &action.emits);
-        for fact in entry.reactions.iter().map(|reaction| &reaction.emits).chain(actions).flatten() {
-            let (publisher, _) = published.get(fact).unwrap_or_else(|| panic!("{fact} does not exist"));
-            assert_eq!(*publisher, entry.service, "{fact}");
+        for event in entry.reactions.iter().map(|reaction| &reaction.emits).chain(actions).flatten() {
+            let (publisher, _) = published.get(event).unwrap_or_else(|| panic!("{event} does not exist"));
+            assert_eq!(*publisher, entry.service, "{event}");
         }
     }
 }
 
-/// What leads from fact to fact. `bounded` leaves out the reactions that declare how often they speak.
+/// The edges from consumed to published events. Reactions with `at_most_per_key` are included only if `bounded`.
 fn edges(bounded: bool) -> Vec<(String, String)> {
     let reactions = services().into_iter().flat_map(|entry| entry.reactions);
     let kept = reactions.filter(|reaction| bounded || reaction.at_most_per_key.is_none());
@@ -120,8 +121,8 @@ fn edges(bounded: bool) -> Vec<(String, String)> {
 fn reachable(from: &str, edges: &[(String, String)]) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     let mut next = vec![from.to_owned()];
-    while let Some(fact) = next.pop() {
-        for (_, to) in edges.iter().filter(|(on, _)| *on == fact) {
+    while let Some(event) = next.pop() {
+        for (_, to) in edges.iter().filter(|(on, _)| *on == event) {
             if found.insert(to.clone()) {
                 next.push(to.clone());
             }
@@ -130,13 +131,13 @@ fn reachable(from: &str, edges: &[(String, String)]) -> BTreeSet<String> {
     found
 }
 
-/// A refund cancels its order and a cancelled order is refunded: that cycle ends because each side speaks once per order,
-/// and says so. There is no other.
+/// A refund cancels its order and a cancelled order is refunded. That cycle ends because each side declares that it publishes
+/// once per order. There is no other cycle.
 #[test]
-fn cycles_declare_what_ends_them() {
+fn every_cycle_declares_a_bound() {
     let (every, unbounded) = (edges(true), edges(false));
     let on_cycle = |edges: &[(String, String)]| -> Vec<String> {
-        published().into_keys().filter(|fact| reachable(fact, edges).contains(fact)).collect()
+        published().into_keys().filter(|event| reachable(event, edges).contains(event)).collect()
     };
     assert_eq!(on_cycle(&every), ["orders.order_cancelled", "payments.refund_issued"]);
     assert_eq!(on_cycle(&unbounded), Vec::<String>::new());
@@ -146,10 +147,10 @@ fn cycles_declare_what_ends_them() {
 #[test]
 fn failures_lead_to_every_undo() {
     let edges = edges(true);
-    let facts = all();
-    let name = |fact: &events::FactDeclaration| fact.event_type.fact();
-    for failure in facts.iter().filter(|fact| fact.outcomes.contains(&events::Outcome::Failure)) {
-        for effect in &facts {
+    let events = all();
+    let name = |event: &events::FactDeclaration| event.event_type.fact();
+    for failure in events.iter().filter(|event| event.outcomes.contains(&events::Outcome::Failure)) {
+        for effect in &events {
             let Some(undo) = effect.undone_by() else { continue };
             if reachable(&name(effect), &edges).contains(&name(failure)) {
                 assert!(reachable(&name(failure), &edges).contains(undo), "{} after {}", undo, failure.event_type);

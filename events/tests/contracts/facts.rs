@@ -1,4 +1,4 @@
-//! The nine facts in each of their majors, to the letter: names, keys, members and the part that each plays.
+//! Pins the nine events in every major version: names, keys, fields and roles in the flow.
 
 use std::collections::BTreeSet;
 
@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 
 use crate::samples;
 
-/// Name, members, parts. A member with a question mark at its end is optional.
+/// An event's name, fields and roles. A field with a trailing question mark is optional.
 type Row = (&'static str, &'static [&'static str], &'static [Outcome]);
 
-/// The table of the contract, written down a second time.
+/// The expected contracts, written independently of the code.
 const TABLE: [Row; 10] = [
     (
         "orders.order_created.v1",
@@ -38,28 +38,29 @@ const TABLE: [Row; 10] = [
 ];
 
 #[test]
-fn the_facts_are_these() {
-    let declared: Vec<_> = published().iter().map(|fact| (fact.event_type.to_string(), fact.outcomes)).collect();
+fn the_events_match_the_table() {
+    let declared: Vec<_> = published().iter().map(|event| (event.event_type.to_string(), event.outcomes)).collect();
     let table: Vec<_> = TABLE.iter().map(|(name, _, outcomes)| ((*name).to_owned(), *outcomes)).collect();
     assert_eq!(declared, table);
-    for (fact, (name, members, _)) in published().iter().zip(TABLE) {
+    for (event, (name, members, _)) in published().iter().zip(TABLE) {
         let declared: BTreeSet<_> = members.iter().map(|member| member.trim_end_matches('?')).collect();
         let promised: BTreeSet<_> = members.iter().copied().filter(|member| !member.ends_with('?')).collect();
         let properties: BTreeSet<_> =
-            fact.schema["properties"].as_object().expect("members").keys().map(String::as_str).collect();
+            event.schema["properties"].as_object().expect("members").keys().map(String::as_str).collect();
         let required: BTreeSet<_> =
-            fact.schema["required"].as_array().expect("a list").iter().filter_map(Value::as_str).collect();
+            event.schema["required"].as_array().expect("a list").iter().filter_map(Value::as_str).collect();
         assert_eq!((&properties, &required), (&declared, &promised), "{name}");
-        assert_eq!(fact.publisher, fact.event_type.domain, "{name}");
+        assert_eq!(event.publisher, event.event_type.domain, "{name}");
     }
 }
 
-/// Money, lines and shortages have the members that the contract names.
+/// Money, lines and shortages have the fields that the contract names.
 #[test]
 fn the_nested_shapes_are_these() {
     let members = |name: &str, pointer: &str| -> Vec<String> {
-        let fact = published().into_iter().find(|fact| fact.event_type.to_string() == name).expect("a fact");
-        let schema = fact.schema.pointer(pointer).unwrap_or_else(|| panic!("{name} {pointer}"));
+        let event =
+            published().into_iter().find(|event| event.event_type.to_string() == name).expect("a declared event");
+        let schema = event.schema.pointer(pointer).unwrap_or_else(|| panic!("{name} {pointer}"));
         schema["properties"].as_object().expect("members").keys().cloned().collect()
     };
     let line = "/properties/lines/items";
@@ -80,9 +81,9 @@ fn the_nested_shapes_are_these() {
     }
 }
 
-/// The key is the order, whoever speaks: all facts of an order share a bucket.
+/// Every publisher uses the order id as the key, so all events of an order share a bucket.
 #[test]
-fn the_key_is_the_member_that_is_declared() {
+fn the_key_is_the_declared_field() {
     fn key_of<C: Contract>(body: &Value) -> (String, String) {
         let event: C = serde_json::from_value(body.clone()).expect("a sample");
         (event.key(), subject::<C>(&event.key()).expect("a subject").as_str().to_owned())
@@ -107,14 +108,14 @@ fn the_key_is_the_member_that_is_declared() {
     }
 }
 
-/// Every undo exists, and says that it is one.
+/// Every event named by `undone_by` exists and is declared as an undo.
 #[test]
 fn effects_name_their_undo() {
     for effect in all() {
         let Some(undo) = effect.undone_by() else { continue };
-        let undo = all().into_iter().find(|fact| fact.event_type.fact() == undo);
+        let undo = all().into_iter().find(|event| event.event_type.fact() == undo);
         let undo = undo.unwrap_or_else(|| panic!("{}: no such undo", effect.event_type));
         assert!(undo.outcomes.contains(&Outcome::Undo), "{}", undo.event_type);
-        assert_eq!(undo.publisher, effect.publisher, "who has the effect undoes it");
+        assert_eq!(undo.publisher, effect.publisher, "the publisher of an effect also undoes it");
     }
 }

@@ -1,57 +1,59 @@
-//! The flow declaration against the catalogue.
+//! Checks the flow declaration against the catalogue.
 
 use std::{collections::BTreeSet, fs, path::Path, time::Duration};
 
 use events::{Outcome, all, catalogue, flow};
 
 fn named(outcome: fn(&Outcome) -> bool) -> Vec<String> {
-    let facts = all().into_iter().filter(|fact| fact.outcomes.iter().any(outcome));
-    facts.map(|fact| fact.event_type.fact()).collect()
+    let events = all().into_iter().filter(|event| event.outcomes.iter().any(outcome));
+    events.map(|event| event.event_type.fact()).collect()
 }
 
 #[test]
-fn entry_and_ends_are_those_of_the_facts() {
+fn the_entry_and_ends_match_the_event_declarations() {
     let order = flow::order();
     assert_eq!(vec![order.entry], named(|outcome| *outcome == Outcome::Entry));
     assert_eq!(order.terminal, named(|outcome| *outcome == Outcome::End));
     assert_eq!(flow::all().len(), 1);
 }
 
-/// Whoever owes a step can settle it: it hears one of the facts that open the step and says one that settles it.
+/// The owner of a step can complete it: it consumes an event that opens the step and publishes one that completes it.
 #[test]
 fn the_owner_of_a_step_can_settle_it() {
     for step in flow::order().steps {
         let entry = catalogue::service(&step.owner).expect("the owner has an entry");
-        let hears = |fact: &String| *fact == step.after || step.given.as_ref() == Some(fact);
-        let reacts =
-            entry.reactions.iter().any(|r| hears(&r.on) && r.emits.iter().any(|said| step.expect.contains(said)));
-        let acts = entry.actions.iter().any(|action| action.emits.iter().any(|said| step.expect.contains(said)));
+        let opens_step = |event: &String| *event == step.after || step.given.as_ref() == Some(event);
+        let reacts = entry
+            .reactions
+            .iter()
+            .any(|r| opens_step(&r.on) && r.emits.iter().any(|emitted| step.expect.contains(emitted)));
+        let acts = entry.actions.iter().any(|action| action.emits.iter().any(|emitted| step.expect.contains(emitted)));
         assert!(reacts || acts, "{step:?}");
     }
 }
 
-/// Every effect but the entry's own is owed its undo once the order is cancelled, and every failure is answered.
+/// Once the order is cancelled, a step expects the undo of every effect but the entry's own. Every failure opens a step.
 #[test]
 fn nothing_is_left_undone() {
     let steps = flow::order().steps;
     let cancelled = "orders.order_cancelled";
-    for fact in all() {
-        let name = fact.event_type.fact();
-        if let Some(undo) = fact.undone_by().filter(|undo| *undo != cancelled) {
+    for event in all() {
+        let name = event.event_type.fact();
+        if let Some(undo) = event.undone_by().filter(|undo| *undo != cancelled) {
             let owed = steps.iter().any(|step| {
                 step.after == name && step.given.as_deref() == Some(cancelled) && step.expect == [undo.to_owned()]
             });
             assert!(owed, "{undo} after {name}");
         }
-        if fact.outcomes.contains(&Outcome::Failure) {
+        if event.outcomes.contains(&Outcome::Failure) {
             let answered = steps.iter().any(|step| step.after == name || step.given.as_ref() == Some(&name));
             assert!(answered, "{name}");
         }
     }
 }
 
-/// The deadline of the order is later than the longest chain of punctual steps: created, paid, out of stock, refunded,
-/// cancelled is four steps of thirty seconds.
+/// The order's deadline covers the longest chain of on-time steps: created, paid, out of stock, refunded, cancelled is four
+/// steps of thirty seconds.
 #[test]
 fn the_order_may_take_as_long_as_its_steps() {
     let steps = flow::order().steps;
@@ -61,13 +63,13 @@ fn the_order_may_take_as_long_as_its_steps() {
     assert!(rest.iter().all(|step| step.within == Duration::from_secs(30)));
 }
 
-/// The deadline is what the step says that only an end settles.
+/// The flow's deadline is that of the step which only a terminal event completes.
 #[test]
 fn the_deadline_is_that_of_the_whole_order() {
     assert_eq!(flow::order().deadline(), Some(Duration::from_secs(120)));
 }
 
-/// Generated from the declaration, so `BLESS=1` may write it anew.
+/// The file is generated from the declaration, so `BLESS=1` may rewrite it.
 #[test]
 fn the_committed_flows_are_the_declared_ones() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("flows.json");

@@ -1,4 +1,4 @@
-//! Any fact that a publisher can make: inside a closed copy of its schema, without nulls, and read back as it was.
+//! Property tests: any event that a publisher can build satisfies a closed copy of its schema, has no nulls, and round-trips.
 
 use envelope::{EventType, decode, encode};
 use events::{
@@ -39,18 +39,20 @@ fn publish_and_read<C: Contract + Clone + PartialEq + std::fmt::Debug>(event: &C
     let (_, read) = decode::<C>(&raw).map_err(|error| TestCaseError::fail(error.to_string()))?;
     prop_assert_eq!(&read, event);
     prop_assert_eq!(encode(&read), Ok(body), "written again, byte for byte");
-    twins_say_the_same(event)
+    older_versions_upcast_to_the_same_event(event)
 }
 
-/// A twin satisfies the schema of its major, and its reader understands, lifted, what the reader of the current one does.
-fn twins_say_the_same<C: Contract + Clone + PartialEq + std::fmt::Debug>(event: &C) -> Result<(), TestCaseError> {
-    for (twin, declared) in C::TWINS.iter().zip(C::twins()) {
-        let body = twin.encode(event).map_err(|error| TestCaseError::fail(error.to_string()))?;
+/// Each dual-published version satisfies its own schema, and upcasts to the current event.
+fn older_versions_upcast_to_the_same_event<C: Contract + Clone + PartialEq + std::fmt::Debug>(
+    event: &C,
+) -> Result<(), TestCaseError> {
+    for (older, declared) in C::TWINS.iter().zip(C::twins()) {
+        let body = older.encode(event).map_err(|error| TestCaseError::fail(error.to_string()))?;
         let value: Value = serde_json::from_slice(&body).expect("JSON");
         let validator = validator(&closed(declared.schema));
         let errors: Vec<_> = validator.iter_errors(&value).map(|error| error.to_string()).collect();
         prop_assert_eq!(errors, Vec::<String>::new(), "{}", value);
-        let event_type = EventType { major: twin.major(), ..EventType::of::<C>() };
+        let event_type = EventType { major: older.major(), ..EventType::of::<C>() };
         let (_, read) = decode::<C>(&message(&event_type, &event.key(), &body)).expect("a body of ours");
         prop_assert_eq!(&read, event, "{}", value);
     }
@@ -86,7 +88,7 @@ fn shortages() -> impl Strategy<Value = Vec<Shortage>> {
     vec(shortage, 0..3)
 }
 
-/// Codes of today and of the future.
+/// Known reason codes, and arbitrary future ones.
 fn code() -> impl Strategy<Value = String> {
     prop_oneof![
         prop::sample::select(vec!["out_of_stock", "order_cancelled", "insufficient_funds", "customer"])
@@ -122,9 +124,9 @@ proptest! {
         publish_and_read(&InventoryFailed { order_id, reason: reason.as_str().into(), shortages })?;
     }
 
-    /// A member that is added later, anywhere, changes nothing for today's reader.
+    /// A field that is added later, at any level, does not affect today's consumers.
     #[test]
-    fn members_from_the_future_are_ignored(ids in [id(), id()], total in money(), lines in order_lines(), note in "[^\u{0}]{0,9}") {
+    fn unknown_fields_are_ignored(ids in [id(), id()], total in money(), lines in order_lines(), note in "[^\u{0}]{0,9}") {
         let [order_id, customer_id] = ids;
         let order = OrderCreated { order_id, customer_id, total, lines };
         let mut body = serde_json::to_value(&order).expect("JSON");
@@ -137,7 +139,7 @@ proptest! {
 }
 
 proptest! {
-    /// What the code takes as a SKU or a currency is what the schemas say it is.
+    /// The code accepts exactly the SKUs and currencies that the schemas allow.
     #[test]
     fn patterns_are_those_of_the_code(text in "([A-Za-z0-9._-]{0,66}|[A-Z]{2,4}|[ -~é\n]{0,5})") {
         let text = json!(text);

@@ -1,4 +1,4 @@
-//! The hostile corpus: messages and the verdict that a reader in any language must come to.
+//! Runs the corpus of hostile messages, each with the verdict that a decoder in any language must reach.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use crate::released::{files, read};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Case {
-    /// What is hostile about it.
+    /// A description of the case.
     about: String,
     subject: String,
     headers: Vec<(String, String)>,
@@ -21,7 +21,7 @@ struct Case {
     body_hex: Option<String>,
     /// `accepted`, or the reason to park.
     verdict: String,
-    /// What an accepted body says.
+    /// The decoded value of an accepted body.
     reads_as: Option<serde_json::Value>,
 }
 

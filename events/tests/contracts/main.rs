@@ -1,4 +1,4 @@
-//! The contracts as a reader finds them: committed files against the code, the code against the rules.
+//! Contract tests: the committed files must match the code, and the code must follow the schema rules.
 
 #![expect(clippy::expect_used, clippy::panic, reason = "a failing step fails the test that took it")]
 

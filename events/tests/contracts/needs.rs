@@ -1,4 +1,4 @@
-//! What services read of others' facts, against what is published.
+//! Checks the fields that consumers need against the schemas that publishers guarantee.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -21,20 +21,20 @@ fn needs() -> Vec<(String, String, Value)> {
 }
 
 #[test]
-fn every_fact_that_is_heard_has_its_needs_and_no_file_is_left_over() {
+fn every_consumed_event_has_a_needs_file_and_none_is_unused() {
     let needs: BTreeSet<_> = needs().into_iter().map(|(service, name, _)| format!("{service}/{name}")).collect();
-    let heard: BTreeSet<_> = catalogue::services()
+    let consumed: BTreeSet<_> = catalogue::services()
         .expect("readable entries")
         .iter()
         .flat_map(|entry| entry.reactions.iter().map(|r| format!("{}/{}.v{}", entry.service, r.on, r.majors[0])))
         .collect();
-    assert_eq!(needs, heard);
+    assert_eq!(needs, consumed);
     assert_eq!(files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("needs")).len(), needs.len());
 }
 
-/// Everything that is read is declared, required and of that type: what the publisher promises is enough for the reader.
+/// Every field that a consumer reads is declared, required and of the same type in the publisher's schema.
 #[test]
-fn publishers_promise_what_is_needed() {
+fn publishers_guarantee_the_fields_that_consumers_need() {
     fn covered(path: &str, need: &Value, promise: &Value) {
         let string_of_any_code = need["type"] == "string" && promise["anyOf"].is_array();
         assert!(
@@ -54,9 +54,9 @@ fn publishers_promise_what_is_needed() {
         }
     }
     for (service, name, need) in needs() {
-        let fact = all().into_iter().find(|fact| fact.event_type.to_string() == name);
-        let fact = fact.unwrap_or_else(|| panic!("{service} needs {name}, which nobody publishes"));
-        covered(&format!("{service} of {name}"), &need, &fact.schema);
+        let event = all().into_iter().find(|event| event.event_type.to_string() == name);
+        let event = event.unwrap_or_else(|| panic!("{service} needs {name}, which no service publishes"));
+        covered(&format!("{service} of {name}"), &need, &event.schema);
     }
 }
 
@@ -65,9 +65,9 @@ fn every_sample_satisfies_every_reader() {
     let samples = samples::current();
     for (service, name, need) in needs() {
         let validator = validator(&need);
-        let of_fact: Vec<_> = samples.iter().filter(|(fact, ..)| fact.event_type.to_string() == name).collect();
-        assert!(!of_fact.is_empty(), "{name}");
-        for (_, path, body) in of_fact {
+        let of_event: Vec<_> = samples.iter().filter(|(event, ..)| event.event_type.to_string() == name).collect();
+        assert!(!of_event.is_empty(), "{name}");
+        for (_, path, body) in of_event {
             assert!(validator.is_valid(body), "{service}: {}", path.display());
         }
     }

@@ -1,4 +1,4 @@
-//! Optional members: what a fact may grow by inside a major.
+//! Optional fields, by which an event may grow within a major version.
 
 use envelope::{Event, encode};
 use events::{CancelReason, Contract, Money, Outcome, Sku, declare};
@@ -12,7 +12,7 @@ use uuid::Uuid;
 struct Booked {
     /// The parcel.
     parcel_id: Uuid,
-    /// What is in it.
+    /// The contents.
     #[serde(skip_serializing_if = "Option::is_none")]
     content: Option<Content>,
 }
@@ -27,7 +27,7 @@ struct Content {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 30_000))]
     weight: Option<u32>,
-    /// What it is worth.
+    /// The value.
     #[serde(skip_serializing_if = "Option::is_none")]
     worth: Option<Money>,
     /// Why it comes back. An open set.
@@ -40,7 +40,7 @@ struct Content {
 struct Weighed {
     /// The parcel.
     parcel_id: Uuid,
-    /// What is in it.
+    /// The contents.
     content: KnownContent,
 }
 
@@ -52,7 +52,7 @@ struct KnownContent {
     /// How heavy, in grams.
     #[schemars(range(min = 1, max = 30_000))]
     weight: u32,
-    /// What it is worth.
+    /// The value.
     worth: Money,
     /// Why it comes back. An open set.
     reason: CancelReason,
@@ -90,7 +90,7 @@ impl Contract for Weighed {
     const OUTCOMES: &'static [Outcome] = &[Outcome::End];
 }
 
-/// An `Option` is what it is an option of, and is not in `required`: nothing else in a schema tells the two apart.
+/// An `Option<T>` has the schema of `T`; the only difference is that it is not in `required`.
 #[test]
 fn an_option_has_the_schema_of_its_type_at_every_level() {
     let (optional, known) = (declare::<Booked>().schema, declare::<Weighed>().schema);
@@ -101,9 +101,9 @@ fn an_option_has_the_schema_of_its_type_at_every_level() {
     assert_eq!(optional["required"], Value::Null);
 }
 
-/// Publishers leave out what they do not know.
+/// Publishers omit a field that is `None`.
 #[test]
-fn what_is_not_known_is_not_in_the_body() {
+fn none_is_omitted_from_the_body() {
     let booked = Booked { parcel_id: Uuid::from_u128(1), content: None };
     let body: Value = serde_json::from_slice(&encode(&booked).expect("a body")).expect("JSON");
     assert_eq!(body, json!({ "parcel_id": Uuid::from_u128(1) }));

@@ -1,7 +1,7 @@
-//! What is released is never edited: committed schemas equal the code, and every file equals its hash in `lock.json`.
+//! Released contracts never change: committed schemas equal the code, and every file matches its hash in `lock.json`.
 //!
-//! `BLESS=1 cargo test -p events` writes the schemas that are not released yet, as often as one likes. They are released by
-//! `cargo xtask schemas`, which enters them into the lock and sets `RELEASE_CONTRACTS` for it.
+//! `BLESS=1 cargo test -p events` rewrites the schemas that are not released yet. `cargo xtask schemas` releases them: it sets
+//! `RELEASE_CONTRACTS`, which adds them to the lock.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("schemas")
 }
 
-/// `schemas/<domain>.<fact>`.
+/// `schemas/<domain>.<event>`.
 pub(crate) fn folder(declared: &FactDeclaration) -> PathBuf {
     let event_type = &declared.event_type;
     root().join(event_type.fact())
@@ -69,7 +69,7 @@ fn hashes(root: &Path) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Writes what it was asked for, once for all tests.
+/// Writes drafts or releases them, if the environment asks for it; once for all tests.
 fn bless() {
     static BLESSED: Once = Once::new();
     BLESSED.call_once(|| {
@@ -95,7 +95,7 @@ fn write_drafts(root: &Path) {
     }
 }
 
-/// Enters what is new into the lock. From then on it stays as it is.
+/// Adds new files to the lock, after which they must not change.
 fn release(root: &Path) {
     let mut locked = lock(root);
     for (name, hash) in hashes(root) {
@@ -115,14 +115,14 @@ fn the_newest_schema_is_the_code() {
             .unwrap_or_else(|error| panic!("{}: {error}; BLESS=1 writes a new revision", path.display()));
         assert!(
             committed == schema_text(&declared),
-            "{} differs from the code. What is released stays as it is: raise REVISION for an added optional member or \
+            "{} differs from the code. Released schemas never change: raise REVISION for an added optional field or \
              code, MAJOR for anything else, then run with BLESS=1",
             path.display()
         );
     }
 }
 
-/// No revision, major or fact is in the files that the code does not know.
+/// The files contain no revision, major version or event that the code does not know.
 #[test]
 fn the_code_knows_every_released_schema() {
     bless();
@@ -131,8 +131,8 @@ fn the_code_knows_every_released_schema() {
         let id = schema["$id"].as_str().expect("an $id");
         let known = events::all().iter().any(|declared| {
             let event_type = &declared.event_type;
-            let fact = format!("urn:mesh:schema:{}:", event_type.fact());
-            let version = id.strip_prefix(&fact).and_then(|rest| rest.split_once(':'));
+            let event = format!("urn:mesh:schema:{}:", event_type.fact());
+            let version = id.strip_prefix(&event).and_then(|rest| rest.split_once(':'));
             version.is_some_and(|(major, revision)| {
                 let (major, revision) = (major.parse().unwrap_or(u16::MAX), revision.parse().unwrap_or(u16::MAX));
                 let read = major == event_type.major || declared.lifts_from.contains(&major);
@@ -156,9 +156,9 @@ fn released_files_are_never_edited_or_removed() {
     assert!(new.is_empty(), "not in lock.json: {new:?}; `cargo xtask schemas` releases them");
 }
 
-/// Readers of other languages compare bytes too: members in order, one newline at the end.
+/// Consumers in other languages compare bytes too: keys are in order, with one trailing newline.
 #[test]
-fn schema_files_are_in_their_one_form() {
+fn schema_files_are_in_canonical_form() {
     bless();
     for path in files(&root()).iter().filter(|path| path.to_string_lossy().ends_with(".schema.json")) {
         let text = String::from_utf8(read(path)).expect("UTF-8");
@@ -167,7 +167,7 @@ fn schema_files_are_in_their_one_form() {
     }
 }
 
-/// Whoever has expected files written anew does not release half a contract by it.
+/// Regenerating expected files with `BLESS=1` must not release an unfinished contract.
 #[test]
 fn only_a_release_changes_the_lock() {
     let root = Path::new(env!("CARGO_TARGET_TMPDIR")).join("released");

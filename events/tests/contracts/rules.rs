@@ -1,4 +1,4 @@
-//! The house rules, walked over every schema and every source file.
+//! Checks the project's schema rules on every schema and source file.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::released::{files, read};
 
-/// Calls `visit` for every subschema of every fact, with a path for messages.
+/// Calls `visit` for every subschema of every event, with a path for messages.
 fn each_subschema(mut visit: impl FnMut(&str, &Value)) {
     fn walk(path: &str, schema: &Value, visit: &mut impl FnMut(&str, &Value)) {
         visit(path, schema);
@@ -25,7 +25,7 @@ fn each_subschema(mut visit: impl FnMut(&str, &Value)) {
     }
 }
 
-/// The walk above must not walk past anything: these keywords are all that there is to descend into.
+/// `each_subschema` must not miss a subschema, so only these keywords are allowed.
 #[test]
 fn schemas_use_only_known_keywords() {
     const KNOWN: [&str; 16] = [
@@ -69,9 +69,9 @@ fn no_number_is_a_float_and_every_integer_is_bounded() {
     });
 }
 
-/// A reader without our code has the schema and nothing else.
+/// A consumer without our code has only the schema.
 #[test]
-fn every_member_is_described() {
+fn every_field_is_described() {
     each_subschema(|path, schema| {
         let words = schema["description"].as_str().unwrap_or_default();
         assert!(words.len() >= 4, "{path} is not described");
@@ -81,7 +81,7 @@ fn every_member_is_described() {
 
 /// A string is an id, has a pattern, or is an open set of codes whose last branch takes any text.
 #[test]
-fn strings_say_what_they_are_and_enums_are_open() {
+fn strings_are_constrained_and_enums_are_open() {
     each_subschema(|path, schema| {
         if let Some(branches) = schema["anyOf"].as_array() {
             let (open, codes) = branches.split_last().expect("branches");
@@ -105,20 +105,20 @@ fn the_source_keeps_contracts_open_and_exact() {
         let text = String::from_utf8(read(&path)).expect("UTF-8");
         let is_declaration = path.ends_with("catalogue.rs") || path.ends_with("flow.rs");
         for banned in ["f32", "f64", "serde(other)", "deny_unknown_fields", "rust_decimal", "rename_all = \"camel"] {
-            // Catalogues and flow declarations are files that people write, where an unknown member is a slip of the pen;
-            // facts are not.
+            // Catalogues and flow declarations are written by people, so an unknown field there is a typo. Events must accept
+            // unknown fields.
             let excused = is_declaration && banned == "deny_unknown_fields";
             assert!(excused || !text.contains(banned), "{} contains {banned}", path.display());
         }
     }
 }
 
-/// Each major below the current one has a lift or was never released.
+/// Every major version below the current one has an upcast.
 #[test]
-fn lifts_form_a_chain() {
+fn upcasts_form_a_chain() {
     for declared in events::all() {
-        let mut lifts = declared.lifts_from.clone();
-        lifts.sort_unstable();
-        assert_eq!(lifts, (1..declared.event_type.major).collect::<Vec<_>>(), "{}", declared.event_type);
+        let mut upcasts = declared.lifts_from.clone();
+        upcasts.sort_unstable();
+        assert_eq!(upcasts, (1..declared.event_type.major).collect::<Vec<_>>(), "{}", declared.event_type);
     }
 }

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::released::{files, folder, read};
 
-/// A body as it would arrive.
+/// Wraps a body in a message, as a consumer would receive it.
 pub(crate) fn message(event_type: &EventType, key: &str, body: &[u8]) -> RawMessage {
     let metadata = Metadata {
         id: Uuid::from_u128(1),
@@ -34,7 +34,7 @@ pub(crate) fn message(event_type: &EventType, key: &str, body: &[u8]) -> RawMess
     }
 }
 
-/// A validator that also holds strings to their `format`.
+/// A validator that also checks each string's `format`.
 pub(crate) fn validator(schema: &Value) -> jsonschema::Validator {
     jsonschema::options().should_validate_formats(true).build(schema).expect("a schema")
 }
@@ -43,7 +43,7 @@ fn errors(schema: &Value, instance: &Value) -> Vec<String> {
     validator(schema).iter_errors(instance).map(|error| format!("{error} at {}", error.instance_path())).collect()
 }
 
-/// The samples of one major of a fact, with their bytes.
+/// The samples of one major version of an event, with their bytes.
 fn samples(declared: &FactDeclaration, major: u16) -> Vec<(PathBuf, Vec<u8>)> {
     let folder = folder(declared).join(format!("v{major}")).join("samples");
     let found: Vec<_> = files(&folder).into_iter().map(|path| (path.clone(), read(&path))).collect();
@@ -51,7 +51,7 @@ fn samples(declared: &FactDeclaration, major: u16) -> Vec<(PathBuf, Vec<u8>)> {
     found
 }
 
-/// The samples of one major of a fact by the names of their files.
+/// The samples of one major version of an event, by file name.
 pub(crate) fn of_major(declared: &FactDeclaration, major: u16) -> Vec<(String, Value)> {
     let named = |(path, body): (PathBuf, Vec<u8>)| {
         let name = path.file_name().expect("a file").to_string_lossy().into_owned();
@@ -78,7 +78,7 @@ fn samples_satisfy_their_schema() {
     }
 }
 
-/// The newest samples satisfy the oldest schema of their major: last month's reader reads today's facts.
+/// The newest samples satisfy the oldest schema of their major version, so older consumers can read today's events.
 #[test]
 fn samples_satisfy_the_first_revision() {
     for (declared, path, body) in current() {
@@ -88,7 +88,7 @@ fn samples_satisfy_the_first_revision() {
     }
 }
 
-/// Lifted, they are about what they were about: whoever reads several majors sees one key.
+/// Upcasting preserves the key, so a consumer of several major versions sees the same one.
 #[test]
 fn samples_of_every_major_are_read() {
     for declared in events::all() {
@@ -129,7 +129,7 @@ fn samples_are_publishable() {
     }
 }
 
-/// What the description of `total` promises.
+/// The schema's description of `total` guarantees this.
 #[test]
 fn totals_are_the_sum_of_their_lines() {
     for (_, path, body) in current().into_iter().filter(|(declared, ..)| declared.event_type.name == "order_created") {

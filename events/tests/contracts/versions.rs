@@ -1,4 +1,4 @@
-//! Majors that follow each other: what was stored years ago means what it meant.
+//! Tests upcasting: a stored event of an older major version keeps its meaning.
 
 use envelope::{DecodeError, Event, EventType, decode, encode};
 use events::{Contract, InventoryFailed, declare};
@@ -15,9 +15,9 @@ fn body(shortages: &Value) -> Value {
     json!({ "order_id": "01999c3e-5a40-7c1d-9a52-6f1d0c9b7e11", "reason": "out_of_stock", "shortages": shortages })
 }
 
-/// Pairs that stay: the body as it was stored, and what is understood.
+/// Fixed pairs of a stored body and its upcast form.
 #[test]
-fn inventory_failed_of_the_first_major_is_lifted_to_these() {
+fn inventory_failed_v1_is_upcast_to_v2() {
     let pairs = [
         (json!([]), json!([])),
         (
@@ -28,30 +28,30 @@ fn inventory_failed_of_the_first_major_is_lifted_to_these() {
             json!([{ "sku": "mug", "requested": 4_294_967_295_u32, "available": 4_294_967_294_u32 }]),
             json!([{ "sku": "mug", "requested": 4_294_967_295_u32, "missing": 1 }]),
         ),
-        // As other publishers may spell it, with a member that was added later.
+        // As another publisher may write it, with a field that was added later.
         (
             json!([{ "sku": "mug", "requested": 2.0, "available": 0, "aisle": 7 }]),
             json!([{ "sku": "mug", "requested": 2, "missing": 2 }]),
         ),
     ];
     for (stored, understood) in pairs {
-        let lifted = failed(1, &body(&stored)).unwrap_or_else(|error| panic!("{stored}: {error}"));
-        assert_eq!(serde_json::to_value(&lifted).expect("JSON"), body(&understood), "{stored}");
+        let upcast = failed(1, &body(&stored)).unwrap_or_else(|error| panic!("{stored}: {error}"));
+        assert_eq!(serde_json::to_value(&upcast).expect("JSON"), body(&understood), "{stored}");
     }
 }
 
-/// What the first major can spell and cannot mean is kept aside, not guessed at.
+/// A version 1 body that has no valid meaning is rejected, not guessed at.
 #[test]
-fn a_shortage_of_nothing_is_not_lifted() {
+fn an_invalid_shortage_fails_the_upcast() {
     for available in [json!(4), json!(5), json!(-1), json!("1"), json!(null)] {
         let read = failed(1, &body(&json!([{ "sku": "mug", "requested": 4, "available": available }])));
         assert!(matches!(read, Err(DecodeError::LiftFailed { from: 1, .. })), "{available}: {read:?}");
     }
 }
 
-/// The samples of two majors with one name are one occurrence, told twice.
+/// Samples with the same file name are one occurrence in two major versions.
 #[test]
-fn samples_of_one_name_say_the_same_in_every_major() {
+fn samples_of_one_name_are_equal_in_every_major_version() {
     let older = samples::of_major(&declare::<InventoryFailed>(), 1);
     let newer = samples::of_major(&declare::<InventoryFailed>(), 2);
     assert_eq!(older.len(), newer.len());
@@ -59,22 +59,22 @@ fn samples_of_one_name_say_the_same_in_every_major() {
         assert_eq!(name, same_name);
         let event = failed(2, newer).unwrap_or_else(|error| panic!("{name}: {error}"));
         assert_eq!(failed(1, older).as_ref(), Ok(&event), "{name}");
-        let [twin] = InventoryFailed::TWINS else { panic!("not one twin") };
-        let said: Value = serde_json::from_slice(&twin.encode(&event).expect("a body")).expect("JSON");
-        assert_eq!(&said, older, "{name}");
+        let [version] = InventoryFailed::TWINS else { panic!("expected one older version") };
+        let encoded: Value = serde_json::from_slice(&version.encode(&event).expect("a body")).expect("JSON");
+        assert_eq!(&encoded, older, "{name}");
         assert_eq!(encode(&event).map(|body| serde_json::from_slice(&body).ok()), Ok(Some(newer.clone())), "{name}");
     }
 }
 
-/// What is declared for readers is what is published.
+/// The dual-published versions that are declared to consumers are the ones that are published.
 #[test]
-fn twins_are_declared_as_they_are_published() {
+fn dual_published_versions_match_their_declarations() {
     fn check<C: Contract>() {
-        let published: Vec<_> = C::TWINS.iter().map(|twin| (twin.major(), twin.revision())).collect();
-        let declared: Vec<_> = C::twins().iter().map(|twin| (twin.major, twin.revision)).collect();
+        let published: Vec<_> = C::TWINS.iter().map(|version| (version.major(), version.revision())).collect();
+        let declared: Vec<_> = C::twins().iter().map(|version| (version.major, version.revision)).collect();
         assert_eq!(published, declared, "{}", EventType::of::<C>());
     }
     check::<InventoryFailed>();
-    let with_twins = events::all().into_iter().filter(|fact| !fact.twins.is_empty()).count();
-    assert_eq!(with_twins, 1, "each fact with twins is in this test");
+    let dual_published = events::all().into_iter().filter(|event| !event.twins.is_empty()).count();
+    assert_eq!(dual_published, 1, "every dual-published event is in this test");
 }

@@ -1,11 +1,11 @@
-//! Gives customers points for what they pay, and takes them back when it is refunded.
+//! An example service that awards loyalty points for payments and revokes them on a refund. It publishes no events.
 //!
-//! | hears | does | says |
-//! |---|---|---|
-//! | `PaymentProcessed` | adds a point for each whole unit of the amount | nothing |
-//! | `RefundIssued` | takes the points of the order back, or keeps them from being added | nothing |
+//! | Consumes | Action |
+//! |---|---|
+//! | `PaymentProcessed` | awards one point per whole currency unit paid |
+//! | `RefundIssued` | revokes the order's points, even if they have not been awarded yet |
 //!
-//! Both arrival orders of the two end in the same state.
+//! The result is the same whichever of the two events arrives first.
 
 use mesh::Service;
 
@@ -15,7 +15,7 @@ mod take_back_points;
 pub use award_points::AwardPoints;
 pub use take_back_points::TakeBackPoints;
 
-/// The service, ready to run.
+/// Builds the service with its two subscribers.
 #[must_use]
 pub fn service() -> Service {
     Service::new("loyalty", env!("CARGO_PKG_VERSION"), sqlx::migrate!())

@@ -23,9 +23,7 @@ async fn database() -> TestDatabase {
 }
 
 async fn bed() -> (TestDatabase, TestBed) {
-    let database = database().await;
-    let bed = TestBed::new(service(), database.pool().clone());
-    (database, bed)
+    TestBed::start(service()).await.unwrap()
 }
 
 fn amount() -> Money {
@@ -61,7 +59,7 @@ async fn a_payment_earns_a_point_for_each_whole_unit() {
 }
 
 #[tokio::test]
-async fn a_refund_leaves_no_points_whichever_is_heard_first() {
+async fn a_refund_leaves_no_points_whichever_event_arrives_first() {
     for refund_first in [false, true] {
         let (database, bed) = bed().await;
         if refund_first {
@@ -75,7 +73,7 @@ async fn a_refund_leaves_no_points_whichever_is_heard_first() {
     }
 }
 
-/// The declared user, which may do what `nats/users.json` says and nothing else.
+/// The NATS user with exactly the permissions in `nats/users.json`.
 fn user() -> NatsUser {
     let users: Value = serde_json::from_str(include_str!("../nats/users.json")).unwrap();
     let user = &users["users"][0];
@@ -89,7 +87,7 @@ fn user() -> NatsUser {
         .inbox_prefix(user["inbox_prefix"].as_str().unwrap())
 }
 
-/// A server with the stream of the shop and the durable of this service.
+/// Starts a NATS server with the shop's stream and this service's durable consumer.
 async fn nats() -> Nats {
     let nats = Nats::start(NatsOptions::new().users([user()])).await.unwrap();
     let declared = testkit::scratch::dir("declared").unwrap();
@@ -101,8 +99,8 @@ async fn nats() -> Nats {
     nats
 }
 
-async fn publish<E: Event>(nats: &Nats, fact: &E) {
-    let RawMessage { subject, headers, body } = message(fact, Uuid::from_u128(9)).unwrap();
+async fn publish<E: Event>(nats: &Nats, event: &E) {
+    let RawMessage { subject, headers, body } = message(event, Uuid::from_u128(9)).unwrap();
     let mut list = async_nats::HeaderMap::new();
     for (name, value) in &headers {
         list.append(name.as_str(), value.as_str());
@@ -111,9 +109,9 @@ async fn publish<E: Event>(nats: &Nats, fact: &E) {
     jetstream.publish_with_headers(subject, list, body.into()).await.unwrap().await.unwrap();
 }
 
-/// With the least permissions, a fact of the stream reaches the table.
+/// The declared permissions are enough to consume an event from the stream and write its effect.
 #[tokio::test]
-async fn a_fact_of_the_stream_is_heard_with_the_declared_permissions() {
+async fn an_event_is_consumed_with_the_declared_permissions() {
     let (nats, database) = (nats().await, database().await);
     let mut config = Config::new(database.url().parse().unwrap(), nats.url());
     config.process.listen = "127.0.0.1:0".parse().unwrap();

@@ -1,4 +1,4 @@
-//! A start on what is not right: the process of the service, on real servers, names it within five seconds.
+//! Start-up diagnostics: run against real servers, a misconfigured service names the problem within five seconds.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 use std::path::Path;
@@ -11,10 +11,10 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// Who starts a service waits no longer for the reason.
+/// The longest that a user should wait for the reason of a failed start.
 const NAMED_WITHIN: Duration = Duration::from_secs(5);
 
-/// The program with these variables and none of ours that the test was started with.
+/// The service's command with these variables, and without any inherited `MESH_` variable.
 fn loyalty(arguments: &[&str], variables: &[(&str, String)]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_loyalty"));
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("MESH_")) {
@@ -25,15 +25,15 @@ fn loyalty(arguments: &[&str], variables: &[(&str, String)]) -> Command {
     command
 }
 
-/// The code and the reason of a start that is refused.
+/// Runs a start that must fail, and returns its exit code and standard error.
 async fn refused(variables: &[(&str, String)]) -> (i32, String) {
     let ended = timeout(NAMED_WITHIN, loyalty(&[], variables).output()).await;
     let ended = ended.unwrap().unwrap();
     (ended.status.code().unwrap(), String::from_utf8(ended.stderr).unwrap())
 }
 
-/// Starts, and waits until the log has told each of these.
-async fn told(variables: &[(&str, String)], parts: &[&str]) {
+/// Starts the service and waits until its log contains each of `parts`.
+async fn wait_for_log(variables: &[(&str, String)], parts: &[&str]) {
     let mut process = loyalty(&[], variables).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
     let mut log = Vec::new();
@@ -43,10 +43,10 @@ async fn told(variables: &[(&str, String)], parts: &[&str]) {
         }
     };
     let in_time = timeout(NAMED_WITHIN, all).await.is_ok();
-    assert!(in_time, "{parts:?} was not told:\n{}", log.join("\n"));
+    assert!(in_time, "{parts:?} was not logged:\n{}", log.join("\n"));
 }
 
-/// An empty database that was migrated by the program itself, or not.
+/// An empty database. If `migrated`, the service's own `migrate` subcommand has run on it.
 async fn database(migrated: bool) -> TestDatabase {
     let database = testkit::database("empty", |_| async { Ok::<_, std::io::Error>(()) }).await.unwrap();
     if migrated {
@@ -71,7 +71,7 @@ fn user(missing: Option<&str>) -> NatsUser {
         .inbox_prefix(user["inbox_prefix"].as_str().unwrap())
 }
 
-/// A server with the stream of the shop and this durable, if any.
+/// Starts a NATS server with the shop's stream and this durable consumer, if any.
 async fn nats(user: NatsUser, durable: Option<&Value>) -> Nats {
     let nats = Nats::start(NatsOptions::new().users([user])).await.unwrap();
     let declared = testkit::scratch::dir("declared").unwrap();
@@ -103,7 +103,7 @@ fn variables(database: &TestDatabase, nats: &Nats) -> Vec<(&'static str, String)
 }
 
 #[tokio::test]
-async fn what_is_declared_wrongly_is_refused_with_its_remedy() {
+async fn a_missing_or_drifted_consumer_fails_the_start_with_a_remedy() {
     let database = database(true).await;
     let without_stream = Nats::start(NatsOptions::new().users([user(None)])).await.unwrap();
     let without_durable = nats(user(None), None).await;
@@ -115,8 +115,8 @@ async fn what_is_declared_wrongly_is_refused_with_its_remedy() {
         (without_durable, "durable consumer `loyalty` on stream EVT does not exist", "run `meshctl streams apply`"),
         (drifted, "has drifted: max_deliver is 5", "run `meshctl streams diff`"),
     ] {
-        let (code, said) = refused(&variables(&database, &nats)).await;
-        assert!(code == 3 && said.contains(reason) && said.contains(remedy), "{code}: {said}");
+        let (code, stderr) = refused(&variables(&database, &nats)).await;
+        assert!(code == 3 && stderr.contains(reason) && stderr.contains(remedy), "{code}: {stderr}");
     }
 }
 
@@ -124,16 +124,16 @@ async fn what_is_declared_wrongly_is_refused_with_its_remedy() {
 async fn a_missing_permission_is_named_by_its_subject() {
     let database = database(true).await;
     let nats = nats(user(Some("CONSUMER.INFO")), Some(&durable())).await;
-    told(&variables(&database, &nats), &["refused an operation", "$JS.API.CONSUMER.INFO.EVT.loyalty"]).await;
+    wait_for_log(&variables(&database, &nats), &["refused an operation", "$JS.API.CONSUMER.INFO.EVT.loyalty"]).await;
 }
 
 #[tokio::test]
-async fn an_older_schema_is_refused_and_a_newer_one_is_told_of() {
+async fn an_older_schema_is_refused_and_a_newer_one_is_logged() {
     let nats = nats(user(None), Some(&durable())).await;
     let older = database(false).await;
-    let (code, said) = refused(&variables(&older, &nats)).await;
-    assert!(code == 3 && said.contains("the schema is older than this build: "), "{code}: {said}");
-    assert!(said.contains("0001 loyalty") && said.contains("run `loyalty migrate` first"), "{said}");
+    let (code, stderr) = refused(&variables(&older, &nats)).await;
+    assert!(code == 3 && stderr.contains("the schema is older than this build: "), "{code}: {stderr}");
+    assert!(stderr.contains("0001 loyalty") && stderr.contains("run `loyalty migrate` first"), "{stderr}");
 
     let newer = database(true).await;
     sqlx::query(
@@ -143,29 +143,29 @@ async fn an_older_schema_is_refused_and_a_newer_one_is_told_of() {
     .execute(newer.pool())
     .await
     .unwrap();
-    told(&variables(&newer, &nats), &["the schema is newer than this build", "pulling"]).await;
+    wait_for_log(&variables(&newer, &nats), &["the schema is newer than this build", "pulling"]).await;
 }
 
 #[tokio::test]
-async fn what_is_configured_wrongly_is_refused_all_at_once() {
+async fn configuration_errors_are_reported_together() {
     let (database, nats) = (database(true).await, nats(user(None), Some(&durable())).await);
     let mut mistaken = variables(&database, &nats);
     mistaken.extend([("MESH_NATS_CRED", "secret".to_owned()), ("MESH_RELAY", "outside".to_owned())]);
-    let (code, said) = refused(&mistaken).await;
-    assert_eq!(code, 2, "{said}");
-    assert!(said.contains("MESH_NATS_CRED: unknown variable; did you mean MESH_NATS_CREDS?"), "{said}");
-    assert!(said.contains("MESH_RELAY=\"outside\": expected `inside` or `off`"), "{said}");
-    assert!(!said.contains("secret"), "{said}");
+    let (code, stderr) = refused(&mistaken).await;
+    assert_eq!(code, 2, "{stderr}");
+    assert!(stderr.contains("MESH_NATS_CRED: unknown variable; did you mean MESH_NATS_CREDS?"), "{stderr}");
+    assert!(stderr.contains("MESH_RELAY=\"outside\": expected `inside` or `off`"), "{stderr}");
+    assert!(!stderr.contains("secret"), "{stderr}");
 
-    let mut forgetful = variables(&database, &nats);
-    forgetful.push(("MESH_INBOX_RETENTION_DAYS", "14".to_owned()));
-    let (code, said) = refused(&forgetful).await;
-    assert!(code == 3 && said.contains("MESH_INBOX_RETENTION_DAYS=14 is shorter"), "{code}: {said}");
+    let mut short_retention = variables(&database, &nats);
+    short_retention.push(("MESH_INBOX_RETENTION_DAYS", "14".to_owned()));
+    let (code, stderr) = refused(&short_retention).await;
+    assert!(code == 3 && stderr.contains("MESH_INBOX_RETENTION_DAYS=14 is shorter"), "{code}: {stderr}");
 }
 
-/// Nothing is refused where everything is right, and nothing that the declared user needs is missing.
+/// A correct setup starts, and the declared user lacks no permission.
 #[tokio::test]
-async fn what_is_right_starts_without_a_refusal() {
+async fn a_correct_setup_starts_without_permission_errors() {
     let (database, nats) = (database(true).await, nats(user(None), Some(&durable())).await);
     let mut process = loyalty(&[], &variables(&database, &nats)).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();

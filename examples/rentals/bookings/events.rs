@@ -1,6 +1,6 @@
-//! What the application publishes, and its subscribers.
+//! Declares the events that the application publishes, and its subscribers.
 
-use mesh::{Failure, Handled, Publishes, Received, Service, Subscriber, Tx, publishes};
+use mesh::prelude::*;
 use rentals::{BookingCancelled, BookingConfirmed, BookingExpired, BookingRequested, CardCharged, CardDeclined};
 use uuid::Uuid;
 
@@ -13,43 +13,22 @@ pub(crate) fn service() -> Service {
         .flow(rentals::booking())
 }
 
-struct ConfirmCharged;
-
-impl Subscriber for ConfirmCharged {
-    type Event = CardCharged;
-    const NAME: &'static str = "confirm-charged";
-    const PUBLISHES: Publishes = publishes![BookingConfirmed];
-
-    async fn handle(&self, tx: &mut Tx, received: Received<CardCharged>) -> Result<Handled, Failure> {
-        let booking_id = received.event.booking_id;
-        let Some(cents) = decide(tx, booking_id, "confirmed").await? else { return Ok(Handled::NoEffect("decided")) };
-        tx.publish(&BookingConfirmed { booking_id, cents })?;
-        Ok(Handled::Effect)
-    }
+#[subscriber("confirm-charged", publishes![BookingConfirmed])]
+async fn confirm_charged(tx: &mut Tx, event: CardCharged) -> Result<Handled, Failure> {
+    let booking_id = event.booking_id;
+    let Some(cents) = decide(tx, booking_id, "confirmed").await? else { return Ok(Handled::NoEffect("decided")) };
+    tx.publish(&BookingConfirmed { booking_id, cents })?;
+    Ok(Handled::Effect)
 }
 
-struct CancelDeclined;
-
-impl Subscriber for CancelDeclined {
-    type Event = CardDeclined;
-    const NAME: &'static str = "cancel-declined";
-    const PUBLISHES: Publishes = publishes![BookingCancelled];
-
-    async fn handle(&self, tx: &mut Tx, received: Received<CardDeclined>) -> Result<Handled, Failure> {
-        cancel(tx, received.event.booking_id).await
-    }
+#[subscriber("cancel-declined", publishes![BookingCancelled])]
+async fn cancel_declined(tx: &mut Tx, event: CardDeclined) -> Result<Handled, Failure> {
+    cancel(tx, event.booking_id).await
 }
 
-struct CancelExpired;
-
-impl Subscriber for CancelExpired {
-    type Event = BookingExpired;
-    const NAME: &'static str = "cancel-expired";
-    const PUBLISHES: Publishes = publishes![BookingCancelled];
-
-    async fn handle(&self, tx: &mut Tx, received: Received<BookingExpired>) -> Result<Handled, Failure> {
-        cancel(tx, received.event.booking_id).await
-    }
+#[subscriber("cancel-expired", publishes![BookingCancelled])]
+async fn cancel_expired(tx: &mut Tx, event: BookingExpired) -> Result<Handled, Failure> {
+    cancel(tx, event.booking_id).await
 }
 
 async fn cancel(tx: &mut Tx, booking_id: Uuid) -> Result<Handled, Failure> {
@@ -60,7 +39,8 @@ async fn cancel(tx: &mut Tx, booking_id: Uuid) -> Result<Handled, Failure> {
     Ok(Handled::Effect)
 }
 
-/// Ends a pending booking, and returns its price. The expiry may be on its way already, and then finds nothing pending.
+/// Moves a pending booking to `state`, cancels its scheduled expiry and returns its price; `None` if it is not pending. An
+/// expiry that was already published finds no pending booking and has no effect.
 async fn decide(tx: &mut Tx, booking_id: Uuid, state: &str) -> sqlx::Result<Option<u32>> {
     let update =
         sqlx::query_scalar("update booking set state = $2 where id = $1 and state = 'pending' returning cents");

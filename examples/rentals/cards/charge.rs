@@ -1,6 +1,6 @@
 //! Charges the card of a requested booking.
 
-use mesh::{Call, CallSubscriber, Failure, Handled, Policy, Publishes, Received, Tx, publishes};
+use mesh::prelude::*;
 use rentals::{BookingRequested, CardCharged, CardDeclined, RefundRequested};
 use sqlx::PgPool;
 use uuid::Uuid;
@@ -53,7 +53,7 @@ struct Payment {
     is_cancelled: bool,
 }
 
-/// The cancellation writes the same row, so whichever of the two commits second sees the other and asks for the refund.
+/// Stores the charge. The cancellation writes the same row, so whichever commits second sees the other and requests the refund.
 async fn store_charge(tx: &mut Tx, booking_id: Uuid, charge: &str) -> sqlx::Result<Payment> {
     let upsert = sqlx::query_scalar(
         "insert into payment (booking_id, charge) values ($1, $2)

@@ -1,4 +1,4 @@
-//! The client of a payment gateway that answers a repeated `Idempotency-Key` with its first answer.
+//! The client of a payment gateway that replays its first response for a repeated `Idempotency-Key`.
 
 use std::time::Duration;
 
@@ -21,11 +21,11 @@ pub(crate) const POLICY: Policy = Policy {
 #[derive(Clone)]
 pub(crate) struct Gateway {
     client: Client,
-    /// `describe`, `migrate` and a replay need none.
+    /// Optional, because `describe`, `migrate` and a replay never call the gateway.
     url: Option<String>,
 }
 
-/// What became of a charge.
+/// The outcome of a charge.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Charge {

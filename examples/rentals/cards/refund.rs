@@ -1,28 +1,21 @@
 //! Refunds a booking that was both charged and cancelled.
 
-use mesh::{Call, CallSubscriber, Failure, Handled, Policy, Publishes, Received, Subscriber, Tx, publishes};
+use mesh::prelude::*;
 use rentals::{BookingCancelled, CardRefunded, RefundRequested};
 
 use crate::gateway::{Gateway, POLICY};
 
-pub(crate) struct NoteCancellation;
-
-impl Subscriber for NoteCancellation {
-    type Event = BookingCancelled;
-    const NAME: &'static str = "note-cancellation";
-    const PUBLISHES: Publishes = publishes![RefundRequested];
-
-    async fn handle(&self, tx: &mut Tx, received: Received<BookingCancelled>) -> Result<Handled, Failure> {
-        let booking_id = received.event.booking_id;
-        let upsert = sqlx::query_scalar(
-            "insert into payment (booking_id, is_cancelled) values ($1, true)
-             on conflict (booking_id) do update set is_cancelled = true returning charge",
-        );
-        if let Some(charge) = upsert.bind(booking_id).fetch_one(&mut **tx).await? {
-            tx.publish(&RefundRequested { booking_id, charge })?;
-        }
-        Ok(Handled::Effect)
+#[subscriber("note-cancellation", publishes![RefundRequested])]
+pub(crate) async fn note_cancellation(tx: &mut Tx, event: BookingCancelled) -> Result<Handled, Failure> {
+    let booking_id = event.booking_id;
+    let upsert = sqlx::query_scalar(
+        "insert into payment (booking_id, is_cancelled) values ($1, true)
+         on conflict (booking_id) do update set is_cancelled = true returning charge",
+    );
+    if let Some(charge) = upsert.bind(booking_id).fetch_one(&mut **tx).await? {
+        tx.publish(&RefundRequested { booking_id, charge })?;
     }
+    Ok(Handled::Effect)
 }
 
 pub(crate) struct RefundCard(pub(crate) Gateway);

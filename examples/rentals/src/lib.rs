@@ -91,7 +91,7 @@ pub struct ReceiptIssued {
     pub booking_id: Uuid,
 }
 
-/// What is expected after what.
+/// The flow of a booking: the event that is expected after each step.
 pub fn booking() -> Flow {
     Flow::new::<BookingRequested>("booking")
         .step(Step::after::<CardCharged>().expect::<BookingConfirmed>().or::<BookingCancelled>())

@@ -1,4 +1,4 @@
-//! What stock and a reservation are and how they may change. Nothing here does I/O, tells the time or draws an id.
+//! Stock, reservations and their state transitions. Pure logic: no I/O, no clock and no id generation.
 
 mod allocation;
 mod demand;

@@ -15,7 +15,7 @@ use utoipa::OpenApi;
 pub use count_stock::CountStock;
 pub use restock::Restock;
 
-/// The token of those who may change the stock; without it everybody may.
+/// The bearer token required to change the stock. If it is not set, these routes are open to all.
 #[must_use]
 pub fn token() -> BearerToken {
     BearerToken::from_environment("INVENTORY_API_TOKEN")

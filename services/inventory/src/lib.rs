@@ -1,12 +1,12 @@
-//! Knows how much there is of each SKU and sets it aside for orders that are paid.
+//! The inventory service: tracks the stock of each SKU and reserves it for paid orders.
 //!
-//! | hears | does | says |
+//! | Consumes | Action | Publishes |
 //! |---|---|---|
-//! | `OrderCreated` and `PaymentProcessed`, in whichever order | when both are known, reserves every line or none | `InventoryReserved` or `InventoryFailed` |
-//! | `OrderCancelled` | releases if it reserved; leaves a tombstone if it has not | `InventoryReleased` or nothing |
+//! | both `OrderCreated` and `PaymentProcessed`, in either order | reserves all lines or none | `InventoryReserved` or `InventoryFailed` |
+//! | `OrderCancelled` | releases the reservation, or leaves a tombstone that blocks a later one | `InventoryReleased` or nothing |
 //!
-//! Data flows one way: [`http`] or [`subscribers`], [`domain`] (which decides), [`store`], `tx.publish`, commit.
-//! `docs/services/inventory.md` is the page for people.
+//! A request enters through [`http`] and an event through [`subscribers`]. [`domain`] decides, [`store`] writes the change, and
+//! `tx.publish` adds the resulting event to the same transaction. See `docs/services/inventory.md`.
 
 use std::process::ExitCode;
 
@@ -19,7 +19,7 @@ mod settlement;
 pub mod store;
 pub mod subscribers;
 
-/// The service, ready to run.
+/// Builds the service with its subscribers and routes.
 #[must_use]
 pub fn service() -> Service {
     Service::new("inventory", env!("CARGO_PKG_VERSION"), sqlx::migrate!())
@@ -31,10 +31,10 @@ pub fn service() -> Service {
         .replay(replay::Levels)
 }
 
-/// What the runtime ends with when it cannot be configured.
+/// The exit code for invalid configuration, the same as the runtime's.
 const USAGE: u8 = 2;
 
-/// The whole program: reads the command line and the environment, and runs the service until it is told to end.
+/// Reads the command line and the environment, then runs the service until shutdown.
 pub async fn run() -> ExitCode {
     if let Err(error) = http::token().check() {
         eprintln!("inventory: {error}");

@@ -1,4 +1,4 @@
-//! What a replay needs of inventory: the stock of an order's SKUs at the moment of its reservation.
+//! Exports and imports the state that a replay needs: the stock of an order's SKUs at the time of its reservation.
 
 use anyhow::ensure;
 use events::{InventoryFailed, InventoryReserved, OrderCreated};
@@ -11,7 +11,7 @@ use crate::store::{reservations, stock};
 pub(crate) struct Levels;
 
 impl Replay for Levels {
-    /// A SKU that is not listed was not known.
+    /// A SKU that is not listed was unknown at that time.
     type State = Vec<Level>;
 
     async fn export(&self, db: &mut PgConnection, flow: &[StoredEvent]) -> anyhow::Result<Option<Vec<Level>>> {
@@ -22,7 +22,7 @@ impl Replay for Levels {
             return Ok(Some(seen));
         }
         ensure!(!flow.iter().any(is_decided_by_the_stock), "an earlier release did not record the stock");
-        // Nothing has read it yet, so this is what the order would meet if it went on.
+        // No handler has read the stock for this order yet, so export the current levels, which it would read next.
         let mut levels = Vec::new();
         for line in &lines {
             levels.extend(stock::find(db, &line.sku).await?.as_ref().map(Level::from));

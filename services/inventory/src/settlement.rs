@@ -1,4 +1,5 @@
-//! The one way in which stock moves for an order: lock, decide, move, remember it, say so.
+//! The only code path that moves stock for an order: lock, decide, update the stock, record the reservation and publish the
+//! event.
 
 use envelope::Metadata;
 use events::{FailureReason, InventoryFailed, InventoryReleased, InventoryReserved, Shortage};
@@ -8,35 +9,35 @@ use uuid::Uuid;
 use crate::domain::{Decision, Demand, Held, Input, Level, Refusal, Reservation, allocate, on};
 use crate::store::{reservations, stock};
 
-/// Lets a fact act on the reservation of an order. What is decided is in [`on`]; what is said about it names the fact that
-/// was `heard`, alone or among others.
-pub(crate) async fn hear(tx: &mut Tx, heard: &Metadata, order_id: Uuid, input: Input) -> Result<Handled, Failure> {
+/// Applies a consumed event to an order's reservation, as decided by [`on`]. Published events name `cause` as their cause,
+/// whether it was delivered alone or in a batch.
+pub(crate) async fn apply(tx: &mut Tx, cause: &Metadata, order_id: Uuid, input: Input) -> Result<Handled, Failure> {
     let now = reservations::lock(tx, order_id).await?;
-    let order = Order { heard, order_id, now: now.as_ref(), stock_seen: None };
+    let order = Order { cause, order_id, now: now.as_ref(), stock_seen: None };
     match on(order.now, &input) {
-        Decision::Note(demand) => order.becomes(tx, &Reservation::Noted(demand)).await?,
-        Decision::AwaitOrder => order.becomes(tx, &Reservation::Paid).await?,
+        Decision::Note(demand) => order.move_to(tx, &Reservation::Noted(demand)).await?,
+        Decision::AwaitOrder => order.move_to(tx, &Reservation::Paid).await?,
         Decision::Reserve(demand) => reserve_or_fail(tx, order, demand).await?,
         Decision::Refuse => fail(tx, order, FailureReason::OrderCancelled, Vec::new()).await?,
         Decision::Release(held) => return release(tx, order, held).await,
-        Decision::Block => order.becomes(tx, &Reservation::Cancelled).await?,
-        Decision::BlockPaid => order.becomes(tx, &Reservation::CancelledPaid).await?,
+        Decision::Block => order.move_to(tx, &Reservation::Cancelled).await?,
+        Decision::BlockPaid => order.move_to(tx, &Reservation::CancelledPaid).await?,
         Decision::Keep(kept) => return Ok(Handled::NoEffect(kept.as_str())),
     }
     Ok(Handled::Effect)
 }
 
-/// An order under the lock of this transaction.
+/// An order whose reservation this transaction has locked.
 #[derive(Clone, Copy)]
 struct Order<'a> {
-    heard: &'a Metadata,
+    cause: &'a Metadata,
     order_id: Uuid,
     now: Option<&'a Reservation>,
     stock_seen: Option<&'a [Level]>,
 }
 
 impl Order<'_> {
-    async fn becomes(self, tx: &mut Tx, next: &Reservation) -> sqlx::Result<()> {
+    async fn move_to(self, tx: &mut Tx, next: &Reservation) -> sqlx::Result<()> {
         match self.now {
             None => reservations::insert(tx, self.order_id, next).await,
             Some(now) => reservations::advance_by_stock(tx, self.order_id, now, next, self.stock_seen).await,
@@ -52,16 +53,16 @@ async fn reserve_or_fail(tx: &mut Tx, order: Order<'_>, demand: Demand) -> Resul
         return fail(tx, order, reason, shortages).await;
     }
     stock::reserve(tx, &demand).await?;
-    let Order { heard, order_id, .. } = order;
-    let reservation_id = tx.derive_id_for(heard, "reservation");
-    tx.publish_for(heard, &InventoryReserved { order_id, reservation_id, lines: demand.to_fact() })?;
-    order.becomes(tx, &Reservation::Reserved(Held { reservation_id, demand })).await?;
+    let Order { cause, order_id, .. } = order;
+    let reservation_id = tx.derive_id_for(cause, "reservation");
+    tx.publish_for(cause, &InventoryReserved { order_id, reservation_id, lines: demand.to_fact() })?;
+    order.move_to(tx, &Reservation::Reserved(Held { reservation_id, demand })).await?;
     Ok(())
 }
 
 async fn fail(tx: &mut Tx, order: Order<'_>, reason: FailureReason, shortages: Vec<Shortage>) -> Result<(), Failure> {
-    order.becomes(tx, &Reservation::Failed).await?;
-    tx.publish_for(order.heard, &InventoryFailed { order_id: order.order_id, reason, shortages })?;
+    order.move_to(tx, &Reservation::Failed).await?;
+    tx.publish_for(order.cause, &InventoryFailed { order_id: order.order_id, reason, shortages })?;
     Ok(())
 }
 
@@ -69,8 +70,8 @@ async fn release(tx: &mut Tx, order: Order<'_>, held: Held) -> Result<Handled, F
     let Held { reservation_id, demand } = held;
     stock::lock_demanded(tx, &demand).await?;
     stock::release(tx, &demand).await?;
-    order.becomes(tx, &Reservation::Released).await?;
-    let Order { heard, order_id, .. } = order;
-    tx.publish_for(heard, &InventoryReleased { order_id, reservation_id, lines: demand.to_fact() })?;
+    order.move_to(tx, &Reservation::Released).await?;
+    let Order { cause, order_id, .. } = order;
+    tx.publish_for(cause, &InventoryReleased { order_id, reservation_id, lines: demand.to_fact() })?;
     Ok(Handled::Compensated("release"))
 }

@@ -1,4 +1,4 @@
-//! What becomes of a fact: pure, and total over every state and fact.
+//! Decides what to do with each event. Pure logic, defined for every combination of state and event.
 
 use std::fmt;
 
@@ -11,82 +11,82 @@ mod wording;
 
 pub use wording::{body, subject};
 
-/// One fact that its customer should hear of.
+/// An event that the customer should be mailed about.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notice {
-    /// The fact. One mail for each, recognisable by it.
+    /// The event's id. Each event gets one mail, whose `Message-ID` contains this id.
     pub event_id: Uuid,
-    /// The order that it is about.
+    /// The order that the event is about.
     pub order_id: Uuid,
-    /// When it happened: the date of the mail.
+    /// The time of the event, used as the mail's date.
     pub at: Timestamp,
-    /// What happened.
+    /// The content of the notice.
     pub news: News,
 }
 
-/// What happened.
+/// The outcome that a mail reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "snake_case")]
 pub enum News {
-    /// The order is paid and its goods are set aside.
+    /// The order is paid and its stock is reserved.
     Confirmed,
     /// The order will not be delivered.
     Cancelled {
-        /// Why.
+        /// The reason for the cancellation.
         reason: CancelReason,
     },
-    /// The customer has the money back.
+    /// The customer was refunded.
     Refunded {
-        /// How much.
+        /// The amount refunded.
         amount: Money,
     },
 }
 
-/// What is known about whoever an order belongs to.
+/// The stored state of one order: its customer and its unsent mails.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recipient {
-    /// The customer, once `OrderCreated` was heard.
+    /// The customer, once `OrderCreated` has arrived.
     pub customer_id: Option<Uuid>,
-    /// What waits for it.
+    /// The notices that are held back until the customer is known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held: Vec<Notice>,
 }
 
-/// Something that was heard.
+/// A consumed event, as the input of [`on`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Heard {
     /// `OrderCreated`, with the customer.
     Created(Uuid),
-    /// Another fact.
+    /// Any other event, which needs a mail.
     Notice(Notice),
 }
 
-/// What is done about it.
+/// The action to take for an input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
-    /// This is known from now on.
+    /// Store this state.
     Remember(Recipient),
-    /// This is known from now on, and then the mails that were held back go out.
+    /// Store this state, then send the mails that were held back.
     SendHeld(Recipient),
-    /// A mail to this customer.
+    /// Send a mail to this customer.
     Send(Uuid, Notice),
-    /// The mail waits for `OrderCreated`.
+    /// Store this state, which holds the mail back until `OrderCreated` arrives.
     Hold(Recipient),
-    /// Nothing.
+    /// Change nothing.
     Keep,
 }
 
-/// Decides. Facts of one order arrive in any order, each of them any number of times.
+/// Decides how to handle an event. The events of an order may arrive in any order, and any number of times.
 #[must_use]
-pub fn on(known: Recipient, heard: Heard) -> Decision {
-    match (known.customer_id, heard) {
+pub fn on(known: Recipient, input: Heard) -> Decision {
+    match (known.customer_id, input) {
         (None, Heard::Created(customer)) if known.held.is_empty() => {
             Decision::Remember(Recipient { customer_id: Some(customer), held: Vec::new() })
         }
         (None, Heard::Created(customer)) => {
             Decision::SendHeld(Recipient { customer_id: Some(customer), held: known.held })
         }
-        // Whoever began to send them did not come to the end.
+        // An earlier attempt started sending the held-back mails and did not finish.
         (Some(_), Heard::Created(_)) if !known.held.is_empty() => Decision::SendHeld(known),
         (Some(_), Heard::Created(_)) => Decision::Keep,
         (Some(customer), Heard::Notice(notice)) => Decision::Send(customer, notice),

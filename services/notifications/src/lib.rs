@@ -1,12 +1,13 @@
-//! Writes to customers what became of their orders: one mail for each fact. Has no database.
+//! The notifications service: emails the customer when an order is confirmed, cancelled or refunded, one mail per event. It has
+//! no database and publishes no events.
 //!
-//! | hears | does |
+//! | Consumes | Action |
 //! |---|---|
-//! | `OrderCreated` | remembers whose order it is, sends what was held back |
+//! | `OrderCreated` | records the order's customer and sends any mails that were held back |
 //! | `OrderConfirmed`, `OrderCancelled`, `RefundIssued` | sends a mail, or holds it back until the customer is known |
 //!
-//! [`domain`] decides and words, [`recipients`] remembers, [`mail`] sends. `docs/services/notifications.md` is the page for
-//! people.
+//! [`domain`] decides and writes the text, [`recipients`] stores each order's state in a key-value bucket, and [`mail`] sends.
+//! See `docs/services/notifications.md`.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -23,10 +24,10 @@ pub mod subscribers;
 
 pub use settings::{Settings, SettingsError};
 
-/// The service, ready to run.
+/// Builds the service with its bucket and subscribers.
 ///
 /// # Errors
-/// When the settings name a mail server or an address that cannot be used.
+/// When the mail server's URL or an address in the settings is invalid.
 pub fn service(settings: Settings) -> Result<KvService, SettingsError> {
     let post = Arc::new(mail::Post::new(settings)?);
     Ok(Service::without_database("notifications", env!("CARGO_PKG_VERSION"))
@@ -37,10 +38,10 @@ pub fn service(settings: Settings) -> Result<KvService, SettingsError> {
         .subscribe(subscribers::MailRefund(post)))
 }
 
-/// What the runtime ends with when it cannot be configured.
+/// The exit code for invalid configuration, the same as the runtime's.
 const USAGE: u8 = 2;
 
-/// The whole program: reads the command line and the environment, and runs the service until it is told to end.
+/// Reads the command line and the environment, then runs the service until shutdown.
 pub async fn run() -> ExitCode {
     match Settings::from_environment().and_then(service) {
         Ok(service) => service.main().await,

@@ -1,4 +1,4 @@
-//! Mails, and how they leave: to a mail server, or into files.
+//! Builds mails and delivers them to an SMTP server or to files.
 
 mod server;
 
@@ -18,10 +18,10 @@ use crate::domain::{Notice, body, subject};
 use crate::settings::{Settings, SettingsError, Transport};
 use server::{End, Server, Unsent};
 
-/// Between the end of a conversation that takes too long and that of its handler.
+/// The time that a handler gets beyond the sending timeout, so that sending times out first.
 const MARGIN: Duration = Duration::from_secs(10);
-/// How long a file may take.
-const FILING: Duration = Duration::from_secs(20);
+/// The time allowed for writing a mail to a file.
+const FILE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Sends mails.
 #[derive(Debug)]
@@ -29,10 +29,10 @@ pub struct Post {
     transport: Outgoing,
     from: Mailbox,
     customer_domain: String,
-    /// The facts whose mails the server had whole when it broke off. One stays here when its mail is given up: there is a
-    /// dead letter of it, which is larger.
+    /// The events whose mail was transmitted in full, but not answered by the server. An id stays here if its event is
+    /// dead-lettered, which costs less space than the dead letter itself.
     unanswered: Mutex<HashSet<Uuid>>,
-    /// The held-back mails that are out, by order, until all of that order are. The bucket may not have taken the note of one.
+    /// The held-back mails already sent, per order, until all of that order's are. The bucket write that records a send can fail.
     released: Mutex<HashMap<Uuid, HashSet<Uuid>>>,
 }
 
@@ -43,10 +43,10 @@ enum Outgoing {
 }
 
 impl Post {
-    /// From settings.
+    /// Creates the sender from the settings.
     ///
     /// # Errors
-    /// When an address or the URL of the mail server cannot be used.
+    /// When an address or the mail server's URL is invalid.
     pub fn new(settings: Settings) -> Result<Self, SettingsError> {
         let from: Mailbox = settings.from.parse().map_err(SettingsError::from_address)?;
         address(Uuid::nil(), &settings.customer_domain).map_err(SettingsError::customer_domain)?;
@@ -61,21 +61,21 @@ impl Post {
         Ok(Self { transport, from, customer_domain: settings.customer_domain, unanswered, released })
     }
 
-    /// How long sending one mail may take.
+    /// The timeout for a handler that sends one mail.
     #[must_use]
     pub fn timeout(&self) -> Duration {
         let sending = match &self.transport {
-            Outgoing::Smtp(server) => server.conversation(),
-            Outgoing::Files(_) => FILING,
+            Outgoing::Smtp(server) => server.session_timeout(),
+            Outgoing::Files(_) => FILE_TIMEOUT,
         };
         sending + MARGIN
     }
 
-    /// Sends the mail of a notice. Sent again, it is the same mail with the same id.
+    /// Sends the mail for a notice. A resend produces the same mail with the same `Message-ID`.
     ///
     /// # Errors
-    /// [`Failure::Reject`] when the server refuses it for good, [`Failure::Retry`] when it refuses it for now, or breaks off
-    /// once more after it had all of it, [`Failure::Outage`] when it cannot be reached or lets nobody in.
+    /// [`Failure::Reject`] for a permanent refusal. [`Failure::Retry`] for a temporary one, or when the server repeatedly fails
+    /// to answer after receiving the whole mail. [`Failure::Outage`] when it is unreachable or refuses the session.
     pub async fn send(&self, customer_id: Uuid, notice: &Notice) -> Result<(), Failure> {
         let message = self.message(customer_id, notice).map_err(Failure::Reject)?;
         match &self.transport {
@@ -99,15 +99,15 @@ impl Post {
         Ok(())
     }
 
-    /// Forgets which mails of an order were [released](Self::release): none is left.
+    /// Forgets which mails of an order were [released](Self::release). Call it once all have been sent.
     pub fn all_released(&self, order_id: Uuid) {
         lock(&self.released).remove(&order_id);
     }
 
-    /// Whether mails can leave.
+    /// Checks that the mail server or the directory is available.
     ///
     /// # Errors
-    /// Why they cannot.
+    /// When it is not.
     pub async fn probe(&self) -> anyhow::Result<()> {
         match &self.transport {
             Outgoing::Smtp(server) => server.probe().await,
@@ -118,7 +118,7 @@ impl Post {
         }
     }
 
-    /// What the end of a conversation is to the delivery of the fact.
+    /// Maps the result of an SMTP session to the handler's result.
     fn conclude(&self, event_id: Uuid, sent: Result<(), Unsent>) -> Result<(), Failure> {
         let mut unanswered = lock(&self.unanswered);
         let Err(Unsent { end, error }) = sent else {
@@ -127,8 +127,8 @@ impl Post {
         };
         let is_repeated = end == End::Unanswered && !unanswered.insert(event_id);
         let context = match end {
-            End::Unanswered => "the mail server did not say whether it has taken the mail",
-            End::Away | End::Refused(_) => "the mail was not sent",
+            End::Unanswered => "the mail server did not confirm whether it accepted the mail",
+            End::Unavailable | End::Refused(_) => "the mail was not sent",
         };
         Err(failure(end, is_repeated)(error.context(context)))
     }
@@ -155,7 +155,7 @@ fn address(customer_id: Uuid, domain: &str) -> Result<Address, lettre::address::
     Address::new(customer_id.to_string(), domain)
 }
 
-/// One file for each fact, whole or not there.
+/// Writes one file per event, atomically.
 async fn write(directory: &Path, event_id: Uuid, mail: &[u8]) -> anyhow::Result<()> {
     let (path, partial) = (directory.join(format!("{event_id}.eml")), directory.join(format!(".{event_id}.partial")));
     let doing = || format!("write {}", path.display());
@@ -164,15 +164,15 @@ async fn write(directory: &Path, event_id: Uuid, mail: &[u8]) -> anyhow::Result<
     tokio::fs::rename(&partial, &path).await.with_context(doing)
 }
 
-/// What a conversation says about the mail that ended like this; `is_repeated` when it did so before.
+/// Classifies a failed SMTP session. `is_repeated` means that the same mail has gone unanswered before.
 fn failure(end: End, is_repeated: bool) -> fn(anyhow::Error) -> Failure {
     match end {
-        // Closing (421), it cannot check logins just now (454), or it wants another login (530 to 538): no mail would do better.
-        End::Away | End::Refused(421 | 454 | 530..=538) => Failure::Outage,
+        // Shutting down (421), authentication unavailable (454) or refused (530 to 538): every other mail would fail too.
+        End::Unavailable | End::Refused(421 | 454 | 530..=538) => Failure::Outage,
         End::Refused(500..) => Failure::Reject,
         End::Refused(_) => Failure::Retry,
-        // The server went away, as servers do. One that breaks off each time may have delivered the mail each time: its
-        // attempts are counted, so that they end.
+        // One dropped connection is an ordinary outage. A server that drops it every time may also have delivered the mail
+        // every time, so repeats count as attempts, which bounds the duplicates.
         End::Unanswered if is_repeated => Failure::Retry,
         End::Unanswered => Failure::Outage,
     }
@@ -183,9 +183,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_end_of_a_conversation_is_an_outage_an_attempt_or_a_refusal() {
+    fn every_smtp_failure_is_an_outage_a_retry_or_a_rejection() {
         let cases = [
-            (End::Away, false, "outage"),
+            (End::Unavailable, false, "outage"),
             (End::Refused(421), false, "outage"),
             (End::Refused(450), false, "attempt"),
             (End::Refused(451), false, "attempt"),

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// Facts and headers are many small values; the C library's allocator takes half of a consumer's time with them.
+/// Events and headers are many small allocations; with the C library's allocator they take half of a consumer's time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,4 +1,4 @@
-//! Who an order belongs to, and what waits for them: one entry of the bucket for each order.
+//! Stores each order's customer and held-back mails, as one bucket entry per order.
 
 use mesh::{Failure, Found, Kv, Lifetime};
 use uuid::Uuid;
@@ -8,7 +8,7 @@ use crate::domain::Recipient;
 /// The bucket `recipients_notifications`.
 pub const BUCKET: &str = "recipients";
 
-/// What is known about the owner of an order; nothing, for one that was never heard of.
+/// Reads an order's entry. An unknown order has an empty one, with revision 0.
 ///
 /// # Errors
 /// When the bucket does not answer.
@@ -17,16 +17,16 @@ pub async fn of_order(kv: &Kv, order_id: Uuid) -> Result<Found<Recipient>, Failu
     Ok(found.unwrap_or(Found { value: Recipient::default(), revision: 0 }))
 }
 
-/// Writes it over the revision that was read. Returns the new one.
+/// Writes an order's entry if it is still at `revision`, and returns the new revision.
 ///
 /// # Errors
-/// [`Failure::Conflict`] when somebody else wrote first; an outage when the bucket does not answer.
+/// [`Failure::Conflict`] when another writer came first; an outage when the bucket does not answer.
 pub async fn remember(kv: &Kv, order_id: Uuid, recipient: &Recipient, revision: u64) -> Result<u64, Failure> {
-    // A mail that is held back waits as long as it takes.
-    let lives = if recipient.held.is_empty() { Lifetime::OfBucket } else { Lifetime::Unlimited };
+    // An entry with a held-back mail must never expire.
+    let lifetime = if recipient.held.is_empty() { Lifetime::OfBucket } else { Lifetime::Unlimited };
     let (bucket, key) = (kv.bucket(BUCKET), order_id.to_string());
     Ok(match revision {
-        0 => bucket.create(&key, recipient, lives).await?,
-        revision => bucket.update(&key, recipient, revision, lives).await?,
+        0 => bucket.create(&key, recipient, lifetime).await?,
+        revision => bucket.update(&key, recipient, revision, lifetime).await?,
     })
 }

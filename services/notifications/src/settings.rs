@@ -1,4 +1,4 @@
-//! What this service is told from outside, beside the runtime's `MESH_` variables.
+//! The service's own environment variables, in addition to the runtime's `MESH_` variables.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -15,63 +15,63 @@ const SMTP_TIMEOUT: &str = "NOTIFICATIONS_SMTP_TIMEOUT_SECONDS";
 const SMTP_DATA_TIMEOUT: &str = "NOTIFICATIONS_SMTP_DATA_TIMEOUT_SECONDS";
 const ALL: [&str; 6] = [SMTP_URL, FILE_DIR, FROM, CUSTOMER_DOMAIN, SMTP_TIMEOUT, SMTP_DATA_TIMEOUT];
 
-/// How long a step of the conversation with the mail server may take, unless it is set.
+/// The default timeout for each step of an SMTP session.
 const SMTP_TIMEOUT_DEFAULT: Duration = Duration::from_secs(20);
 const SMTP_TIMEOUT_SECONDS_MAX: u64 = 300;
-/// How long the mail server may take to say whether it has taken a mail, unless it is set: what RFC 5321 (4.5.3.2.6) gives
-/// it. Whoever gives up sooner sends the mail again to a server that was about to take it.
+/// The default timeout for the server to accept a transmitted mail, from RFC 5321 (4.5.3.2.6). A client that gives up sooner
+/// resends mail that the server was about to accept.
 const SMTP_DATA_TIMEOUT_DEFAULT: Duration = Duration::from_secs(600);
 const SMTP_DATA_TIMEOUT_SECONDS_MAX: u64 = 1800;
 
-/// The checked settings.
+/// The validated settings.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Settings {
-    /// Where mails go.
+    /// The destination of mails.
     pub transport: Transport,
-    /// Who writes, `Name <address>` or an address.
+    /// The sender, as `Name <address>` or a bare address.
     pub from: String,
-    /// Facts carry no address: a customer is written to at `<customer id>@<this domain>`, where a mail server of the shop
-    /// knows the address behind it.
+    /// Events carry no email address, so mail goes to `<customer id>@<this domain>`, and the shop's mail server resolves the
+    /// real address.
     pub customer_domain: String,
-    /// How long a step of the conversation with the mail server may take.
+    /// The timeout for each step of an SMTP session.
     pub smtp_timeout: Duration,
-    /// How long the mail server may take to say whether it has taken a mail, once it has the text.
+    /// The timeout for the server to accept or refuse a mail after its content is transmitted.
     pub smtp_data_timeout: Duration,
 }
 
-/// Where mails go.
+/// The destination of mails.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Transport {
-    /// To a mail server, as `smtp://user:password@host:port` or `smtps://..`; `?tls=` and `?ca=` say more about TLS.
+    /// An SMTP server, as `smtp://user:password@host:port` or `smtps://..`; `?tls=` and `?ca=` configure TLS.
     Smtp(String),
-    /// Into files of this directory, one for each fact. For local runs.
+    /// A directory, with one file per event. For local runs.
     Files(PathBuf),
 }
 
-/// A setting that cannot be used.
+/// A missing or invalid setting.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
-    /// Mails go either to a server or into files.
+    /// Exactly one of the SMTP URL and the directory must be set.
     #[error("set one of {SMTP_URL} and {FILE_DIR}")]
     Transport,
-    /// There is no default for it.
+    /// A required variable is not set.
     #[error("{0} is required")]
     Missing(&'static str),
-    /// It is set to something else. What was given stays out of the message, since it may hold a password.
+    /// A variable has an invalid value. The message omits the value where it may contain a password.
     #[error("{variable} cannot be used: {problem}")]
     Unusable {
         /// The variable.
         variable: &'static str,
-        /// What is wrong with it.
+        /// The reason that the value is invalid.
         problem: String,
     },
-    /// Nothing reads it; almost always a typing mistake.
+    /// An unknown variable, almost always a typo.
     #[error("{0}")]
     Unknown(ConfigError),
 }
 
 impl fmt::Debug for Settings {
-    /// Without the transport's URL, which may hold a password.
+    /// Omits the transport's URL, which may contain a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Settings")
             .field("from", &self.from)
@@ -86,7 +86,7 @@ impl Settings {
     /// Reads the environment of the process.
     ///
     /// # Errors
-    /// When a variable is missing, or set to something that cannot be used.
+    /// When a variable is missing, invalid or unknown.
     pub fn from_environment() -> Result<Self, SettingsError> {
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         Self::from_variables(std::env::vars_os().map(|(name, value)| (text(name), text(value))))
@@ -122,7 +122,7 @@ impl Settings {
 
 fn seconds(variable: &'static str, text: &str, max: u64) -> Result<Duration, SettingsError> {
     let seconds = text.parse().ok().filter(|seconds| (1..=max).contains(seconds));
-    let problem = format!("{text:?} is no number of seconds from 1 to {max}");
+    let problem = format!("{text:?} is not a number of seconds from 1 to {max}");
     seconds.map(Duration::from_secs).ok_or(SettingsError::Unusable { variable, problem })
 }
 
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_unusable_or_unknown_is_named() {
+    fn missing_invalid_and_unknown_variables_are_named() {
         let with = |more: &[(&'static str, &'static str)]| settings(&[&COMPLETE[..], more].concat());
         assert_eq!(settings(&COMPLETE[1..]), Err(SettingsError::Transport));
         assert_eq!(with(&[(FILE_DIR, "mails")]), Err(SettingsError::Transport), "one of the two");
@@ -176,6 +176,6 @@ mod tests {
         assert_eq!(unknown, format!("{misspelt}: unknown variable; did you mean {FROM}?"));
         let injected =
             ["NOTIFICATIONS_SERVICE_HOST", "NOTIFICATIONS_PORT_8080_TCP_ADDR"].map(|name| (name, "10.0.0.7"));
-        assert!(with(&injected).is_ok(), "Kubernetes tells of a Service of the same name");
+        assert!(with(&injected).is_ok(), "Kubernetes injects these for a Service of the same name");
     }
 }

@@ -1,30 +1,30 @@
-//! What this service does with what it hears.
+//! The service's event handlers.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use envelope::Event;
 use events::{OrderCancelled, OrderConfirmed, OrderCreated, RefundIssued};
-use mesh::{Backoff, Failure, Handled, Kv, Policy, Received, Subscriber};
+use mesh::prelude::*;
 use uuid::Uuid;
 
 use crate::domain::{Decision, Heard, News, Notice, on};
 use crate::mail::Post;
 use crate::recipients;
 
-/// When an order is created, remember whose it is, and send what was held back for want of that.
+/// Records the customer of a new order, and sends the mails that were waiting for it.
 #[derive(Debug)]
 pub struct RememberCustomer(pub Arc<Post>);
 
-/// When an order is confirmed, write to its customer.
+/// Mails the customer when an order is confirmed.
 #[derive(Debug)]
 pub struct MailConfirmation(pub Arc<Post>);
 
-/// When an order is cancelled, write to its customer.
+/// Mails the customer when an order is cancelled.
 #[derive(Debug)]
 pub struct MailCancellation(pub Arc<Post>);
 
-/// When a customer has money back, write about it.
+/// Mails the customer when a payment is refunded.
 #[derive(Debug)]
 pub struct MailRefund(pub Arc<Post>);
 
@@ -38,7 +38,7 @@ impl Subscriber<Kv> for RememberCustomer {
 
     async fn handle(&self, kv: &mut Kv, received: Received<OrderCreated>) -> Result<Handled, Failure> {
         let order = received.event;
-        hear(&self.0, kv, order.order_id, Heard::Created(order.customer_id)).await
+        apply(&self.0, kv, order.order_id, Heard::Created(order.customer_id)).await
     }
 
     async fn probe(&self) -> anyhow::Result<()> {
@@ -56,7 +56,7 @@ impl Subscriber<Kv> for MailConfirmation {
 
     async fn handle(&self, kv: &mut Kv, received: Received<OrderConfirmed>) -> Result<Handled, Failure> {
         let order = received.event.order_id;
-        hear(&self.0, kv, order, notice(&received, order, News::Confirmed)).await
+        apply(&self.0, kv, order, notice(&received, order, News::Confirmed)).await
     }
 }
 
@@ -70,7 +70,7 @@ impl Subscriber<Kv> for MailCancellation {
 
     async fn handle(&self, kv: &mut Kv, received: Received<OrderCancelled>) -> Result<Handled, Failure> {
         let (order, reason) = (received.event.order_id, received.event.reason.clone());
-        hear(&self.0, kv, order, notice(&received, order, News::Cancelled { reason })).await
+        apply(&self.0, kv, order, notice(&received, order, News::Cancelled { reason })).await
     }
 }
 
@@ -84,12 +84,12 @@ impl Subscriber<Kv> for MailRefund {
 
     async fn handle(&self, kv: &mut Kv, received: Received<RefundIssued>) -> Result<Handled, Failure> {
         let (order, amount) = (received.event.order_id, received.event.amount);
-        hear(&self.0, kv, order, notice(&received, order, News::Refunded { amount })).await
+        apply(&self.0, kv, order, notice(&received, order, News::Refunded { amount })).await
     }
 }
 
-/// A mail server that refuses for now means minutes (greylisting) or a day (a full mailbox). Whoever sends mail is expected to
-/// come back for as long, in the end every hour or two (RFC 5321, 4.5.4.1).
+/// A temporary refusal can last minutes (greylisting) or a day (a full mailbox). Senders are expected to retry for that long,
+/// eventually every hour or two (RFC 5321, 4.5.4.1).
 fn policy(post: &Post) -> Policy {
     let backoff = Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(2 * 3_600) };
     Policy { attempts_max: 40, backoff, timeout: post.timeout() }
@@ -99,9 +99,9 @@ fn notice<E: Event>(received: &Received<E>, order_id: Uuid, news: News) -> Heard
     Heard::Notice(Notice { event_id: received.metadata.id, order_id, at: received.metadata.time, news })
 }
 
-async fn hear(post: &Post, kv: &Kv, order_id: Uuid, heard: Heard) -> Result<Handled, Failure> {
+async fn apply(post: &Post, kv: &Kv, order_id: Uuid, input: Heard) -> Result<Handled, Failure> {
     let known = recipients::of_order(kv, order_id).await?;
-    match on(known.value, heard) {
+    match on(known.value, input) {
         Decision::Send(customer, notice) => {
             post.send(customer, &notice).await?;
             Ok(Handled::Effect)
@@ -115,17 +115,17 @@ async fn hear(post: &Post, kv: &Kv, order_id: Uuid, heard: Heard) -> Result<Hand
             Ok(Handled::NoEffect("held_back"))
         }
         Decision::SendHeld(mut recipient) => {
-            // From here on nothing more is held back, so that nobody writes this entry but who sends.
+            // Once the customer is stored, no more mails are held back, so only the sending handler writes this entry.
             let mut revision = recipients::remember(kv, order_id, &recipient, known.revision).await?;
             while let (Some(customer), Some(notice)) = (recipient.customer_id, recipient.held.first()) {
                 post.release(customer, notice).await?;
                 recipient.held.remove(0);
-                // The mail is out, and must not go out again because the next one is refused or this cannot be written. Once the
-                // delivery is settled, nobody looks at what is still noted here.
+                // A failed write is only logged: the mail is sent, and must not be resent because this write fails or the next
+                // mail is refused. Once the delivery is settled, leftovers in the entry are not read again.
                 match recipients::remember(kv, order_id, &recipient, revision).await {
                     Ok(next) => revision = next,
                     Err(error) => {
-                        tracing::warn!(%error, order = %order_id, "a mail that went out is still noted as waiting");
+                        tracing::warn!(%error, order = %order_id, "a sent mail could not be removed from the held-back list");
                     }
                 }
             }
@@ -142,7 +142,7 @@ mod tests {
     use crate::settings::{Settings, Transport};
 
     #[test]
-    fn a_mail_that_is_refused_for_now_is_tried_for_a_day_at_least() {
+    fn a_temporary_refusal_is_retried_for_at_least_a_day() {
         let post = Post::new(Settings {
             transport: Transport::Files("mails".into()),
             from: "shop@shop.example".to_owned(),
@@ -152,7 +152,7 @@ mod tests {
         });
         let policy = policy(&post.unwrap());
         let waits: Duration = (1..policy.attempts_max).map(|failures| policy.backoff.delay(failures)).sum();
-        // Chance takes up to half of each.
+        // Jitter shortens each delay by up to half.
         assert!(waits / 2 >= Duration::from_secs(24 * 3_600), "{waits:?}");
     }
 }

@@ -1,12 +1,13 @@
-//! What time makes due: flows that did not end in time.
+//! Timers that cancel and count the orders whose flow has missed its deadline.
 
 use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::anyhow;
 use events::OrderCancelled;
+use mesh::prelude::*;
 use mesh::telemetry::metrics;
-use mesh::{Cause, Failure, Progress, Publishes, Timer, Tx, Verdict, publishes};
+use mesh::{Cause, Verdict};
 use uuid::Uuid;
 
 use crate::domain::Input;
@@ -17,15 +18,15 @@ use crate::store::{self, OverdueFlow};
 #[derive(Debug, Default)]
 pub struct OrderDeadline(Mutex<Failed>);
 
-/// Orders that could not be cancelled. They are passed over for a while: those that never can be would hold up all others.
+/// Orders whose cancellation failed. They are skipped for a while, so that one that always fails cannot block the others.
 #[derive(Debug, Default)]
 struct Failed {
     orders: HashSet<Uuid>,
-    /// How often nothing else was overdue since the first of them.
+    /// The number of idle ticks since the first failure.
     rests: u32,
 }
 
-/// After so many of them, failed orders have another try.
+/// Failed orders are retried after this many idle ticks.
 const RESTS: u32 = 60;
 
 impl Timer for OrderDeadline {
@@ -61,10 +62,10 @@ impl Failed {
     }
 }
 
-/// Cancels the order of a flow, unless it has ended.
+/// Cancels the order of an overdue flow, unless the order has already ended.
 pub(crate) async fn end(tx: &mut Tx, flow: &OverdueFlow) -> Result<(), Failure> {
     let OverdueFlow { order_id, created_event_id } = *flow;
-    // The root of the flow is the fact that created the order, and the flow is named by its order.
+    // The flow's root is the `OrderCreated` event, and its correlation id is the order id.
     tx.continue_flow(Cause { event_id: created_event_id, correlation_id: order_id, hops: 0 });
     let verdict = match settle(tx, order_id, Input::Deadline).await? {
         Settlement::Cancelled(_) => {
@@ -83,7 +84,7 @@ pub(crate) async fn end(tx: &mut Tx, flow: &OverdueFlow) -> Result<(), Failure> 
     Ok(())
 }
 
-/// A deadline that came too late is counted by itself, like a fact that changed nothing.
+/// Counts and logs the verdict. A deadline that fires after the order has ended counts as having no effect, as an event would.
 fn count(order_id: Uuid, verdict: &Verdict) {
     metrics::verdict(verdict.label(), OrderDeadline::NAME);
     tracing::info!(flow = %order_id, verdict = verdict.label(), detail = verdict.detail(), "the deadline has passed");

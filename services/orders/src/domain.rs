@@ -1,4 +1,4 @@
-//! What an order is and how it may change. Nothing here does I/O, tells the time or draws an id.
+//! Orders and their state transitions. Pure logic: no I/O, no clock and no id generation.
 
 mod order;
 mod placement;

@@ -1,14 +1,14 @@
-//! Takes orders and knows how each of them ends.
+//! The orders service: accepts orders and tracks each one until it is confirmed or cancelled.
 //!
-//! | hears | does | says |
+//! | Trigger | Action | Publishes |
 //! |---|---|---|
-//! | `POST /orders` | inserts the order as `pending`, opens its flow | `OrderCreated` |
-//! | `InventoryReserved` | `pending` to `confirmed` | `OrderConfirmed` |
-//! | `PaymentDeclined`, `RefundIssued` | `pending` to `cancelled` | `OrderCancelled` |
-//! | `POST /orders/{id}/cancel`, or the flow's deadline | `pending` to `cancelled` | `OrderCancelled` |
+//! | `POST /orders` | inserts the order as `pending` and opens its flow | `OrderCreated` |
+//! | `InventoryReserved` | confirms the pending order | `OrderConfirmed` |
+//! | `PaymentDeclined`, `RefundIssued` | cancels the pending order | `OrderCancelled` |
+//! | `POST /orders/{id}/cancel`, or the flow's deadline | cancels the pending order | `OrderCancelled` |
 //!
-//! Data flows one way: [`http`] or [`subscribers`], [`domain`] (which decides), [`store`], `tx.publish`, commit.
-//! `docs/services/orders.md` is the page for people.
+//! A request enters through [`http`] and an event through [`subscribers`]. [`domain`] decides, [`store`] writes the change, and
+//! `tx.publish` adds the resulting event to the same transaction. See `docs/services/orders.md`.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -26,12 +26,12 @@ pub mod subscribers;
 
 pub use settings::Settings;
 
-/// How often a replica looks for overdue flows: what a deadline is late by, at most.
+/// How often each replica polls for overdue flows, and so the most by which a deadline fires late.
 const DEADLINE_PERIOD: Duration = Duration::from_secs(1);
 /// How often a replica counts the flows that are past their deadline.
 const WATCH_PERIOD: Duration = Duration::from_secs(5);
 
-/// The service, ready to run.
+/// Builds the service with its subscribers, timers and routes.
 #[must_use]
 pub fn service(settings: Settings) -> Service {
     Service::new("orders", env!("CARGO_PKG_VERSION"), sqlx::migrate!())
@@ -48,10 +48,10 @@ pub fn service(settings: Settings) -> Service {
         .replay(replay::Requests(settings))
 }
 
-/// What the runtime ends with when it cannot be configured.
+/// The exit code for invalid configuration, the same as the runtime's.
 const USAGE: u8 = 2;
 
-/// The whole program: reads the command line and the environment, and runs the service until it is told to end.
+/// Reads the command line and the environment, then runs the service until shutdown.
 pub async fn run() -> ExitCode {
     match Settings::from_environment() {
         Ok(settings) => service(settings).main().await,

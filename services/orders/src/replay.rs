@@ -1,4 +1,5 @@
-//! How the requests and the deadline of an order are done again, in a replay or after a rollback. The handlers read nothing but the order itself.
+//! Re-executes an order's requests and its deadline, in a replay or after a database rollback. No state is exported, because
+//! the handlers read only the order itself.
 
 use events::{OrderCreated, OrderLine};
 use mesh::http::{NoBody, Operation};
@@ -18,7 +19,7 @@ impl Replay for Requests {
     async fn redo(&self, tx: &mut Tx, event: &StoredEvent) -> anyhow::Result<Redo> {
         let order_id = event.metadata().correlation_id;
         match (event.emitter(), event.decode::<OrderCreated>(), event.metadata().causation_id) {
-            // Any other id was not placed here, and production has no row for it either.
+            // An order with any other id was not placed by this operation, so production has no row for it either.
             (PlaceOrder::NAME, Some(created), None) if order_id == tx.derive_id("order") => {
                 PlaceOrder { flow_deadline: self.0.flow_deadline }.execute(tx, (), draft(&created)).await?.restore(tx);
             }
@@ -33,7 +34,7 @@ impl Replay for Requests {
     }
 }
 
-/// What the customer had sent.
+/// Reconstructs the request body from the event.
 fn draft(created: &OrderCreated) -> Draft {
     let line = |line: &OrderLine| DraftLine {
         sku: line.sku.as_str().to_owned(),

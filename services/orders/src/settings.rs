@@ -1,4 +1,4 @@
-//! What this service is told from outside, beside the runtime's `MESH_` variables.
+//! The service's own environment variables, in addition to the runtime's `MESH_` variables.
 
 use std::time::Duration;
 
@@ -7,26 +7,26 @@ use mesh::config::{ConfigError, unknown_settings};
 const PREFIX: &str = "ORDERS_";
 /// The variable that sets how long a flow may stay open.
 const FLOW_DEADLINE: &str = "ORDERS_FLOW_DEADLINE_SECONDS";
-/// How long a flow may stay open, unless it is set. Time in which NATS or a service is away counts, and an outage of some
-/// minutes is not to cancel every order that it catches.
+/// The default deadline of a flow. It keeps running while NATS or a service is unavailable, so it is long enough that an outage
+/// of a few minutes does not cancel every pending order.
 const FLOW_DEADLINE_DEFAULT: Duration = Duration::from_secs(60 * 60);
 /// Longest deadline: a week.
 const FLOW_DEADLINE_SECONDS_MAX: u64 = 7 * 24 * 60 * 60;
 
-/// The checked settings.
+/// The validated settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
     /// How long an order may stay pending before it is cancelled.
     pub flow_deadline: Duration,
 }
 
-/// A setting that cannot be used.
+/// An invalid setting.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
-    /// It is no number, or too large a one.
+    /// The deadline is not a number, or is out of range.
     #[error("{FLOW_DEADLINE} is {0:?}: it must be a number of seconds from 1 to {FLOW_DEADLINE_SECONDS_MAX}")]
     FlowDeadline(String),
-    /// Nothing reads it; almost always a typing mistake.
+    /// An unknown variable, almost always a typo.
     #[error("{0}")]
     Unknown(ConfigError),
 }
@@ -41,7 +41,7 @@ impl Settings {
     /// Reads the environment of the process.
     ///
     /// # Errors
-    /// When a variable is set to something that cannot be used, or nothing reads it.
+    /// When a variable is invalid or unknown.
     pub fn from_environment() -> Result<Self, SettingsError> {
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         Self::from_variables(std::env::vars_os().map(|(name, value)| (text(name), text(value))))
@@ -80,9 +80,9 @@ mod tests {
         }
     }
 
-    /// An operator reads it in two pages, and the chart of the shop sets it.
+    /// Two documentation pages state the default, and the shop's Helm chart sets it.
     #[test]
-    fn the_pages_and_the_chart_say_the_default() {
+    fn the_docs_and_the_chart_state_the_default() {
         let seconds = Settings::default().flow_deadline.as_secs();
         let page = include_str!("../../../docs/services/orders.md");
         let row = page.lines().find(|line| line.starts_with("| `ORDERS_FLOW_DEADLINE_SECONDS` |")).unwrap();
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_variable_is_named_and_one_of_kubernetes_passes() {
+    fn a_misspelt_variable_is_reported_and_kubernetes_ones_are_ignored() {
         let with = |name: &str| Settings::from_variables([(name.to_owned(), "600".to_owned())]);
         assert_eq!(with(FLOW_DEADLINE).unwrap().flow_deadline, Duration::from_secs(600));
         let error = with("ORDERS_FLOW_DEADLINE_SECS").unwrap_err().to_string();

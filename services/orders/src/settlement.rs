@@ -1,4 +1,4 @@
-//! The one way in which an order ends: lock, decide, store, say so.
+//! The only code path that ends an order: lock it, decide, store the result and publish the event.
 
 use anyhow::anyhow;
 use events::{OrderCancelled, OrderConfirmed};
@@ -8,23 +8,23 @@ use uuid::Uuid;
 use crate::domain::{Decision, Input, Kept, Order, Status, on};
 use crate::store;
 
-/// How the undoing of an order is counted.
+/// The name under which a cancellation is counted as a compensation.
 pub(crate) const COMPENSATION: &str = "cancel";
 
-/// What came of an input.
+/// The result of applying an input to an order.
 #[derive(Debug)]
 pub(crate) enum Settlement {
     /// The order is confirmed now.
     Confirmed,
     /// The order is cancelled now.
     Cancelled(Order),
-    /// The order had ended before and stays as it is.
+    /// The order had already ended and is unchanged.
     Kept(Order, Kept),
     /// There is no such order.
     Unknown(Uuid),
 }
 
-/// Lets `input` act on an order. What is decided is in [`on`].
+/// Applies `input` to an order, as decided by [`on`].
 pub(crate) async fn settle(tx: &mut Tx, order_id: Uuid, input: Input) -> anyhow::Result<Settlement> {
     let order = store::lock(tx, order_id).await?;
     let decision = on(order.as_ref().map(|order| &order.status), input);
@@ -45,13 +45,13 @@ pub(crate) async fn settle(tx: &mut Tx, order_id: Uuid, input: Input) -> anyhow:
     }
 }
 
-/// Lets a fact act on an order.
-pub(crate) async fn hear(tx: &mut Tx, order_id: Uuid, input: Input) -> Result<Handled, Failure> {
+/// Applies a consumed event to an order and maps the result to the handler's outcome.
+pub(crate) async fn apply(tx: &mut Tx, order_id: Uuid, input: Input) -> Result<Handled, Failure> {
     match settle(tx, order_id, input).await? {
         Settlement::Confirmed => Ok(Handled::Effect),
         Settlement::Cancelled(_) => Ok(Handled::Compensated(COMPENSATION)),
         Settlement::Kept(_, kept) => Ok(Handled::NoEffect(kept.as_str())),
-        // Perhaps a database that was set back is being caught up; if not, the attempts run out.
+        // The database may be recovering from a rollback, so retry. If the order never appears, the attempts run out.
         Settlement::Unknown(order_id) => Err(Failure::Retry(anyhow!("there is no order {order_id}"))),
     }
 }

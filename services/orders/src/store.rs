@@ -1,4 +1,4 @@
-//! The statements on the tables of this service. Functions take a connection, so that a transaction goes through them.
+//! The SQL of this service. Functions take a connection, so that callers can run them inside a transaction.
 
 mod flow;
 mod list;
@@ -18,8 +18,8 @@ pub(crate) use flow::is_backlogged;
 pub use flow::{OverdueFlow, close_flow, count_overdue, lock_overdue};
 pub use list::{Filter, list};
 
-/// Inserts a pending order and opens its flow, which is given up `within` from now by the clock of the database.
-/// `created_event_id` is the fact that tells others about the order.
+/// Inserts a pending order and opens its flow, with a deadline `within` from now by the database's clock. `created_event_id` is
+/// the id of its `OrderCreated` event.
 ///
 /// # Errors
 /// When the statement fails.
@@ -33,7 +33,7 @@ pub async fn insert(
     insert_at(connection, order_id, placement, created_event_id, within, None).await
 }
 
-/// As [`insert`]. With a time, the order was created then, and its deadline counts from then.
+/// Like [`insert`], but `time`, if given, is the creation time from which the deadline counts.
 pub(crate) async fn insert_at(
     connection: &mut PgConnection,
     order_id: Uuid,
@@ -81,16 +81,16 @@ pub(crate) async fn insert_at(
 /// Reads an order.
 ///
 /// # Errors
-/// When the statement fails or the row is no order.
+/// When the statement fails or the row is not a valid order.
 pub async fn find(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<Option<Order>> {
     let row = select_orders!("where order_id = $1", order_id).fetch_optional(connection).await?;
     row.map(OrderRow::into_order).transpose()
 }
 
-/// Reads an order and keeps others from changing it until the transaction ends.
+/// Reads an order and locks its row until the transaction ends.
 ///
 /// # Errors
-/// When the statement fails or the row is no order.
+/// When the statement fails or the row is not a valid order.
 pub async fn lock(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<Option<Order>> {
     let row = select_orders!("where order_id = $1 for update", order_id).fetch_optional(connection).await?;
     row.map(OrderRow::into_order).transpose()
@@ -104,7 +104,7 @@ pub async fn settle(connection: &mut PgConnection, order: Order, status: Status)
     settle_at(connection, order, status, None).await
 }
 
-/// As [`settle`]. With a time, the order ended then.
+/// Like [`settle`], but `time`, if given, is recorded as the time at which the order ended.
 pub(crate) async fn settle_at(
     connection: &mut PgConnection,
     order: Order,

@@ -1,4 +1,4 @@
-//! What this service does about the facts that it hears: one file per reaction.
+//! The service's event handlers, one per file.
 
 mod cancel_declined_order;
 mod cancel_refunded_order;

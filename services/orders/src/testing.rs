@@ -1,4 +1,4 @@
-//! What the tests of this crate share.
+//! Shared test helpers.
 
 use axum::Router;
 use mesh::testing::TestBed;
@@ -15,7 +15,7 @@ pub(crate) async fn database() -> TestDatabase {
     testkit::database("orders", prepare).await.unwrap()
 }
 
-/// The service over a database of its own, without a broker.
+/// The service on its own database, without a broker.
 pub(crate) async fn bed() -> (TestDatabase, TestBed) {
     let database = database().await;
     let bed = TestBed::new(service(Settings::default()), database.pool().clone());

@@ -7,27 +7,27 @@ use mesh::http::Operation;
 use crate::http::{CancelOrder, PlaceOrder};
 use crate::{Settings, deadline, service};
 
-/// What the code hears and acts on is what the catalogue tells the rest of the world.
+/// The subscribers and actions in the code match the service's catalogue entry.
 #[test]
-fn the_service_is_what_its_catalogue_entry_says() {
+fn the_service_matches_its_catalogue_entry() {
     let entry = catalogue::service("orders").unwrap();
     let description = service(Settings::default()).description();
-    let hears = description["subscribers"].as_array().unwrap().iter().map(|subscriber| {
-        let text = |member: &str| subscriber[member].as_str().unwrap().to_owned();
+    let consumed = description["subscribers"].as_array().unwrap().iter().map(|subscriber| {
+        let text = |field: &str| subscriber[field].as_str().unwrap().to_owned();
         (text("name"), text("hears"))
     });
     let declared = entry.reactions.iter().flat_map(|reaction| {
         reaction.majors.iter().map(|major| (reaction.subscriber.clone(), format!("{}.v{major}", reaction.on)))
     });
-    assert_eq!(hears.collect::<BTreeSet<_>>(), declared.collect());
+    assert_eq!(consumed.collect::<BTreeSet<_>>(), declared.collect());
 
     let acts = BTreeSet::from([PlaceOrder::NAME, CancelOrder::NAME, deadline::OrderDeadline::NAME]);
     assert_eq!(acts, entry.actions.iter().map(|action| action.name.as_str()).collect());
 }
 
-/// The page for people tells of every reaction what it hears and what it may say.
+/// The service's documentation page lists the events that each handler consumes and may publish.
 #[test]
-fn the_page_says_what_the_catalogue_says() {
+fn the_docs_page_matches_the_catalogue() {
     let entry = catalogue::service("orders").unwrap();
     let page = include_str!("../../../docs/services/orders.md");
     let actions = entry.actions.iter().map(|action| (&action.name, None, &action.emits));
@@ -35,10 +35,13 @@ fn the_page_says_what_the_catalogue_says() {
     for (name, on, emits) in actions.chain(reactions) {
         let row = page.lines().find(|line| line.starts_with('|') && line.contains(&format!("(`{name}`)")));
         let cells: Vec<&str> = row.unwrap_or_else(|| panic!("no row for {name}")).split('|').collect();
-        let (hears, says) = (code_words(cells[1]), code_words(cells[3]));
-        assert!(on.is_none_or(|fact| hears.contains(&rust_name(fact).as_str())), "{name}: {hears:?}");
-        let emits: BTreeSet<String> = emits.iter().map(|fact| rust_name(fact)).collect();
-        assert!(says.iter().copied().eq(emits.iter()), "{name} may say {emits:?}, the page tells of {says:?}");
+        let (consumed, documented) = (code_words(cells[1]), code_words(cells[3]));
+        assert!(on.is_none_or(|event| consumed.contains(&rust_name(event).as_str())), "{name}: {consumed:?}");
+        let emits: BTreeSet<String> = emits.iter().map(|event| rust_name(event)).collect();
+        assert!(
+            documented.iter().copied().eq(emits.iter()),
+            "{name} may publish {emits:?}, but the page lists {documented:?}"
+        );
     }
 }
 
@@ -47,8 +50,8 @@ fn code_words(cell: &str) -> BTreeSet<&str> {
     cell.split('`').skip(1).step_by(2).collect()
 }
 
-/// `orders.order_created` is `OrderCreated`.
-fn rust_name(fact: &str) -> String {
-    let words = fact.rsplit('.').next().unwrap_or_default().split('_');
+/// Converts `orders.order_created` to `OrderCreated`.
+fn rust_name(event: &str) -> String {
+    let words = event.rsplit('.').next().unwrap_or_default().split('_');
     words.map(|word| format!("{}{}", word[..1].to_uppercase(), &word[1..])).collect()
 }

@@ -1,4 +1,4 @@
-//! What an account and a payment are and how they may change. Nothing here does I/O, tells the time or draws an id.
+//! Accounts, payments and their state transitions. Pure logic: no I/O, no clock and no id generation.
 
 mod account;
 mod payment;

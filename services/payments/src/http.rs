@@ -15,7 +15,7 @@ use utoipa::OpenApi;
 pub use deposit::Deposit;
 pub use open_account::OpenAccount;
 
-/// The token of those who may open accounts and make deposits; without it everybody may.
+/// The bearer token required to open accounts and make deposits. If it is not set, these routes are open to all.
 #[must_use]
 pub fn token() -> BearerToken {
     BearerToken::from_environment("PAYMENTS_API_TOKEN")

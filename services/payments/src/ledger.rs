@@ -1,7 +1,6 @@
-//! The accounts: one stream of entries each, folded on every load.
+//! Event-sourced accounts: each is a stream of ledger entries, folded on every load.
 //!
-//! The balance is stored nowhere but in the entries. A snapshot only shortens a load; without it the same account comes
-//! out.
+//! The entries are the only source of the balance. A snapshot speeds up a load but never changes its result.
 
 mod entries;
 mod snapshot;
@@ -17,11 +16,11 @@ pub use entries::{Recorded, entries};
 /// Reads an account.
 ///
 /// # Errors
-/// When a statement fails or the stored entries cannot follow each other.
+/// When a statement fails or the stored entries are not a valid sequence.
 pub async fn load(connection: &mut PgConnection, customer_id: Uuid) -> sqlx::Result<Option<Account>> {
     let stream_id = stream_id(customer_id);
     let snapshot = snapshot::find(connection, &stream_id, customer_id).await?;
-    // Read after the snapshot, in a statement of its own: what is newer is seen or not, nothing can be missing between.
+    // Read after the snapshot, in a separate statement: concurrent entries may or may not be seen, but there is no gap.
     let rows = sqlx::query_as!(
         EntryRow,
         r#"
@@ -43,26 +42,26 @@ pub async fn load(connection: &mut PgConnection, customer_id: Uuid) -> sqlx::Res
     })
 }
 
-/// Reads an account and makes the other writers of it wait until the transaction ends.
+/// Reads an account and makes its other writers wait until the transaction ends.
 ///
-/// Only a courtesy: a busy account costs its writers waiting and not retries. What keeps them apart is the primary key,
-/// see [`append`].
+/// The lock is only an optimisation: writers of a busy account wait instead of retrying. Correctness comes from the primary
+/// key; see [`append`].
 ///
 /// # Errors
 /// Those of [`load`].
 pub async fn load_for_update(connection: &mut PgConnection, customer_id: Uuid) -> sqlx::Result<Option<Account>> {
-    // A statement of its own: the load must begin after the wait to see what the writer before has committed.
+    // A separate statement: the load must start after the wait, to see the previous writer's commit.
     sqlx::query!("select pg_advisory_xact_lock(hashtextextended($1, 0))", stream_id(customer_id))
         .execute(&mut *connection)
         .await?;
     load(connection, customer_id).await
 }
 
-/// Appends an entry to the account that `before` is the newest state of; none for its first entry.
+/// Appends an entry to an account. `before` is its latest state, or `None` for the first entry.
 ///
 /// # Errors
-/// A unique violation when another writer has appended to the same state: start over from a fresh read. Otherwise when a
-/// statement fails or the entry cannot follow.
+/// A unique violation when another writer has appended to the same state: retry from a fresh read. Also when a statement fails
+/// or the entry is invalid in that state.
 pub async fn append(
     connection: &mut PgConnection,
     customer_id: Uuid,

@@ -1,13 +1,13 @@
-//! Holds the customers' accounts and charges them for their orders.
+//! The payments service: holds customer accounts, charges them for orders and issues refunds.
 //!
-//! | hears | does | says |
+//! | Consumes | Action | Publishes |
 //! |---|---|---|
-//! | `OrderCreated` | debits the customer's account, or finds that it cannot | `PaymentProcessed` or `PaymentDeclined` |
-//! | `InventoryFailed` | credits the account back, once, as a new entry | `RefundIssued` |
-//! | `OrderCancelled` | refunds if it charged; leaves a tombstone if it has not | `RefundIssued` or nothing |
+//! | `OrderCreated` | debits the customer's account, or declines the payment | `PaymentProcessed` or `PaymentDeclined` |
+//! | `InventoryFailed` | refunds the charge once, as a new ledger entry | `RefundIssued` |
+//! | `OrderCancelled` | refunds the charge, or leaves a tombstone that blocks a later one | `RefundIssued` or nothing |
 //!
-//! Data flows one way: [`http`] or [`subscribers`], [`domain`] (which decides), [`ledger`] and [`store`], `tx.publish`,
-//! commit. `docs/services/payments.md` is the page for people.
+//! A request enters through [`http`] and an event through [`subscribers`]. [`domain`] decides, [`ledger`] and [`store`] write
+//! the change, and `tx.publish` adds the resulting event to the same transaction. See `docs/services/payments.md`.
 
 use std::process::ExitCode;
 
@@ -21,7 +21,7 @@ mod settlement;
 pub mod store;
 pub mod subscribers;
 
-/// The service, ready to run.
+/// Builds the service with its subscribers and routes.
 #[must_use]
 pub fn service() -> Service {
     Service::new("payments", env!("CARGO_PKG_VERSION"), sqlx::migrate!())
@@ -33,10 +33,10 @@ pub fn service() -> Service {
         .replay(replay::Balances)
 }
 
-/// What the runtime ends with when it cannot be configured.
+/// The exit code for invalid configuration, the same as the runtime's.
 const USAGE: u8 = 2;
 
-/// The whole program: reads the command line and the environment, and runs the service until it is told to end.
+/// Reads the command line and the environment, then runs the service until shutdown.
 pub async fn run() -> ExitCode {
     if let Err(error) = http::token().check() {
         eprintln!("payments: {error}");

@@ -1,4 +1,4 @@
-//! What a replay needs of payments: the customer's balance at the moment of the charge.
+//! Exports and imports the state that a replay needs: the customer's balance at the time of the charge.
 
 use anyhow::ensure;
 use events::{DeclineReason, Money, OrderCreated, PaymentDeclined, PaymentProcessed};
@@ -33,7 +33,7 @@ impl Replay for Balances {
             Some(seen) => seen.balance,
             None => {
                 ensure!(!flow.iter().any(is_decided_by_the_balance), "an earlier release did not record the balance");
-                // Nothing has read it yet, so this is what a redrive would read.
+                // No handler has read the balance for this order yet, so export the current one, which a redrive would read.
                 ledger::load(db, customer_id).await?.map(|account| account.balance)
             }
         };
@@ -51,7 +51,7 @@ impl Replay for Balances {
             Some(account) => account,
             None => ledger::append(db, customer_id, None, &Entry::Opened { balance: money(0) }).await?,
         };
-        // The ledger only grows, so one more entry makes up the difference.
+        // The ledger is append-only, so one more entry makes up the difference.
         let entry = match balance.minor - account.balance.minor {
             0 => return Ok(()),
             more @ 1.. => Entry::Deposited { amount: money(more) },

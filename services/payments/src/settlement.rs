@@ -1,4 +1,5 @@
-//! The one way in which money moves for an order: lock, decide, write the entry, remember it, say so.
+//! The only code path that moves money for an order: lock, decide, append the ledger entry, record the payment and publish the
+//! event.
 
 use anyhow::Context;
 use events::{DeclineReason, PaymentDeclined, PaymentProcessed, RefundIssued, RefundReason};
@@ -8,14 +9,14 @@ use uuid::Uuid;
 use crate::domain::{Bill, Charge, Decision, Input, on};
 use crate::{ledger, store};
 
-/// Lets a fact act on the payment of an order. What is decided is in [`on`].
-pub(crate) async fn hear(tx: &mut Tx, order_id: Uuid, input: Input) -> Result<Handled, Failure> {
+/// Applies a consumed event to an order's payment, as decided by [`on`].
+pub(crate) async fn apply(tx: &mut Tx, order_id: Uuid, input: Input) -> Result<Handled, Failure> {
     let payment = store::lock(tx, order_id).await?;
     match on(payment.as_ref(), input) {
         Decision::Charge(bill) => charge_or_decline(tx, order_id, bill).await,
         Decision::Decline(bill, reason) => {
             store::decline_blocked(tx, order_id).await?;
-            say_declined(tx, order_id, bill, reason)
+            publish_declined(tx, order_id, bill, reason)
         }
         Decision::Refund(charge, reason) => refund(tx, order_id, charge, reason).await,
         Decision::Block => {
@@ -41,12 +42,12 @@ async fn charge_or_decline(tx: &mut Tx, order_id: Uuid, bill: Bill) -> Result<Ha
         }
         Err(reason) => {
             store::insert_decided(tx, order_id, None, seen).await?;
-            say_declined(tx, order_id, bill, reason)
+            publish_declined(tx, order_id, bill, reason)
         }
     }
 }
 
-fn say_declined(tx: &mut Tx, order_id: Uuid, bill: Bill, reason: DeclineReason) -> Result<Handled, Failure> {
+fn publish_declined(tx: &mut Tx, order_id: Uuid, bill: Bill, reason: DeclineReason) -> Result<Handled, Failure> {
     let Bill { customer_id, amount } = bill;
     tx.publish(&PaymentDeclined { order_id, customer_id, amount, reason })?;
     Ok(Handled::Effect)

@@ -1,4 +1,4 @@
-//! What was done about each order: the statements on `payment`.
+//! The SQL for the `payment` table, which holds each order's payment state.
 
 mod row;
 
@@ -11,10 +11,10 @@ use uuid::Uuid;
 use crate::domain::{Bill, Charge, Payment};
 use row::PaymentRow;
 
-/// Reads what was done about an order and keeps others from changing it until the transaction ends.
+/// Reads an order's payment and locks its row until the transaction ends.
 ///
 /// # Errors
-/// When the statement fails or the row is no payment.
+/// When the statement fails or the row is not a valid payment.
 pub async fn lock(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<Option<Payment>> {
     let row = sqlx::query_as!(
         PaymentRow,
@@ -31,16 +31,16 @@ pub async fn lock(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result
     row.map(PaymentRow::into_payment).transpose()
 }
 
-/// Remembers that an order was charged.
+/// Records that an order was charged.
 ///
 /// # Errors
-/// A unique violation when something was decided about the order at the same time: start over from a fresh read.
-/// Otherwise when the statement fails.
+/// A unique violation when a concurrent transaction recorded a payment for the order: retry from a fresh read. Also when the
+/// statement fails.
 pub async fn insert_charged(connection: &mut PgConnection, order_id: Uuid, charge: &Charge) -> sqlx::Result<()> {
     insert_decided(connection, order_id, Some(charge), None).await
 }
 
-/// Remembers that an order of which nothing was known is declined.
+/// Records a decline for an order that has no payment row yet.
 ///
 /// # Errors
 /// Those of [`insert_charged`].
@@ -48,14 +48,14 @@ pub async fn insert_declined(connection: &mut PgConnection, order_id: Uuid) -> s
     insert_decided(connection, order_id, None, None).await
 }
 
-/// The account as a charge or a decline found it. Only a capture reads it.
+/// The account's state when the charge was decided. Only a capture reads it.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct AccountSeen {
     /// None for a customer without an account.
     pub(crate) balance: Option<Money>,
 }
 
-/// Remembers a charge, or without one a decline, and what it was decided by.
+/// Records a charge, or a decline if `charge` is `None`, with the account state that the decision was based on.
 pub(crate) async fn insert_decided(
     connection: &mut PgConnection,
     order_id: Uuid,
@@ -82,7 +82,7 @@ pub(crate) async fn insert_decided(
     Ok(())
 }
 
-/// What the payment of an order was decided by, if that was recorded.
+/// The account state that an order's payment was decided on, if it was recorded.
 pub(crate) async fn account_seen(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<Option<AccountSeen>> {
     let seen = sqlx::query_scalar!(
         r#"select account_seen as "seen: Json<AccountSeen>" from payment where order_id = $1"#,
@@ -91,7 +91,7 @@ pub(crate) async fn account_seen(connection: &mut PgConnection, order_id: Uuid) 
     Ok(seen.fetch_optional(connection).await?.flatten().map(|Json(seen)| seen))
 }
 
-/// Leaves the tombstone of an order of which nothing was known.
+/// Inserts a tombstone for an order that has no payment row yet.
 ///
 /// # Errors
 /// Those of [`insert_charged`].
@@ -100,7 +100,7 @@ pub async fn insert_blocked(connection: &mut PgConnection, order_id: Uuid) -> sq
     Ok(())
 }
 
-/// Remembers that a blocked order has asked for its charge and was declined.
+/// Records that the charge of a blocked order was requested and declined.
 ///
 /// # Errors
 /// When the statement fails; [`sqlx::Error::RowNotFound`] when the order is not blocked.
@@ -118,10 +118,10 @@ pub async fn decline_blocked(connection: &mut PgConnection, order_id: Uuid) -> s
     changed_one(done.rows_affected())
 }
 
-/// Remembers that exactly this charge was given back.
+/// Records the refund of the charge `payment_id`.
 ///
 /// # Errors
-/// When the statement fails; [`sqlx::Error::RowNotFound`] when the order is not charged so.
+/// When the statement fails; [`sqlx::Error::RowNotFound`] when the order has no such unrefunded charge.
 pub async fn refund(
     connection: &mut PgConnection,
     order_id: Uuid,

@@ -1,4 +1,4 @@
-//! What the tests of this crate share.
+//! Shared test helpers.
 
 use axum::Router;
 use events::{Currency, Money};
@@ -15,11 +15,9 @@ pub(crate) async fn database() -> TestDatabase {
     testkit::database("payments", prepare).await.unwrap()
 }
 
-/// The service over a database of its own, without a broker.
+/// The service on its own database, without a broker.
 pub(crate) async fn bed() -> (TestDatabase, TestBed) {
-    let database = database().await;
-    let bed = TestBed::new(service(), database.pool().clone());
-    (database, bed)
+    TestBed::start(service()).await.unwrap()
 }
 
 pub(crate) fn euros(minor: i64) -> Money {

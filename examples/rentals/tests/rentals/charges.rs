@@ -1,4 +1,4 @@
-//! Every booking has one charge or none, and is refunded if it is cancelled: whatever the gateway does, and wherever `cards` dies.
+//! A booking is charged at most once and refunded if cancelled, however the gateway fails and wherever `cards` is killed.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::{Bookings, PATIENCE, count, http, until_count};
 const BOOKINGS: &str = env!("CARGO_BIN_EXE_bookings");
 const CARDS: &str = env!("CARGO_BIN_EXE_cards");
 
-/// Before the call; after it; and at each step from the record of its result to the publication of its event.
+/// Failpoints: before the call, after it, and at each step from recording its result to publishing its event.
 const STEPS: [&str; 6] = [
     "consume.after_receive",
     "consume.after_inbox_insert",
@@ -59,7 +59,7 @@ impl World {
         ChildProcess::spawn(program.env("CARDS_GATEWAY_URL", &self.gateway.url).env("MESH_FAILPOINT", faults)).unwrap()
     }
 
-    /// Waits until every event is handled, and compares the gateway's books with the application's.
+    /// Waits until every event is handled, and compares the gateway's records with the application's.
     async fn check(self) {
         let (bookings, cards) = (self.of_bookings.pool(), self.of_cards.pool());
         until_count(bookings, "select count(*) from booking where state = 'pending'", 0).await;

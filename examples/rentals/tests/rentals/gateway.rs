@@ -26,7 +26,7 @@ pub(crate) const DECLINED: u32 = 500;
 /// Charges the card, and answers nothing until the test releases the booking. The same goes for its refund.
 pub(crate) const HELD: u32 = 600;
 
-/// What the gateway has seen of one booking.
+/// The gateway's records for one booking.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Account {
     pub(crate) requests: usize,

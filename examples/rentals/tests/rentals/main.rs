@@ -1,4 +1,4 @@
-//! The example as processes on real servers, against a payment gateway of the tests.
+//! Runs the example as processes on real servers, against a mock payment gateway.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 mod charges;
@@ -12,7 +12,7 @@ use sqlx::PgPool;
 use testkit::wait;
 use uuid::Uuid;
 
-/// A test that needs it has failed.
+/// The timeout of every wait; only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// The client of the application `bookings`.
@@ -25,7 +25,7 @@ impl Bookings {
         assert_eq!(response.status(), 201);
     }
 
-    /// False when the booking was decided before.
+    /// Cancels a booking. Returns false if it was no longer pending.
     async fn cancel(&self, booking_id: Uuid) -> bool {
         let response = http().post(format!("{}/bookings/{booking_id}/cancel", self.0)).send().await.unwrap();
         assert!([204, 409].contains(&response.status().as_u16()), "{response:?}");

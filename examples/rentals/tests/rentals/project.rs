@@ -1,4 +1,4 @@
-//! The whole project under `meshctl dev`: the tools see the application and the service in Python like any other.
+//! Runs the whole project under `meshctl dev`: the tools treat the application and the Python service like any other.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -74,7 +74,7 @@ impl Dev {
         printed
     }
 
-    /// Kills the service in Python (0) or its relay (1). `dev` starts it again.
+    /// Kills the Python service (0) or its relay (1). `dev` restarts it.
     fn kill(&self, which: usize) {
         let pid = self.record()["services"]["receipts"][which]["pid"].as_i64().unwrap();
         kill_process(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap(), Signal::KILL).unwrap();
@@ -87,7 +87,7 @@ impl Dev {
 
 impl Drop for Dev {
     fn drop(&mut self) {
-        // For root, the data of PostgreSQL is where its account may go.
+        // Under root, PostgreSQL's data lives in a separate directory that its account can access.
         if let Ok(elsewhere) = fs::read_link(self.home.join("state/postgres")) {
             let _ = fs::remove_dir_all(elsewhere);
         }
@@ -118,7 +118,7 @@ async fn the_tools_see_every_service_and_the_one_in_python_survives_kills() {
     kill_at_each_step(&dev, &bookings, &receipts).await;
     until_count(&receipts, "select count(distinct booking_id) from receipt", 3).await;
     until_count(&receipts, "select count(*) from mesh.outbox_sent where event_type like '%.receipt_issued.%'", 3).await;
-    // Only then has the event of booking 1 come a second time.
+    // Once everything is acknowledged, the event of booking 1 has been redelivered.
     until_acknowledged(&dev).await;
     assert_eq!(count(&receipts, "select count(*) from receipt").await, 3);
     for booking in [Uuid::from_u128(1), Uuid::from_u128(2), waiting] {
@@ -150,7 +150,7 @@ async fn the_expiry_is_expected(dev: &Dev, booking: Uuid) {
     observed.await.unwrap();
 }
 
-/// Booking 1 dies between its commit and its acknowledgement, and 2 inside its transaction, together with the relay.
+/// Kills the service between commit and ack for booking 1, and inside the transaction, along with the relay, for booking 2.
 async fn kill_at_each_step(dev: &Dev, bookings: &Bookings, receipts: &PgPool) {
     let armed = dev.home.join("kill");
     fs::write(&armed, "").unwrap();
@@ -159,7 +159,7 @@ async fn kill_at_each_step(dev: &Dev, bookings: &Bookings, receipts: &PgPool) {
     killed.await.unwrap();
     assert_eq!(count(receipts, "select count(*) from receipt").await, 2);
 
-    // Its claim and its receipt are written by the time that it waits to publish.
+    // The handler has written its inbox claim and its receipt by the time it blocks on this lock to publish.
     let mut lock = receipts.begin().await.unwrap();
     let key = sqlx::query("insert into mesh.key_version (partition_key, version) values ($1, 0)");
     key.bind(Uuid::from_u128(2).to_string()).execute(&mut *lock).await.unwrap();

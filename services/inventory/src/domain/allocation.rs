@@ -1,4 +1,4 @@
-//! Whether the stock can serve a demand: every line, or none.
+//! Decides whether the stock covers a demand. Allocation is all or nothing.
 
 use std::collections::BTreeMap;
 
@@ -6,19 +6,19 @@ use events::{FailureReason, Shortage, Sku};
 
 use super::{Demand, Stock};
 
-/// Why nothing is set aside.
+/// Why nothing can be reserved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// `unknown_sku` when a SKU is not kept at all, `out_of_stock` when there is too little.
+    /// `unknown_sku` when a SKU is not stocked at all, `out_of_stock` when there is too little.
     pub reason: FailureReason,
     /// Every line that could not be served, in SKU order.
     pub shortages: Vec<Shortage>,
 }
 
-/// Checks every line against `stock`, which holds what is kept of the demanded SKUs.
+/// Checks every line against `stock`, which holds the demanded SKUs that are known.
 ///
 /// # Errors
-/// Everything that is missing.
+/// A refusal that lists every shortage.
 pub fn allocate(demand: &Demand, stock: &[Stock]) -> Result<(), Refusal> {
     let available: BTreeMap<&Sku, i64> = stock.iter().map(|stock| (&stock.sku, stock.available())).collect();
     let mut reason = FailureReason::OutOfStock;
@@ -30,7 +30,7 @@ pub fn allocate(demand: &Demand, stock: &[Stock]) -> Result<(), Refusal> {
         }
         let missing = i64::from(line.quantity) - available.unwrap_or(0);
         if missing > 0 {
-            // What is available is never negative, so that no more is missing than was requested.
+            // Available stock is never negative, so the missing quantity never exceeds the requested one.
             let missing = u32::try_from(missing).unwrap_or(line.quantity);
             shortages.push(Shortage { sku: line.sku.clone(), requested: line.quantity, missing });
         }

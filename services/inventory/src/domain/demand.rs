@@ -1,12 +1,12 @@
-//! What one order asks of the stock.
+//! The quantities that one order requests from the stock.
 
 use std::collections::BTreeMap;
 
 use events::{OrderLine, Sku, StockLine};
 use serde::{Deserialize, Serialize};
 
-/// The lines of one order: one per SKU, in SKU order. Whoever locks stock does it in this order, so that two orders never
-/// wait for each other.
+/// The lines of one order: one per SKU, sorted by SKU. Stock rows are always locked in this order, so that two orders cannot
+/// deadlock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Demand(Vec<Line>);
@@ -14,31 +14,31 @@ pub struct Demand(Vec<Line>);
 /// A quantity of one SKU.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {
-    /// What.
+    /// The SKU.
     pub sku: Sku,
-    /// How many pieces; above zero.
+    /// The number of units; above zero.
     pub quantity: u32,
 }
 
-/// Lines that no stock can serve.
+/// Why the lines of an order are not a valid demand.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DemandError {
-    /// Nothing is ordered.
+    /// The order has no lines.
     #[error("an order without lines")]
     Empty,
-    /// No piece is ordered.
+    /// A line has a quantity of zero.
     #[error("a line of zero pieces of {0}")]
     NoPieces(Sku),
-    /// More pieces than a quantity can say.
+    /// The total quantity of a SKU overflows `u32`.
     #[error("more than 4294967295 pieces of {0}")]
     TooMany(Sku),
 }
 
 impl Demand {
-    /// The demand of an order. Several lines of one SKU are one demand for their sum.
+    /// The demand of an order. Lines with the same SKU are summed.
     ///
     /// # Errors
-    /// When the lines are none that an order may have.
+    /// When there are no lines, or a quantity is zero or too large.
     pub fn of(lines: &[OrderLine]) -> Result<Self, DemandError> {
         let mut sums: BTreeMap<&Sku, u32> = BTreeMap::new();
         for OrderLine { sku, quantity, .. } in lines {
@@ -60,7 +60,7 @@ impl Demand {
         &self.0
     }
 
-    /// The lines as facts say them.
+    /// The lines in the form that events carry.
     #[must_use]
     pub fn to_fact(&self) -> Vec<StockLine> {
         self.0.iter().map(|line| StockLine { sku: line.sku.clone(), quantity: line.quantity }).collect()

@@ -1,5 +1,5 @@
-//! Every state of a reservation against everything that can happen to it. `docs/services/inventory.md` holds the same
-//! table; a test compares the two.
+//! The reservation state machine: a decision for every state and input. A test compares it with the table in
+//! `docs/services/inventory.md`.
 
 use std::fmt;
 
@@ -7,38 +7,38 @@ use uuid::Uuid;
 
 use super::Demand;
 
-/// What inventory knows and has done about one order.
+/// The reservation state of one order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reservation {
     /// The order is known, its payment is not.
     Noted(Demand),
     /// The payment is known, the order's lines are not.
     Paid,
-    /// Every line is set aside.
+    /// Every line is reserved.
     Reserved(Held),
-    /// Nothing is set aside, nothing will be, and that was said.
+    /// Nothing is reserved or will be; `InventoryFailed` was published.
     Failed,
-    /// What was set aside is free again.
+    /// The reserved stock was released.
     Released,
-    /// A tombstone: the order was cancelled before its stock was set aside, and no payment is known.
+    /// A tombstone: the order was cancelled before its stock was reserved, and no payment is known.
     Cancelled,
-    /// A tombstone like [`Reservation::Cancelled`], but the payment is known and still waits for its answer.
+    /// A tombstone like [`Reservation::Cancelled`], but the payment is known and `InventoryFailed` is still to be published.
     CancelledPaid,
 }
 
-/// What is set aside for one order.
+/// The stock that is reserved for one order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Held {
-    /// Names the reservation.
+    /// The id of the reservation.
     pub reservation_id: Uuid,
-    /// What is set aside.
+    /// The reserved lines.
     pub demand: Demand,
 }
 
-/// What can move a reservation.
+/// An event that can change a reservation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
-    /// An order exists and asks for these lines.
+    /// An order was placed with these lines.
     OrderCreated(Demand),
     /// The order is paid.
     PaymentProcessed,
@@ -46,22 +46,22 @@ pub enum Input {
     OrderCancelled,
 }
 
-/// What to do about it.
+/// The action to take for an input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
-    /// Remember the lines and wait for the payment.
+    /// Record the lines and wait for the payment.
     Note(Demand),
-    /// Remember the payment and wait for the lines.
+    /// Record the payment and wait for the lines.
     AwaitOrder,
-    /// Ask the stock; set aside every line or none, and say which.
+    /// Reserve all lines or none, and publish `InventoryReserved` or `InventoryFailed`.
     Reserve(Demand),
-    /// Set nothing aside and say so: the order is cancelled.
+    /// Publish `InventoryFailed` without reserving, because the order is cancelled.
     Refuse,
-    /// Free exactly what is held and say so.
+    /// Release exactly the reserved stock and publish `InventoryReleased`.
     Release(Held),
-    /// Leave a tombstone: a payment that comes later is refused.
+    /// Leave a tombstone, so that the reservation fails if the payment arrives later.
     Block,
-    /// Leave a tombstone: the payment that is known is refused when the order comes.
+    /// Leave a tombstone for a paid order, so that the reservation fails when `OrderCreated` arrives.
     BlockPaid,
     /// Change nothing.
     Keep(Kept),
@@ -70,23 +70,23 @@ pub enum Decision {
 /// Why an input changes nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kept {
-    /// The lines are remembered.
+    /// The lines are already recorded.
     AlreadyNoted,
-    /// The payment is remembered.
+    /// The payment is already recorded.
     AlreadyPaid,
-    /// The lines were set aside before.
+    /// The lines are already reserved.
     AlreadyReserved,
-    /// The reservation failed before.
+    /// The reservation has already failed.
     AlreadyFailed,
-    /// The lines were freed before.
+    /// The lines are already released.
     AlreadyReleased,
-    /// The tombstone is there.
+    /// The tombstone already exists.
     AlreadyCancelled,
-    /// There is nothing to free.
+    /// There is nothing to release.
     NothingReserved,
 }
 
-/// Decides. `reservation` is none when nothing is known about the order.
+/// Decides how to handle `input`. `reservation` is `None` for an unknown order.
 #[must_use]
 pub fn on(reservation: Option<&Reservation>, input: &Input) -> Decision {
     use Input::{OrderCancelled, OrderCreated, PaymentProcessed};

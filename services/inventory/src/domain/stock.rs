@@ -3,23 +3,23 @@
 use events::Sku;
 use serde::{Deserialize, Serialize};
 
-/// Most pieces on hand.
+/// The maximum number of units on hand.
 pub const ON_HAND_MAX: i64 = 1_000_000_000;
 
-/// How much there is of one SKU.
+/// The stock level of one SKU.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stock {
-    /// What.
+    /// The SKU.
     pub sku: Sku,
-    /// Pieces in the house, the reserved ones included.
+    /// The units in the warehouse, including reserved ones.
     pub on_hand: i64,
-    /// Pieces that are set aside for orders; 0 to `on_hand`.
+    /// The units that are reserved for orders; 0 to `on_hand`.
     pub reserved: i64,
     /// Number of changes, the first count included.
     pub version: i64,
 }
 
-/// The stock of one SKU as a reservation found it.
+/// The stock of one SKU at the time when a reservation was decided.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Level {
     pub(crate) sku: Sku,
@@ -39,19 +39,19 @@ pub enum StockRefused {
     /// A count below zero or above the bound.
     #[error("must be 0 to {ON_HAND_MAX}")]
     Count,
-    /// A restock of nothing, or one that would bring the stock above the bound.
+    /// A restock of less than one unit, or one that would bring the stock above the bound.
     #[error("must be at least 1, and the stock at most {ON_HAND_MAX} afterwards")]
     Quantity,
-    /// Fewer pieces than are set aside already.
+    /// A count below the number of reserved units.
     #[error("{reserved} pieces are reserved, so at least as many must be on hand")]
     BelowReserved {
-        /// How many are set aside.
+        /// The number of reserved units.
         reserved: i64,
     },
 }
 
 impl Stock {
-    /// Pieces that can still be promised.
+    /// The units that can still be reserved.
     #[must_use]
     pub fn available(&self) -> i64 {
         self.on_hand - self.reserved
@@ -71,7 +71,7 @@ impl Stock {
         Ok(Self { on_hand, version: self.version + 1, ..self.clone() })
     }
 
-    /// The stock after `quantity` more pieces came in.
+    /// The stock after a delivery of `quantity` units.
     ///
     /// # Errors
     /// Why the restock is refused.
@@ -83,7 +83,7 @@ impl Stock {
         Ok(Self { on_hand: self.on_hand + quantity, version: self.version + 1, ..self.clone() })
     }
 
-    /// The stock of a SKU that was not kept before its first count.
+    /// The empty stock of a SKU that has never been counted.
     #[must_use]
     pub fn unknown(sku: Sku) -> Self {
         Self { sku, on_hand: 0, reserved: 0, version: 0 }

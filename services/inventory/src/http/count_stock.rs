@@ -2,8 +2,9 @@
 
 use axum::routing::MethodRouter;
 use events::Sku;
-use mesh::http::{BearerToken, FieldError, Operation, Problem, Reply, put};
-use mesh::{Mesh, Tx};
+use mesh::Mesh;
+use mesh::http::{BearerToken, FieldError, put};
+use mesh::prelude::*;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -11,7 +12,7 @@ use super::view::StockView;
 use crate::domain::{Stock, StockRefused};
 use crate::store::stock;
 
-/// Sets how many pieces of a SKU are on hand. The first count makes the SKU known.
+/// Sets the number of units of a SKU on hand. The first count creates the SKU.
 #[derive(Debug)]
 pub struct CountStock;
 

@@ -2,8 +2,9 @@
 
 use axum::routing::MethodRouter;
 use events::Sku;
-use mesh::http::{BearerToken, FieldError, Operation, Problem, Reply, post};
-use mesh::{Mesh, Tx};
+use mesh::Mesh;
+use mesh::http::{BearerToken, FieldError, post};
+use mesh::prelude::*;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -11,7 +12,7 @@ use super::read::no_such_sku;
 use super::view::StockView;
 use crate::store::stock;
 
-/// Adds pieces to the stock of a SKU.
+/// Adds units to the stock of a SKU.
 #[derive(Debug)]
 pub struct Restock;
 

@@ -41,9 +41,9 @@ fn cup(on_hand: i64, reserved: i64, version: i64) -> Value {
     json!({ "sku": "cup", "on_hand": on_hand, "reserved": reserved, "available": available, "version": version })
 }
 
-/// Everything is done or a problem of the caller.
+/// Every request succeeds or gets a 4xx response.
 #[tokio::test]
-async fn whatever_is_sent_is_done_or_refused() {
+async fn any_request_body_succeeds_or_gets_a_client_error() {
     let (_database, _bed, caller) = served().await;
     put(&caller, "cup", 5, StatusCode::CREATED).await;
     let mut done = 0;
@@ -59,7 +59,7 @@ async fn whatever_is_sent_is_done_or_refused() {
         }
     }
     assert!(done > 1);
-    // The count is one that everybody can read.
+    // The count stays within the integers that every JSON parser reads exactly.
     let on_hand = get(&caller, "/stock/cup", StatusCode::OK).await["on_hand"].as_i64();
     assert!(on_hand.is_some_and(|on_hand| (0..=envelope::INTEGER_MAX).contains(&on_hand)), "{on_hand:?}");
 }
@@ -76,7 +76,7 @@ async fn stock_is_counted_and_restocked() {
 }
 
 #[tokio::test]
-async fn a_count_below_what_is_promised_is_refused() {
+async fn a_count_below_the_reserved_units_is_refused() {
     let (database, _bed, caller) = served().await;
     put(&caller, "cup", 5, StatusCode::CREATED).await;
     let connection = &mut database.pool().acquire().await.unwrap();
@@ -87,7 +87,7 @@ async fn a_count_below_what_is_promised_is_refused() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_done_is_refused_by_its_field() {
+async fn an_invalid_request_is_refused_and_names_the_field() {
     let (_database, _bed, caller) = served().await;
     get(&caller, "/stock/fan", StatusCode::NOT_FOUND).await;
     restock(&caller, "fan", 1, StatusCode::NOT_FOUND).await;
@@ -110,7 +110,7 @@ async fn what_cannot_be_done_is_refused_by_its_field() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_at_the_same_moment_are_one_after_the_other() {
+async fn concurrent_requests_are_serialised() {
     let (_database, _bed, caller) = served().await;
     let mut counting = JoinSet::new();
     for _ in 0..8 {
@@ -163,25 +163,26 @@ async fn the_openapi_document_lists_the_routes_and_nothing_else() {
     let routes: BTreeSet<&str> = source.filter_map(|rest| rest.split('"').next()).collect();
     assert_eq!(paths.keys().map(String::as_str).collect::<BTreeSet<_>>(), routes);
     for (path, operations) in paths {
-        let documented: BTreeSet<_> = operations.as_object().unwrap().keys().map(|verb| verb.to_uppercase()).collect();
-        // A route answers a method that it does not take with those that it takes.
+        let documented: BTreeSet<_> =
+            operations.as_object().unwrap().keys().map(|method| method.to_uppercase()).collect();
+        // A 405 response lists the route's methods in its `Allow` header.
         let refused = caller.request("PATCH", &path.replace("{sku}", "cup")).send().await.unwrap();
         assert_eq!(refused.status(), StatusCode::METHOD_NOT_ALLOWED);
-        let allowed = refused.headers()["allow"].to_str().unwrap().split(',').filter(|verb| *verb != "HEAD");
+        let allowed = refused.headers()["allow"].to_str().unwrap().split(',').filter(|method| *method != "HEAD");
         assert_eq!(documented, allowed.map(str::to_owned).collect(), "{path}");
     }
 }
 
 #[tokio::test]
-async fn stock_has_the_members_that_the_document_promises() {
+async fn stock_has_the_documented_fields() {
     let (_database, _bed, caller) = served().await;
     let stock = put(&caller, "cup", 1, StatusCode::CREATED).await;
     let page = get(&caller, "/stock", StatusCode::OK).await;
     let document = openapi();
     for (shown, schema) in [(&stock, "Stock"), (&page, "StockPage")] {
-        let members: BTreeSet<_> = shown.as_object().unwrap().keys().collect();
-        let promised = document["components"]["schemas"][schema]["properties"].as_object().unwrap();
-        assert_eq!(members, promised.keys().collect(), "{schema}: {shown}");
+        let fields: BTreeSet<_> = shown.as_object().unwrap().keys().collect();
+        let documented = document["components"]["schemas"][schema]["properties"].as_object().unwrap();
+        assert_eq!(fields, documented.keys().collect(), "{schema}: {shown}");
     }
 }
 

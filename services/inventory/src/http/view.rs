@@ -1,4 +1,4 @@
-//! Stock as HTTP shows it.
+//! The HTTP representation of stock.
 
 use events::Sku;
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! What inventory knows and has done about each order.
+//! The SQL for the `reservation` table, which holds each order's reservation state.
 
 use std::collections::HashSet;
 
@@ -18,7 +18,7 @@ struct ReservationRow {
     lines: Option<Json<Demand>>,
 }
 
-/// A row that is no reservation.
+/// A row that is not a valid reservation.
 #[derive(Debug, thiserror::Error)]
 #[error("the reservation of order {order_id} has an impossible {column}")]
 struct Inconsistent {
@@ -26,10 +26,10 @@ struct Inconsistent {
     column: &'static str,
 }
 
-/// Reads what is known about an order and keeps others from changing it until the transaction ends.
+/// Reads an order's reservation and locks its row until the transaction ends.
 ///
 /// # Errors
-/// When the statement fails or the row is no reservation.
+/// When the statement fails or the row is not a valid reservation.
 pub async fn lock(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<Option<Reservation>> {
     let row = sqlx::query_as!(
         ReservationRow,
@@ -46,11 +46,11 @@ pub async fn lock(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result
     row.map(ReservationRow::into_reservation).transpose()
 }
 
-/// Remembers the first thing that is known about an order.
+/// Inserts the first state of an order's reservation.
 ///
 /// # Errors
-/// A unique violation when another fact about the order came at the same time: start over from a fresh read. Otherwise
-/// when the statement fails.
+/// A unique violation when another event for the order was handled concurrently: retry from a fresh read. Also when the
+/// statement fails.
 pub async fn insert(connection: &mut PgConnection, order_id: Uuid, reservation: &Reservation) -> sqlx::Result<()> {
     let Columns { state, reservation_id, lines } = Columns::of(reservation);
     sqlx::query!(
@@ -65,15 +65,15 @@ pub async fn insert(connection: &mut PgConnection, order_id: Uuid, reservation: 
     Ok(())
 }
 
-/// Remembers the lines of those orders of which nothing is known, and says which they are: what [`on`](crate::domain::on)
-/// decides about an order that is created, for many at once. The others are left as they are.
+/// Records the lines of the orders that have no reservation row yet, and returns their ids. This is the batch form of the
+/// decision that [`on`](crate::domain::on) makes for a new order. Existing rows are unchanged.
 ///
 /// # Errors
 /// When the statement fails.
 pub async fn note_new(connection: &mut PgConnection, orders: &[(Uuid, Demand)]) -> sqlx::Result<HashSet<Uuid>> {
     let (order_ids, demands): (Vec<Uuid>, Vec<Json<&Demand>>) =
         orders.iter().map(|(order_id, demand)| (*order_id, Json(demand))).unzip();
-    // In one order for everybody: who meets another transaction on the way waits, and does not wait in a circle.
+    // Rows are inserted in id order, so concurrent transactions may wait for each other but cannot deadlock.
     let noted = sqlx::query_scalar!(
         r#"
         insert into reservation (order_id, state, lines)
@@ -104,7 +104,7 @@ pub async fn advance(
     advance_by_stock(connection, order_id, from, to, None).await
 }
 
-/// The same, and keeps the stock that the step was decided by. Only a capture reads that.
+/// Like [`advance`], and also records the stock levels that the decision was based on. Only a capture reads them.
 pub(crate) async fn advance_by_stock(
     connection: &mut PgConnection,
     order_id: Uuid,
@@ -132,7 +132,7 @@ pub(crate) async fn advance_by_stock(
     changed(done.rows_affected(), 1)
 }
 
-/// The stock that the reservation of an order was decided by, if that was recorded.
+/// The stock levels that an order's reservation was decided on, if they were recorded.
 pub(crate) async fn stock_seen(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<Option<Vec<Level>>> {
     let seen = sqlx::query_scalar!(
         r#"select stock_seen as "seen: Json<Vec<Level>>" from reservation where order_id = $1"#,

@@ -1,4 +1,4 @@
-//! How much there is of each SKU.
+//! The SQL for the `stock` table, which holds the level of each SKU.
 
 use events::Sku;
 use sqlx::PgConnection;
@@ -26,7 +26,7 @@ impl StockRow {
 /// Reads the stock of one SKU.
 ///
 /// # Errors
-/// When the statement fails or the row is no stock.
+/// When the statement fails or the row has an invalid SKU.
 pub async fn find(connection: &mut PgConnection, sku: &Sku) -> sqlx::Result<Option<Stock>> {
     let row =
         sqlx::query_as!(StockRow, "select sku, on_hand, reserved, version from stock where sku = $1", sku.as_str())
@@ -35,7 +35,7 @@ pub async fn find(connection: &mut PgConnection, sku: &Sku) -> sqlx::Result<Opti
     row.map(StockRow::into_stock).transpose()
 }
 
-/// Reads the stock of one SKU and keeps others from changing it until the transaction ends.
+/// Reads the stock of one SKU and locks its row until the transaction ends.
 ///
 /// # Errors
 /// Those of [`find`].
@@ -50,9 +50,9 @@ pub async fn lock(connection: &mut PgConnection, sku: &Sku) -> sqlx::Result<Opti
     row.map(StockRow::into_stock).transpose()
 }
 
-/// Reads the stock of every demanded SKU that is kept, and keeps others from changing it until the transaction ends. The
-/// locks are taken in SKU order, so that two orders with the same SKUs queue up and never wait for each other. Where
-/// transactions take several orders each, they may: one gives up soon, keeps what it has done, and leaves the rest.
+/// Reads and locks the stock of every known SKU in the demand. Locks are taken in SKU order, so two orders with the same SKUs
+/// queue up and cannot deadlock. Transactions that each handle several orders can still block each other; one of them then soon
+/// stops waiting, keeps its finished work and leaves the rest for later.
 ///
 /// # Errors
 /// Those of [`find`].
@@ -78,11 +78,11 @@ pub async fn lock_demanded(connection: &mut PgConnection, demand: &Demand) -> sq
     rows.into_iter().map(StockRow::into_stock).collect()
 }
 
-/// Sets every line aside, under the locks of [`lock_demanded`].
+/// Reserves every line. The caller holds the locks of [`lock_demanded`].
 ///
 /// # Errors
-/// When the statement fails: the table refuses to set aside more than there is. [`sqlx::Error::RowNotFound`] when a SKU is
-/// not kept.
+/// When the statement fails; a constraint rejects reserving more than is on hand. [`sqlx::Error::RowNotFound`] when a SKU is
+/// unknown.
 pub async fn reserve(connection: &mut PgConnection, demand: &Demand) -> sqlx::Result<()> {
     if let [line] = demand.lines() {
         let reserve = sqlx::query!(
@@ -108,11 +108,11 @@ pub async fn reserve(connection: &mut PgConnection, demand: &Demand) -> sqlx::Re
     changed(done.rows_affected(), skus.len())
 }
 
-/// Frees every line, under the locks of [`lock_demanded`].
+/// Releases every line. The caller holds the locks of [`lock_demanded`].
 ///
 /// # Errors
-/// When the statement fails: the table refuses to free more than is set aside. [`sqlx::Error::RowNotFound`] when a SKU is
-/// not kept.
+/// When the statement fails; a constraint rejects releasing more than is reserved. [`sqlx::Error::RowNotFound`] when a SKU is
+/// unknown.
 pub async fn release(connection: &mut PgConnection, demand: &Demand) -> sqlx::Result<()> {
     let (skus, quantities) = columns(demand);
     let done = sqlx::query!(
@@ -133,8 +133,7 @@ pub async fn release(connection: &mut PgConnection, demand: &Demand) -> sqlx::Re
 /// Stores the stock of a SKU after its first count.
 ///
 /// # Errors
-/// A unique violation when somebody counted the SKU for the first time at the same moment. Otherwise when the statement
-/// fails.
+/// A unique violation when a concurrent request inserted the same SKU. Also when the statement fails.
 pub async fn insert(connection: &mut PgConnection, stock: &Stock) -> sqlx::Result<()> {
     sqlx::query!(
         "insert into stock (sku, on_hand, reserved, version) values ($1, $2, $3, $4)",
@@ -164,7 +163,7 @@ pub async fn update(connection: &mut PgConnection, stock: &Stock) -> sqlx::Resul
     changed(done.rows_affected(), 1)
 }
 
-/// Sets the stock of a SKU whatever it was: for a replay.
+/// Overwrites the stock of a SKU, for a replay.
 pub(crate) async fn overwrite(connection: &mut PgConnection, level: &Level) -> sqlx::Result<()> {
     sqlx::query!(
         r#"

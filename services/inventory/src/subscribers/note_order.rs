@@ -1,13 +1,13 @@
-//! When an order is created, its lines are remembered; when it is known to be paid already, they are reserved.
+//! Records the lines of a new order, and reserves them if its payment has already arrived.
 
 use events::{InventoryFailed, InventoryReserved, OrderCreated};
-use mesh::{BatchSubscriber, Failure, Handled, OrReject, Publishes, Received, Tx, publishes};
+use mesh::prelude::*;
 
 use crate::domain::{Demand, Input};
-use crate::settlement::hear;
+use crate::settlement::apply;
 use crate::store::reservations;
 
-/// The reaction to [`OrderCreated`]. Nearly every order is new, so that those of a backlog are remembered by one statement.
+/// The reaction to [`OrderCreated`]. Nearly every order is new, so one statement records a whole batch.
 #[derive(Debug)]
 pub struct NoteOrder;
 
@@ -27,7 +27,7 @@ impl BatchSubscriber for NoteOrder {
             handled.push(if new.contains(&order_id) {
                 Handled::Effect
             } else {
-                hear(tx, &received.metadata, order_id, Input::OrderCreated(demand)).await?
+                apply(tx, &received.metadata, order_id, Input::OrderCreated(demand)).await?
             });
         }
         Ok(handled)

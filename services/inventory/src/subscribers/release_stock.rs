@@ -1,21 +1,13 @@
-//! When an order is cancelled, what was set aside for it is free again, or is never set aside.
+//! Releases the stock of a cancelled order, or blocks the reservation if it has not happened yet.
 
 use events::{InventoryReleased, OrderCancelled};
-use mesh::{Failure, Handled, Publishes, Received, Subscriber, Tx, publishes};
+use mesh::prelude::*;
 
 use crate::domain::Input;
-use crate::settlement::hear;
+use crate::settlement::apply;
 
 /// The reaction to [`OrderCancelled`].
-#[derive(Debug)]
-pub struct ReleaseStock;
-
-impl Subscriber for ReleaseStock {
-    type Event = OrderCancelled;
-    const NAME: &'static str = "release-stock";
-    const PUBLISHES: Publishes = publishes![InventoryReleased];
-
-    async fn handle(&self, tx: &mut Tx, received: Received<OrderCancelled>) -> Result<Handled, Failure> {
-        hear(tx, &received.metadata, received.event.order_id, Input::OrderCancelled).await
-    }
+#[subscriber("release-stock", publishes![InventoryReleased])]
+pub async fn release_stock(tx: &mut Tx, received: Received<OrderCancelled>) -> Result<Handled, Failure> {
+    apply(tx, &received.metadata, received.event.order_id, Input::OrderCancelled).await
 }

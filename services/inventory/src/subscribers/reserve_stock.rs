@@ -1,22 +1,13 @@
-//! When an order is paid, every line of it is set aside, or none; when its lines are not known yet, the payment is
-//! remembered.
+//! Reserves all lines of a paid order, or none. If `OrderCreated` has not arrived yet, records the payment instead.
 
 use events::{InventoryFailed, InventoryReserved, PaymentProcessed};
-use mesh::{Failure, Handled, Publishes, Received, Subscriber, Tx, publishes};
+use mesh::prelude::*;
 
 use crate::domain::Input;
-use crate::settlement::hear;
+use crate::settlement::apply;
 
 /// The reaction to [`PaymentProcessed`].
-#[derive(Debug)]
-pub struct ReserveStock;
-
-impl Subscriber for ReserveStock {
-    type Event = PaymentProcessed;
-    const NAME: &'static str = "reserve-stock";
-    const PUBLISHES: Publishes = publishes![InventoryReserved, InventoryFailed];
-
-    async fn handle(&self, tx: &mut Tx, received: Received<PaymentProcessed>) -> Result<Handled, Failure> {
-        hear(tx, &received.metadata, received.event.order_id, Input::PaymentProcessed).await
-    }
+#[subscriber("reserve-stock", publishes![InventoryReserved, InventoryFailed])]
+pub async fn reserve_stock(tx: &mut Tx, received: Received<PaymentProcessed>) -> Result<Handled, Failure> {
+    apply(tx, &received.metadata, received.event.order_id, Input::PaymentProcessed).await
 }

@@ -18,8 +18,8 @@ const DECLARED: Declared =
 
 const ORDER: Uuid = Uuid::from_u128(0x0d);
 
-/// A fact with the id `n`.
-fn fact<E: Event>(n: u128, event: &E) -> RawMessage {
+/// The event as a message with the id `n`.
+fn message_of<E: Event>(n: u128, event: &E) -> RawMessage {
     message(event, Uuid::from_u128(n)).unwrap()
 }
 
@@ -41,11 +41,11 @@ fn creation() -> OrderCreated {
 }
 
 fn created() -> RawMessage {
-    fact(1, &creation())
+    message_of(1, &creation())
 }
 
 fn paid() -> RawMessage {
-    fact(2, &paid_for(ORDER))
+    message_of(2, &paid_for(ORDER))
 }
 
 fn cancellation() -> OrderCancelled {
@@ -53,10 +53,10 @@ fn cancellation() -> OrderCancelled {
 }
 
 fn cancelled() -> RawMessage {
-    fact(3, &cancellation())
+    message_of(3, &cancellation())
 }
 
-async fn hear(bed: &TestBed, message: RawMessage) -> Verdict {
+async fn deliver(bed: &TestBed, message: RawMessage) -> Verdict {
     let verdicts = bed.deliver_message(message, false).await;
     let [(_, verdict)] = &verdicts[..] else { panic!("not one subscriber: {verdicts:?}") };
     verdict.clone()
@@ -80,8 +80,8 @@ async fn reserved(database: &TestDatabase) -> [i64; 2] {
     [stock[0].reserved, stock[1].reserved]
 }
 
-/// How many of each: reserved, failed, released.
-async fn said(bed: &TestBed) -> [usize; 3] {
+/// The number of published events: reserved, failed, released.
+async fn published(bed: &TestBed) -> [usize; 3] {
     [
         bed.published::<InventoryReserved>().await.unwrap().len(),
         bed.published::<InventoryFailed>().await.unwrap().len(),
@@ -89,24 +89,24 @@ async fn said(bed: &TestBed) -> [usize; 3] {
     ]
 }
 
-/// The service with stock, and what it did about the order.
-async fn after(facts: &[RawMessage]) -> (TestDatabase, TestBed) {
+/// The service with stock, after these messages were delivered.
+async fn after(events: &[RawMessage]) -> (TestDatabase, TestBed) {
     let (database, bed) = stocked().await;
-    for fact in facts {
-        hear(&bed, fact.clone()).await;
+    for raw in events {
+        deliver(&bed, raw.clone()).await;
     }
     (database, bed)
 }
 
 #[tokio::test]
 async fn every_subscriber_conforms() {
-    let (told, paid_first) = (async || after(&[created()]).await, async || after(&[paid()]).await);
+    let (created_first, paid_first) = (async || after(&[created()]).await, async || after(&[paid()]).await);
     let reserved = async || after(&[created(), paid()]).await;
-    // Of one call: one order that is paid already, and several that are new.
+    // One batch with an order that is already paid and several new ones.
     let others = (1..=3).map(|n| created_with(Uuid::from_u128(n), &[("cup", 1)]));
     let creations: Vec<_> = others.clone().take(1).chain([creation()]).chain(others.skip(1)).collect();
     conformance(NoteOrder::NAME, &DECLARED, paid_first, &creations).await.unwrap();
-    conformance(ReserveStock::NAME, &DECLARED, told, &[paid_for(ORDER)]).await.unwrap();
+    conformance(ReserveStock::NAME, &DECLARED, created_first, &[paid_for(ORDER)]).await.unwrap();
     conformance(ReleaseStock::NAME, &DECLARED, reserved, &[cancellation()]).await.unwrap();
 }
 
@@ -114,14 +114,18 @@ async fn every_subscriber_conforms() {
 async fn a_paid_order_is_reserved_once_in_either_order_of_arrival() {
     for [first, second] in [[created(), paid()], [paid(), created()]] {
         let (database, bed) = stocked().await;
-        assert_eq!(hear(&bed, first.clone()).await, Verdict::Handled);
-        assert_eq!((reserved(&database).await, said(&bed).await), ([0, 0], [0, 0, 0]), "one of the two is not enough");
-        assert_eq!(hear(&bed, second).await, Verdict::Handled);
-        assert_eq!(hear(&bed, first).await, Verdict::Duplicate);
-        for again in [fact(98, &created_with(ORDER, &[("cup", 1)])), fact(99, &paid_for(ORDER))] {
-            assert_eq!(hear(&bed, again).await, Verdict::NoEffect("already_reserved"));
+        assert_eq!(deliver(&bed, first.clone()).await, Verdict::Handled);
+        assert_eq!(
+            (reserved(&database).await, published(&bed).await),
+            ([0, 0], [0, 0, 0]),
+            "one of the two is not enough"
+        );
+        assert_eq!(deliver(&bed, second).await, Verdict::Handled);
+        assert_eq!(deliver(&bed, first).await, Verdict::Duplicate);
+        for again in [message_of(98, &created_with(ORDER, &[("cup", 1)])), message_of(99, &paid_for(ORDER))] {
+            assert_eq!(deliver(&bed, again).await, Verdict::NoEffect("already_reserved"));
         }
-        assert_eq!((reserved(&database).await, said(&bed).await), ([3, 1], [1, 0, 0]));
+        assert_eq!((reserved(&database).await, published(&bed).await), ([3, 1], [1, 0, 0]));
         let lines = bed.published::<InventoryReserved>().await.unwrap().remove(0).1.lines;
         let line = |name, quantity| StockLine { sku: sku(name), quantity };
         assert_eq!(lines, [line("cup", 3), line("pot", 1)]);
@@ -129,50 +133,50 @@ async fn a_paid_order_is_reserved_once_in_either_order_of_arrival() {
 }
 
 #[tokio::test]
-async fn every_line_is_reserved_or_none_and_what_is_missing_is_named() {
+async fn all_lines_are_reserved_or_none_and_shortages_are_listed() {
     let cases = [
         ([("cup", 1), ("pot", 6)], FailureReason::OutOfStock, ("pot", 6, 1)),
         ([("cup", 1), ("fan", 2)], FailureReason::UnknownSku, ("fan", 2, 2)),
     ];
     for (lines, reason, (name, requested, missing)) in cases {
         let (database, bed) = stocked().await;
-        hear(&bed, fact(1, &created_with(ORDER, &lines))).await;
-        assert_eq!(hear(&bed, paid()).await, Verdict::Handled);
+        deliver(&bed, message_of(1, &created_with(ORDER, &lines))).await;
+        assert_eq!(deliver(&bed, paid()).await, Verdict::Handled);
         let failed = bed.published::<InventoryFailed>().await.unwrap().remove(0).1;
         assert_eq!((failed.order_id, failed.reason), (ORDER, reason));
         assert_eq!(failed.shortages, [Shortage { sku: sku(name), requested, missing }]);
-        // The order hears of it and is cancelled; there is nothing to free.
-        assert_eq!(hear(&bed, cancelled()).await, Verdict::NoEffect("nothing_reserved"));
-        assert_eq!((reserved(&database).await, said(&bed).await), ([0, 0], [0, 1, 0]));
+        // The failure cancels the order; there is nothing to release.
+        assert_eq!(deliver(&bed, cancelled()).await, Verdict::NoEffect("nothing_reserved"));
+        assert_eq!((reserved(&database).await, published(&bed).await), ([0, 0], [0, 1, 0]));
     }
 }
 
 #[tokio::test]
 async fn a_cancelled_order_frees_exactly_what_it_held_once() {
     let (database, bed) = stocked().await;
-    hear(&bed, created()).await;
-    hear(&bed, paid()).await;
-    assert_eq!(hear(&bed, cancelled()).await, Verdict::Compensated("release"));
-    let again = fact(97, &OrderCancelled { order_id: ORDER, reason: CancelReason::Deadline });
-    assert_eq!(hear(&bed, again).await, Verdict::NoEffect("already_released"));
-    assert_eq!((reserved(&database).await, said(&bed).await), ([0, 0], [1, 0, 1]));
+    deliver(&bed, created()).await;
+    deliver(&bed, paid()).await;
+    assert_eq!(deliver(&bed, cancelled()).await, Verdict::Compensated("release"));
+    let again = message_of(97, &OrderCancelled { order_id: ORDER, reason: CancelReason::Deadline });
+    assert_eq!(deliver(&bed, again).await, Verdict::NoEffect("already_released"));
+    assert_eq!((reserved(&database).await, published(&bed).await), ([0, 0], [1, 0, 1]));
     let held = bed.published::<InventoryReserved>().await.unwrap().remove(0).1;
     let freed = bed.published::<InventoryReleased>().await.unwrap().remove(0).1;
     assert_eq!((freed.reservation_id, freed.lines), (held.reservation_id, held.lines));
 }
 
 #[tokio::test]
-async fn every_order_of_arrival_with_every_fact_told_three_times_holds_nothing_and_answers_the_payment_once() {
-    let facts = [created(), paid(), cancelled()];
+async fn any_arrival_order_with_duplicates_frees_all_stock_and_answers_once() {
+    let events = [created(), paid(), cancelled()];
     for arrival in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
         let (database, bed) = stocked().await;
         for index in arrival {
             for _ in 0..3 {
-                hear(&bed, facts[index].clone()).await;
+                deliver(&bed, events[index].clone()).await;
             }
         }
         assert_eq!(reserved(&database).await, [0, 0], "{arrival:?}");
-        let [reserved, failed, released] = said(&bed).await;
+        let [reserved, failed, released] = published(&bed).await;
         assert_eq!(
             (reserved + failed, released),
             (1, reserved),
@@ -188,12 +192,12 @@ async fn every_order_of_arrival_with_every_fact_told_three_times_holds_nothing_a
 async fn an_order_its_payment_and_its_cancellation_may_race() {
     for round in 0..5 {
         let (database, bed) = stocked().await;
-        let verdicts = tokio::join!(hear(&bed, created()), hear(&bed, paid()), hear(&bed, cancelled()));
+        let verdicts = tokio::join!(deliver(&bed, created()), deliver(&bed, paid()), deliver(&bed, cancelled()));
         for verdict in [&verdicts.0, &verdicts.1, &verdicts.2] {
             assert!(!matches!(verdict, Verdict::Retry(_) | Verdict::Dead(_)), "round {round}: {verdicts:?}");
         }
         assert_eq!(reserved(&database).await, [0, 0], "round {round}: {verdicts:?}");
-        let [reserved, failed, released] = said(&bed).await;
+        let [reserved, failed, released] = published(&bed).await;
         assert_eq!((reserved + failed, released), (1, reserved), "round {round}: {verdicts:?}");
     }
 }
@@ -204,22 +208,22 @@ async fn the_last_piece_goes_to_one_order() {
     let mut payments = Vec::new();
     for n in 1..=8 {
         let order_id = Uuid::from_u128(n);
-        hear(&bed, fact(100 + n, &created_with(order_id, &[("cup", 1), ("pot", 1)]))).await;
-        payments.push(hear(&bed, fact(200 + n, &paid_for(order_id))));
+        deliver(&bed, message_of(100 + n, &created_with(order_id, &[("cup", 1), ("pot", 1)]))).await;
+        payments.push(deliver(&bed, message_of(200 + n, &paid_for(order_id))));
     }
     for verdict in futures_util::future::join_all(payments).await {
         assert_eq!(verdict, Verdict::Handled);
     }
-    assert_eq!((reserved(&database).await, said(&bed).await), ([5, 5], [5, 3, 0]));
+    assert_eq!((reserved(&database).await, published(&bed).await), ([5, 5], [5, 3, 0]));
 }
 
 #[tokio::test]
-async fn an_order_that_no_stock_can_serve_is_given_up_at_once() {
+async fn an_order_with_invalid_lines_is_dead_lettered_at_once() {
     let (database, bed) = stocked().await;
     for lines in [&[][..], &[("cup", 0)], &[("cup", u32::MAX), ("cup", 1)]] {
         let order_id = Uuid::from_u128(lines.len() as u128 + 10);
-        let verdict = hear(&bed, fact(lines.len() as u128 + 1, &created_with(order_id, lines))).await;
+        let verdict = deliver(&bed, message_of(lines.len() as u128 + 1, &created_with(order_id, lines))).await;
         assert_eq!(verdict, Verdict::Dead(DeadReason::Rejected), "{lines:?}");
     }
-    assert_eq!((reserved(&database).await, said(&bed).await), ([0, 0], [0, 0, 0]));
+    assert_eq!((reserved(&database).await, published(&bed).await), ([0, 0], [0, 0, 0]));
 }

@@ -46,8 +46,8 @@ fn the_table_in_the_docs_is_the_code() {
     writeln!(table, "\n|---|{}", "---|".repeat(inputs().len())).unwrap();
     for (known, name) in states() {
         write!(table, "| {name} |").unwrap();
-        for (heard, _) in inputs() {
-            write!(table, " {} |", on(known.clone(), heard)).unwrap();
+        for (input, _) in inputs() {
+            write!(table, " {} |", on(known.clone(), input)).unwrap();
         }
         table.push('\n');
     }
@@ -55,10 +55,10 @@ fn the_table_in_the_docs_is_the_code() {
     assert!(page.contains(&table), "docs/services/notifications.md must contain this table:\n{table}");
 }
 
-/// What goes out when these are heard one after the other, each handling ending as it should.
-fn sent(heard: &[Heard]) -> Vec<Uuid> {
+/// The event ids of the mails that are sent when these inputs are handled successfully, in order.
+fn sent(arrivals: &[Heard]) -> Vec<Uuid> {
     let (mut known, mut sent) = (Recipient::default(), Vec::new());
-    for input in heard {
+    for input in arrivals {
         match on(known.clone(), input.clone()) {
             Decision::Remember(next) | Decision::Hold(next) => known = next,
             Decision::SendHeld(next) => {
@@ -77,8 +77,8 @@ fn sent(heard: &[Heard]) -> Vec<Uuid> {
 }
 
 #[test]
-fn whatever_arrives_first_each_fact_is_one_mail() {
-    let inputs = inputs().map(|(heard, _)| heard);
+fn each_event_sends_one_mail_in_any_arrival_order() {
+    let inputs = inputs().map(|(input, _)| input);
     let expected = [1, 2, 3].map(Uuid::from_u128);
     for a in 0..4 {
         for b in (0..4).filter(|b| *b != a) {
@@ -92,13 +92,13 @@ fn whatever_arrives_first_each_fact_is_one_mail() {
 }
 
 #[test]
-fn what_is_held_back_twice_waits_once() {
-    let heard = [Heard::Notice(confirmed()), Heard::Notice(confirmed()), Heard::Created(CUSTOMER)];
-    assert_eq!(sent(&heard), [Uuid::from_u128(1)]);
+fn a_notice_held_back_twice_is_sent_once() {
+    let arrivals = [Heard::Notice(confirmed()), Heard::Notice(confirmed()), Heard::Created(CUSTOMER)];
+    assert_eq!(sent(&arrivals), [Uuid::from_u128(1)]);
 }
 
 #[test]
-fn mails_say_what_happened() {
+fn mails_describe_the_outcome() {
     let amount = Money::new(1999, Currency::parse("EUR").unwrap()).unwrap();
     let refunded = notice(3, News::Refunded { amount });
     assert!(body(&refunded).contains("19.99") && subject(&refunded).contains(&refunded.order_id.to_string()));

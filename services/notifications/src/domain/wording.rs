@@ -1,10 +1,10 @@
-//! What a mail says, in plain words.
+//! The subject and body text of each mail.
 
 use events::{CancelReason, Money};
 
 use super::{News, Notice};
 
-/// The longest line, as mails are written since there are mails.
+/// The conventional line width of plain-text mail.
 const LINE_CHARS_MAX: usize = 72;
 
 /// The subject line.
@@ -18,7 +18,7 @@ pub fn subject(notice: &Notice) -> String {
     }
 }
 
-/// The text.
+/// The plain-text body.
 #[must_use]
 pub fn body(notice: &Notice) -> String {
     let order = notice.order_id;
@@ -35,7 +35,7 @@ pub fn body(notice: &Notice) -> String {
     format!("Hello,\n\n{}\n\nThe shop\n", wrapped(&news))
 }
 
-/// The text in lines that every mail program shows as they are.
+/// Wraps the text so that mail clients display its lines unchanged.
 fn wrapped(text: &str) -> String {
     let mut lines = String::new();
     let mut width = 0;
@@ -58,12 +58,12 @@ fn because(reason: &CancelReason) -> &'static str {
         CancelReason::OutOfStock => ": we do not have everything that you ordered. Whatever you paid, you get back.",
         CancelReason::Customer => ", as you asked. Whatever you paid, you get back.",
         CancelReason::Deadline => ": it could not be completed in time. Whatever you paid, you get back.",
-        // The set is open: a reason that is added later is not ours to explain.
+        // The set of reasons is open; one that is added later gets no explanation.
         _ => ". Whatever you paid, you get back.",
     }
 }
 
-/// `19.99 EUR`, `500 JPY`: as many digits after the point as the amount says.
+/// Formats an amount with as many decimals as its scale: `19.99 EUR`, `500 JPY`.
 fn amount_text(amount: Money) -> String {
     let (sign, scale) = (if amount.minor < 0 { "-" } else { "" }, usize::from(amount.scale));
     let digits = format!("{:0>width$}", amount.minor.unsigned_abs(), width = scale + 1);

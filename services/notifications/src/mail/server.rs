@@ -1,4 +1,4 @@
-//! A mail server, and one conversation with it for each mail.
+//! The SMTP client, which opens one session per mail.
 
 mod security;
 
@@ -16,12 +16,12 @@ use percent_encoding::percent_decode_str;
 use tokio::time::timeout;
 use url::Url;
 
-/// Steps until the server lets somebody in: connection, greeting, EHLO, STARTTLS, EHLO again, login.
-const OPENING: u32 = 6;
-/// Steps until it asks for the text of a mail: sender, recipient, DATA.
-const ANNOUNCEMENT: u32 = 3;
+/// The number of steps to open a session: connect, greeting, EHLO, STARTTLS, EHLO again, AUTH.
+const CONNECT_STEPS: u32 = 6;
+/// The number of steps before the content is sent: MAIL, RCPT, DATA.
+const ENVELOPE_STEPS: u32 = 3;
 
-/// Where mails are handed in.
+/// The address, credentials and timeouts of an SMTP server.
 #[derive(Debug)]
 pub(super) struct Server {
     host: String,
@@ -29,36 +29,36 @@ pub(super) struct Server {
     tls: Tls,
     hello: ClientId,
     credentials: Option<Credentials>,
-    /// How long a step before the text may take.
+    /// The timeout for each step before the content is sent.
     step: Duration,
-    /// How long the server may take to say whether it has taken a mail, once it has the text.
+    /// The timeout for the server's reply to the content.
     answer: Duration,
 }
 
-/// A conversation in which the server did not say that it has taken the mail.
+/// A session in which the server did not confirm that it accepted the mail.
 #[derive(Debug)]
 pub(super) struct Unsent {
     pub(super) end: End,
     pub(super) error: anyhow::Error,
 }
 
-/// How such a conversation ended.
+/// The way in which a session failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
-    /// The server let nobody in, or broke off before it had the text. It has not taken the mail.
-    Away,
-    /// It refused the mail, with this code.
+    /// The server refused the session, or it broke off before the content was sent. The mail was not accepted.
+    Unavailable,
+    /// The server refused the mail with this reply code.
     Refused(u16),
-    /// It broke off when it was given the text: it may have taken the mail, and may not.
+    /// The session broke off during or after the content, so the mail may or may not have been accepted.
     Unanswered,
 }
 
 impl Server {
-    /// From `smtp://user:password@host:port/name?tls=required&ca=FILE` or `smtps://..`, where `name` is whom the client says it is.
+    /// Parses `smtp://user:password@host:port/name?tls=required&ca=FILE` or `smtps://..`, where `name` is the client's EHLO name.
     pub(super) fn new(url: &str, step: Duration, answer: Duration) -> anyhow::Result<Self> {
         let url = Url::parse(url.trim_start_matches('\u{feff}'))?;
-        // An address of IPv6 has its brackets in a URL only.
-        let host = url.host_str().context("it names no host")?.trim_matches(['[', ']']).to_owned();
+        // The brackets around an IPv6 address belong to the URL syntax only.
+        let host = url.host_str().context("the URL has no host")?.trim_matches(['[', ']']).to_owned();
         let (port, tls) = security::of(&url, &host)?;
         let name = url.path().trim_matches('/');
         let hello = if name.is_empty() { ClientId::default() } else { ClientId::Domain(name.to_owned()) };
@@ -69,25 +69,25 @@ impl Server {
         Ok(Self { port: url.port().unwrap_or(port), host, tls, hello, credentials, step, answer })
     }
 
-    /// How long a conversation may take.
-    pub(super) fn conversation(&self) -> Duration {
-        self.step * (OPENING + ANNOUNCEMENT) + self.answer
+    /// The longest that a session may take.
+    pub(super) fn session_timeout(&self) -> Duration {
+        self.step * (CONNECT_STEPS + ENVELOPE_STEPS) + self.answer
     }
 
-    /// Hands in a mail. No connection is used again: one whose conversation was broken off would give the next mail the
-    /// answers to the last.
+    /// Submits a mail. Connections are never reused: after an interrupted session, the next mail would receive the previous
+    /// one's replies.
     pub(super) async fn send(&self, message: &Message) -> Result<(), Unsent> {
-        let away = |error| Unsent { end: End::Away, error };
-        let mut connection = within(self.step * OPENING, self.connect()).await.map_err(away)?;
-        let sent = self.hand_in(&mut connection, message).await;
-        self.part(connection);
+        let unavailable = |error| Unsent { end: End::Unavailable, error };
+        let mut connection = within(self.step * CONNECT_STEPS, self.connect()).await.map_err(unavailable)?;
+        let sent = self.submit(&mut connection, message).await;
+        self.quit(connection);
         sent
     }
 
-    /// Whether it lets somebody in.
+    /// Checks that the server accepts a session.
     pub(super) async fn probe(&self) -> anyhow::Result<()> {
-        let connection = within(self.step * OPENING, self.connect()).await?;
-        self.part(connection);
+        let connection = within(self.step * CONNECT_STEPS, self.connect()).await?;
+        self.quit(connection);
         Ok(())
     }
 
@@ -109,32 +109,32 @@ impl Server {
         Ok(connection)
     }
 
-    async fn hand_in(&self, connection: &mut AsyncSmtpConnection, message: &Message) -> Result<(), Unsent> {
+    async fn submit(&self, connection: &mut AsyncSmtpConnection, message: &Message) -> Result<(), Unsent> {
         let text = message.formatted();
-        let announced = announce(connection, message.envelope(), text.is_ascii());
-        within(self.step * ANNOUNCEMENT, announced).await.map_err(|error| Unsent::new(error, End::Away))?;
+        let announced = send_envelope(connection, message.envelope(), text.is_ascii());
+        within(self.step * ENVELOPE_STEPS, announced).await.map_err(|error| Unsent::new(error, End::Unavailable))?;
         let answered = within(self.answer, connection.message(&text)).await;
         answered.map(drop).map_err(|error| Unsent::new(error, End::Unanswered))
     }
 
-    /// Says goodbye, for which nobody waits.
-    fn part(&self, mut connection: AsyncSmtpConnection) {
+    /// Sends QUIT in the background.
+    fn quit(&self, mut connection: AsyncSmtpConnection) {
         let limit = self.step;
         tokio::spawn(async move { timeout(limit, connection.quit()).await });
     }
 }
 
 impl Unsent {
-    /// A refusal, if the server answered, or else this end.
+    /// A refusal if the error carries a reply code, otherwise `silent`.
     fn new(error: anyhow::Error, silent: End) -> Self {
         let code = error.downcast_ref::<Error>().and_then(Error::status);
         Self { end: code.map_or(silent, |code| End::Refused(code.into())), error }
     }
 }
 
-/// Names sender and recipient, and has the server ask for the text.
-async fn announce(connection: &mut AsyncSmtpConnection, envelope: &Envelope, is_ascii: bool) -> Result<(), Error> {
-    // Only addresses can make it something else: subject and text are encoded.
+/// Sends the MAIL, RCPT and DATA commands.
+async fn send_envelope(connection: &mut AsyncSmtpConnection, envelope: &Envelope, is_ascii: bool) -> Result<(), Error> {
+    // Only addresses can be non-ASCII: the subject and the body are encoded.
     let foreign = || vec![MailParameter::SmtpUtfEight, MailParameter::Body(MailBodyParameter::EightBitMime)];
     let parameters = if is_ascii { Vec::new() } else { foreign() };
     connection.command(Mail::new(envelope.from().cloned(), parameters)).await?;
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_says_where_and_how_and_as_whom() {
+    fn the_url_sets_host_port_tls_and_credentials() {
         for (url, port, tls) in [
             ("smtp://mail", 25, "Opportunistic"),
             ("\u{feff}smtp://mail:2525\r\n", 2525, "Opportunistic"),
@@ -211,7 +211,7 @@ mod tests {
         }
     }
 
-    /// That server takes no mail before STARTTLS, and has a certificate of a private authority.
+    /// The test server requires STARTTLS, and has a certificate from a private CA.
     #[tokio::test]
     async fn starttls_is_taken_when_offered_and_a_private_authority_can_be_trusted() {
         let (smtp, files) = testkit::Smtp::start_with_starttls().await.unwrap();
@@ -223,7 +223,7 @@ mod tests {
         for (parameters, end) in [
             (String::new(), None),
             (format!("?tls=required&ca={}", saved_on_windows.display()), None),
-            ("?tls=required".to_owned(), Some(End::Away)),
+            ("?tls=required".to_owned(), Some(End::Unavailable)),
             ("?tls=off".to_owned(), Some(End::Refused(530))),
         ] {
             let sent = server(&format!("{}{parameters}", smtp.url())).unwrap().send(&mail).await;
@@ -236,7 +236,7 @@ mod tests {
 
     /// Nine steps of 20 s, and ten minutes for the answer.
     #[test]
-    fn a_conversation_has_the_time_of_its_steps_and_of_the_answer() {
-        assert_eq!(server("smtp://mail").unwrap().conversation(), Duration::from_secs(780));
+    fn the_session_timeout_is_the_sum_of_its_steps() {
+        assert_eq!(server("smtp://mail").unwrap().session_timeout(), Duration::from_secs(780));
     }
 }

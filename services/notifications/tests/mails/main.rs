@@ -1,4 +1,4 @@
-//! From facts to mails, with a real nats-server and a real mail server.
+//! Tests the path from events to mails, with a real nats-server and a real mail server.
 
 #![expect(clippy::unwrap_used, reason = "steps that several tests share fail a test as the tests themselves do")]
 
@@ -52,12 +52,12 @@ fn ids(smtp: &Smtp) -> Vec<String> {
     mails.iter().map(|mail| mail.header("Message-ID").unwrap_or_default().to_owned()).collect()
 }
 
-fn id(fact: Uuid) -> String {
-    format!("<{fact}@notifications.shop.example>")
+fn id(event: Uuid) -> String {
+    format!("<{event}@notifications.shop.example>")
 }
 
 #[tokio::test]
-async fn each_fact_is_one_mail_however_often_it_comes() {
+async fn each_event_sends_one_mail_however_often_it_is_delivered() {
     let (world, smtp) = (World::start().await, Smtp::start().await.unwrap());
     let running = world.run(&smtp).await;
     for copy in ["a", "b"] {
@@ -71,7 +71,7 @@ async fn each_fact_is_one_mail_however_often_it_comes() {
     for mail in &mails {
         assert_eq!(mail.to, [format!("{CUSTOMER}@customers.example")]);
         assert_eq!(mail.from, "shop@shop.example");
-        // When it happened, by the fact, not when it was sent.
+        // The date is the event's time, not the time of sending.
         assert!(mail.header("Date").unwrap().starts_with("Thu, 01 Jan 1970 00:00:00"), "{mail:?}");
     }
     for (mail, words) in mails.iter().zip(["we do not have everything that you ordered", "gave you back 19.99 EUR"]) {
@@ -82,7 +82,7 @@ async fn each_fact_is_one_mail_however_often_it_comes() {
 }
 
 #[tokio::test]
-async fn a_mail_waits_for_the_fact_that_says_whose_the_order_is() {
+async fn a_mail_is_held_back_until_order_created_arrives() {
     let (world, smtp) = (World::start().await, Smtp::start().await.unwrap());
     let running = world.run(&smtp).await;
     world.publish(&confirmed(), CONFIRMED, "a").await;
@@ -97,14 +97,14 @@ async fn a_mail_waits_for_the_fact_that_says_whose_the_order_is() {
     running.stop().await.unwrap();
 }
 
-/// What waited with it is out by then.
+/// The first held-back mail has been sent by the time that the second is refused.
 #[tokio::test]
-async fn a_held_back_mail_that_is_refused_sends_no_other_again() {
+async fn a_refused_held_back_mail_does_not_resend_the_others() {
     second_of_two_held_back_mails_is_refused(async |_, _| {}).await;
 }
 
 #[tokio::test]
-async fn nor_does_it_when_the_note_of_the_other_could_not_be_written() {
+async fn a_sent_held_back_mail_is_not_resent_when_recording_it_fails() {
     second_of_two_held_back_mails_is_refused(async |world, smtp| {
         let sent = || async { if ids(smtp).is_empty() { Err("none") } else { Ok(()) } };
         wait::until("the first mail", PATIENCE, sent).await.unwrap();
@@ -113,7 +113,7 @@ async fn nor_does_it_when_the_note_of_the_other_could_not_be_written() {
     .await;
 }
 
-/// The server takes its time over the first; `meanwhile` begins before it.
+/// The server delays its reply to the first mail; `meanwhile` starts before that reply.
 async fn second_of_two_held_back_mails_is_refused(meanwhile: impl AsyncFnOnce(&World, &Smtp)) {
     let (world, smtp) = (World::start().await, Smtp::start().await.unwrap());
     let running = world.run(&smtp).await;
@@ -145,7 +145,7 @@ async fn second_of_two_held_back_mails_is_refused(meanwhile: impl AsyncFnOnce(&W
 }
 
 #[tokio::test]
-async fn a_mail_server_that_is_away_costs_no_attempt_and_no_mail() {
+async fn a_mail_server_outage_uses_no_attempt_and_loses_no_mail() {
     let (world, smtp) = (World::start().await, Smtp::start().await.unwrap());
     let running = world.run(&smtp).await;
     world.publish(&created(), CREATED, "a").await;
@@ -154,21 +154,21 @@ async fn a_mail_server_that_is_away_costs_no_attempt_and_no_mail() {
     world.publish(&confirmed(), CONFIRMED, "a").await;
     world.publish(&refunded(), REFUNDED, "a").await;
     world.until_claimed("mail-confirmation", CONFIRMED).await;
-    // Several probes.
+    // Long enough for several probes.
     world::elapse(Duration::from_secs(4)).await;
     smtp.restart().await.unwrap();
     world.until_acknowledged().await;
     assert_eq!(ids(&smtp), [id(CONFIRMED), id(REFUNDED)]);
-    for (subscriber, fact) in [("mail-confirmation", CONFIRMED), ("mail-refund", REFUNDED)] {
-        let entry = world.entry(subscriber, fact).await;
+    for (subscriber, event) in [("mail-confirmation", CONFIRMED), ("mail-refund", REFUNDED)] {
+        let entry = world.entry(subscriber, event).await;
         assert_eq!((&entry["state"], &entry["attempt"]), (&json!("settled"), &json!(1)), "{subscriber}");
     }
     running.stop().await.unwrap();
 }
 
-/// It may have been delivered each time: a server that never answers is not to get it without end.
+/// Each attempt may have delivered the mail, so a server that never answers must not receive it endlessly.
 #[tokio::test]
-async fn a_mail_that_is_taken_without_an_answer_is_sent_again_and_its_attempts_are_counted() {
+async fn an_unanswered_mail_is_resent_and_its_attempts_are_counted() {
     let (world, smtp) = (World::start().await, Smtp::start().await.unwrap());
     let running = world.run(&smtp).await;
     world.publish(&created(), CREATED, "a").await;
@@ -192,7 +192,7 @@ async fn a_mail_that_is_taken_without_an_answer_is_sent_again_and_its_attempts_a
 }
 
 #[tokio::test]
-async fn a_refusal_for_good_is_kept_and_one_for_now_is_tried_again() {
+async fn a_permanent_refusal_is_dead_lettered_and_a_temporary_one_retried() {
     let (world, smtp) = (World::start().await, Smtp::start().await.unwrap());
     let running = world.run(&smtp).await;
     world.publish(&created(), CREATED, "a").await;
@@ -214,7 +214,7 @@ async fn a_refusal_for_good_is_kept_and_one_for_now_is_tried_again() {
     world.publish(&refunded(), REFUNDED, "a").await;
     world.until_acknowledged().await;
     let letters = world.letters().await;
-    let [letter] = &letters[..] else { unreachable!("one letter: {letters:?}") };
+    let [letter] = &letters[..] else { unreachable!("expected one dead letter: {letters:?}") };
     assert_eq!((&letter["subscriber"], &letter["reason"]), (&json!("mail-refund"), &json!("rejected")));
     assert!(letter["detail"].as_str().unwrap().contains("550"), "{letter}");
     assert!(letter["message"]["inline"]["payload"].as_str().is_some_and(|bytes| !bytes.is_empty()), "{letter}");
@@ -223,7 +223,7 @@ async fn a_refusal_for_good_is_kept_and_one_for_now_is_tried_again() {
 }
 
 #[tokio::test]
-async fn mails_may_go_into_files_one_for_each_fact() {
+async fn the_file_transport_writes_one_file_per_event() {
     let world = World::start().await;
     let directory = testkit::scratch::dir("mails").unwrap();
     let running = world.run_into(directory.path()).await;

@@ -1,4 +1,4 @@
-//! A mail server that stops answering, or hangs up, in the middle of a conversation.
+//! Tests against a mail server that stalls or hangs up in the middle of a session.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-/// In place of an answer to the text of a mail: hang up.
+/// A verdict that makes the server hang up instead of replying to the content.
 const HANG_UP: &str = "";
 
-/// Answers every command, and the text of a mail with `verdict` when it may.
+/// Accepts every command, and replies to the content with `verdict` once `may` is true.
 async fn answer(connection: TcpStream, verdict: &str, mut may: watch::Receiver<bool>) -> std::io::Result<()> {
     let (reading, mut writing) = connection.into_split();
     let mut lines = BufReader::new(reading).lines();
@@ -43,7 +43,7 @@ async fn answer(connection: TcpStream, verdict: &str, mut may: watch::Receiver<b
     Ok(())
 }
 
-/// Sends to a server that gives these verdicts, one in each conversation, and the last one ever after.
+/// A sender whose server gives these verdicts, one per session, and then repeats the last.
 async fn post(verdicts: &'static [&'static str], may: watch::Receiver<bool>) -> Post {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let post = Post::new(Settings {
@@ -62,22 +62,22 @@ async fn post(verdicts: &'static [&'static str], may: watch::Receiver<bool>) -> 
     post.unwrap()
 }
 
-/// Sends the mail about the fact with this number.
-async fn send(post: &Post, fact: u128) -> Result<(), Failure> {
+/// Sends the mail for the event with this id.
+async fn send(post: &Post, event: u128) -> Result<(), Failure> {
     let at = Timestamp::from_offset(time::OffsetDateTime::UNIX_EPOCH);
-    let notice = Notice { event_id: Uuid::from_u128(fact), order_id: Uuid::from_u128(1), at, news: News::Confirmed };
+    let notice = Notice { event_id: Uuid::from_u128(event), order_id: Uuid::from_u128(1), at, news: News::Confirmed };
     post.send(Uuid::from_u128(9), &notice).await
 }
 
-/// The answer that comes too late must not be taken for that to the next mail.
+/// A late reply must not be mistaken for the reply to the next mail.
 #[tokio::test]
-async fn a_server_that_stops_answering_is_away_and_its_late_answer_is_nobodys() {
-    let (may, told) = watch::channel(false);
-    let post = post(&["250 taken", "554 refused"], told).await;
+async fn a_stalled_server_is_an_outage_and_its_late_reply_is_ignored() {
+    let (may, may_answer) = watch::channel(false);
+    let post = post(&["250 taken", "554 refused"], may_answer).await;
     let first = send(&post, 1).await;
     assert!(matches!(first, Err(Failure::Outage(_))), "{first:?}");
     may.send_replace(true);
-    // A transport that used the conversation again would have it back by then.
+    // Gives a transport that pools connections the time to take this one back.
     for _ in 0..100 {
         tokio::task::yield_now().await;
     }
@@ -88,8 +88,8 @@ async fn a_server_that_stops_answering_is_away_and_its_late_answer_is_nobodys() 
 /// Each of these mails may have been delivered.
 #[tokio::test]
 async fn a_server_that_hangs_up_on_a_mail_once_more_uses_up_attempts() {
-    let (_may, told) = watch::channel(true);
-    let post = post(&[HANG_UP, HANG_UP, HANG_UP, HANG_UP, "250 taken", HANG_UP], told).await;
+    let (_may, may_answer) = watch::channel(true);
+    let post = post(&[HANG_UP, HANG_UP, HANG_UP, HANG_UP, "250 taken", HANG_UP], may_answer).await;
     let first = send(&post, 1).await;
     assert!(matches!(first, Err(Failure::Outage(_))), "{first:?}");
     for _ in 0..2 {
@@ -97,7 +97,7 @@ async fn a_server_that_hangs_up_on_a_mail_once_more_uses_up_attempts() {
         assert!(matches!(again, Err(Failure::Retry(_))), "{again:?}");
     }
     let other = send(&post, 2).await;
-    assert!(matches!(other, Err(Failure::Outage(_))), "each mail is counted by itself: {other:?}");
+    assert!(matches!(other, Err(Failure::Outage(_))), "each mail is counted separately: {other:?}");
     send(&post, 1).await.unwrap();
     let anew = send(&post, 1).await;
     assert!(matches!(anew, Err(Failure::Outage(_))), "a mail that was taken is forgotten: {anew:?}");

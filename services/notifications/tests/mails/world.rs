@@ -1,4 +1,4 @@
-//! The servers of one test and what can be seen in them.
+//! The servers of one test, and helpers to inspect them.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -16,12 +16,12 @@ use serde_json::Value;
 use testkit::{Nats, NatsOptions, Smtp, wait};
 use uuid::Uuid;
 
-/// A patient limit: a test that needs it has failed.
+/// The timeout of every wait; only a failing test reaches it.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 const SERVICE: &str = "notifications";
 
-/// A nats-server with everything that is declared.
+/// A nats-server with the declarations in `nats/` applied.
 pub(crate) struct World {
     nats: Nats,
 }
@@ -58,9 +58,9 @@ impl World {
         jetstream::new(self.nats.admin().await.unwrap())
     }
 
-    /// Puts a fact on the stream; the server tells copies apart by `copy`.
-    pub(crate) async fn publish<E: Event>(&self, fact: &E, id: Uuid, copy: &str) {
-        let raw = message(fact, id).unwrap();
+    /// Publishes an event to the stream. `copy` makes its `Nats-Msg-Id` unique, so that the server keeps duplicates.
+    pub(crate) async fn publish<E: Event>(&self, event: &E, id: Uuid, copy: &str) {
+        let raw = message(event, id).unwrap();
         let mut headers = HeaderMap::new();
         for (name, value) in &raw.headers {
             headers.append(name.as_str(), value.parse::<HeaderValue>().unwrap());
@@ -86,14 +86,14 @@ impl World {
         .unwrap();
     }
 
-    /// What the inbox says about a delivery.
-    pub(crate) async fn entry(&self, subscriber: &str, fact: Uuid) -> Value {
+    /// The inbox entry of a delivery.
+    pub(crate) async fn entry(&self, subscriber: &str, event: Uuid) -> Value {
         let store = self.jetstream().await.get_key_value("inbox_notifications").await.unwrap();
-        let value = store.get(format!("{subscriber}.{fact}")).await.unwrap();
+        let value = store.get(format!("{subscriber}.{event}")).await.unwrap();
         value.map(|value| serde_json::from_slice(&value).unwrap()).unwrap_or_default()
     }
 
-    /// Writes what is known about an order once more, so that the next write of whoever has read it before fails.
+    /// Rewrites an order's entry, so that a write based on an earlier read conflicts.
     pub(crate) async fn touch_recipient(&self, order: Uuid) {
         let store = self.jetstream().await.get_key_value("recipients_notifications").await.unwrap();
         let entry = store.entry(order.to_string()).await.unwrap().unwrap();
@@ -101,9 +101,9 @@ impl World {
     }
 
     /// Waits until an execution of the delivery has begun.
-    pub(crate) async fn until_claimed(&self, subscriber: &str, fact: Uuid) {
+    pub(crate) async fn until_claimed(&self, subscriber: &str, event: Uuid) {
         wait::until("a claim", PATIENCE, || async {
-            match self.entry(subscriber, fact).await {
+            match self.entry(subscriber, event).await {
                 Value::Null => Err("no entry"),
                 _ => Ok(()),
             }

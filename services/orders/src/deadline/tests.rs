@@ -44,22 +44,22 @@ async fn overdue_orders_are_cancelled_once_each_as_a_later_step_of_their_flow() 
     assert_eq!(status(&database, 2).await, Status::Pending);
     assert_eq!(status(&database, 3).await, cancelled);
 
-    let facts = bed.published::<OrderCancelled>().await.unwrap();
-    assert_eq!(facts.len(), 2);
-    for (n, (metadata, fact)) in [1, 3].into_iter().zip(facts) {
-        assert_eq!((fact.order_id, fact.reason), (Uuid::from_u128(n), CancelReason::Deadline));
+    let events = bed.published::<OrderCancelled>().await.unwrap();
+    assert_eq!(events.len(), 2);
+    for (n, (metadata, event)) in [1, 3].into_iter().zip(events) {
+        assert_eq!((event.order_id, event.reason), (Uuid::from_u128(n), CancelReason::Deadline));
         let created = Some(Uuid::from_u128(n + 1000));
-        assert_eq!((metadata.correlation_id, metadata.causation_id, metadata.hops), (fact.order_id, created, 1));
+        assert_eq!((metadata.correlation_id, metadata.causation_id, metadata.hops), (event.order_id, created, 1));
         assert!(metadata.emitter.starts_with("orders/order-deadline@"), "{}", metadata.emitter);
     }
 }
 
 #[tokio::test]
-async fn a_deadline_that_comes_too_late_changes_and_says_nothing() {
+async fn a_deadline_after_the_order_ended_changes_and_publishes_nothing() {
     let (database, mut bed) = bed().await;
     let caller = Caller::new(bed.router().unwrap()).await;
     place(&database, 1, Duration::ZERO).await;
-    // The order ended, but the flow is still shown as open: what a deadline sees that lost the race for the row.
+    // The order has ended but its flow still looks open, as a deadline sees it after losing the race for the row.
     sqlx::query("update orders set status = 'confirmed', version = 2").execute(database.pool()).await.unwrap();
     let timer = Arc::new(OrderDeadline::default());
     assert_eq!(bed.tick(&timer).await.unwrap(), Progress::More);

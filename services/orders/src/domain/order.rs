@@ -1,23 +1,23 @@
-//! An order as the service knows it.
+//! An order and its status.
 
 use envelope::Timestamp;
 use events::{CancelReason, Money, OrderLine};
 use uuid::Uuid;
 
-/// One order, from its placing to its end.
+/// An order, from placement to confirmation or cancellation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
-    /// The order, also the key and the correlation id of its flow.
+    /// The order's id, which is also the key and the correlation id of its flow.
     pub order_id: Uuid,
-    /// Who ordered and is charged.
+    /// The customer who placed the order and is charged.
     pub customer_id: Uuid,
-    /// What the customer is charged.
+    /// The amount to charge.
     pub total: Money,
-    /// What was ordered, one line per SKU.
+    /// The ordered items, one line per SKU.
     pub lines: Vec<OrderLine>,
-    /// How far it is.
+    /// The current status.
     pub status: Status,
-    /// Number of changes, the placing included.
+    /// Starts at 1 and grows with every change.
     pub version: i64,
     /// When it was placed, by the clock of the database.
     pub created_at: Timestamp,
@@ -25,19 +25,19 @@ pub struct Order {
     pub updated_at: Timestamp,
 }
 
-/// How far an order is. Only a pending one may go on; the two ends are final.
+/// The status of an order. Only a pending order can change; the other two states are final.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Status {
-    /// Placed; nothing is promised to anybody yet.
+    /// Placed, and waiting for payment and stock.
     Pending,
     /// Paid and reserved.
     Confirmed,
-    /// Given up, with the reason.
+    /// Cancelled for this reason.
     Cancelled(CancelReason),
 }
 
 impl Status {
-    /// The word for it in JSON and in the database.
+    /// The status as written in JSON and in the database.
     #[must_use]
     pub fn as_str(&self) -> &'static str {
         match self {
@@ -47,7 +47,7 @@ impl Status {
         }
     }
 
-    /// Why it was given up, if it was.
+    /// The reason for the cancellation, if the order is cancelled.
     #[must_use]
     pub fn cancel_reason(&self) -> Option<&CancelReason> {
         match self {

@@ -1,4 +1,4 @@
-//! From what a customer sends to what an order may be.
+//! Validates and prices a new order.
 
 use std::collections::HashSet;
 
@@ -7,9 +7,9 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-/// Most lines of one order: with the longest SKUs its fact stays below the size limit of the contract.
+/// The maximum number of lines. Even with the longest SKUs, `OrderCreated` stays below the event size limit.
 pub const LINES_MAX: usize = 200;
-/// Most pieces of one line.
+/// The maximum quantity of one line.
 pub const QUANTITY_MAX: u32 = 1_000_000;
 
 /// An order as a customer sends it, before validation.
@@ -43,27 +43,27 @@ pub struct DraftLine {
     pub unit_price: i64,
 }
 
-/// What is wrong with one field of a [`Draft`].
+/// A validation error in one field of a [`Draft`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     /// Path of the field, e.g. `lines[2].quantity`.
     pub field: String,
-    /// What it must be.
+    /// The rule that the field violates.
     pub detail: String,
 }
 
-/// An order that may be placed.
+/// A validated order, ready to be placed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placement {
-    /// Who orders and will be charged.
+    /// The customer to charge.
     pub customer_id: Uuid,
     /// The sum of quantity times unit price; above zero.
     pub total: Money,
-    /// What is ordered, one line per SKU.
+    /// The ordered items, one line per SKU.
     pub lines: Vec<OrderLine>,
 }
 
-/// Lines that have no sum.
+/// Why the total of an order cannot be computed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TotalError {
     /// Nothing is ordered.
@@ -78,7 +78,7 @@ impl Placement {
     /// Checks a draft and prices it.
     ///
     /// # Errors
-    /// Everything that is wrong with it, field by field.
+    /// Every violation, field by field.
     pub fn check(draft: &Draft) -> Result<Self, Vec<Violation>> {
         let mut violations = Vec::new();
         if draft.customer_id.is_nil() {
@@ -99,7 +99,7 @@ impl Placement {
     }
 }
 
-/// The lines that are right. Without a currency nothing can be priced, but the other fields are still checked.
+/// Returns the valid lines. Without a currency no line can be priced, but the other fields are still checked.
 fn check_lines(lines: &[DraftLine], currency: Option<Currency>, violations: &mut Vec<Violation>) -> Vec<OrderLine> {
     let mut seen = HashSet::new();
     let mut checked = Vec::with_capacity(lines.len().min(LINES_MAX));
@@ -125,7 +125,7 @@ fn check_lines(lines: &[DraftLine], currency: Option<Currency>, violations: &mut
     checked
 }
 
-/// A single piece may be free, a whole order may not: there would be nothing to charge.
+/// A single item may be free, but a whole order may not: there would be nothing to charge.
 fn checked_total(lines: &[OrderLine]) -> Result<Money, Violation> {
     match total(lines) {
         Ok(total) if total.minor > 0 => Ok(total),

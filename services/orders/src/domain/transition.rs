@@ -1,5 +1,4 @@
-//! Every state of an order against everything that can happen to it. `docs/services/orders.md` holds the same table; a
-//! test compares the two.
+//! The order state machine: a decision for every state and input. A test compares it with the table in `docs/services/orders.md`.
 
 use std::fmt;
 
@@ -7,46 +6,46 @@ use events::CancelReason;
 
 use super::Status;
 
-/// What can move an order.
+/// An event, request or timeout that can change an order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Input {
-    /// Inventory set every line aside.
+    /// The inventory service reserved every line.
     InventoryReserved,
-    /// Payments did not charge, and will not.
+    /// The payments service declined the charge, for good.
     PaymentDeclined,
-    /// Payments gave the money back.
+    /// The payments service refunded the charge.
     RefundIssued,
     /// The customer asks to cancel.
     CustomerCancel,
-    /// The flow took too long.
+    /// The flow's deadline has passed.
     Deadline,
 }
 
-/// What to do about it.
+/// The action to take for an input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
-    /// Confirm the order and say so.
+    /// Confirm the order and publish `OrderConfirmed`.
     Confirm,
-    /// Cancel the order and say so.
+    /// Cancel the order and publish `OrderCancelled`.
     Cancel(CancelReason),
     /// Change nothing.
     Keep(Kept),
-    /// There is no such order here. A fact about it is tried again, and kept as a dead letter if the order never appears.
+    /// The order does not exist here. An event about it is retried, and dead-lettered if the order never appears.
     Unknown,
 }
 
 /// Why an input changes nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kept {
-    /// The order was confirmed before.
+    /// The order is already confirmed.
     AlreadyConfirmed,
-    /// The order was cancelled before: whoever acted for it hears that and undoes it.
+    /// The order is already cancelled. Services that charged or reserved for it compensate on `OrderCancelled`.
     AlreadyCancelled,
-    /// The order is confirmed, so what the fact says cannot be. Nothing is changed on its word.
+    /// The event contradicts the order's confirmation, and is ignored.
     ContradictsConfirmed,
 }
 
-/// Decides. `status` is none when the order is not known.
+/// Decides how to handle `input`. `status` is `None` for an unknown order.
 #[must_use]
 pub fn on(status: Option<&Status>, input: Input) -> Decision {
     use Input::{CustomerCancel, Deadline, InventoryReserved, PaymentDeclined, RefundIssued};

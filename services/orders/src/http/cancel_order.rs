@@ -2,8 +2,9 @@
 
 use axum::routing::MethodRouter;
 use events::OrderCancelled;
-use mesh::http::{NoBody, Operation, Problem, Reply, post};
-use mesh::{Mesh, Publishes, Tx, publishes};
+use mesh::Mesh;
+use mesh::http::post;
+use mesh::prelude::*;
 use uuid::Uuid;
 
 use super::read::no_such_order;

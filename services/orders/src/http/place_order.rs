@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use axum::routing::MethodRouter;
 use events::OrderCreated;
-use mesh::http::{FieldError, Operation, Problem, Reply, post};
-use mesh::{Mesh, Publishes, Tx, publishes};
+use mesh::Mesh;
+use mesh::http::{FieldError, post};
+use mesh::prelude::*;
 use sqlx::PgPool;
 
 use super::view::OrderView;
 use crate::domain::{Draft, Placement, Violation};
 use crate::store;
 
-/// Orders that may have waited for more than a second before new ones are refused.
+/// New orders are refused while more than this many have been pending for over a second.
 const BACKLOG_MAX: i64 = 1_000;
 
 /// Places an order and publishes `OrderCreated`.

@@ -44,7 +44,7 @@ fn id(order: &Value) -> &str {
 }
 
 #[tokio::test]
-async fn a_placed_order_is_pending_where_its_location_says_and_told_to_others() {
+async fn a_placed_order_is_pending_readable_and_published() {
     let (_database, bed, caller) = served().await;
     let response = caller.request("POST", "/orders").json(&draft()).send().await.unwrap();
     let location = response.headers()["location"].to_str().unwrap().to_owned();
@@ -52,27 +52,27 @@ async fn a_placed_order_is_pending_where_its_location_says_and_told_to_others() 
     assert_eq!(location, format!("/orders/{}", id(&order)));
 
     let mut rest = order.clone();
-    let members = rest.as_object_mut().unwrap();
-    for member in ["order_id", "created_at", "updated_at"] {
-        assert!(members.remove(member).unwrap().is_string(), "{member}");
+    let fields = rest.as_object_mut().unwrap();
+    for field in ["order_id", "created_at", "updated_at"] {
+        assert!(fields.remove(field).unwrap().is_string(), "{field}");
     }
     let mut expected = draft();
-    for (member, value) in [("total", json!(2749)), ("status", json!("pending")), ("version", json!(1))] {
-        expected[member] = value;
+    for (field, value) in [("total", json!(2749)), ("status", json!("pending")), ("version", json!(1))] {
+        expected[field] = value;
     }
     expected["cancel_reason"] = Value::Null;
     assert_eq!(rest, expected);
     assert_eq!(read(caller.request("GET", &location).send().await.unwrap(), StatusCode::OK).await, order);
 
-    let facts = bed.published::<OrderCreated>().await.unwrap();
-    let [(metadata, fact)] = &facts[..] else { panic!("not one fact: {facts:?}") };
-    assert_eq!((fact.order_id.to_string().as_str(), fact.total.minor, fact.lines.len()), (id(&order), 2749, 2));
-    assert_eq!((metadata.correlation_id, metadata.causation_id, metadata.hops), (fact.order_id, None, 0));
+    let events = bed.published::<OrderCreated>().await.unwrap();
+    let [(metadata, event)] = &events[..] else { panic!("expected one event: {events:?}") };
+    assert_eq!((event.order_id.to_string().as_str(), event.total.minor, event.lines.len()), (id(&order), 2749, 2));
+    assert_eq!((metadata.correlation_id, metadata.causation_id, metadata.hops), (event.order_id, None, 0));
 }
 
-/// Every 2xx is a row and a fact that others can read, everything else a problem of the caller.
+/// Every 2xx response leaves a row and a decodable event; every other response is a 4xx problem document.
 #[tokio::test]
-async fn whatever_is_sent_is_done_or_refused() {
+async fn any_request_body_succeeds_or_gets_a_client_error() {
     let (_database, bed, caller) = served().await;
     let mut placed = 0;
     for body in testkit::bodies::variations(&draft()) {
@@ -143,10 +143,10 @@ async fn a_pending_order_is_cancelled_once() {
     let again = read(caller.request("POST", &path).send().await.unwrap(), StatusCode::OK).await;
     assert_eq!(again, cancelled);
 
-    let facts = bed.published::<OrderCancelled>().await.unwrap();
-    let [(metadata, fact)] = &facts[..] else { panic!("not one fact: {facts:?}") };
-    // A request of its own: no cause, but in the flow of its order.
-    assert_eq!((metadata.correlation_id, metadata.causation_id, metadata.hops), (fact.order_id, None, 0));
+    let events = bed.published::<OrderCancelled>().await.unwrap();
+    let [(metadata, event)] = &events[..] else { panic!("expected one event: {events:?}") };
+    // A request has no causation id, but its event belongs to the order's flow.
+    assert_eq!((metadata.correlation_id, metadata.causation_id, metadata.hops), (event.order_id, None, 0));
 }
 
 #[tokio::test]
@@ -160,7 +160,7 @@ async fn a_confirmed_order_cannot_be_cancelled() {
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_404_and_what_cannot_be_read_names_itself() {
+async fn unknown_orders_and_malformed_requests_get_problem_documents() {
     let (_database, _bed, caller) = served().await;
     let nobody = Uuid::from_u128(404);
     for (method, path, status) in [
@@ -185,7 +185,7 @@ async fn a_list_is_paged_newest_first() {
     for _ in 0..3 {
         placed.insert(0, id(&place(&caller).await).to_owned());
     }
-    // Ids of one millisecond sort by chance, so the order of the list is the order of the ids.
+    // Ids from the same millisecond sort randomly, so expect id order rather than placement order.
     placed.sort_unstable_by(|a, b| b.cmp(a));
     let (mut seen, mut cursor) = (Vec::new(), String::new());
     loop {
@@ -209,42 +209,43 @@ async fn the_openapi_document_lists_the_routes_and_nothing_else() {
     let routes: BTreeSet<&str> = source.filter_map(|rest| rest.split('"').next()).collect();
     assert_eq!(paths.keys().map(String::as_str).collect::<BTreeSet<_>>(), routes);
     for (path, operations) in paths {
-        let documented: BTreeSet<_> = operations.as_object().unwrap().keys().map(|verb| verb.to_uppercase()).collect();
-        // A route answers a method that it does not take with those that it takes.
+        let documented: BTreeSet<_> =
+            operations.as_object().unwrap().keys().map(|method| method.to_uppercase()).collect();
+        // A 405 response lists the route's methods in its `Allow` header.
         let path = path.replace("{order_id}", CUSTOMER);
         let refused = caller.request("PATCH", &path).send().await.unwrap();
         assert_eq!(refused.status(), StatusCode::METHOD_NOT_ALLOWED);
-        let allowed = refused.headers()["allow"].to_str().unwrap().split(',').filter(|verb| *verb != "HEAD");
+        let allowed = refused.headers()["allow"].to_str().unwrap().split(',').filter(|method| *method != "HEAD");
         assert_eq!(documented, allowed.map(str::to_owned).collect(), "{path}");
     }
 }
 
-/// A body that is late, and a key that is in use or belongs to another body.
+/// Covers a request body that times out, and an idempotency key that is in use or was used with another body.
 #[test]
-fn the_openapi_document_tells_how_a_repeated_or_half_sent_request_ends() {
+fn the_openapi_document_covers_repeated_and_incomplete_requests() {
     let document = openapi();
     for path in ["/orders", "/orders/{order_id}/cancel"] {
         let responses = document["paths"][path]["post"]["responses"].as_object().unwrap();
         for status in ["408", "409", "422"] {
-            assert!(responses.contains_key(status), "{path} tells of no {status}");
+            assert!(responses.contains_key(status), "{path} does not document {status}");
         }
     }
 }
 
 #[tokio::test]
-async fn an_order_has_the_members_that_the_document_promises() {
+async fn an_order_has_the_documented_fields() {
     let (_database, _bed, caller) = served().await;
     let order = place(&caller).await;
     let document = openapi();
     let schemas = &document["components"]["schemas"];
     for (shown, schema) in [(&order, "Order"), (&order["lines"][0], "Line")] {
-        let members: BTreeMap<_, _> = shown.as_object().unwrap().iter().collect();
-        let promised: BTreeMap<_, _> = schemas[schema]["properties"].as_object().unwrap().iter().collect();
-        assert!(members.keys().eq(promised.keys()), "{schema}: {shown}");
+        let fields: BTreeMap<_, _> = shown.as_object().unwrap().iter().collect();
+        let documented: BTreeMap<_, _> = schemas[schema]["properties"].as_object().unwrap().iter().collect();
+        assert!(fields.keys().eq(documented.keys()), "{schema}: {shown}");
     }
 }
 
-/// The attributes of the schema cannot name constants, so they repeat these.
+/// Schema attributes cannot refer to constants, so they repeat these values.
 #[test]
 fn the_openapi_document_has_the_limits_that_are_enforced() {
     let schemas = &openapi()["components"]["schemas"];

@@ -1,4 +1,4 @@
-//! An order as HTTP shows it: amounts are bare integers of minor units beside one currency.
+//! The HTTP representation of an order. Amounts are integers in minor units of the order's one currency.
 
 use envelope::Timestamp;
 use events::{CancelReason, Currency, Sku};

@@ -1,4 +1,4 @@
-//! Deadlines of flows, by the clock of the database.
+//! Queries on flow deadlines, which use the database's clock.
 
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
@@ -8,21 +8,21 @@ use crate::domain::Order;
 /// An open flow whose deadline has passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OverdueFlow {
-    /// The order that started it.
+    /// The order that started the flow.
     pub order_id: Uuid,
-    /// The fact that started it.
+    /// The event that started the flow.
     pub created_event_id: Uuid,
 }
 
-/// The overdue flow that has waited longest and that nobody else is working on. It and its order stay locked until the
-/// transaction ends. The order may have ended in the meantime: look at it before acting.
+/// Locks the longest-overdue flow and its order until the transaction ends, skipping locked flows and those in `failed`. The
+/// order may have ended in the meantime, so check its status before acting.
 ///
 /// # Errors
 /// When the statement fails.
 pub async fn lock_overdue(connection: &mut PgConnection, failed: &[Uuid]) -> sqlx::Result<Option<OverdueFlow>> {
-    // Both rows are locked: a row that is only joined is judged as of the start of the statement, so a flow that another
-    // replica has just closed would be taken again. Every other change of a flow locks the order and then writes the
-    // flow; this one waits for neither, so it cannot deadlock with them.
+    // Lock both rows: a row that is only joined is evaluated as of the start of the statement, so a flow that another replica
+    // has just closed would be picked again. Every other change to a flow locks the order and then writes the flow; this
+    // statement waits for neither lock, so it cannot deadlock with them.
     sqlx::query_as!(
         OverdueFlow,
         r#"
@@ -64,8 +64,8 @@ pub async fn count_overdue(connection: &mut PgConnection) -> sqlx::Result<i64> {
         .await
 }
 
-/// Whether more than `most` orders have been pending for over a second although orders are being confirmed. When none are, a
-/// service is down, and orders are taken and wait for it.
+/// Whether more than `most` orders have been pending for over a second while others are being confirmed. If none are being
+/// confirmed, a service is down; new orders are then accepted and wait for it.
 pub(crate) async fn is_backlogged(pool: &PgPool, most: i64) -> sqlx::Result<bool> {
     let found = sqlx::query_scalar!(
         r#"

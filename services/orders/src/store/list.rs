@@ -6,19 +6,19 @@ use uuid::Uuid;
 use super::row::{OrderRow, select_orders};
 use crate::domain::Order;
 
-/// Which orders are wanted.
+/// Selects the orders to list.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// Only those of this customer.
+    /// Only this customer's orders.
     pub customer_id: Option<Uuid>,
-    /// Only those of this status, by its word.
+    /// Only orders with this status, as stored in the database.
     pub status: Option<&'static str>,
 }
 
 /// At most `limit` orders that are older than `before`, newest first. Each shape of filter has its own statement and index.
 ///
 /// # Errors
-/// When the statement fails or a row is no order.
+/// When the statement fails or a row is not a valid order.
 pub async fn list(
     connection: &mut PgConnection,
     filter: Filter,

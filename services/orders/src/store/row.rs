@@ -1,4 +1,4 @@
-//! From a row to an order.
+//! Converts a database row to an order.
 
 use events::{CancelReason, OrderLine};
 use sqlx::types::Json;
@@ -37,7 +37,7 @@ macro_rules! select_orders {
 }
 pub(super) use select_orders;
 
-/// A row that is no order.
+/// A row that is not a valid order.
 #[derive(Debug, thiserror::Error)]
 #[error("order {order_id} has an impossible {column}")]
 struct Inconsistent {
@@ -47,7 +47,7 @@ struct Inconsistent {
 }
 
 impl OrderRow {
-    /// The order.
+    /// Validates the row and converts it.
     pub(super) fn into_order(self) -> sqlx::Result<Order> {
         let order_id = self.order_id;
         let wrong = |column, source| sqlx::Error::Decode(Box::new(Inconsistent { order_id, column, source }));

@@ -152,7 +152,7 @@ async fn lists_page_through_everything_once_newest_first() {
 }
 
 #[tokio::test]
-async fn a_row_that_is_no_order_is_an_error_that_names_it() {
+async fn an_invalid_row_is_an_error_that_names_the_order() {
     let database = database().await;
     let connection = &mut database.pool().acquire().await.unwrap();
     let order = placed(connection, 1, ALICE, LATER).await;
@@ -162,7 +162,7 @@ async fn a_row_that_is_no_order_is_an_error_that_names_it() {
 }
 
 #[tokio::test]
-async fn the_table_itself_refuses_what_no_order_is() {
+async fn constraints_reject_invalid_orders() {
     let database = database().await;
     let connection = &mut database.pool().acquire().await.unwrap();
     placed(connection, 1, ALICE, LATER).await;
@@ -181,7 +181,7 @@ async fn the_table_itself_refuses_what_no_order_is() {
     }
 }
 
-/// They only grow: by default their old rows would wait until they are a fifth of them.
+/// These tables only grow, and by default autovacuum would wait until a fifth of their rows are dead.
 #[tokio::test]
 async fn tables_whose_rows_change_are_vacuumed_early() {
     let database = database().await;

@@ -1,21 +1,13 @@
-//! When payments did not charge, the order is cancelled.
+//! Cancels an order when its payment is declined.
 
 use events::{OrderCancelled, PaymentDeclined};
-use mesh::{Failure, Handled, Publishes, Received, Subscriber, Tx, publishes};
+use mesh::prelude::*;
 
 use crate::domain::Input;
-use crate::settlement::hear;
+use crate::settlement::apply;
 
 /// The reaction to [`PaymentDeclined`].
-#[derive(Debug)]
-pub struct CancelDeclinedOrder;
-
-impl Subscriber for CancelDeclinedOrder {
-    type Event = PaymentDeclined;
-    const NAME: &'static str = "cancel-declined-order";
-    const PUBLISHES: Publishes = publishes![OrderCancelled];
-
-    async fn handle(&self, tx: &mut Tx, received: Received<PaymentDeclined>) -> Result<Handled, Failure> {
-        hear(tx, received.event.order_id, Input::PaymentDeclined).await
-    }
+#[subscriber("cancel-declined-order", publishes![OrderCancelled])]
+pub async fn cancel_declined_order(tx: &mut Tx, event: PaymentDeclined) -> Result<Handled, Failure> {
+    apply(tx, event.order_id, Input::PaymentDeclined).await
 }

@@ -1,21 +1,13 @@
-//! When payments gave the money back because inventory could not reserve, the order is cancelled.
+//! Cancels an order when its payment is refunded because the stock could not be reserved.
 
 use events::{OrderCancelled, RefundIssued};
-use mesh::{Failure, Handled, Publishes, Received, Subscriber, Tx, publishes};
+use mesh::prelude::*;
 
 use crate::domain::Input;
-use crate::settlement::hear;
+use crate::settlement::apply;
 
 /// The reaction to [`RefundIssued`].
-#[derive(Debug)]
-pub struct CancelRefundedOrder;
-
-impl Subscriber for CancelRefundedOrder {
-    type Event = RefundIssued;
-    const NAME: &'static str = "cancel-refunded-order";
-    const PUBLISHES: Publishes = publishes![OrderCancelled].at_most_per_key(1);
-
-    async fn handle(&self, tx: &mut Tx, received: Received<RefundIssued>) -> Result<Handled, Failure> {
-        hear(tx, received.event.order_id, Input::RefundIssued).await
-    }
+#[subscriber("cancel-refunded-order", publishes![OrderCancelled].at_most_per_key(1))]
+pub async fn cancel_refunded_order(tx: &mut Tx, event: RefundIssued) -> Result<Handled, Failure> {
+    apply(tx, event.order_id, Input::RefundIssued).await
 }

@@ -1,21 +1,13 @@
-//! When inventory has set every line aside, the order is confirmed.
+//! Confirms an order when its stock is reserved.
 
 use events::{InventoryReserved, OrderConfirmed};
-use mesh::{Failure, Handled, Publishes, Received, Subscriber, Tx, publishes};
+use mesh::prelude::*;
 
 use crate::domain::Input;
-use crate::settlement::hear;
+use crate::settlement::apply;
 
 /// The reaction to [`InventoryReserved`].
-#[derive(Debug)]
-pub struct ConfirmOrder;
-
-impl Subscriber for ConfirmOrder {
-    type Event = InventoryReserved;
-    const NAME: &'static str = "confirm-order";
-    const PUBLISHES: Publishes = publishes![OrderConfirmed];
-
-    async fn handle(&self, tx: &mut Tx, received: Received<InventoryReserved>) -> Result<Handled, Failure> {
-        hear(tx, received.event.order_id, Input::InventoryReserved).await
-    }
+#[subscriber("confirm-order", publishes![OrderConfirmed])]
+pub async fn confirm_order(tx: &mut Tx, event: InventoryReserved) -> Result<Handled, Failure> {
+    apply(tx, event.order_id, Input::InventoryReserved).await
 }

@@ -56,21 +56,21 @@ async fn order(database: &TestDatabase) -> Order {
     store::find(&mut database.pool().acquire().await.unwrap(), ORDER).await.unwrap().unwrap()
 }
 
-/// The verdict of the only subscriber that hears the fact.
-async fn hear<E: Event>(bed: &TestBed, event: &E) -> Verdict {
+/// Delivers the event and returns the verdict of its only subscriber.
+async fn deliver<E: Event>(bed: &TestBed, event: &E) -> Verdict {
     let verdicts = bed.deliver(event).await.unwrap();
     let [(_, verdict)] = &verdicts[..] else { panic!("not one subscriber: {verdicts:?}") };
     verdict.clone()
 }
 
-/// `OrderConfirmed` and `OrderCancelled` facts in the outbox.
-async fn said(bed: &TestBed) -> (usize, Vec<CancelReason>) {
+/// The number of `OrderConfirmed` events in the outbox, and the reason of each `OrderCancelled`.
+async fn published(bed: &TestBed) -> (usize, Vec<CancelReason>) {
     let confirmed = bed.published::<OrderConfirmed>().await.unwrap();
     let cancelled = bed.published::<OrderCancelled>().await.unwrap();
-    (confirmed.len(), cancelled.into_iter().map(|(_, fact)| fact.reason).collect())
+    (confirmed.len(), cancelled.into_iter().map(|(_, event)| event.reason).collect())
 }
 
-/// The service with the order.
+/// The service with one pending order.
 async fn placed() -> (TestDatabase, TestBed) {
     let (database, bed) = bed().await;
     place(&database).await;
@@ -85,17 +85,17 @@ async fn every_subscriber_conforms() {
 }
 
 #[tokio::test]
-async fn a_reservation_confirms_once_however_often_it_is_told() {
+async fn a_reservation_confirms_once_however_often_it_is_delivered() {
     let (database, bed) = bed().await;
     place(&database).await;
-    assert_eq!(hear(&bed, &reserved()).await, Verdict::Handled);
+    assert_eq!(deliver(&bed, &reserved()).await, Verdict::Handled);
     assert_eq!(order(&database).await.status, Status::Confirmed);
     for _ in 0..2 {
-        assert_eq!(hear(&bed, &reserved()).await, Verdict::NoEffect("already_confirmed"));
+        assert_eq!(deliver(&bed, &reserved()).await, Verdict::NoEffect("already_confirmed"));
     }
-    assert_eq!(hear(&bed, &declined()).await, Verdict::NoEffect("contradicts_confirmed"));
-    assert_eq!(hear(&bed, &refunded()).await, Verdict::NoEffect("contradicts_confirmed"));
-    assert_eq!(said(&bed).await, (1, vec![]));
+    assert_eq!(deliver(&bed, &declined()).await, Verdict::NoEffect("contradicts_confirmed"));
+    assert_eq!(deliver(&bed, &refunded()).await, Verdict::NoEffect("contradicts_confirmed"));
+    assert_eq!(published(&bed).await, (1, vec![]));
     assert_eq!(order(&database).await.version, 2);
 }
 
@@ -104,30 +104,32 @@ async fn a_decline_and_a_refund_cancel_with_their_reason() {
     for (cancels, reason) in [(true, CancelReason::PaymentDeclined), (false, CancelReason::OutOfStock)] {
         let (database, bed) = bed().await;
         place(&database).await;
-        let verdict = if cancels { hear(&bed, &declined()).await } else { hear(&bed, &refunded()).await };
+        let verdict = if cancels { deliver(&bed, &declined()).await } else { deliver(&bed, &refunded()).await };
         assert_eq!(verdict, Verdict::Compensated("cancel"));
         assert_eq!(order(&database).await.status, Status::Cancelled(reason.clone()));
-        for late in [hear(&bed, &declined()).await, hear(&bed, &refunded()).await, hear(&bed, &reserved()).await] {
+        for late in
+            [deliver(&bed, &declined()).await, deliver(&bed, &refunded()).await, deliver(&bed, &reserved()).await]
+        {
             assert_eq!(late, Verdict::NoEffect("already_cancelled"));
         }
-        assert_eq!(said(&bed).await, (0, vec![reason]));
+        assert_eq!(published(&bed).await, (0, vec![reason]));
     }
 }
 
 #[tokio::test]
-async fn what_is_said_belongs_to_the_flow_of_what_was_heard() {
+async fn a_published_event_belongs_to_the_flow_of_its_cause() {
     let (database, bed) = bed().await;
     place(&database).await;
     let cause = Uuid::from_u128(0xca);
     bed.deliver_message(mesh::testing::message(&reserved(), cause).unwrap(), false).await;
-    let (metadata, fact) = bed.published::<OrderConfirmed>().await.unwrap().remove(0);
-    assert_eq!(fact.order_id, ORDER);
+    let (metadata, event) = bed.published::<OrderConfirmed>().await.unwrap().remove(0);
+    assert_eq!(event.order_id, ORDER);
     assert_eq!((metadata.correlation_id, metadata.causation_id, metadata.hops), (ORDER, Some(cause), 1));
     assert!(metadata.emitter.starts_with("orders/confirm-order@"), "{}", metadata.emitter);
 }
 
 #[tokio::test]
-async fn a_fact_about_an_order_that_is_not_here_is_tried_again_until_it_is() {
+async fn an_event_for_an_unknown_order_is_retried_until_it_exists() {
     let (database, bed) = bed().await;
     let message = mesh::testing::message(&reserved(), Uuid::from_u128(0xca)).unwrap();
     let verdicts = bed.deliver_message(message.clone(), false).await;
@@ -141,20 +143,20 @@ async fn a_fact_about_an_order_that_is_not_here_is_tried_again_until_it_is() {
 }
 
 #[tokio::test]
-async fn of_two_racing_ends_one_wins_and_the_other_finds_it() {
+async fn exactly_one_of_a_racing_confirmation_and_cancellation_wins() {
     let (database, bed) = bed().await;
     for n in 0..5 {
         sqlx::query("truncate orders, flow_state, mesh.outbox").execute(database.pool()).await.unwrap();
         place(&database).await;
         let (confirming, cancelling) = (reserved(), refunded());
-        let (confirmed, cancelled) = tokio::join!(hear(&bed, &confirming), hear(&bed, &cancelling));
+        let (confirmed, cancelled) = tokio::join!(deliver(&bed, &confirming), deliver(&bed, &cancelling));
         let status = order(&database).await.status;
         match status {
             Status::Confirmed => assert_eq!(cancelled, Verdict::NoEffect(Kept::ContradictsConfirmed.as_str())),
             Status::Cancelled(_) => assert_eq!(confirmed, Verdict::NoEffect(Kept::AlreadyCancelled.as_str())),
             Status::Pending => panic!("round {n}: nothing won: {confirmed:?}, {cancelled:?}"),
         }
-        let (confirmations, cancellations) = said(&bed).await;
-        assert_eq!(confirmations + cancellations.len(), 1, "round {n}: one end is said");
+        let (confirmations, cancellations) = published(&bed).await;
+        assert_eq!(confirmations + cancellations.len(), 1, "round {n}: exactly one final event is published");
     }
 }

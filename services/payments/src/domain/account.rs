@@ -12,33 +12,33 @@ use super::{Bill, Charge};
 pub enum Entry {
     /// The account exists; the first entry of every ledger.
     Opened {
-        /// Nothing, in the only currency that the account is held in. The scale is kept with it: it may change in the
-        /// table of currencies, not in this account.
+        /// Zero, in the account's only currency. The scale is stored with it, so that a change in the currency table does not
+        /// affect this account.
         balance: Money,
     },
-    /// The customer paid in.
+    /// The customer deposited money.
     Deposited {
-        /// How much.
+        /// The amount credited.
         amount: Money,
     },
     /// The customer paid for an order.
     Charged {
-        /// Which order.
+        /// The order that was paid.
         order_id: Uuid,
-        /// Names the debit.
+        /// The id of the debit.
         payment_id: Uuid,
-        /// How much.
+        /// The amount debited.
         amount: Money,
     },
-    /// A charge was given back.
+    /// A charge was refunded.
     Refunded {
-        /// Which order.
+        /// The order that was refunded.
         order_id: Uuid,
         /// The debit that is undone.
         payment_id: Uuid,
-        /// Names the credit.
+        /// The id of the credit.
         refund_id: Uuid,
-        /// How much.
+        /// The amount credited.
         amount: Money,
     },
 }
@@ -46,18 +46,18 @@ pub enum Entry {
 /// The state of an account after all its entries up to `version`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Account {
-    /// Whose it is.
+    /// The account's owner.
     pub customer_id: Uuid,
-    /// What can be spent.
+    /// The amount that can be spent.
     pub balance: Money,
-    /// Everything that was ever paid in. Charges and refunds never bring the balance above it, so that its bound is theirs:
-    /// no refund can fail for being too large.
+    /// The sum of all deposits. Charges and refunds never raise the balance above it, so bounding it ensures that no refund can
+    /// overflow.
     pub deposited: Money,
     /// Number of entries.
     pub version: i64,
 }
 
-/// Entries that cannot follow each other.
+/// An invalid sequence of ledger entries.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LedgerError {
     /// The first entry is not `opened`.
@@ -66,10 +66,10 @@ pub enum LedgerError {
     /// A later entry is `opened`.
     #[error("the account is opened a second time")]
     OpenedTwice,
-    /// More was charged than there was.
+    /// A charge exceeds the balance.
     #[error("the balance falls to {0} minor units")]
     Overdrawn(i64),
-    /// The amounts do not add up.
+    /// The currencies differ, or the sum is out of range.
     #[error(transparent)]
     Amount(#[from] MoneyError),
 }
@@ -80,16 +80,16 @@ pub enum DepositRefused {
     /// Zero or less.
     #[error("must be above 0")]
     NotPositive,
-    /// The account's deposits would add up to more than an amount can say.
+    /// The sum of the account's deposits would exceed the largest amount.
     #[error("would bring all deposits of the account above {} minor units", envelope::INTEGER_MAX)]
     TooLarge,
 }
 
 impl Account {
-    /// The state after one more entry. `before` is none for the first.
+    /// Applies one entry and returns the new state. `before` is `None` for the first entry.
     ///
     /// # Errors
-    /// When the entry cannot follow.
+    /// When the entry is invalid in the state `before`.
     pub fn after(before: Option<Self>, customer_id: Uuid, entry: &Entry) -> Result<Self, LedgerError> {
         match (before, *entry) {
             (None, Entry::Opened { balance }) => Ok(Self { customer_id, balance, deposited: balance, version: 1 }),
@@ -104,7 +104,7 @@ impl Account {
         }
     }
 
-    /// One entry further, the balance changed by `amount`.
+    /// The next version of the account, with `amount` added to the balance.
     fn moved(self, amount: Money) -> Result<Self, LedgerError> {
         let balance = self.balance.checked_add(amount)?;
         if balance.minor < 0 {
@@ -147,7 +147,7 @@ impl Account {
 }
 
 impl Charge {
-    /// The entry that gives this charge back.
+    /// The entry that refunds this charge.
     #[must_use]
     pub fn refund(&self, order_id: Uuid, refund_id: Uuid) -> Entry {
         let Self { payment_id, bill: Bill { amount, .. } } = *self;
@@ -156,7 +156,7 @@ impl Charge {
 }
 
 impl Entry {
-    /// The word for it, in JSON and in the database.
+    /// The entry's kind, as written in JSON and in the database.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {

@@ -1,68 +1,68 @@
-//! Every state of a payment against everything that can happen to it. `docs/services/payments.md` holds the same table; a
-//! test compares the two.
+//! The payment state machine: a decision for every state and input. A test compares it with the table in
+//! `docs/services/payments.md`.
 
 use std::fmt;
 
 use events::{DeclineReason, Money, RefundReason};
 use uuid::Uuid;
 
-/// What was done about one order.
+/// The payment state of one order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Payment {
     /// The customer was charged.
     Charged(Charge),
     /// The customer was not charged and will not be.
     Declined,
-    /// The customer was charged and has the money back.
+    /// The customer was charged and then refunded.
     Refunded(Charge),
-    /// A tombstone: the order was undone before it was charged, and must not be charged any more.
+    /// A tombstone: the order failed or was cancelled before it was charged, and must not be charged now.
     Blocked,
 }
 
-/// What an order asks for.
+/// The payment that an order requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bill {
-    /// Whose account is to pay.
+    /// The customer whose account is debited.
     pub customer_id: Uuid,
-    /// How much; above zero.
+    /// The amount; above zero.
     pub amount: Money,
 }
 
 /// A bill that was paid: one debit of an account for one order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Charge {
-    /// Names the debit.
+    /// The id of the debit.
     pub payment_id: Uuid,
-    /// What was paid.
+    /// The bill that was paid.
     pub bill: Bill,
 }
 
-/// A bill for nothing, or for less than nothing.
+/// The amount of a bill is zero or negative.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("an amount of {0} minor units cannot be charged")]
 pub struct NotPositive(i64);
 
-/// What can move a payment.
+/// An event that can change a payment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Input {
-    /// An order asks to be paid.
+    /// An order was placed and needs payment.
     OrderCreated(Bill),
-    /// Inventory could not reserve, and will not.
+    /// The inventory service could not reserve the stock, and will not.
     InventoryFailed,
     /// The order was cancelled.
     OrderCancelled,
 }
 
-/// What to do about it.
+/// The action to take for an input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decision {
-    /// Ask the account; charge or decline, and say which.
+    /// Try to debit the account, and publish `PaymentProcessed` or `PaymentDeclined`.
     Charge(Bill),
-    /// Charge nothing and say so.
+    /// Publish `PaymentDeclined` without touching the account.
     Decline(Bill, DeclineReason),
-    /// Give exactly this charge back and say so.
+    /// Refund this charge and publish `RefundIssued`.
     Refund(Charge, RefundReason),
-    /// Leave a tombstone: whatever asks for the charge later is declined.
+    /// Leave a tombstone, so that a later charge is declined.
     Block,
     /// Change nothing.
     Keep(Kept),
@@ -71,19 +71,19 @@ pub enum Decision {
 /// Why an input changes nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kept {
-    /// The order was charged before.
+    /// The order is already charged.
     AlreadyCharged,
-    /// The order was declined before.
+    /// The payment is already declined.
     AlreadyDeclined,
-    /// The money was given back before.
+    /// The charge is already refunded.
     AlreadyRefunded,
-    /// The tombstone is there.
+    /// The tombstone already exists.
     AlreadyBlocked,
-    /// There is nothing to give back.
+    /// There is no charge to refund.
     NothingCharged,
 }
 
-/// Decides. `payment` is none when nothing is known about the order.
+/// Decides how to handle `input`. `payment` is `None` for an unknown order.
 #[must_use]
 pub fn on(payment: Option<&Payment>, input: Input) -> Decision {
     use Input::{InventoryFailed, OrderCancelled, OrderCreated};
@@ -102,7 +102,7 @@ pub fn on(payment: Option<&Payment>, input: Input) -> Decision {
 }
 
 impl Bill {
-    /// A bill over `amount`.
+    /// Creates a bill for `amount`.
     ///
     /// # Errors
     /// When the amount is not above zero.

@@ -1,8 +1,9 @@
 //! `POST /accounts/{customer_id}/deposits`.
 
 use axum::routing::MethodRouter;
-use mesh::http::{BearerToken, FieldError, Operation, Problem, Reply, post};
-use mesh::{Mesh, Tx};
+use mesh::Mesh;
+use mesh::http::{BearerToken, FieldError, post};
+use mesh::prelude::*;
 use serde::Deserialize;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -11,7 +12,7 @@ use super::read::no_such_account;
 use super::view::AccountView;
 use crate::ledger;
 
-/// Credits an account with what its customer pays in.
+/// Credits a deposit to an account.
 #[derive(Debug)]
 pub struct Deposit;
 

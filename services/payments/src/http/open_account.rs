@@ -2,8 +2,9 @@
 
 use axum::routing::MethodRouter;
 use events::{Currency, Money};
-use mesh::http::{BearerToken, FieldError, Operation, Problem, Reply, post};
-use mesh::{Mesh, Tx};
+use mesh::Mesh;
+use mesh::http::{BearerToken, FieldError, post};
+use mesh::prelude::*;
 use serde::Deserialize;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -12,7 +13,7 @@ use super::view::AccountView;
 use crate::domain::Entry;
 use crate::ledger;
 
-/// Opens the account of a customer, who may have one.
+/// Opens a customer's account. Each customer has at most one.
 #[derive(Debug)]
 pub struct OpenAccount;
 

@@ -61,7 +61,7 @@ pub(super) async fn entries(
     let after: i64 = cursor.as_deref().map(Cursor::decode).transpose()?.unwrap_or(0);
     let connection = &mut *mesh.pool().acquire().await?;
     let entries = ledger::entries(connection, customer_id, after, limit.and_one()).await?;
-    // An account has at least its opening.
+    // Every account has at least its `opened` entry.
     if entries.is_empty() && after == 0 {
         return Err(no_such_account(customer_id));
     }

@@ -42,9 +42,9 @@ fn deposits() -> String {
     format!("/accounts/{CUSTOMER}/deposits")
 }
 
-/// Everything is done or a problem of the caller.
+/// Every request succeeds or gets a 4xx response.
 #[tokio::test]
-async fn whatever_is_sent_is_done_or_refused() {
+async fn any_request_body_succeeds_or_gets_a_client_error() {
     let (_database, _bed, caller) = served().await;
     open(&caller).await;
     let mut done = 0;
@@ -61,13 +61,13 @@ async fn whatever_is_sent_is_done_or_refused() {
         }
     }
     assert!(done > 1);
-    // The balance is one that everybody can read.
+    // The balance stays within the integers that every JSON parser reads exactly.
     let balance = get(&caller, &format!("/accounts/{CUSTOMER}"), StatusCode::OK).await["balance"].as_i64();
     assert!(balance.is_some_and(|balance| (1..=envelope::INTEGER_MAX).contains(&balance)), "{balance:?}");
 }
 
 #[tokio::test]
-async fn an_account_is_opened_once_where_its_location_says() {
+async fn an_account_is_opened_once_and_readable_at_its_location() {
     let (_database, _bed, caller) = served().await;
     let body = json!({ "customer_id": CUSTOMER, "currency": "EUR" });
     let response = caller.request("POST", "/accounts").json(&body).send().await.unwrap();
@@ -96,7 +96,7 @@ async fn deposits_add_up_and_their_key_counts_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_at_the_same_moment_are_one_after_the_other() {
+async fn concurrent_requests_are_serialised() {
     let (_database, _bed, caller) = served().await;
     let body = json!({ "customer_id": CUSTOMER, "currency": "EUR" });
     let mut opening = JoinSet::new();
@@ -119,7 +119,7 @@ async fn requests_at_the_same_moment_are_one_after_the_other() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_done_is_refused_by_its_field() {
+async fn an_invalid_request_is_refused_and_names_the_field() {
     let (_database, _bed, caller) = served().await;
     let nobody = Uuid::from_u128(404);
     get(&caller, &format!("/accounts/{nobody}"), StatusCode::NOT_FOUND).await;
@@ -185,26 +185,27 @@ async fn the_openapi_document_lists_the_routes_and_nothing_else() {
     let routes: BTreeSet<&str> = source.filter_map(|rest| rest.split('"').next()).collect();
     assert_eq!(paths.keys().map(String::as_str).collect::<BTreeSet<_>>(), routes);
     for (path, operations) in paths {
-        let documented: BTreeSet<_> = operations.as_object().unwrap().keys().map(|verb| verb.to_uppercase()).collect();
-        // A route answers a method that it does not take with those that it takes.
+        let documented: BTreeSet<_> =
+            operations.as_object().unwrap().keys().map(|method| method.to_uppercase()).collect();
+        // A 405 response lists the route's methods in its `Allow` header.
         let path = path.replace("{customer_id}", &CUSTOMER.to_string());
         let refused = caller.request("PATCH", &path).send().await.unwrap();
         assert_eq!(refused.status(), StatusCode::METHOD_NOT_ALLOWED);
-        let allowed = refused.headers()["allow"].to_str().unwrap().split(',').filter(|verb| *verb != "HEAD");
+        let allowed = refused.headers()["allow"].to_str().unwrap().split(',').filter(|method| *method != "HEAD");
         assert_eq!(documented, allowed.map(str::to_owned).collect(), "{path}");
     }
 }
 
 #[tokio::test]
-async fn accounts_and_entries_have_the_members_that_the_document_promises() {
+async fn accounts_and_entries_have_the_documented_fields() {
     let (_database, _bed, caller) = served().await;
     let account = open(&caller).await;
     let entries = get(&caller, &format!("/accounts/{CUSTOMER}/entries"), StatusCode::OK).await;
     let document = openapi();
     for (shown, schema) in [(&account, "Account"), (&entries["items"][0], "Entry"), (&entries, "EntryPage")] {
-        let members: BTreeSet<_> = shown.as_object().unwrap().keys().collect();
-        let promised = document["components"]["schemas"][schema]["properties"].as_object().unwrap();
-        assert_eq!(members, promised.keys().collect(), "{schema}: {shown}");
+        let fields: BTreeSet<_> = shown.as_object().unwrap().keys().collect();
+        let documented = document["components"]["schemas"][schema]["properties"].as_object().unwrap();
+        assert_eq!(fields, documented.keys().collect(), "{schema}: {shown}");
     }
 }
 

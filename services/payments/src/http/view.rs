@@ -1,4 +1,4 @@
-//! Accounts and entries as HTTP shows them: amounts are bare integers of minor units beside one currency.
+//! The HTTP representation of accounts and entries. Amounts are integers in minor units of the account's one currency.
 
 use envelope::Timestamp;
 use events::Currency;

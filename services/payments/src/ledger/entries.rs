@@ -1,4 +1,4 @@
-//! Entries as rows, and pages of them.
+//! Converts ledger entries to and from rows, and lists them by page.
 
 use serde_json::{Value, json};
 use sqlx::PgConnection;
@@ -18,18 +18,18 @@ pub(super) struct EntryRow {
     pub(super) recorded_at: OffsetDateTime,
 }
 
-/// An entry as it stands in the ledger.
+/// A ledger entry with its position and time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recorded {
-    /// Its place in the account, from 1.
+    /// Its position in the account's ledger, from 1.
     pub version: i64,
-    /// What happened.
+    /// The entry itself.
     pub entry: Entry,
     /// When it was written, by the clock of the database.
     pub recorded_at: Timestamp,
 }
 
-/// A row that is no entry.
+/// A row that is not a valid entry.
 #[derive(Debug, thiserror::Error)]
 #[error("entry {version} of the account of {customer_id} cannot be read")]
 struct Unreadable {
@@ -62,7 +62,7 @@ pub(super) fn columns(entry: &Entry) -> sqlx::Result<(String, Value)> {
 /// At most `limit` entries of an account after version `after`, oldest first.
 ///
 /// # Errors
-/// When the statement fails or a row is no entry.
+/// When the statement fails or a row is not a valid entry.
 pub async fn entries(
     connection: &mut PgConnection,
     customer_id: Uuid,

@@ -8,13 +8,13 @@ use uuid::Uuid;
 
 use crate::domain::Account;
 
-/// A snapshot is taken every so many entries.
+/// The number of entries between snapshots.
 pub(super) const EVERY: i64 = 10;
 /// Version of the fold. A snapshot of another version is not read: raise it with every change of [`Account::after`] or of
 /// [`State`].
 const FORMAT: i16 = 1;
 
-/// What is stored of an account.
+/// The fields of an account that a snapshot stores.
 #[derive(Debug, Serialize, Deserialize)]
 struct State {
     balance: Money,

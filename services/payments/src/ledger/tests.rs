@@ -34,7 +34,7 @@ async fn grown(connection: &mut PgConnection, mut account: Account, version: i64
 }
 
 #[tokio::test]
-async fn an_account_is_what_its_entries_say() {
+async fn an_account_is_the_fold_of_its_entries() {
     let database = database().await;
     let connection = &mut database.pool().acquire().await.unwrap();
     assert_eq!(load(connection, ALICE).await.unwrap(), None);
@@ -98,7 +98,7 @@ async fn of_two_writers_that_read_the_same_state_one_starts_over() {
     assert_eq!(violation(lost), ("23505".to_owned(), Some("event_store_pkey".to_owned())));
 }
 
-/// Charges 10 in a transaction of its own. Whether the account covered it, or the error of the lost race.
+/// Charges 10 in its own transaction. Returns whether the balance covered it, or the error of a lost race.
 async fn charged(pool: PgPool, n: u128, wait_in_line: bool) -> sqlx::Result<bool> {
     let mut transaction = pool.begin().await?;
     let account = match wait_in_line {

@@ -1,4 +1,4 @@
-//! From a row to a payment.
+//! Converts a database row to a payment.
 
 use events::Money;
 use serde_json::json;
@@ -18,7 +18,7 @@ pub(super) struct PaymentRow {
     pub(super) scale: Option<i16>,
 }
 
-/// A row that is no payment.
+/// A row that is not a valid payment.
 #[derive(Debug, thiserror::Error)]
 #[error("the payment of order {order_id} has an impossible {column}")]
 struct Inconsistent {
@@ -40,7 +40,7 @@ impl PaymentRow {
     fn charge(&self) -> sqlx::Result<Charge> {
         let payment_id = self.payment_id.ok_or_else(|| self.wrong("payment_id"))?;
         let customer_id = self.customer_id.ok_or_else(|| self.wrong("customer_id"))?;
-        // The scale is the one of the charge, whatever the table of currencies says today; only the stored form takes it.
+        // Keep the charge's own scale, even if the currency table has changed. Only deserialisation accepts a scale.
         let amount = json!({ "minor": self.amount, "currency": self.currency, "scale": self.scale });
         let amount: Money = serde_json::from_value(amount).map_err(|_| self.wrong("amount"))?;
         let bill = Bill::new(customer_id, amount).map_err(|_| self.wrong("amount"))?;

@@ -13,7 +13,7 @@ fn charge() -> Charge {
 }
 
 #[tokio::test]
-async fn a_charge_is_given_back_once_and_by_its_name() {
+async fn a_charge_is_refunded_once_and_only_by_its_payment_id() {
     let database = database().await;
     let connection = &mut database.pool().acquire().await.unwrap();
     assert_eq!(lock(connection, ORDER).await.unwrap(), None);
@@ -63,7 +63,7 @@ async fn only_one_of_two_first_decisions_about_an_order_is_kept() {
 }
 
 #[tokio::test]
-async fn the_table_itself_refuses_what_no_payment_is() {
+async fn constraints_reject_invalid_payments() {
     let database = database().await;
     let connection = &mut database.pool().acquire().await.unwrap();
     insert_charged(connection, ORDER, &charge()).await.unwrap();

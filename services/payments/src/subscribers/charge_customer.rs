@@ -1,23 +1,15 @@
-//! When an order is created, its customer is charged, or is not and hears why.
+//! Charges the customer when an order is created, or declines the payment with a reason.
 
 use events::{OrderCreated, PaymentDeclined, PaymentProcessed};
-use mesh::{Failure, Handled, OrReject, Publishes, Received, Subscriber, Tx, publishes};
+use mesh::prelude::*;
 
 use crate::domain::{Bill, Input};
-use crate::settlement::hear;
+use crate::settlement::apply;
 
 /// The reaction to [`OrderCreated`].
-#[derive(Debug)]
-pub struct ChargeCustomer;
-
-impl Subscriber for ChargeCustomer {
-    type Event = OrderCreated;
-    const NAME: &'static str = "charge-customer";
-    const PUBLISHES: Publishes = publishes![PaymentProcessed, PaymentDeclined];
-
-    async fn handle(&self, tx: &mut Tx, received: Received<OrderCreated>) -> Result<Handled, Failure> {
-        let OrderCreated { order_id, customer_id, total, .. } = received.event;
-        let bill = Bill::new(customer_id, total).or_reject()?;
-        hear(tx, order_id, Input::OrderCreated(bill)).await
-    }
+#[subscriber("charge-customer", publishes![PaymentProcessed, PaymentDeclined])]
+pub async fn charge_customer(tx: &mut Tx, event: OrderCreated) -> Result<Handled, Failure> {
+    let OrderCreated { order_id, customer_id, total, .. } = event;
+    let bill = Bill::new(customer_id, total).or_reject()?;
+    apply(tx, order_id, Input::OrderCreated(bill)).await
 }

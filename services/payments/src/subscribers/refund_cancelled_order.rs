@@ -1,21 +1,13 @@
-//! When an order is cancelled, its customer gets the money back, or is never charged.
+//! Refunds the customer when an order is cancelled, or blocks the charge if it has not happened yet.
 
 use events::{OrderCancelled, RefundIssued};
-use mesh::{Failure, Handled, Publishes, Received, Subscriber, Tx, publishes};
+use mesh::prelude::*;
 
 use crate::domain::Input;
-use crate::settlement::hear;
+use crate::settlement::apply;
 
 /// The reaction to [`OrderCancelled`].
-#[derive(Debug)]
-pub struct RefundCancelledOrder;
-
-impl Subscriber for RefundCancelledOrder {
-    type Event = OrderCancelled;
-    const NAME: &'static str = "refund-cancelled-order";
-    const PUBLISHES: Publishes = publishes![RefundIssued].at_most_per_key(1);
-
-    async fn handle(&self, tx: &mut Tx, received: Received<OrderCancelled>) -> Result<Handled, Failure> {
-        hear(tx, received.event.order_id, Input::OrderCancelled).await
-    }
+#[subscriber("refund-cancelled-order", publishes![RefundIssued].at_most_per_key(1))]
+pub async fn refund_cancelled_order(tx: &mut Tx, event: OrderCancelled) -> Result<Handled, Failure> {
+    apply(tx, event.order_id, Input::OrderCancelled).await
 }

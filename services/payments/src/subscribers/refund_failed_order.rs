@@ -1,21 +1,13 @@
-//! When inventory could not reserve, the customer gets the money back.
+//! Refunds the customer when an order's stock could not be reserved.
 
 use events::{InventoryFailed, RefundIssued};
-use mesh::{Failure, Handled, Publishes, Received, Subscriber, Tx, publishes};
+use mesh::prelude::*;
 
 use crate::domain::Input;
-use crate::settlement::hear;
+use crate::settlement::apply;
 
 /// The reaction to [`InventoryFailed`].
-#[derive(Debug)]
-pub struct RefundFailedOrder;
-
-impl Subscriber for RefundFailedOrder {
-    type Event = InventoryFailed;
-    const NAME: &'static str = "refund-failed-order";
-    const PUBLISHES: Publishes = publishes![RefundIssued];
-
-    async fn handle(&self, tx: &mut Tx, received: Received<InventoryFailed>) -> Result<Handled, Failure> {
-        hear(tx, received.event.order_id, Input::InventoryFailed).await
-    }
+#[subscriber("refund-failed-order", publishes![RefundIssued])]
+pub async fn refund_failed_order(tx: &mut Tx, event: InventoryFailed) -> Result<Handled, Failure> {
+    apply(tx, event.order_id, Input::InventoryFailed).await
 }

@@ -20,8 +20,8 @@ const ORDER: Uuid = Uuid::from_u128(0x0d);
 const CUSTOMER: Uuid = Uuid::from_u128(0xc0);
 const TOTAL: i64 = 1_999;
 
-/// A fact with the id `n`.
-fn fact<E: Event>(n: u128, event: &E) -> RawMessage {
+/// The event as a message with the id `n`.
+fn message_of<E: Event>(n: u128, event: &E) -> RawMessage {
     message(event, Uuid::from_u128(n)).unwrap()
 }
 
@@ -30,7 +30,7 @@ fn created_over(total: Money) -> OrderCreated {
 }
 
 fn created() -> RawMessage {
-    fact(1, &created_over(euros(TOTAL)))
+    message_of(1, &created_over(euros(TOTAL)))
 }
 
 fn failure() -> InventoryFailed {
@@ -38,7 +38,7 @@ fn failure() -> InventoryFailed {
 }
 
 fn failed() -> RawMessage {
-    fact(2, &failure())
+    message_of(2, &failure())
 }
 
 fn cancellation() -> OrderCancelled {
@@ -46,10 +46,10 @@ fn cancellation() -> OrderCancelled {
 }
 
 fn cancelled() -> RawMessage {
-    fact(3, &cancellation())
+    message_of(3, &cancellation())
 }
 
-async fn hear(bed: &TestBed, message: RawMessage) -> Verdict {
+async fn deliver(bed: &TestBed, message: RawMessage) -> Verdict {
     let verdicts = bed.deliver_message(message, false).await;
     let [(_, verdict)] = &verdicts[..] else { panic!("not one subscriber: {verdicts:?}") };
     verdict.clone()
@@ -69,8 +69,8 @@ async fn balance(database: &TestDatabase) -> i64 {
     account(database).await.unwrap().balance.minor
 }
 
-/// How many of each: charged, declined, refunded.
-async fn said(bed: &TestBed) -> [usize; 3] {
+/// The number of published events: charged, declined, refunded.
+async fn published(bed: &TestBed) -> [usize; 3] {
     [
         bed.published::<PaymentProcessed>().await.unwrap().len(),
         bed.published::<PaymentDeclined>().await.unwrap().len(),
@@ -78,12 +78,12 @@ async fn said(bed: &TestBed) -> [usize; 3] {
     ]
 }
 
-/// The service with an account, and what it did about the order.
-async fn after(facts: &[RawMessage]) -> (TestDatabase, TestBed) {
+/// The service with a funded account, after these messages were delivered.
+async fn after(events: &[RawMessage]) -> (TestDatabase, TestBed) {
     let (database, bed) = bed().await;
     open(&database, 5_000).await;
-    for fact in facts {
-        hear(&bed, fact.clone()).await;
+    for raw in events {
+        deliver(&bed, raw.clone()).await;
     }
     (database, bed)
 }
@@ -97,24 +97,24 @@ async fn every_subscriber_conforms() {
 }
 
 #[tokio::test]
-async fn an_order_is_charged_once_however_often_it_is_told() {
+async fn an_order_is_charged_once_however_often_it_is_delivered() {
     let (database, bed) = bed().await;
     open(&database, 5_000).await;
-    assert_eq!(hear(&bed, created()).await, Verdict::Handled);
-    assert_eq!(hear(&bed, created()).await, Verdict::Duplicate, "the same fact");
-    let other = fact(99, &created_over(euros(TOTAL)));
-    assert_eq!(hear(&bed, other).await, Verdict::NoEffect("already_charged"), "another fact about the same order");
+    assert_eq!(deliver(&bed, created()).await, Verdict::Handled);
+    assert_eq!(deliver(&bed, created()).await, Verdict::Duplicate, "the same event");
+    let other = message_of(99, &created_over(euros(TOTAL)));
+    assert_eq!(deliver(&bed, other).await, Verdict::NoEffect("already_charged"), "another event about the same order");
     assert_eq!(balance(&database).await, 5_000 - TOTAL);
 
-    let facts = bed.published::<PaymentProcessed>().await.unwrap();
-    let [(metadata, paid)] = &facts[..] else { panic!("not one fact: {facts:?}") };
+    let events = bed.published::<PaymentProcessed>().await.unwrap();
+    let [(metadata, paid)] = &events[..] else { panic!("expected one event: {events:?}") };
     assert_eq!((paid.order_id, paid.customer_id, paid.amount), (ORDER, CUSTOMER, euros(TOTAL)));
     assert_eq!((metadata.correlation_id, metadata.causation_id), (ORDER, Some(Uuid::from_u128(1))));
-    assert_eq!(said(&bed).await, [1, 0, 0]);
+    assert_eq!(published(&bed).await, [1, 0, 0]);
 }
 
 #[tokio::test]
-async fn what_cannot_be_charged_is_declined_with_its_reason() {
+async fn a_failed_charge_is_declined_with_its_reason() {
     let yen = Money::new(10, Currency::parse("JPY").unwrap()).unwrap();
     let cases = [
         (None, euros(TOTAL), DeclineReason::UnknownAccount),
@@ -126,41 +126,41 @@ async fn what_cannot_be_charged_is_declined_with_its_reason() {
         if let Some(balance) = opened {
             open(&database, balance).await;
         }
-        assert_eq!(hear(&bed, fact(1, &created_over(total))).await, Verdict::Handled);
+        assert_eq!(deliver(&bed, message_of(1, &created_over(total))).await, Verdict::Handled);
         let declined = bed.published::<PaymentDeclined>().await.unwrap().remove(0).1;
         assert_eq!(declined, PaymentDeclined { order_id: ORDER, customer_id: CUSTOMER, amount: total, reason });
         assert_eq!(account(&database).await.map(|account| account.balance.minor), opened);
-        // Money that comes later does not revive the order.
-        assert_eq!(hear(&bed, fact(9, &created_over(total))).await, Verdict::NoEffect("already_declined"));
+        // A declined order stays declined.
+        assert_eq!(deliver(&bed, message_of(9, &created_over(total))).await, Verdict::NoEffect("already_declined"));
         for undoing in [failed(), cancelled()] {
-            assert_eq!(hear(&bed, undoing).await, Verdict::NoEffect("nothing_charged"));
+            assert_eq!(deliver(&bed, undoing).await, Verdict::NoEffect("nothing_charged"));
         }
-        assert_eq!(said(&bed).await, [0, 1, 0]);
+        assert_eq!(published(&bed).await, [0, 1, 0]);
     }
 }
 
 #[tokio::test]
-async fn a_charge_is_given_back_once_whoever_asks_first() {
+async fn a_charge_is_refunded_once_whichever_event_arrives_first() {
     let cases =
         [(failed(), cancelled(), RefundReason::InventoryFailed), (cancelled(), failed(), RefundReason::OrderCancelled)];
     for (first, second, reason) in cases {
         let (database, bed) = bed().await;
         open(&database, 5_000).await;
-        hear(&bed, created()).await;
-        assert_eq!(hear(&bed, first).await, Verdict::Compensated("refund"));
-        assert_eq!(hear(&bed, second).await, Verdict::NoEffect("already_refunded"));
+        deliver(&bed, created()).await;
+        assert_eq!(deliver(&bed, first).await, Verdict::Compensated("refund"));
+        assert_eq!(deliver(&bed, second).await, Verdict::NoEffect("already_refunded"));
         assert_eq!(balance(&database).await, 5_000);
 
         let paid = bed.published::<PaymentProcessed>().await.unwrap().remove(0).1;
         let refund = bed.published::<RefundIssued>().await.unwrap().remove(0).1;
         assert_eq!((refund.payment_id, refund.amount, refund.reason), (paid.payment_id, paid.amount, reason));
-        assert_eq!(said(&bed).await, [1, 0, 1]);
+        assert_eq!(published(&bed).await, [1, 0, 1]);
     }
 }
 
-/// A failure as inventory stored it in the first major: bytes of then, and a twin that tells it again.
+/// An `InventoryFailed` as stored in major version 1, and the version 2 event that is dual-published with it.
 #[tokio::test]
-async fn a_failure_of_the_first_major_is_refunded_and_its_twin_is_not() {
+async fn a_dual_published_failure_is_refunded_once() {
     let body = br#"{"order_id":"00000000-0000-0000-0000-00000000000d","reason":"out_of_stock",
                     "shortages":[{"sku":"mug","requested":2,"available":1}]}"#;
     let occurrence = Uuid::from_u128(2);
@@ -168,7 +168,7 @@ async fn a_failure_of_the_first_major_is_refunded_and_its_twin_is_not() {
         raw.headers.push((envelope::headers::CE_OCCURRENCEID.to_owned(), occurrence.to_string()));
         raw
     };
-    let mut stored = fact(2, &failure());
+    let mut stored = message_of(2, &failure());
     stored.subject = stored.subject.replace(".v2.", ".v1.");
     stored.headers.iter_mut().for_each(|(_, value)| {
         *value = value
@@ -176,74 +176,74 @@ async fn a_failure_of_the_first_major_is_refunded_and_its_twin_is_not() {
             .replace("inventory_failed:2", "inventory_failed:1");
     });
     stored.body = body.to_vec();
-    let twin = marked(fact(22, &failure()));
+    let newer = marked(message_of(22, &failure()));
     for older in [stored.clone(), marked(stored)] {
-        for [first, second] in [[&older, &twin], [&twin, &older]] {
+        for [first, second] in [[&older, &newer], [&newer, &older]] {
             let (database, bed) = after(&[created()]).await;
-            assert_eq!(hear(&bed, first.clone()).await, Verdict::Compensated("refund"));
-            assert_eq!(hear(&bed, second.clone()).await, Verdict::Duplicate);
-            assert_eq!((balance(&database).await, said(&bed).await), (5_000, [1, 0, 1]));
+            assert_eq!(deliver(&bed, first.clone()).await, Verdict::Compensated("refund"));
+            assert_eq!(deliver(&bed, second.clone()).await, Verdict::Duplicate);
+            assert_eq!((balance(&database).await, published(&bed).await), (5_000, [1, 0, 1]));
         }
     }
 }
 
 #[tokio::test]
-async fn an_order_that_was_undone_first_is_never_charged_and_still_answered() {
+async fn an_order_cancelled_or_failed_first_is_declined_without_a_charge() {
     for undoing in [cancelled(), failed()] {
         let (database, bed) = bed().await;
         open(&database, 5_000).await;
-        assert_eq!(hear(&bed, undoing).await, Verdict::Handled);
-        assert_eq!(hear(&bed, created()).await, Verdict::Handled);
+        assert_eq!(deliver(&bed, undoing).await, Verdict::Handled);
+        assert_eq!(deliver(&bed, created()).await, Verdict::Handled);
         assert_eq!(balance(&database).await, 5_000);
         let declined = bed.published::<PaymentDeclined>().await.unwrap().remove(0).1;
         assert_eq!((declined.customer_id, declined.reason), (CUSTOMER, DeclineReason::OrderCancelled));
-        assert_eq!(said(&bed).await, [0, 1, 0]);
+        assert_eq!(published(&bed).await, [0, 1, 0]);
     }
 }
 
 #[tokio::test]
-async fn every_order_of_arrival_with_every_fact_told_three_times_leaves_the_money_where_it_was() {
-    let facts = [created(), failed(), cancelled()];
+async fn any_arrival_order_with_duplicates_restores_the_balance() {
+    let events = [created(), failed(), cancelled()];
     for arrival in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
         let (database, bed) = bed().await;
         open(&database, 5_000).await;
         for index in arrival {
             for _ in 0..3 {
-                hear(&bed, facts[index].clone()).await;
+                deliver(&bed, events[index].clone()).await;
             }
         }
         assert_eq!(balance(&database).await, 5_000, "{arrival:?}");
-        let [charged, declined, refunded] = said(&bed).await;
+        let [charged, declined, refunded] = published(&bed).await;
         assert_eq!((charged + declined, refunded), (1, charged), "{arrival:?}: one answer, and a refund per charge");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_charge_and_its_undoing_may_race() {
+async fn a_charge_and_its_compensation_may_race() {
     for round in 0..5 {
         let (database, bed) = bed().await;
         open(&database, 5_000).await;
-        let verdicts = tokio::join!(hear(&bed, created()), hear(&bed, failed()), hear(&bed, cancelled()));
+        let verdicts = tokio::join!(deliver(&bed, created()), deliver(&bed, failed()), deliver(&bed, cancelled()));
         for verdict in [&verdicts.0, &verdicts.1, &verdicts.2] {
             assert!(!matches!(verdict, Verdict::Retry(_) | Verdict::Dead(_)), "round {round}: {verdicts:?}");
         }
         assert_eq!(balance(&database).await, 5_000, "round {round}: {verdicts:?}");
-        let [charged, declined, refunded] = said(&bed).await;
+        let [charged, declined, refunded] = published(&bed).await;
         assert_eq!((charged + declined, refunded), (1, charged), "round {round}: {verdicts:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_undoings_of_one_charge_may_race() {
+async fn two_compensations_of_one_charge_may_race() {
     for round in 0..5 {
         let (database, bed) = bed().await;
         open(&database, 5_000).await;
-        hear(&bed, created()).await;
-        let verdicts = tokio::join!(hear(&bed, failed()), hear(&bed, cancelled()));
+        deliver(&bed, created()).await;
+        let verdicts = tokio::join!(deliver(&bed, failed()), deliver(&bed, cancelled()));
         let (refund, kept) = (Verdict::Compensated("refund"), Verdict::NoEffect("already_refunded"));
         let expected = [(refund.clone(), kept.clone()), (kept, refund)];
         assert!(expected.contains(&verdicts), "round {round}: {verdicts:?}");
-        assert_eq!((balance(&database).await, said(&bed).await), (5_000, [1, 0, 1]), "round {round}");
+        assert_eq!((balance(&database).await, published(&bed).await), (5_000, [1, 0, 1]), "round {round}");
     }
 }
 
@@ -253,23 +253,23 @@ async fn a_busy_account_pays_for_what_it_can_and_declines_the_rest() {
     open(&database, 7 * TOTAL).await;
     let orders = (1..=10).map(|n| {
         let order = OrderCreated { order_id: Uuid::from_u128(n), ..created_over(euros(TOTAL)) };
-        let (bed, message) = (&bed, fact(1_000 + n, &order));
-        async move { hear(bed, message).await }
+        let (bed, message) = (&bed, message_of(1_000 + n, &order));
+        async move { deliver(bed, message).await }
     });
     for verdict in futures_util::future::join_all(orders).await {
         assert_eq!(verdict, Verdict::Handled);
     }
-    assert_eq!(said(&bed).await, [7, 3, 0]);
+    assert_eq!(published(&bed).await, [7, 3, 0]);
     assert_eq!(balance(&database).await, 0);
 }
 
 #[tokio::test]
-async fn an_order_over_nothing_is_given_up_at_once() {
+async fn an_order_with_a_non_positive_total_is_not_retried() {
     let (database, bed) = bed().await;
     open(&database, 5_000).await;
     for minor in [0, -1_999_i64] {
-        let verdict = hear(&bed, fact(minor.unsigned_abs().into(), &created_over(euros(minor)))).await;
+        let verdict = deliver(&bed, message_of(minor.unsigned_abs().into(), &created_over(euros(minor)))).await;
         assert!(matches!(verdict, Verdict::Dead(DeadReason::Rejected) | Verdict::Parked(_)), "{verdict:?}");
     }
-    assert_eq!((balance(&database).await, said(&bed).await), (5_000, [0, 0, 0]));
+    assert_eq!((balance(&database).await, published(&bed).await), (5_000, [0, 0, 0]));
 }

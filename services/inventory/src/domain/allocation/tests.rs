@@ -20,7 +20,7 @@ fn refused(lines: &[(&str, u32)], stock: &[Stock]) -> (FailureReason, Vec<(Strin
 }
 
 #[test]
-fn what_is_reserved_is_not_available() {
+fn reserved_units_are_not_available() {
     let stock = [stock("cup", 5, 3)];
     assert_eq!(allocate(&demand(&[("cup", 2)]), &stock), Ok(()));
     assert_eq!(refused(&[("cup", 3)], &stock), (FailureReason::OutOfStock, vec![("cup".into(), 3, 1)]));
@@ -30,6 +30,6 @@ fn what_is_reserved_is_not_available() {
 fn one_missing_line_refuses_all_and_every_missing_line_is_named() {
     let stock = [stock("cup", 5, 0), stock("pot", 0, 0)];
     let (reason, shortages) = refused(&[("cup", 1), ("fan", 7), ("pot", 1)], &stock);
-    assert_eq!(reason, FailureReason::UnknownSku, "a SKU that is not kept weighs more than one that is sold out");
+    assert_eq!(reason, FailureReason::UnknownSku, "an unknown SKU takes precedence over one that is sold out");
     assert_eq!(shortages, [("fan".into(), 7, 7), ("pot".into(), 1, 1)]);
 }

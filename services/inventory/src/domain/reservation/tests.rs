@@ -34,7 +34,7 @@ fn states() -> [(Option<Reservation>, &'static str); 8] {
     ]
 }
 
-/// What a sequence of inputs made inventory do.
+/// The effects of a sequence of inputs.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 struct Effects {
     reserved: u32,
@@ -119,19 +119,19 @@ fn a_payment_of_a_known_order_is_answered_exactly_once() {
 }
 
 #[test]
-fn the_same_facts_hold_the_same_stock_in_whatever_order_they_arrive() {
+fn the_same_events_reserve_the_same_stock_in_any_order() {
     let mut outcomes: BTreeMap<[bool; 3], u32> = BTreeMap::new();
     for inputs in sequences() {
-        let heard = [
+        let received = [
             inputs.iter().any(|input| matches!(input, Input::OrderCreated(_))),
             inputs.contains(&Input::PaymentProcessed),
             inputs.contains(&Input::OrderCancelled),
         ];
         let Effects { reserved, released, .. } = run(&inputs, true);
         let held = reserved - released;
-        assert_eq!(*outcomes.entry(heard).or_insert(held), held, "{inputs:?}");
+        assert_eq!(*outcomes.entry(received).or_insert(held), held, "{inputs:?}");
     }
-    // The seven non-empty sets of three facts: only a paid order that was not cancelled holds stock.
+    // Of the seven non-empty subsets of the three events, only a paid order that was not cancelled holds stock.
     assert_eq!(outcomes.len(), 7);
-    assert!(outcomes.into_iter().all(|(heard, held)| held == u32::from(heard == [true, true, false])));
+    assert!(outcomes.into_iter().all(|(received, held)| held == u32::from(received == [true, true, false])));
 }

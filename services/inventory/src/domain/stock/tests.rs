@@ -7,7 +7,7 @@ fn stock(on_hand: i64, reserved: i64) -> Stock {
 }
 
 #[test]
-fn a_count_never_falls_below_what_is_promised() {
+fn a_count_never_falls_below_the_reserved_units() {
     assert_eq!(stock(9, 3).counted(3), Ok(Stock { version: 5, ..stock(3, 3) }));
     assert_eq!(stock(9, 3).counted(2), Err(StockRefused::BelowReserved { reserved: 3 }));
     assert_eq!(stock(9, 3).counted(-1), Err(StockRefused::Count));

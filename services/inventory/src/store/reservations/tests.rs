@@ -20,7 +20,7 @@ async fn stored(connection: &mut PgConnection) -> Option<Reservation> {
 }
 
 #[tokio::test]
-async fn every_way_through_the_states_is_stored_and_read_again() {
+async fn every_path_through_the_states_is_stored_and_read_back() {
     let paths: [&[Reservation]; 7] = [
         &[noted(), reserved(), Reservation::Released],
         &[Reservation::Paid, reserved(), Reservation::Released],
@@ -55,7 +55,7 @@ async fn a_locked_order_makes_others_wait() {
 }
 
 #[tokio::test]
-async fn only_one_of_two_first_facts_about_an_order_is_kept() {
+async fn a_second_insert_for_an_order_is_a_unique_violation() {
     let database = database().await;
     let connection = &mut database.pool().acquire().await.unwrap();
     insert(connection, ORDER, &noted()).await.unwrap();
@@ -64,7 +64,7 @@ async fn only_one_of_two_first_facts_about_an_order_is_kept() {
 }
 
 #[tokio::test]
-async fn the_table_itself_refuses_what_no_reservation_is() {
+async fn constraints_reject_invalid_reservations() {
     let database = database().await;
     let connection = &mut database.pool().acquire().await.unwrap();
     insert(connection, ORDER, &reserved()).await.unwrap();
@@ -80,7 +80,7 @@ async fn the_table_itself_refuses_what_no_reservation_is() {
     }
 }
 
-/// It only grows: by default its old rows would wait until they are a fifth of it.
+/// The table only grows, and by default autovacuum would wait until a fifth of its rows are dead.
 #[tokio::test]
 async fn the_table_is_vacuumed_early() {
     let database = database().await;

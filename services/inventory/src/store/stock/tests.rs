@@ -48,7 +48,7 @@ async fn lists_page_in_byte_order_through_everything_once() {
 }
 
 #[tokio::test]
-async fn what_is_reserved_is_released_line_by_line() {
+async fn reserved_stock_is_released_line_by_line() {
     let database = database().await;
     let connection = &mut database.pool().acquire().await.unwrap();
     counted(connection, "cup", 5).await;
@@ -103,7 +103,7 @@ async fn ordered(pool: PgPool, demand: Demand) -> sqlx::Result<bool> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_piece_is_promised_once() {
+async fn the_last_unit_is_reserved_once() {
     let database = database().await;
     counted(&mut database.pool().acquire().await.unwrap(), "cup", 7).await;
     let mut orders = JoinSet::new();
@@ -117,10 +117,10 @@ async fn the_last_piece_is_promised_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn orders_with_the_same_skus_never_wait_for_each_other_in_a_ring() {
+async fn orders_with_the_same_skus_never_deadlock() {
     let database = database().await;
     let connection = &mut database.pool().acquire().await.unwrap();
-    // Rows lie in another order than the names sort, so that only the statement can give the order of the locks.
+    // Rows are inserted out of SKU order, so that only the statement's `order by` can order the locks.
     for name in ["d", "b", "c", "a"] {
         counted(connection, name, 1_000).await;
     }

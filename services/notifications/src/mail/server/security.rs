@@ -1,4 +1,4 @@
-//! How much of TLS the address of a mail server asks for.
+//! Derives the TLS mode from a mail server's URL.
 
 use std::net::IpAddr;
 
@@ -7,15 +7,15 @@ use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsPar
 use lettre::transport::smtp::{SMTP_PORT, SUBMISSION_PORT, SUBMISSIONS_PORT};
 use url::Url;
 
-/// The usual port and the TLS of an address with the parameters `tls` and `ca`. A password leaves this machine over verified TLS
-/// only, unless `tls=off` says otherwise.
+/// The default port and the TLS mode for a URL with the parameters `tls` and `ca`. A password leaves this machine only over
+/// verified TLS, unless `tls=off` is given.
 pub(super) fn of(url: &Url, host: &str) -> anyhow::Result<(u16, Tls)> {
     let (mut wanted, mut authorities) = (None, None);
     for (name, value) in url.query_pairs() {
         match &*name {
             "tls" => wanted = Some(value),
             "ca" => authorities = Some(read_authorities(&value)?),
-            // Not by its name: it may be the rest of a password with a `?` in it.
+            // Do not print the name: it may be the rest of a password that contains a `?`.
             _ => bail!("its only parameters are `tls` and `ca`"),
         }
     }
@@ -31,7 +31,8 @@ pub(super) fn of(url: &Url, host: &str) -> anyhow::Result<(u16, Tls)> {
         ("smtp", Some("off")) if names_authorities => bail!("`ca` does not go with tls=off"),
         ("smtp", Some("off")) => (SMTP_PORT, Tls::None),
         ("smtp", None) if has_secret || names_authorities => (SMTP_PORT, Tls::Required(parameters.build()?)),
-        // Such relays mostly sign their own certificates, and whoever could forge one could hide the offer too (RFC 7435).
+        // Such relays mostly use self-signed certificates, and an attacker who could forge one could also strip STARTTLS (RFC
+        // 7435).
         ("smtp", None) => (SMTP_PORT, Tls::Opportunistic(parameters.dangerous_accept_invalid_certs(true).build()?)),
         ("smtp", Some("opportunistic")) if !has_secret => (SUBMISSION_PORT, Tls::Opportunistic(parameters.build()?)),
         ("smtp", Some("required" | "opportunistic")) => (SUBMISSION_PORT, Tls::Required(parameters.build()?)),

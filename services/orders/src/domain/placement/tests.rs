@@ -69,14 +69,14 @@ fn a_total_of_nothing_or_beyond_the_range_is_refused() {
 }
 
 #[test]
-fn the_largest_order_fits_into_one_fact() {
+fn the_largest_order_fits_into_one_event() {
     let lines = (0..LINES_MAX).map(|n| line(&format!("{n:x>64}"), i64::from(QUANTITY_MAX), 44_000_000)).collect();
     let placement = Placement::check(&draft(lines)).unwrap();
-    let fact = OrderCreated {
+    let event = OrderCreated {
         order_id: Uuid::max(),
         customer_id: Uuid::max(),
         total: placement.total,
         lines: placement.lines,
     };
-    assert!(envelope::encode(&fact).unwrap().len() <= envelope::BODY_BYTES_MAX);
+    assert!(envelope::encode(&event).unwrap().len() <= envelope::BODY_BYTES_MAX);
 }

@@ -69,7 +69,7 @@ fn a_deposit_is_above_zero_and_keeps_room_for_every_refund() {
 }
 
 #[test]
-fn a_ledger_that_cannot_be_is_an_error() {
+fn an_invalid_sequence_of_entries_is_an_error() {
     assert_eq!(fold(&[Entry::Deposited { amount: euros(1) }]), Err(LedgerError::NotOpened));
     assert_eq!(fold(&[opened(), opened()]), Err(LedgerError::OpenedTwice));
     let overdraft = Entry::Charged { order_id: ORDER, payment_id: Uuid::max(), amount: euros(1) };
@@ -108,12 +108,12 @@ fn stored_entries_of_the_first_release_stay_readable() {
 }
 
 proptest! {
-    /// Whatever is asked of an account, what it agrees to adds up to its balance, and the balance stays in its bounds.
+    /// For any sequence of operations, the accepted entries add up to the balance, which stays within its bounds.
     #[test]
-    fn the_balance_is_the_sum_of_the_entries(wishes in prop::collection::vec((0..3_u8, 1..1_000_i64), 0..60)) {
+    fn the_balance_is_the_sum_of_the_entries(operations in prop::collection::vec((0..3_u8, 1..1_000_i64), 0..60)) {
         let mut entries = vec![opened()];
         let mut open_charges = Vec::new();
-        for (kind, minor) in wishes {
+        for (kind, minor) in operations {
             let account = fold(&entries).unwrap().unwrap();
             match kind {
                 0 => entries.extend(account.deposit(minor)),

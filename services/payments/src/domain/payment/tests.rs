@@ -31,7 +31,7 @@ fn states() -> [(Option<Payment>, &'static str); 5] {
     ]
 }
 
-/// The state in which a decision leaves a payment, and what it moves: -1 for a charge, +1 for a refund.
+/// The payment's state after a decision, and the money moved: -1 for a charge, +1 for a refund.
 fn after(payment: Option<Payment>, decision: &Decision, funds: bool) -> (Option<Payment>, i32) {
     match decision {
         Decision::Charge(_) if funds => (Some(Payment::Charged(charge())), -1),
@@ -63,7 +63,7 @@ fn the_table_in_the_docs_is_the_code() {
 /// Every sequence of up to six inputs, with and without funds: the account is never credited before it is debited, never
 /// debited or credited twice, and ends level whenever something was undone.
 #[test]
-fn whatever_arrives_in_whatever_order_a_customer_is_charged_and_refunded_at_most_once() {
+fn any_input_sequence_charges_and_refunds_at_most_once() {
     for funds in [true, false] {
         for length in 1..=6_u32 {
             for code in 0..3_usize.pow(length) {
