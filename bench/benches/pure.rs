@@ -1,4 +1,5 @@
-//! What happens to a fact where no server is involved, in nanoseconds: an order with three lines, some 500 bytes.
+//! Microbenchmarks of encoding, decoding and preparing an event, without servers. The event is a three-line order of about 500
+//! bytes.
 
 use std::hint::black_box;
 
@@ -8,7 +9,7 @@ use mesh::{Failure, Handled, Received, Service, Subscriber, Tx};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// As in every service.
+/// The allocator that every service uses.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -38,9 +39,9 @@ impl Event for Ordered {
     }
 }
 
-struct Hear;
+struct NoOpSubscriber;
 
-impl Subscriber for Hear {
+impl Subscriber for NoOpSubscriber {
     type Event = Ordered;
     const NAME: &'static str = "hear";
 
@@ -79,7 +80,7 @@ fn envelope(criterion: &mut Criterion) -> anyhow::Result<()> {
 }
 
 fn delivery(criterion: &mut Criterion) -> anyhow::Result<()> {
-    let service = Service::new("bench", "bench", sqlx::migrate::Migrator::DEFAULT).subscribe(Hear);
+    let service = Service::new("bench", "bench", sqlx::migrate::Migrator::DEFAULT).subscribe(NoOpSubscriber);
     let message = message()?;
     criterion.bench_function("take a message up to its transaction", |bencher| {
         bencher.iter_batched(

@@ -1,6 +1,6 @@
-//! The best that hand-written code reaches on the same servers and cores: whole sets in one statement each, without order by
-//! key, attempts, dead letters, derived ids or headers of the new facts. What the runtime is measured against, and what
-//! shows how far a goal is within reach of the machine.
+//! A hand-written consumer that serves as the upper bound for the runtime on the same servers and cores. It handles whole
+//! batches with one statement per table, and omits per-key order, attempts, dead letters, derived ids and headers on new
+//! events. It shows whether a goal is within the machine's reach.
 
 use std::time::{Duration, Instant};
 
@@ -15,22 +15,22 @@ use uuid::Uuid;
 use crate::fact::Happened;
 use crate::rig::Rig;
 
-/// Messages of one transaction: so many that all workers together stay below what the durable lets be open.
-const SET: usize = 240;
+/// Messages per transaction, chosen so that all workers together stay below the consumer's `max_ack_pending`.
+const BATCH_SIZE: usize = 240;
 
-/// Transactions at a time: more than there are cores, so that none idles while another commits.
+/// Concurrent transactions: more than there are cores, so that no core idles during a commit.
 const WORKERS: usize = 4;
 
-/// How long a request waits for its set to be full. Never reached: a request that ends early can leave messages behind.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long a pull request waits for a full batch. It must never expire, because an expired request can leave messages behind.
+const PULL_EXPIRY: Duration = Duration::from_secs(20);
 
-/// Messages, and how many a second.
+/// Returns the number of messages consumed and the rate per second.
 pub(crate) async fn rate(rig: &Rig, rows: usize) -> anyhow::Result<(usize, f64)> {
     let consumer = rig.durable("bare").await?;
     let begun = Instant::now();
     try_join_all((0..WORKERS).map(|_| {
         let (consumer, pool) = (consumer.clone(), rig.pool.clone());
-        // A task of its own each: the workers use both cores.
+        // One task per worker, so that both cores are used.
         let worker = tokio::spawn(async move { work(&consumer, &pool, rows / WORKERS).await });
         async move { worker.await? }
     }))
@@ -42,8 +42,8 @@ pub(crate) async fn rate(rig: &Rig, rows: usize) -> anyhow::Result<(usize, f64)>
 async fn work(consumer: &jetstream::consumer::PullConsumer, pool: &PgPool, rows: usize) -> anyhow::Result<()> {
     let mut left = rows;
     while left > 0 {
-        let mut messages = consumer.batch().max_messages(left.min(SET)).expires(PATIENCE).messages().await?;
-        let mut set = Vec::with_capacity(SET);
+        let mut messages = consumer.batch().max_messages(left.min(BATCH_SIZE)).expires(PULL_EXPIRY).messages().await?;
+        let mut set = Vec::with_capacity(BATCH_SIZE);
         while let Some(message) = messages.next().await {
             set.push(message.map_err(anyhow::Error::from_boxed)?);
         }

@@ -1,4 +1,4 @@
-//! The nats-server of a run, or three of them with a copy of the stream each.
+//! Starts the broker of a run: one nats-server, or a cluster of three that replicates the stream.
 
 use std::ops::Deref;
 use std::path::Path;
@@ -6,22 +6,22 @@ use std::path::Path;
 use anyhow::Context;
 use testkit::{Nats, NatsCluster, NatsOptions};
 
-/// How many copies of the stream there are, each on a server of its own.
+/// The number of stream replicas, each on its own server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Copies {
     One,
     Three,
 }
 
-/// Stands for the server that clients connect to. Of three that is the one that leads the stream: bare clients and the relay
-/// talk to the same, and for neither is the way longer.
+/// Dereferences to the server that clients connect to. In a cluster that is the stream leader, so that bare clients and the
+/// relay have the same path to the stream.
 pub(crate) enum Broker {
     One(Box<Nats>),
     Three { cluster: NatsCluster, leader: usize },
 }
 
 impl Broker {
-    /// Starts the servers, with the stream that is declared there.
+    /// Starts the servers, and creates the stream declared in the folder `declared`.
     pub(crate) async fn start(copies: Copies, options: NatsOptions, declared: &Path) -> anyhow::Result<Self> {
         match copies {
             Copies::One => {
@@ -32,7 +32,7 @@ impl Broker {
             Copies::Three => {
                 let cluster = NatsCluster::start(3, options).await?;
                 cluster.apply(declared).await?;
-                let leader = cluster.stream_leader(mesh::STREAM).await?.context("nobody leads the stream")?;
+                let leader = cluster.stream_leader(mesh::STREAM).await?.context("the stream has no leader")?;
                 Ok(Self::Three { cluster, leader })
             }
         }

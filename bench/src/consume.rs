@@ -1,5 +1,5 @@
-//! P5: how fast a deep backlog is consumed: the inbox row, a change of an account and a new fact for each message, against
-//! the textbook that does the same with one transaction per message and one worker.
+//! P5: measures how fast a deep backlog is consumed. Each message writes an inbox row, updates an account and publishes an
+//! event. The baseline is a textbook consumer with one worker and one transaction per message.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,7 @@ use crate::fact::Happened;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 
-/// Messages that the textbook is watched for: its rate is bound by its round trips and commits, and does not change.
+/// Messages that the textbook consumer handles. A sample suffices: round trips and commits keep its rate constant.
 const TEXTBOOK_MESSAGES: usize = 3_000;
 
 const SCHEMA: &str = "
@@ -29,7 +29,7 @@ const SCHEMA: &str = "
     create table bare_inbox (event_id uuid primary key);
     create table bare_facts (id uuid primary key, payload bytea not null);";
 
-/// What is said about each fact.
+/// The event published for each consumed event.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Noted {
     id: Uuid,
@@ -46,7 +46,7 @@ impl Event for Noted {
     }
 }
 
-/// One fact after the other.
+/// Handles one event at a time.
 struct Note;
 
 impl Subscriber for Note {
@@ -63,7 +63,7 @@ impl Subscriber for Note {
     }
 }
 
-/// Many facts by one statement.
+/// Handles a batch of events with one statement.
 struct NoteMany;
 
 impl BatchSubscriber for NoteMany {
@@ -83,7 +83,7 @@ impl BatchSubscriber for NoteMany {
     }
 }
 
-/// Consumes `rows` facts each way, `runs` times after one that warms up.
+/// Consumes `rows` events with each kind of consumer, `runs` times after a warm-up run.
 pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usize) -> anyhow::Result<()> {
     let mut textbook = Series::new("textbook consumer, one worker, messages/s");
     let mut single = Series::new("Subscriber, messages/s");
@@ -100,9 +100,9 @@ pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usi
         let (seen, slow) = textbook_rate(&rig).await?;
         each_once(&rig.pool, seen).await?;
         let before = Shares::now()?;
-        let (heard, bare) = bare::rate(&rig, rows).await?;
+        let (consumed, bare) = bare::rate(&rig, rows).await?;
         let of_bare = before.elapsed()?;
-        each_once(&rig.pool, seen + heard).await?;
+        each_once(&rig.pool, seen + consumed).await?;
         let (one, of_one) = service_rate(&rig, service().subscribe(Note), "note", rows, 0).await?;
         let (many, of_many) = service_rate(&rig, service().subscribe_batch(NoteMany), "note-many", rows, 0).await?;
         if run > 0 {
@@ -126,14 +126,14 @@ pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usi
     Ok(())
 }
 
-/// Messages a second with `BatchSubscriber`, for a rig that has seen none yet.
+/// Prepares a fresh rig and returns the messages per second of a `BatchSubscriber`.
 pub(crate) async fn batch_rate(rig: &Rig, rows: usize) -> anyhow::Result<f64> {
     prepare(rig, rows).await?;
     let before: i64 = sqlx::query_scalar("select count(*) from mesh.inbox").fetch_one(&rig.pool).await?;
     Ok(service_rate(rig, service().subscribe_batch(NoteMany), "note-many", rows, before).await?.0)
 }
 
-/// The same for a rig that is [prepared](prepare), as often as it is called.
+/// Like [`batch_rate`], but repeatable, on a rig that is already [prepared](prepare).
 pub(crate) async fn batch_rate_anew(rig: &Rig, rows: usize) -> anyhow::Result<f64> {
     sqlx::raw_sql("truncate mesh.inbox, mesh.outbox").execute(&rig.pool).await?;
     Ok(service_rate(rig, service().subscribe_batch(NoteMany), "note-many", rows, 0).await?.0)
@@ -143,10 +143,10 @@ fn service() -> Service {
     Service::new("bench", "bench", sqlx::migrate::Migrator::DEFAULT)
 }
 
-/// An account for each fact, and the facts on the stream.
+/// Publishes `rows` events to the stream, and creates an account for each.
 pub(crate) async fn prepare(rig: &Rig, rows: usize) -> anyhow::Result<()> {
     sqlx::raw_sql(SCHEMA).execute(&rig.pool).await?;
-    rig.fill_with(rows, Happened::of_its_own).await?;
+    rig.fill_with(rows, Happened::with_unique_key).await?;
     sqlx::query("insert into account (id, balance) select partition_key::uuid, 0 from mesh.outbox")
         .execute(&rig.pool)
         .await?;
@@ -157,7 +157,7 @@ pub(crate) async fn prepare(rig: &Rig, rows: usize) -> anyhow::Result<()> {
     relay.stop().await
 }
 
-/// Messages, and how many a second, with one transaction for each, one after the other.
+/// Consumes with one transaction per message, sequentially. Returns the number of messages and the rate per second.
 async fn textbook_rate(rig: &Rig) -> anyhow::Result<(usize, f64)> {
     let consumer = rig.durable("textbook").await?;
     let mut seen = 0;
@@ -174,18 +174,21 @@ async fn textbook_rate(rig: &Rig) -> anyhow::Result<(usize, f64)> {
     Ok((seen, seen as f64 / begun.elapsed().as_secs_f64()))
 }
 
-/// No figure without this: each of the messages that hand-written code has consumed so far has its inbox row, changed an
-/// account and left a fact, all of it once.
+/// Checks that each message consumed by the hand-written consumers so far produced exactly one inbox row, account update and
+/// event.
 async fn each_once(pool: &PgPool, messages: usize) -> anyhow::Result<()> {
-    let (known, changes, said): (i64, i64, i64) = sqlx::query_as(
+    let (known, changes, published): (i64, i64, i64) = sqlx::query_as(
         "select (select count(*) from textbook_inbox) + (select count(*) from bare_inbox),
                 (select sum(balance)::bigint from account),
                 (select count(*) from textbook_facts) + (select count(*) from bare_facts)",
     )
     .fetch_one(pool)
     .await?;
-    let is_once = [known, changes, said].iter().all(|count| usize::try_from(*count) == Ok(messages));
-    ensure!(is_once, "{messages} messages left {known} inbox rows, {changes} changes of accounts and {said} facts");
+    let is_once = [known, changes, published].iter().all(|count| usize::try_from(*count) == Ok(messages));
+    ensure!(
+        is_once,
+        "{messages} messages left {known} inbox rows, {changes} changes of accounts and {published} events"
+    );
     Ok(())
 }
 
@@ -207,7 +210,7 @@ async fn textbook_message(pool: &PgPool, message: &jetstream::Message) -> anyhow
     Ok(())
 }
 
-/// Messages a second from the start of the service to the last settled message, and the [`Shares`] of the cores meanwhile.
+/// Messages per second from the start of the service to the last acknowledgement, and the CPU [`Shares`] during that time.
 async fn service_rate(
     rig: &Rig,
     service: Service,
@@ -223,7 +226,7 @@ async fn service_rate(
     let before = (balance().await?, rig.pending().await?);
     let (cores, begun) = (Shares::now()?, Instant::now());
     let running = rig.consumer(service).await?;
-    // What the server knows of the acknowledgements costs nothing to ask; counting the inbox would take a core.
+    // Polling the consumer's info is cheap; counting the inbox would occupy a core.
     loop {
         let info = durable.info().await?;
         if info.num_pending == 0 && info.num_ack_pending == 0 {
@@ -242,6 +245,6 @@ async fn service_rate(
     ensure!(settled == i64::try_from(rows)?, "{settled} of {rows} messages have their inbox row");
     let after = (balance().await?, rig.pending().await?);
     ensure!(after.0 == before.0 + rows, "{rows} messages changed the balances by {}", after.0 - before.0);
-    ensure!(after.1 == before.1 + i64::try_from(rows)?, "{rows} messages left {} facts", after.1 - before.1);
+    ensure!(after.1 == before.1 + i64::try_from(rows)?, "{rows} messages left {} events", after.1 - before.1);
     Ok((rate, shares))
 }

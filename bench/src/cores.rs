@@ -1,14 +1,14 @@
-//! How much time of the cores a measurement took, together and by program: what a rate on busy cores cannot exceed.
+//! Measures CPU time, in total and by program. It bounds the rate that fully busy cores can reach.
 
 use std::str::SplitWhitespace;
 use std::time::Duration;
 
 use anyhow::Context;
 
-/// Ticks of the kernel's clock in a second: what `getconf CLK_TCK` says on every Linux that Rust runs on.
+/// Kernel clock ticks per second: the value of `getconf CLK_TCK` on every Linux that Rust runs on.
 const TICKS_PER_SECOND: u64 = 100;
 
-/// The cores' time so far.
+/// The machine's total CPU time so far, in ticks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Busy(u64);
 
@@ -23,21 +23,21 @@ impl Busy {
         Ok(Self(user + nice + system + interrupts + soft_interrupts))
     }
 
-    /// The time since then.
+    /// The CPU time used since this reading.
     pub(crate) fn elapsed(self) -> anyhow::Result<Duration> {
         Ok(duration(Self::now()?.0.saturating_sub(self.0)))
     }
 }
 
-/// The cores' time of this process, of PostgreSQL and of nats-server, in ticks.
+/// The CPU time of this process, of PostgreSQL and of nats-server, in ticks.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Shares([u64; 3]);
 
 impl Shares {
-    /// Whose they are while a relay runs in this process.
+    /// The labels of the three shares while a relay runs in this process.
     pub(crate) const NAMES: [&str; 3] = ["the relay", "PostgreSQL", "nats-server"];
 
-    /// Read from `/proc/PID/stat`. Servers are known by their names: nothing else may run beside a benchmark anyway.
+    /// Reads `/proc/PID/stat`. Servers are identified by process name, since nothing else may run during a benchmark anyway.
     pub(crate) fn now() -> anyhow::Result<Self> {
         let (mut shares, own) = (Self::default(), std::process::id());
         for (pid, stat) in processes()? {
@@ -51,7 +51,7 @@ impl Shares {
         Ok(shares)
     }
 
-    /// The time of each since then.
+    /// The CPU time that each has used since this reading.
     pub(crate) fn elapsed(self) -> anyhow::Result<[Duration; 3]> {
         let now = Self::now()?;
         Ok(std::array::from_fn(|whose| duration(now.0[whose].saturating_sub(self.0[whose]))))
@@ -61,19 +61,19 @@ impl Shares {
 /// Every process, with its line of `proc_pid_stat(5)`.
 pub(crate) fn processes() -> anyhow::Result<impl Iterator<Item = (u32, String)>> {
     let entries = std::fs::read_dir("/proc").context("read /proc")?;
-    // One may have ended just now.
+    // Skip processes that have just exited.
     Ok(entries.flatten().filter_map(|entry| {
         Some((entry.file_name().to_str()?.parse().ok()?, std::fs::read_to_string(entry.path().join("stat")).ok()?))
     }))
 }
 
-/// Field 2 of such a line, and those after it.
+/// Splits a `stat` line into the process name (field 2) and the fields after it.
 pub(crate) fn name_and_fields(stat: &str) -> Option<(&str, SplitWhitespace<'_>)> {
     let (name, fields) = stat.split_once('(')?.1.rsplit_once(')')?;
     Some((name, fields.split_whitespace()))
 }
 
-/// Field 2, and the sum of fields 14 to 17: the time of a process and of its children that have ended.
+/// The process name, and the CPU time of the process and its exited children (the sum of fields 14 to 17).
 pub(crate) fn name_and_ticks(stat: &str) -> Option<(&str, u64)> {
     let (name, fields) = name_and_fields(stat)?;
     let ticks = fields.skip(11).take(4).map(|field| field.parse::<u64>().ok());
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_counted_from_the_end_of_a_name_whatever_is_in_it() {
+    fn a_process_name_may_contain_spaces_and_parentheses() {
         let stat = "1 (a) b) S 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19";
         assert_eq!(name_and_ticks(stat), Some(("a) b", 14 + 15 + 16 + 17)));
         assert_eq!(name_and_ticks(""), None);

@@ -1,4 +1,4 @@
-//! P3: how fast a backlog drains, against the textbook poller on the same servers.
+//! P3: measures how fast the relay drains a backlog, against the textbook poller on the same servers.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +12,10 @@ use crate::rig::{Rig, Sync};
 use crate::textbook;
 use crate::verify;
 
-/// How long the textbook is watched: its rate is bound by its own sleep and does not change.
+/// How long the textbook poller runs. A sample suffices: its poll interval keeps its rate constant.
 const TEXTBOOK_TIME: Duration = Duration::from_secs(10);
 
-/// Drains `rows` facts, `runs` times after one that warms up.
+/// Drains `rows` events, `runs` times after a warm-up run.
 pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usize) -> anyhow::Result<()> {
     let mut relay = Series::new("relay, events/s");
     let mut textbook = Series::new("textbook poller, events/s");
@@ -37,24 +37,25 @@ pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usi
     Ok(())
 }
 
-/// Drains a backlog, timed from the start of the relay to the last acknowledged row. `committed` is what the stream holds after it.
+/// Drains a backlog, timed from the start of the relay to the last acknowledged row. `committed` is the expected number of
+/// events in the stream afterwards.
 pub(crate) async fn drain(rig: &Rig, rows: usize, committed: usize) -> anyhow::Result<Effort> {
     let effort = unchecked(rig, rows, committed).await?;
     verify::nothing_lost_or_reordered(rig, committed).await?;
     Ok(effort)
 }
 
-/// What draining a backlog took.
+/// The measurements of one drain.
 pub(crate) struct Effort {
-    /// Facts a second.
+    /// Events per second.
     pub(crate) rate: f64,
-    /// The cores' time, in the order of [`Shares::NAMES`].
+    /// CPU time, in the order of [`Shares::NAMES`].
     pub(crate) shares: [Duration; 3],
     /// Per cent of the time, in the order of [`Occupancy::NAMES`].
     pub(crate) occupancy: [f64; 3],
 }
 
-/// As [`drain`], for whoever looks at something else before the stream is read.
+/// Like [`drain`] without verifying the stream, for callers that measure something else first.
 pub(crate) async fn unchecked(rig: &Rig, rows: usize, committed: usize) -> anyhow::Result<Effort> {
     rig.fill(rows).await?;
     anyhow::ensure!(rig.pending().await? == i64::try_from(rows)?, "the backlog was not filled");
@@ -64,8 +65,8 @@ pub(crate) async fn unchecked(rig: &Rig, rows: usize, committed: usize) -> anyho
     let relay = rig.relay().await?;
     let mut look = tokio::time::interval(Duration::from_millis(10));
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // The stream tells how far the relay is. A look at the outbox reads everything that was deleted and not vacuumed yet: so
-    // often, and for all that time, it would take a good part of a core from what is measured.
+    // Follow progress on the stream. Polling the outbox scans all deleted rows that are not vacuumed yet, which at this
+    // frequency would take much of a core from the relay.
     while usize::try_from(stream.info().await?.state.messages)? < committed || !rig.is_drained().await? {
         look.tick().await;
     }

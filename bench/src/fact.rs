@@ -1,15 +1,15 @@
-//! The fact that is published: a body of about 500 bytes, the size that the limits were measured with.
+//! Defines the event that the benchmarks publish. Its body is about 500 bytes, the size that the limits were measured with.
 
 use envelope::Event;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Something that happened, of a realistic size.
+/// An event of realistic size.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Happened {
-    /// What it is about.
+    /// The key.
     pub(crate) id: Uuid,
-    /// Makes the body as large as that of an order with some lines.
+    /// Pads the body to the size of an order with a few lines.
     pub(crate) text: String,
 }
 
@@ -24,17 +24,17 @@ impl Event for Happened {
     }
 }
 
-/// How many keys the facts are spread over.
+/// How many keys the events are spread over.
 const KEYS: usize = 5_000;
 
 impl Happened {
-    /// Number `n` of a run; keys repeat every 5,000 facts.
+    /// Event number `n` of a run; keys repeat every 5,000 events.
     pub(crate) fn numbered(n: usize) -> Self {
         Self { id: Uuid::from_u128((n % KEYS) as u128 + 1), text: "x".repeat(440) }
     }
 
-    /// Number `n` of a run; each has a key of its own, as the first facts of flows have.
-    pub(crate) fn of_its_own(n: usize) -> Self {
+    /// Event number `n` of a run, with a unique key, like the first event of a flow.
+    pub(crate) fn with_unique_key(n: usize) -> Self {
         Self { id: Uuid::from_u128(n as u128 + 1), text: "x".repeat(440) }
     }
 }

@@ -1,5 +1,5 @@
-//! P8: whether size costs speed: a backlog of ten thousand to a million facts, an inbox of a hundred thousand to ten million
-//! rows.
+//! P8: measures whether table size affects speed, with backlogs of ten thousand to a million events and inboxes of a hundred
+//! thousand to ten million rows.
 
 use std::process::Stdio;
 
@@ -11,38 +11,38 @@ use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 use crate::{consume, drain, memory, verify};
 
-/// Messages that are consumed over an inbox of each size: for long enough that what a service does at its start does not decide.
+/// Messages consumed at each inbox size: enough that the service's start-up does not dominate.
 const CONSUMED: usize = 100_000;
 
-/// Of speed, the median of the largest against that of the others.
+/// The goal for speed at the largest size, relative to the smaller ones.
 const STEADY: Goal = Goal::AtLeast(0.85);
 
-/// The same of memory.
+/// The goal for memory at the largest size, relative to the smaller ones.
 const FLAT: Goal = Goal::Under(1.15);
 
-/// What is of a size.
+/// The table whose size varies.
 #[derive(Debug, Clone, Copy, PartialEq, ValueEnum)]
 pub(crate) enum Table {
     Outbox,
     Inbox,
 }
 
-/// One measurement. It has a process of its own, so that nothing is counted as its memory that another has held.
+/// One measurement. It runs in its own process, so that its peak memory excludes earlier measurements.
 #[derive(Debug, Clone, Copy, PartialEq, Args)]
 pub(crate) struct Filled {
     table: Table,
-    /// How many it holds before the measurement
+    /// Rows in the table before the measurement
     rows: usize,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Measured {
     rate: f64,
-    /// The most that the process held, in MiB.
+    /// The peak memory of the process, in MiB.
     memory: f64,
 }
 
-/// What the runs gave at one size.
+/// The results of all runs at one size.
 struct Size {
     filled: Filled,
     rate: Series,
@@ -69,7 +69,7 @@ pub(crate) async fn against_size(report: &mut Report, runs: usize) -> anyhow::Re
     for run in 1..=runs {
         eprintln!("P8 run {run} of {runs}");
         for size in backlogs.iter_mut().chain(&mut inboxes) {
-            let measured = size.filled.apart().await?;
+            let measured = size.filled.in_child_process().await?;
             size.rate.push(measured.rate);
             size.memory.push(measured.memory);
         }
@@ -90,8 +90,8 @@ pub(crate) async fn against_size(report: &mut Report, runs: usize) -> anyhow::Re
 }
 
 impl Filled {
-    /// Has another process measure.
-    async fn apart(self) -> anyhow::Result<Measured> {
+    /// Runs the measurement in a child process.
+    async fn in_child_process(self) -> anyhow::Result<Measured> {
         let table = self.table.to_possible_value().context("a table without a name")?;
         let output = tokio::process::Command::new(std::env::current_exe()?)
             .args(["filled", table.get_name(), &self.rows.to_string()])
@@ -100,16 +100,16 @@ impl Filled {
             .output()
             .await?;
         ensure!(output.status.success(), "{table:?} of {} rows: {}", self.rows, output.status);
-        serde_json::from_slice(&output.stdout).context("what the other process measured")
+        serde_json::from_slice(&output.stdout).context("cannot parse the child process's result")
     }
 
-    /// Measures, and says so to the process that asked for it.
+    /// Runs the measurement, and prints the result as JSON for the parent process.
     pub(crate) async fn measure(self) -> anyhow::Result<()> {
         let rig = Rig::start(Sync::Always).await?;
         let measured = match self.table {
             Table::Outbox => self.drained(&rig).await?,
             Table::Inbox => {
-                remember(&rig, self.rows).await?;
+                fill_inbox(&rig, self.rows).await?;
                 let rate = consume::batch_rate(&rig, CONSUMED).await?;
                 Measured { rate, memory: memory::peak()? }
             }
@@ -120,21 +120,21 @@ impl Filled {
 
     async fn drained(self, rig: &Rig) -> anyhow::Result<Measured> {
         const FIRST: usize = 10_000;
-        // Not the first facts of a service: its processes and servers are warm.
+        // Warm up the process and the servers first.
         drain::drain(rig, FIRST, FIRST).await?;
         let rate = drain::unchecked(rig, self.rows, FIRST + self.rows).await?.rate;
-        // The check remembers every fact, the relay does not.
+        // Read peak memory before verifying, which keeps every event id in memory.
         let memory = memory::peak()?;
         verify::nothing_lost_or_reordered(rig, FIRST + self.rows).await?;
         Ok(Measured { rate, memory })
     }
 }
 
-/// Days that an inbox reaches back, as configured by default.
+/// The default inbox retention, in days.
 const DAYS: i32 = 28;
 
-/// Fills the inbox with deliveries of earlier days, under ids as services derive them: they begin with the time of their flow.
-async fn remember(rig: &Rig, rows: usize) -> anyhow::Result<()> {
+/// Fills the inbox with deliveries of earlier days. Like real derived ids, the ids begin with the time of their flow.
+async fn fill_inbox(rig: &Rig, rows: usize) -> anyhow::Result<()> {
     for day in 0..=DAYS {
         sqlx::query("select mesh.ensure_partitions($1)").bind(-day).execute(&rig.pool).await?;
     }
@@ -149,6 +149,6 @@ async fn remember(rig: &Rig, rows: usize) -> anyhow::Result<()> {
     .execute(&rig.pool)
     .await?;
     sqlx::query("vacuum (analyze) mesh.inbox").execute(&rig.pool).await?;
-    // What is still to be written is not the work of whoever is measured.
+    // Flush the fill now, so that its writes do not count against the measurement.
     rig.checkpoint().await
 }

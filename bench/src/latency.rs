@@ -1,5 +1,5 @@
-//! P4: from the return of COMMIT to the arrival at a reader of the stream, at 200 facts a second, the service idle
-//! otherwise. The reader's own delivery is part of the figure, so the fact is stored earlier than it says.
+//! P4: measures the latency from the return of COMMIT to the arrival at a stream reader, at 200 events per second on an
+//! otherwise idle service. The figure includes delivery to the reader, so the event is stored slightly earlier.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -16,14 +16,14 @@ use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 use crate::verify;
 
-/// Facts a second.
+/// Events per second.
 const RATE: u32 = 200;
 
-/// Facts before those that count: one second, in which the relay takes its leases and prepares its statements.
+/// Unmeasured events: one second, in which the relay takes its leases and prepares its statements.
 const WARM_UP: usize = 200;
 
-/// Facts of a run, its warm-up included: eleven seconds.
-const FACTS: usize = WARM_UP + 2_000;
+/// Events per run, including the warm-up: eleven seconds.
+const EVENTS: usize = WARM_UP + 2_000;
 
 /// Measures both durability settings.
 pub(crate) async fn commit_to_stored(report: &mut Report, runs: usize) -> anyhow::Result<()> {
@@ -50,28 +50,28 @@ async fn measure(rig: &Rig) -> anyhow::Result<Histogram<u64>> {
     let reader = tokio::spawn(arrivals(rig.nats.admin().await?));
     let mut ticks = tokio::time::interval(Duration::from_secs(1) / RATE);
     let mut committed = HashMap::new();
-    for n in 0..FACTS {
+    for n in 0..EVENTS {
         ticks.tick().await;
-        let fact = Happened { id: Uuid::from_u128(n as u128 + 1), ..Happened::numbered(n) };
-        service.publish(std::slice::from_ref(&fact)).await?;
+        let event = Happened { id: Uuid::from_u128(n as u128 + 1), ..Happened::numbered(n) };
+        service.publish(std::slice::from_ref(&event)).await?;
         let now = Instant::now();
         if n >= WARM_UP {
-            committed.insert(fact.key(), now);
+            committed.insert(event.key(), now);
         }
     }
     let arrived = reader.await??;
     let mut histogram = Histogram::<u64>::new(3)?;
     for (key, at) in &committed {
-        let arrival = arrived.get(key).ok_or_else(|| anyhow::anyhow!("the fact of {key} did not arrive"))?;
-        // A fact can arrive before the writer's own clock is read after its commit.
+        let arrival = arrived.get(key).ok_or_else(|| anyhow::anyhow!("the event of {key} did not arrive"))?;
+        // An event can arrive before the writer has read the clock after its commit.
         histogram.record(u64::try_from(arrival.saturating_duration_since(*at).as_micros())?.max(1))?;
     }
     service.stop().await?;
-    verify::nothing_lost_or_reordered(rig, FACTS).await?;
+    verify::nothing_lost_or_reordered(rig, EVENTS).await?;
     Ok(histogram)
 }
 
-/// When each key's fact reached a reader.
+/// The time at which each key's event reached the reader.
 async fn arrivals(client: async_nats::Client) -> anyhow::Result<HashMap<String, Instant>> {
     let stream = jetstream::new(client).get_stream(mesh::STREAM).await?;
     let config =
@@ -79,7 +79,7 @@ async fn arrivals(client: async_nats::Client) -> anyhow::Result<HashMap<String, 
     let consumer = stream.create_consumer(config).await?;
     let mut messages = consumer.messages().await?;
     let mut arrived = HashMap::new();
-    while arrived.len() < FACTS {
+    while arrived.len() < EVENTS {
         let Some(message) = messages.next().await else { break };
         let (message, now) = (message?, Instant::now());
         let key = message.headers.as_ref().and_then(|headers| headers.get("ce-partitionkey").cloned());

@@ -1,7 +1,7 @@
-//! P1 and P2: the relay against bare publishing on the same server or servers, and against what the cores allow.
+//! P1 and P2: compare the relay with bare publishing on the same servers, and with the CPU limit.
 //!
-//! Bare publishing reads no row and moves none. So the second ratio counts both: the time that the cores need for a bare
-//! publish and for a bare move of the row is the least that a relay can do with.
+//! Bare publishing neither reads nor moves rows, so the second ratio counts both: the CPU time of a bare publish plus a bare
+//! row move is the least that any relay needs.
 
 use std::time::{Duration, Instant};
 
@@ -13,10 +13,10 @@ use crate::raw;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 
-/// Messages of the raw measurement that is slow where one server syncs each of them.
+/// Messages in the pipelined baseline, which is slow when a single server syncs each message.
 const PIPELINED_MESSAGES: usize = 20_000;
 
-/// Drains `rows` facts, and publishes and moves as many by bare code, `runs` times after one that warms up.
+/// Drains `rows` events, and publishes and moves as many with bare code, `runs` times after a warm-up run.
 pub(crate) async fn against_bare(
     report: &mut Report,
     runs: usize,
@@ -60,7 +60,7 @@ pub(crate) async fn against_bare(
             report.ratio("relay / bare client in batches", &relay, &batched, Goal::AtLeast(0.85));
             report.ratio("relay / bare client, pipelined", &relay, &pipelined, Goal::AtLeast(7.0));
         }
-        // There the singles of many share a sync, or wait for none.
+        // In these setups pipelined publishes share a sync or wait for none, so they may beat batches.
         (Copies::Three, _) | (_, Sync::Default) => {
             let best = Series::best("the better of both", &batched, &pipelined);
             report.ratio("relay / the better bare way", &relay, &best, Goal::AtLeast(0.85));
@@ -73,7 +73,7 @@ pub(crate) async fn against_bare(
     Ok(())
 }
 
-/// Where the time goes: while the relay drains, and for the two bare halves of its work.
+/// The CPU time per event of the relay's drain and of its two bare halves, and nats-server's occupancy.
 struct Costs(Vec<Series>);
 
 impl Costs {
@@ -84,15 +84,15 @@ impl Costs {
         Self(cores.chain(server).map(Series::new).collect())
     }
 
-    fn push(&mut self, facts: usize, effort: &Effort, bare: [Duration; 2]) {
-        let cores = effort.shares.into_iter().chain(bare).map(|time| time.as_secs_f64() * 1e6 / facts as f64);
+    fn push(&mut self, events: usize, effort: &Effort, bare: [Duration; 2]) {
+        let cores = effort.shares.into_iter().chain(bare).map(|time| time.as_secs_f64() * 1e6 / events as f64);
         for (series, figure) in self.0.iter_mut().zip(cores.chain(effort.occupancy)) {
             series.push(figure);
         }
     }
 }
 
-/// The name of the section, and what its title says of the servers.
+/// The name of the section, and the part of its title that describes the servers.
 fn title(copies: Copies, sync: Sync) -> (&'static str, &'static str) {
     match (copies, sync) {
         (Copies::One, Sync::Always) => ("P1", ""),

@@ -1,4 +1,4 @@
-//! What was measured on: figures without it say nothing.
+//! Describes the machine and the server versions, without which the figures mean nothing.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// This one, with the servers that a run would start.
+    /// The current machine, with the server versions that a run would start.
     pub(crate) async fn this() -> anyhow::Result<Self> {
         let memory: u64 = field("/proc/meminfo", "MemTotal")?.trim_end_matches(" kB").parse()?;
         let kernel = read("/proc/sys/kernel/osrelease")?;
@@ -43,7 +43,7 @@ impl fmt::Display for Machine {
     }
 }
 
-/// A line `name : value` of a file of the kernel.
+/// The value of the line `name : value` in a `/proc` file.
 fn field(path: &str, name: &str) -> anyhow::Result<String> {
     let text = read(path)?;
     let value = text.lines().filter_map(|line| line.split_once(':')).find(|(field, _)| field.trim() == name);

@@ -1,5 +1,5 @@
-//! Benchmarks: each prints a ratio of what was measured in one run on one machine, with the spread, and checks that the
-//! run lost and reordered nothing.
+//! The benchmarks. Each prints ratios measured within one run on one machine, with their spread, and checks that no event was
+//! lost or reordered.
 
 mod bare;
 mod broker;
@@ -45,41 +45,41 @@ use crate::rig::Sync;
 use crate::sagas::Sagas;
 use crate::sagas::overload::Overload;
 
-/// Measured runs of a benchmark that has no default of its own.
+/// The number of measured runs, unless a benchmark has its own default.
 const RUNS: usize = 5;
 /// Chooses between the pinned servers and those on the `PATH`.
 const SERVERS: &str = "TESTKIT_SERVERS";
 
-/// As in every service.
+/// The allocator that every service uses.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Measures the mesh against its limits, against the textbook and against others.
+/// Measures the mesh against hardware limits, textbook implementations and other projects.
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask bench", bin_name = "cargo xtask bench")]
 struct Arguments {
     #[command(subcommand)]
-    what: What,
+    what: Benchmark,
     #[command(flatten)]
     size: Size,
-    /// Write the results into this file of JSON as well, in place of the earlier ones of the same benchmarks
+    /// Also write the results to this JSON file, replacing earlier results of the same benchmarks
     #[arg(long, global = true)]
     json: Option<PathBuf>,
 }
 
-/// How much is measured.
+/// The size of the measurement.
 #[derive(Debug, Clone, Copy, Args)]
 struct Size {
     /// Measured runs of each benchmark, after a warm-up [default: 5; 3 for sagas and overload]
     #[arg(long, global = true)]
     runs: Option<NonZeroUsize>,
-    /// Facts in the backlog that is drained or consumed
+    /// Events in the backlog that is drained or consumed
     #[arg(long, global = true, default_value_t = 200_000)]
     rows: usize,
 }
 
 #[derive(Debug, Clone, PartialEq, Subcommand)]
-enum What {
+enum Benchmark {
     /// Whole sagas on the shop, Restate and DBOS, goal: ahead of Restate; and the memory of the services (P10)
     #[command(visible_aliases = ["p6", "p10"])]
     Sagas(Sagas),
@@ -90,14 +90,14 @@ enum What {
     Trial(sagas::trial::Child),
     /// Relay against bare publishing, goals: 85 % of atomic batches and 7 times pipelined singles
     P1,
-    /// The same with three servers and a copy of the stream on each, goal: 85 % of the better bare way
+    /// P1 with three servers and a replicated stream, goal: 85 % of the faster bare method
     #[command(name = "p1-r3")]
     P1Replicated,
-    /// The same as P1 with the default sync of nats-server, goal: 85 % of the better bare way
+    /// P1 with the default sync of nats-server, goal: 85 % of the faster bare method
     P2,
     /// Relay against the textbook poller, goal: at least 100 times
     P3,
-    /// Commit to stored in the stream at 200 facts a second
+    /// Latency from commit to stored in the stream, at 200 events per second
     P4,
     /// Consumer against the textbook consumer, goals: at least 8 and 25 times
     P5,
@@ -112,15 +112,15 @@ enum What {
     P9,
     /// Sagas, overload, and P1 to P10
     All,
-    /// Whole flows at 70 % of the most for 20 minutes: nothing grows that should not
+    /// Whole flows at 70 % of capacity for 20 minutes, goal: no leaks
     Soak(soak::Soak),
     /// Capture and replay, goals: one flow of a long stream in 2 s and 10 s, 10,000 flows in 128 MiB
     Replay(replay::Size),
     /// The observer with a million flows, goals: pages in 50 ms, 5,000 events a second, live in 1 s, 128 MiB
     Observer(observer::Size),
-    /// A million scheduled events that wait, goal: everything else keeps 90 % of its speed
+    /// A million pending scheduled events, goal: everything else keeps 90 % of its speed
     Scheduled(scheduled::Size),
-    /// Take over what `pure` has measured last, for the file of results
+    /// Import the latest results of `pure` into the results file
     Criterion,
     /// Write the tables of docs/performance.md, and docs/performance/details.md with its plots, from docs/performance/results.json
     Page,
@@ -132,7 +132,8 @@ async fn main() -> anyhow::Result<ExitCode> {
     if arguments.first().is_some_and(|first| first == "meshctl") {
         return replay::as_meshctl(arguments).await;
     }
-    // Figures compare only on the same servers. A process cannot safely set its own variables, so it replaces itself.
+    // Figures are comparable only on the same server versions. A process cannot safely set its own environment, so it
+    // re-executes itself.
     if std::env::var_os(SERVERS).is_none() {
         let error = Command::new(std::env::current_exe()?).args(arguments).env(SERVERS, "pinned").exec();
         return Err(error).context("cannot restart with the pinned servers");
@@ -144,16 +145,22 @@ async fn run() -> anyhow::Result<()> {
     let Arguments { what, size, json } = Arguments::parse();
     let mut report = Report::default();
     match what {
-        What::Page => return page::write(),
-        What::Filled(filled) => return filled.measure().await,
-        What::Trial(child) => return child.run().await,
-        What::All => {
-            for one in [What::P1, What::P1Replicated, What::P2, What::P3, What::P4, What::P5] {
+        Benchmark::Page => return page::write(),
+        Benchmark::Filled(filled) => return filled.measure().await,
+        Benchmark::Trial(child) => return child.run().await,
+        Benchmark::All => {
+            for one in
+                [Benchmark::P1, Benchmark::P1Replicated, Benchmark::P2, Benchmark::P3, Benchmark::P4, Benchmark::P5]
+            {
                 one.measure(&mut report, size).await?;
             }
-            for one in
-                [What::P7, What::P8, What::P9, What::Sagas(Sagas::default()), What::Overload(Overload::default())]
-            {
+            for one in [
+                Benchmark::P7,
+                Benchmark::P8,
+                Benchmark::P9,
+                Benchmark::Sagas(Sagas::default()),
+                Benchmark::Overload(Overload::default()),
+            ] {
                 one.measure(&mut report, size).await?;
             }
         }
@@ -162,7 +169,7 @@ async fn run() -> anyhow::Result<()> {
     report.finish(json.as_deref()).await
 }
 
-impl What {
+impl Benchmark {
     async fn measure(self, report: &mut Report, Size { runs, rows }: Size) -> anyhow::Result<()> {
         let default = if matches!(self, Self::Sagas(_) | Self::Overload(_)) { sagas::RUNS } else { RUNS };
         let runs = runs.map_or(default, NonZeroUsize::get);
@@ -183,7 +190,7 @@ impl What {
             Self::Observer(size) => size.measure(report, runs).await,
             Self::Scheduled(size) => size.measure(report, runs, rows).await,
             Self::Criterion => pure::measured(report),
-            // None is a benchmark of its own.
+            // These are not benchmarks themselves.
             Self::All | Self::Filled(_) | Self::Trial(_) | Self::Page => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! How much memory processes hold.
+//! Reads the memory use of processes from `/proc`.
 
 use anyhow::Context;
 
@@ -7,12 +7,12 @@ pub(crate) fn resident(pid: u32) -> anyhow::Result<f64> {
     status(&pid.to_string(), "VmRSS:")
 }
 
-/// The most that this process has ever held, in MiB.
+/// The peak resident memory of this process, in MiB.
 pub(crate) fn peak() -> anyhow::Result<f64> {
     status("self", "VmHWM:")
 }
 
-/// The same of another process.
+/// The peak resident memory of another process, in MiB.
 pub(crate) fn peak_of(pid: u32) -> anyhow::Result<f64> {
     status(&pid.to_string(), "VmHWM:")
 }

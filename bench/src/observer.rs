@@ -1,4 +1,4 @@
-//! The observer: catch-up, response times at two sizes, the time from an event to the screen, and memory.
+//! Measures the observer: catch-up rate, response times at two sizes, event-to-screen latency, and memory.
 
 mod fill;
 
@@ -14,14 +14,14 @@ use crate::memory;
 use crate::report::{Goal, Report, Series};
 
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(1_800);
-/// Requests of each kind in one run, one after the other.
+/// Sequential requests of each kind per run.
 const REQUESTS: usize = 100;
-/// Events whose way to the screen is timed in one run.
+/// Events per run whose latency to the screen is measured.
 const TIMED_EVENTS: u64 = 10;
-/// Other events a second meanwhile.
+/// Background events per second during that measurement.
 const BACKGROUND_RATE: u32 = 200;
 
-/// What is requested. `{flow}`, `{event}` and `{cursor}` are drawn from all flows for each request.
+/// The pages requested. `{flow}`, `{event}` and `{cursor}` are filled from a random flow for each request.
 const PAGES: [(&str, &str); 8] = [
     ("overview", "/"),
     ("list", "/flows"),
@@ -33,7 +33,7 @@ const PAGES: [(&str, &str); 8] = [
     ("look-up of an event id", "/api/v1/lookup?q={event}"),
 ];
 
-/// How many flows there are.
+/// The number of flows.
 #[derive(Debug, Clone, Copy, PartialEq, Args)]
 pub(crate) struct Size {
     /// Flows that the observer reads from the stream
@@ -156,8 +156,8 @@ impl Client {
         Ok(all.into())
     }
 
-    /// The longest time in each run from publishing an event until the flow's page has come with it, fetched as a browser
-    /// does when the server announces a change.
+    /// The longest time in each run from publishing an event until the flow's page shows it. Like a browser, fetches the page
+    /// when the server announces a change.
     async fn time_events(&self, stream: &jetstream::Context, runs: usize) -> anyhow::Result<Series> {
         let mut series = Series::new(format!("event to page, at {BACKGROUND_RATE} events/s, longest ms"));
         let timed = async {
@@ -186,7 +186,7 @@ impl Client {
                 return anyhow::Ok(());
             }
         };
-        // The first one comes with the connection. Right after it is the worst moment, since changes are spaced out.
+        // The first change arrives on connecting. Publishing right after it is the worst case, since notifications are throttled.
         next_change().await?;
         let begun = Instant::now();
         fill::publish_now(stream, fill::TIMED, number, 0).await?;

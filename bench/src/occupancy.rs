@@ -1,4 +1,4 @@
-//! What nats-server is doing during a measurement, by samples: a client that never leaves it idle is not what it waits for.
+//! Samples the thread states of nats-server during a measurement. If the server is never idle, the client is not the bottleneck.
 
 use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
@@ -9,10 +9,10 @@ use anyhow::anyhow;
 
 use crate::cores;
 
-/// Between two samples: seldom enough to cost little, and in step with no timer of the relay or the bench.
+/// The sampling interval: long enough to cost little, and out of step with the timers of the relay and the benchmark.
 const PAUSE: Duration = Duration::from_millis(37);
 
-/// What the threads of all servers are doing at one moment: the first of these that is true of any.
+/// The state of the servers at one moment: the first variant that applies to any of their threads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum State {
     Disk,
@@ -21,7 +21,7 @@ enum State {
 }
 
 impl State {
-    /// By field 3 of each thread's `proc_pid_stat(5)`.
+    /// Derives the state from field 3 of each thread's `proc_pid_stat(5)`.
     fn of(threads: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         let of_one = |stat: &str| match cores::name_and_fields(stat).and_then(|(_, mut fields)| fields.next()) {
             Some("D") => Self::Disk,
@@ -32,14 +32,14 @@ impl State {
     }
 }
 
-/// Takes samples on a thread of its own: a task would take them when the relay leaves it room.
+/// Samples on its own thread, because an async task would sample only when the relay yields.
 pub(crate) struct Occupancy {
     stop: Sender<()>,
     samples: JoinHandle<[u32; 3]>,
 }
 
 impl Occupancy {
-    /// The states that are told apart.
+    /// The labels of the states.
     pub(crate) const NAMES: [&str; 3] = ["waits for the disk", "runs or waits for a core", "has nothing to do"];
 
     pub(crate) fn watch() -> anyhow::Result<Self> {
@@ -51,7 +51,7 @@ impl Occupancy {
         let samples = std::thread::spawn(move || {
             let mut samples = [0; 3];
             while stopped.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
-                // Threads come and go.
+                // Threads may exit at any time, so ignore read errors.
                 let threads = servers.iter().flat_map(std::fs::read_dir).flatten().flatten();
                 let stats = threads.flat_map(|thread| std::fs::read_to_string(thread.path().join("stat")));
                 samples[State::of(stats) as usize] += 1;
@@ -61,7 +61,7 @@ impl Occupancy {
         Ok(Self { stop, samples })
     }
 
-    /// Per cent of the time since then, in the order of [`Occupancy::NAMES`].
+    /// Stops sampling, and returns each state's percentage in the order of [`Occupancy::NAMES`].
     pub(crate) fn finish(self) -> anyhow::Result<[f64; 3]> {
         drop(self.stop);
         let samples = self.samples.join().map_err(|_| anyhow!("the thread that takes samples has panicked"))?;

@@ -1,4 +1,4 @@
-//! The orders that benchmarks place, and an HTTP client that repeats a refused request with the same idempotency key.
+//! Defines the orders that benchmarks place, and an HTTP client that retries a refused request with the same idempotency key.
 
 use std::time::Duration;
 
@@ -16,13 +16,13 @@ pub(crate) const PRICE: i64 = 1_999;
 /// The opening balance of each account and the opening stock of each product. No run uses it up.
 pub(crate) const PLENTY: i64 = 1_000_000_000;
 const CURRENCY: &str = "EUR";
-/// How long one request is repeated before the benchmark fails.
-const PATIENCE: Duration = Duration::from_secs(120);
-/// The pause before a repeat doubles between these, so that refusals take little of the cores.
+/// How long one request is retried before the benchmark fails.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
+/// The back-off doubles between these bounds, so that refusals cost little CPU.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(400);
 
-/// Who orders what. Order number `n` is one unit of product `n % goods` for customer `n % customers`.
+/// The distribution of orders. Order number `n` is one unit of product `n % goods` for customer `n % customers`.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Workload {
     pub(crate) customers: u64,
@@ -30,7 +30,7 @@ pub(crate) struct Workload {
 }
 
 impl Workload {
-    /// Enough of both for orders to rarely wait for the same row.
+    /// Enough customers and products that orders rarely contend for a row.
     pub(crate) const SPREAD: Self = Self { customers: 1_000, goods: 1_000 };
 
     pub(crate) fn customer(self, number: u64) -> Uuid {
@@ -51,13 +51,13 @@ impl Workload {
         let account = |number| async move {
             let (customer, accounts) = (self.customer(number), format!("{payments}/accounts"));
             let opening = json!({ "customer_id": customer, "currency": CURRENCY });
-            client.insist(Method::POST, &accounts, &format!("open-{number}"), &opening).await?;
+            client.send_until_accepted(Method::POST, &accounts, &format!("open-{number}"), &opening).await?;
             let (deposits, deposit) = (format!("{accounts}/{customer}/deposits"), json!({ "amount": PLENTY }));
-            client.insist(Method::POST, &deposits, &format!("deposit-{number}"), &deposit).await.map(drop)
+            client.send_until_accepted(Method::POST, &deposits, &format!("deposit-{number}"), &deposit).await.map(drop)
         };
         let product = |number| async move {
             let (url, stock) = (format!("{inventory}/stock/{}", self.sku(number)), json!({ "on_hand": PLENTY }));
-            client.insist(Method::PUT, &url, &format!("stock-{number}"), &stock).await.map(drop)
+            client.send_until_accepted(Method::PUT, &url, &format!("stock-{number}"), &stock).await.map(drop)
         };
         stream::iter(0..self.customers).map(account).buffer_unordered(16).try_collect::<()>().await?;
         stream::iter(0..self.goods).map(product).buffer_unordered(16).try_collect().await
@@ -73,14 +73,14 @@ pub(crate) fn order_id(answer: &[u8]) -> anyhow::Result<Uuid> {
     Ok(serde_json::from_slice::<Placed>(answer).context("the answer has no order_id")?.order_id)
 }
 
-/// A 503.
+/// A 503 response.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Refusal {
     pub(crate) took: Duration,
     pub(crate) has_retry_after: bool,
 }
 
-/// What became of a request and its repeats.
+/// The outcome of a request and its retries.
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
     /// The body of the successful answer; none when the request was dropped after a refusal.
@@ -103,15 +103,21 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new() -> anyhow::Result<Self> {
-        Ok(Self { http: reqwest::Client::builder().no_proxy().timeout(PATIENCE / 4).build()? })
+        Ok(Self { http: reqwest::Client::builder().no_proxy().timeout(RETRY_TIMEOUT / 4).build()? })
     }
 
-    /// Repeats a request until it is accepted, and returns the body of the answer.
-    pub(crate) async fn insist(&self, method: Method, url: &str, key: &str, body: &Value) -> anyhow::Result<Vec<u8>> {
+    /// Retries a request until it is accepted, and returns the response body.
+    pub(crate) async fn send_until_accepted(
+        &self,
+        method: Method,
+        url: &str,
+        key: &str,
+        body: &Value,
+    ) -> anyhow::Result<Vec<u8>> {
         self.send(method, url, key, body, None).await?.accepted.context("the request was dropped")
     }
 
-    /// Repeats a request until it is accepted, or is refused too late to be repeated before `drop_at`.
+    /// Retries a request until it is accepted, or is refused too late for a retry before `drop_at`.
     pub(crate) async fn send(
         &self,
         method: Method,
@@ -126,7 +132,7 @@ impl Client {
                 Answer::Accepted(body) => return Ok(Exchange { accepted: Some(body), ..exchange }),
                 Answer::Refused(refusal) => {
                     exchange.refusals.push(refusal);
-                    // After a failure the order may exist, and only a successful repeat tells its id.
+                    // After a failure the order may exist, and only a successful retry returns its id.
                     if exchange.failures == 0 && drop_at.is_some_and(|at| Instant::now() + pause > at) {
                         return Ok(exchange);
                     }
@@ -137,8 +143,8 @@ impl Client {
                     problem
                 }
             };
-            ensure!(begun.elapsed() < PATIENCE, "{url} did not accept a request in {PATIENCE:?}: {problem}");
-            // Jitter, or the requests that were refused together would come back together.
+            ensure!(begun.elapsed() < RETRY_TIMEOUT, "{url} did not accept a request in {RETRY_TIMEOUT:?}: {problem}");
+            // Add jitter, so that requests refused together do not retry together.
             sleep(pause.mul_f64(0.5 + fastrand::f64() / 2.0)).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }

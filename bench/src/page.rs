@@ -1,4 +1,4 @@
-//! Writes the summary in `docs/performance.md`, and the page of all figures and plots, from the file of results alone.
+//! Generates the summary in `docs/performance.md`, and the page of all figures and plots, from the results file.
 
 mod summary;
 
@@ -10,35 +10,35 @@ use anyhow::Context;
 use crate::plot::{self, number};
 use crate::report::{Figure, Results, Section, Timeline};
 
-/// The part of the page that is made here lies between these.
+/// The markers around the generated part of the page.
 const BEGIN: &str = "<!-- results: written by `cargo xtask bench page` -->";
 const END: &str = "<!-- end of the results -->";
 const DETAILS: &str = "details.md";
 const DETAILS_HEAD: &str = "# All benchmark figures\n\n<!-- written by `cargo xtask bench page` -->\n\n\
                             [Performance](../performance.md) has the method and the figures of whole sagas.";
 
-/// The page, its results and its plots.
+/// The paths of the page and of the folder with its results and plots.
 #[derive(Debug)]
-struct Place {
+struct Paths {
     page: PathBuf,
     folder: PathBuf,
 }
 
-/// Text of the page, and the other files by their names.
+/// The generated text of the page, and the other generated files by name.
 #[derive(Debug, PartialEq)]
-struct Made {
+struct Generated {
     text: String,
     files: Vec<(String, String)>,
 }
 
-impl Place {
+impl Paths {
     fn ours() -> Self {
         let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
         Self { page: docs.join("performance.md"), folder: docs.join("performance") }
     }
 
-    /// What the page should be.
-    fn made(&self) -> anyhow::Result<Made> {
+    /// Generates the page and its files in memory.
+    fn generated(&self) -> anyhow::Result<Generated> {
         let results = Results::read(&self.folder.join("results.json"))?;
         let page = std::fs::read_to_string(&self.page)?;
         let (before, rest) = page.split_once(BEGIN).with_context(|| format!("the page has no line {BEGIN}"))?;
@@ -65,27 +65,27 @@ impl Place {
             table(&mut details, &section.figures)?;
         }
         files.push((DETAILS.to_owned(), details));
-        Ok(Made { text, files })
+        Ok(Generated { text, files })
     }
 }
 
 /// Writes tables and plots.
 pub(crate) fn write() -> anyhow::Result<()> {
-    let place = Place::ours();
-    let made = place.made()?;
-    for (file, text) in made.files {
+    let place = Paths::ours();
+    let generated = place.generated()?;
+    for (file, text) in generated.files {
         std::fs::write(place.folder.join(file), text)?;
     }
-    std::fs::write(&place.page, made.text)?;
+    std::fs::write(&place.page, generated.text)?;
     Ok(())
 }
 
-/// The position among the benchmarks of whole sagas, for one of those.
+/// The position of a saga benchmark on the page; `None` for other benchmarks.
 fn saga_rank(name: &str) -> Option<usize> {
     ["Sagas", "Overload"].iter().position(|first| name.starts_with(first))
 }
 
-/// Sagas first, `P2` before `P10`, and what has no number last.
+/// The sort key: sagas first, `P2` before `P10`, and unnumbered benchmarks last.
 fn place(name: &str) -> (usize, u32, String) {
     let number = name.strip_prefix('P').and_then(|rest| rest.split(' ').next()?.parse().ok());
     (saga_rank(name).unwrap_or(usize::MAX), number.unwrap_or(u32::MAX), name.to_owned())
@@ -109,7 +109,7 @@ fn verdict(Figure { goal, holds, aim, .. }: &Figure) -> String {
     }
 }
 
-/// Rates as bars; what was seen over time as lines, one plot for each kind of thing.
+/// Plots rates as bars, and timelines as lines with one plot per kind of measurement.
 fn plots_of(name: &str, section: &Section) -> Vec<(String, String)> {
     let file = name.to_lowercase().replace(' ', "-");
     let mut rates: Vec<&Figure> = section.figures.iter().filter(|figure| figure.name.ends_with("/s")).collect();
@@ -136,11 +136,11 @@ mod tests {
 
     #[test]
     fn the_page_shows_the_results() {
-        let place = Place::ours();
-        let made = place.made().unwrap();
+        let place = Paths::ours();
+        let generated = place.generated().unwrap();
         let stale = "run `cargo xtask bench page`";
-        assert_eq!(std::fs::read_to_string(&place.page).unwrap(), made.text, "{stale}");
-        for (file, text) in made.files {
+        assert_eq!(std::fs::read_to_string(&place.page).unwrap(), generated.text, "{stale}");
+        for (file, text) in generated.files {
             assert_eq!(std::fs::read_to_string(place.folder.join(&file)).unwrap(), text, "{file}: {stale}");
         }
     }

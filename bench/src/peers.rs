@@ -1,5 +1,5 @@
-//! P9: the relay against other outboxes that do the same work on the same PostgreSQL and nats-server: drain so many
-//! committed facts of about 500 bytes to JetStream, with each acknowledgement awaited.
+//! P9: compares the relay with other outbox libraries on the same PostgreSQL and nats-server. Each drains the same number of
+//! committed events of about 500 bytes to JetStream, and awaits every acknowledgement.
 
 pub(crate) mod check;
 mod peer;
@@ -12,31 +12,30 @@ use crate::rig::{Rig, Sync};
 use crate::textbook;
 use peer::{Installed, PEERS};
 
-/// The most facts that are drained. The peers are slow enough for this to take a while, and a deeper backlog would not
-/// make them faster.
-const FACTS_MOST: usize = 20_000;
+/// The largest backlog. The peers take a while to drain it, and a deeper one would not make them faster.
+const EVENTS_MAX: usize = 20_000;
 
-/// How long the textbook poller is watched: its rate is bound by its own sleep and does not change.
+/// How long the textbook poller runs. A sample suffices: its poll interval keeps its rate constant.
 const TEXTBOOK_TIME: Duration = Duration::from_secs(10);
 
-/// A run whose stream was found to hold every fact once.
+/// The result of a run whose stream was verified to hold every event once.
 pub(crate) struct Drained {
-    /// Facts a second.
+    /// Events per second.
     pub(crate) rate: f64,
-    /// Facts that were stored after a later one of their key.
+    /// Events that were stored after a later one of their key.
     pub(crate) reordered: usize,
 }
 
-/// What is measured of one peer.
+/// The measurements of one peer.
 struct Measured {
     name: &'static str,
     rate: Series,
     reordered: Series,
 }
 
-/// Drains the same number of facts with the relay and with each peer, `runs` times after one that warms up.
+/// Drains the same number of events with the relay and with each peer, `runs` times after a warm-up run.
 pub(crate) async fn against_peers(report: &mut Report, runs: usize, rows: usize) -> anyhow::Result<()> {
-    let facts = rows.min(FACTS_MOST);
+    let events = rows.min(EVENTS_MAX);
     let installed = Installed::prepare().await?;
     let mut relay = Series::new("relay, events/s");
     let names = PEERS.iter().map(|peer| peer.name).chain(["textbook poller in Rust"]);
@@ -44,18 +43,18 @@ pub(crate) async fn against_peers(report: &mut Report, runs: usize, rows: usize)
     for run in 0..=runs {
         eprintln!("P9 run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
         let rig = Rig::start(Sync::Always).await?;
-        let rate = drain(&rig, facts, facts).await?.rate;
+        let rate = drain(&rig, events, events).await?.rate;
         let mut drained = Vec::new();
         for peer in &PEERS {
-            drained.push(installed.run(peer, &rig, facts).await?);
+            drained.push(installed.run(peer, &rig, events).await?);
         }
-        drained.push(textbook::drain(&rig, facts, TEXTBOOK_TIME).await?);
+        drained.push(textbook::drain(&rig, events, TEXTBOOK_TIME).await?);
         if run > 0 {
             relay.push(rate);
             measured.iter_mut().zip(drained).for_each(|(measured, drained)| measured.push(&drained));
         }
     }
-    report.section(&format!("P9: relay against peers, {facts} events, same PostgreSQL and nats-server, sync always"));
+    report.section(&format!("P9: relay against peers, {events} events, same PostgreSQL and nats-server, sync always"));
     for Measured { name, rate, .. } in &measured {
         report.ratio(&format!("relay / {name}"), &relay, rate, Goal::AtLeast(1.0));
     }

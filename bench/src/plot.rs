@@ -1,18 +1,18 @@
-//! Plots as SVG: bars with their spread, and lines over time. Legible on a light and on a dark page.
+//! Draws SVG plots: bars with their spread, and lines over time. They are legible on light and dark pages.
 
 use std::fmt::Write;
 
 use crate::report::{Figure, Timeline};
 
 const WIDTH: f64 = 760.0;
-/// Where bars begin: their names are left of it.
+/// The x coordinate where bars begin; their labels are to the left.
 const LEFT: f64 = 330.0;
-/// Room for the numbers behind the bars.
+/// Room for the numbers to the right of the bars.
 const RIGHT: f64 = 90.0;
 const ROW: f64 = 26.0;
 const LINES_HEIGHT: f64 = 260.0;
 const MARGIN: f64 = 50.0;
-/// Told apart by people who see few colours, too (Okabe and Ito).
+/// The Okabe-Ito palette, which colour-blind readers can distinguish.
 const COLOURS: [&str; 6] = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9"];
 
 /// One bar for each figure, with a line from its lowest to its highest run.
@@ -43,7 +43,7 @@ pub(crate) fn bars(figures: &[&Figure]) -> String {
     picture(figures.len() as f64 * ROW, &body)
 }
 
-/// One line for each thing, all of one unit, from zero.
+/// One line per timeline. All share one unit, and the axis starts at zero.
 pub(crate) fn lines(timelines: &[&Timeline]) -> String {
     let points = || timelines.iter().flat_map(|timeline| &timeline.points);
     let last = points().map(|(seconds, _)| *seconds).fold(f64::MIN_POSITIVE, f64::max);
@@ -81,7 +81,7 @@ pub(crate) fn lines(timelines: &[&Timeline]) -> String {
     picture(LINES_HEIGHT, &body)
 }
 
-/// A number as people read it: three digits that matter, thousands apart.
+/// Formats a number with about three significant digits and thousands separators.
 pub(crate) fn number(value: f64) -> String {
     let decimals = match value.abs() {
         0.0 => 0,
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_have_three_digits_that_matter() {
+    fn numbers_are_rounded_and_grouped_by_thousands() {
         let shown = [0.0, 0.536, 4.03, 53.84, 208.4, 10_912.3, 1_234_567.0, -1_234.5].map(number);
         assert_eq!(shown, ["0", "0.54", "4.03", "53.8", "208", "10,912", "1,234,567", "-1,234"]);
     }

@@ -1,4 +1,4 @@
-//! What happens to a fact where no server is involved: not measured here, but taken from the files that criterion has left.
+//! Imports the results of the microbenchmarks in `benches/pure.rs` from criterion's files.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,23 +8,23 @@ use serde::Deserialize;
 
 use crate::report::{Report, Series};
 
-/// What says how such files come about.
-const FIRST: &str = "`cargo xtask bench pure` comes first";
+/// The remedy for missing criterion files.
+const FIRST: &str = "run `cargo xtask bench pure` first";
 
 /// The file `new/sample.json` of a benchmark.
 #[derive(Deserialize)]
 struct Samples {
-    /// How often each sample did it.
+    /// The iterations of each sample.
     iters: Vec<f64>,
     /// Nanoseconds of each sample.
     times: Vec<f64>,
 }
 
-/// Reports what was measured last.
+/// Reports criterion's latest results.
 pub(crate) fn measured(report: &mut Report) -> anyhow::Result<()> {
-    let program = std::env::current_exe().context("where is this program?")?;
-    // Cargo puts it into a folder of its profile, beside which criterion has its own.
-    let target = program.ancestors().nth(2).context("this program lies in no target folder")?;
+    let program = std::env::current_exe().context("cannot find this program's own file")?;
+    // This program is in `target/PROFILE`, and criterion writes to `target/criterion`.
+    let target = program.ancestors().nth(2).context("this program is not in a target directory")?;
     let benchmarks = read(&target.join("criterion"))?;
     report.section("Pure: what happens to an event where no server is involved, a sample for each run");
     for (name, samples) in benchmarks {
@@ -35,14 +35,14 @@ pub(crate) fn measured(report: &mut Report) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Nanoseconds that each benchmark took, for each of its samples.
+/// Nanoseconds per iteration of each benchmark, for each of its samples.
 fn read(folder: &Path) -> anyhow::Result<BTreeMap<String, Vec<f64>>> {
     let entries = std::fs::read_dir(folder).with_context(|| format!("cannot read {}: {FIRST}", folder.display()))?;
     let mut benchmarks = BTreeMap::new();
     for entry in entries {
         let entry = entry?;
         let file = entry.path().join("new").join("sample.json");
-        // There are folders of reports, too.
+        // Skip criterion's report folders.
         if !file.exists() {
             continue;
         }
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_of_a_sample_is_shared_by_all_that_it_did() {
+    fn a_samples_time_is_divided_by_its_iterations() {
         let folder = tempfile::tempdir().unwrap();
         assert!(read(folder.path()).is_err(), "nothing was measured");
         let new = folder.path().join("write a body").join("new");

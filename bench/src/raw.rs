@@ -1,5 +1,5 @@
-//! The best that bare code reaches on the same servers: atomic batches of 1,000, pipelined single publishes, and the move of
-//! rows that a relay cannot do without.
+//! Baselines for the relay, in bare code on the same servers: atomic batches of 1,000, pipelined single publishes, and the row
+//! move that any relay needs.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -86,7 +86,7 @@ pub(crate) async fn pipelined(rig: &Rig, messages: usize) -> anyhow::Result<f64>
     Ok(messages as f64 / begun.elapsed().as_secs_f64())
 }
 
-/// Moves every row of the outbox to `outbox_sent`, as the relay does but without its fence, by two connections.
+/// Moves every outbox row to `outbox_sent` over two connections, as the relay does but without its fence.
 pub(crate) async fn move_all(rig: &Rig) -> anyhow::Result<()> {
     try_join_all([0_i16, 1].map(|half| {
         let pool = rig.pool.clone();

@@ -1,4 +1,4 @@
-//! Capture and replay: one flow out of a long stream, and many flows at once. Each command runs as a process of its own.
+//! Measures capture and replay: one flow out of a long stream, and many flows at once. Each command runs in its own process.
 
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
@@ -19,9 +19,9 @@ use crate::shop::Shop;
 
 /// Messages of an atomic batch: the server's limit.
 const BATCH: u64 = 1_000;
-/// Orders a second: well below what the shop takes, since one refused order ends the benchmark.
+/// Orders per second: well below the shop's capacity, since one refused order ends the benchmark.
 const RATE: f64 = 70.0;
-/// Precedes the most memory that a command held, on the last line of its standard error.
+/// The prefix of a command's peak memory, on the last line of its standard error.
 const PEAK: &str = "peak MiB ";
 
 /// How much there is to capture.
@@ -35,7 +35,7 @@ pub(crate) struct Size {
     flows: u64,
 }
 
-/// What one command took.
+/// The measurements and the report of one command.
 struct Ran {
     seconds: f64,
     peak: f64,
@@ -85,13 +85,13 @@ impl Size {
     }
 }
 
-/// Publishes events that nobody consumes, each a flow of its own and so spread over all buckets.
+/// Publishes filler events without a consumer. Each is its own flow, so they spread over all buckets.
 async fn fill(nats: &NatsRecord, events: u64) -> anyhow::Result<()> {
     let orders = async_nats::ConnectOptions::with_credentials_file(nats.operator_creds.with_file_name("orders.creds"));
     let client = orders.await?.custom_inbox_prefix("_INBOX_orders").connect(&nats.url).await?;
     let of_orders = |text: &str| text.replace(&format!("{}.", <Happened as envelope::Event>::DOMAIN), "orders.");
     let messages = (0..events).map(|number| {
-        let raw = mesh::testing::message(&Happened::of_its_own(usize::try_from(number)?), System.draw_id())?;
+        let raw = mesh::testing::message(&Happened::with_unique_key(usize::try_from(number)?), System.draw_id())?;
         let headers = raw.headers.into_iter().map(|(name, value)| (name, of_orders(&value))).collect();
         Ok(RawMessage { subject: of_orders(&raw.subject), headers, body: raw.body })
     });
@@ -137,7 +137,7 @@ fn meshctl(nats: Option<&NatsRecord>, arguments: &[&str]) -> anyhow::Result<Ran>
     Ok(Ran { seconds, peak, report: serde_json::from_slice(&ended.stdout)? })
 }
 
-/// Runs as `meshctl`, and reports the most memory that it held.
+/// Runs as `meshctl`, and reports its peak memory.
 pub(crate) async fn as_meshctl(arguments: Vec<String>) -> anyhow::Result<ExitCode> {
     let code = meshctl::outcome::exit_code(meshctl::cli::Cli::parse_from(arguments).run().await);
     eprintln!("{PEAK}{}", memory::peak()?);

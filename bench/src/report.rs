@@ -1,4 +1,4 @@
-//! Medians with their spread, ratios within one run, and whether each goal holds.
+//! Collects and prints results: medians with their spread, ratios within a run, and whether each goal is met.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::Machine;
 
-/// The measurements of one thing, one for each run.
+/// The values of one measurement, one per run.
 #[derive(Debug, Clone)]
 pub(crate) struct Series {
     name: String,
     values: Vec<f64>,
 }
 
-/// What a figure is measured against.
+/// A bound that a figure must meet.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Goal {
     AtLeast(f64),
@@ -47,7 +47,7 @@ pub(crate) struct Figure {
     pub(crate) aim: Option<Aim>,
 }
 
-/// How something went over the time of a run.
+/// The values of one measurement over the course of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Timeline {
     pub(crate) name: String,
@@ -56,7 +56,7 @@ pub(crate) struct Timeline {
     pub(crate) points: Vec<(f64, f64)>,
 }
 
-/// What one benchmark gave.
+/// The results of one benchmark.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Section {
     pub(crate) title: String,
@@ -65,7 +65,7 @@ pub(crate) struct Section {
     pub(crate) timelines: Vec<Timeline>,
 }
 
-/// The file of results: the latest of each benchmark, all of one machine.
+/// The results file: the latest results of each benchmark, all from one machine.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Results {
     pub(crate) machine: Machine,
@@ -93,13 +93,13 @@ impl Series {
         self.values.push(value);
     }
 
-    /// The larger of two in each run.
+    /// The maximum of two series in each run.
     pub(crate) fn best(name: impl Into<String>, one: &Self, other: &Self) -> Self {
         let values = one.values.iter().zip(&other.values).map(|(one, other)| one.max(*other)).collect();
         Self { name: name.into(), values }
     }
 
-    /// What each run says about two things: only figures of one run compare.
+    /// The ratio of two series, run by run, since only figures of the same run are comparable.
     fn ratio(name: &str, over: &Self, under: &Self) -> Self {
         let values = over.values.iter().zip(&under.values).map(|(over, under)| over / under).collect();
         Self { name: name.to_owned(), values }
@@ -154,18 +154,18 @@ impl Report {
         self.add(Series::ratio(name, over, under).figure(Some(goal)));
     }
 
-    /// The same with a goal that must hold and one that is aimed at.
+    /// The ratio of each run, with a required goal and a stretch goal.
     pub(crate) fn ratio_with_aim(&mut self, name: &str, over: &Series, under: &Series, must: Goal, aim: Goal) {
         let figure = Series::ratio(name, over, under).figure(Some(must));
         self.add(Figure { aim: Some(Aim { goal: aim.text(), holds: aim.holds(figure.median) }), ..figure });
     }
 
-    /// A ratio that is no goal: what the machine allows, so that a missed goal can be told from a goal out of reach.
+    /// A ratio without a goal that shows the machine's limit, to distinguish a missed goal from an unreachable one.
     pub(crate) fn limit(&mut self, name: &str, over: &Series, under: &Series) {
         self.add(Series::ratio(name, over, under).figure(None));
     }
 
-    /// Something that has a goal by itself.
+    /// A series with an absolute goal.
     pub(crate) fn value(&mut self, series: &Series, goal: Goal) {
         self.add(series.figure(Some(goal)));
     }
@@ -203,7 +203,7 @@ impl Report {
         self.sections.iter().flat_map(|(_, section)| &section.figures)
     }
 
-    /// Writes the results into the file, in place of the earlier ones of the same benchmarks.
+    /// Writes the results to the file, replacing earlier results of the same benchmarks.
     pub(crate) async fn finish(self, json: Option<&Path>) -> anyhow::Result<()> {
         if self.missed > 0 {
             println!("\n{} goals were missed in this run", self.missed);

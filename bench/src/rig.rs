@@ -1,4 +1,4 @@
-//! Real servers for a run: PostgreSQL and nats-server with durable settings, and the service under measurement.
+//! Starts the servers of a run, PostgreSQL and nats-server with durable settings, and the service being measured.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -42,7 +42,7 @@ pub(crate) struct Rig {
 
 const DATABASE: &str = "bench";
 
-/// What a peer is given: a database that it owns, and a stream with the subject that is stored in it.
+/// The resources of a peer: its own database, stream and subject.
 pub(crate) struct Place {
     pub(crate) database: String,
     pub(crate) stream: String,
@@ -50,7 +50,7 @@ pub(crate) struct Place {
 }
 
 impl Rig {
-    /// Has PostgreSQL write everything that it still holds back.
+    /// Makes PostgreSQL flush all dirty pages.
     pub(crate) async fn checkpoint(&self) -> anyhow::Result<()> {
         Ok(self.postgres.execute("checkpoint").await?)
     }
@@ -60,9 +60,9 @@ impl Rig {
         Self::with(Copies::One, sync).await
     }
 
-    /// The same with so many copies of the stream.
+    /// Like [`Rig::start`], with this number of stream replicas.
     pub(crate) async fn with(copies: Copies, sync: Sync) -> anyhow::Result<Self> {
-        // What PostgreSQL takes by itself; servers of tests are many, and small.
+        // Restore PostgreSQL's default, which the test kit lowers because tests run many servers.
         let postgres = Postgres::start(PostgresOptions::new().setting("shared_buffers", "128MB")).await?;
         postgres.create_role_database(DATABASE, DATABASE).await?;
         let declared = tempfile::tempdir()?;
@@ -77,19 +77,19 @@ impl Rig {
         Ok(Self { postgres, nats, pool })
     }
 
-    /// The database for a role that may do everything.
+    /// The database URL for the superuser.
     pub(crate) fn superuser_url(&self) -> String {
         self.postgres.url(DATABASE)
     }
 
-    /// An empty database and an empty stream like that of the facts, both called `name`.
-    pub(crate) async fn place_of_a_peer(&self, name: &str) -> anyhow::Result<Place> {
+    /// Creates an empty database and an empty stream configured like the event stream, both called `name`.
+    pub(crate) async fn peer_resources(&self, name: &str) -> anyhow::Result<Place> {
         self.postgres.create_role_database(name, name).await?;
         let subject = self.another_stream(name).await?;
         Ok(Place { database: self.postgres.url_for(name, name), stream: name.to_owned(), subject })
     }
 
-    /// An empty stream like that of the facts; returns its one subject.
+    /// Creates an empty stream configured like the event stream, and returns its only subject.
     pub(crate) async fn another_stream(&self, name: &str) -> anyhow::Result<String> {
         let subject = format!("peer.{name}");
         let mut config = stream();
@@ -108,47 +108,47 @@ impl Rig {
         Ok(config)
     }
 
-    /// The service with its relay inside.
+    /// Starts the service with an in-process relay.
     pub(crate) async fn service(&self) -> anyhow::Result<Running> {
         Running::start(service(), self.config(RelayMode::Inside)?).await
     }
 
-    /// The same inside an application, which publishes in transactions of [`Rig::pool`].
+    /// Starts the service embedded in an application, which publishes in transactions of [`Rig::pool`].
     pub(crate) async fn embedded(&self) -> anyhow::Result<mesh::Embedded> {
         service().start(self.config(RelayMode::Inside)?, &self.pool).await
     }
 
-    /// Only the relay.
+    /// Starts only the relay.
     pub(crate) async fn relay(&self) -> anyhow::Result<Running> {
         Running::start_relay(service(), self.config(RelayMode::Inside)?).await
     }
 
-    /// Commits `rows` facts to the outbox with no relay running.
+    /// Commits `rows` events to the outbox with no relay running.
     pub(crate) async fn fill(&self, rows: usize) -> anyhow::Result<()> {
         self.fill_with(rows, Happened::numbered).await
     }
 
-    /// Commits facts of this make to the outbox with no relay running.
+    /// Commits `rows` events created by `make` to the outbox with no relay running.
     pub(crate) async fn fill_with(&self, rows: usize, make: fn(usize) -> Happened) -> anyhow::Result<()> {
         let writer = Running::start(service(), self.config(RelayMode::Off)?).await?;
         let mut numbers = 0..rows;
         while !numbers.is_empty() {
-            // Not all at once: the memory of this process is measured as well.
-            let facts: Vec<Happened> = numbers.by_ref().take(1_000).map(make).collect();
-            writer.publish(&facts).await.context("fill the outbox")?;
+            // Publish in chunks, because this process's memory is measured too.
+            let events: Vec<Happened> = numbers.by_ref().take(1_000).map(make).collect();
+            writer.publish(&events).await.context("fill the outbox")?;
         }
         writer.stop().await
     }
 
-    /// A service that consumes and whose own facts stay in its outbox.
+    /// Starts a consuming service without a relay, so its own events stay in its outbox.
     pub(crate) async fn consumer(&self, service: Service) -> anyhow::Result<Running> {
         Running::start(service, self.config(RelayMode::Off)?).await
     }
 
-    /// A fresh durable over all facts of the backlog.
+    /// Creates a fresh durable consumer for all events of the backlog.
     pub(crate) async fn durable(&self, name: &str) -> anyhow::Result<PullConsumer> {
         let stream = jetstream::new(self.nats.admin().await?).get_stream(mesh::STREAM).await?;
-        // There is none before the first measurement.
+        // The consumer does not exist before the first measurement.
         let _ = stream.delete_consumer(name).await;
         let config = pull::Config {
             durable_name: Some(name.to_owned()),
@@ -175,7 +175,7 @@ fn service() -> Service {
     Service::new("bench", "bench", sqlx::migrate::Migrator::DEFAULT)
 }
 
-/// The stream as shipped, but for its name's subjects.
+/// The event stream's configuration, modelled on the shipped one.
 fn stream() -> serde_json::Value {
     json!({
         "name": mesh::STREAM, "subjects": ["evt.>"], "retention": "limits", "storage": "file", "discard": "new",

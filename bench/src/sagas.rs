@@ -1,4 +1,4 @@
-//! Whole order sagas on the shop, on Restate and on DBOS, in turn and under the same load generator.
+//! Measures whole order sagas on the shop, on Restate and on DBOS, in turn and under the same load generator.
 //!
 //! Each measurement is a [`Trial`]: one system on fresh servers, in a process and a network namespace of its own.
 
@@ -86,7 +86,7 @@ impl Sagas {
         let steps = [Pace::PerSecond(self.rate.into()), Pace::InFlight(self.in_flight.into())]
             .map(|pace| Step { pace, seconds: setup.seconds.into() });
         let mut measured: Vec<Runs> = systems.into_iter().map(|kind| Runs { kind, outcomes: Vec::new() }).collect();
-        // The systems take turns, so that a machine that drifts does so for all of them.
+        // Alternate the systems, so that drift in the machine's speed affects all of them.
         for run in 1..=runs {
             for Runs { kind, outcomes } in &mut measured {
                 eprintln!("sagas run {run} of {runs}: {}", kind.name());
@@ -113,7 +113,7 @@ impl Sagas {
 }
 
 impl Setup {
-    /// Does what needs the network, which a trial does not have.
+    /// Does the steps that need network access, which a trial does not have.
     async fn prepare(self, systems: &[Kind]) -> anyhow::Result<()> {
         namespace::check().await?;
         eprintln!("{}", crate::machine::Machine::this().await?);

@@ -1,6 +1,6 @@
-//! What a million scheduled events that wait cost everything else, against the same database without them.
+//! Measures how much a million pending scheduled events slow everything else, against the same database without them.
 //!
-//! The difference is small beside the drift of a machine, so both sides run at once and take short turns.
+//! The difference is small compared with the machine's drift, so both sides stay up and alternate in short turns.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -14,13 +14,13 @@ use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 use crate::{consume, drain, verify};
 
-/// Turns of a run for the relay and the consumer.
+/// Turns per run for the relay and the consumer.
 const TURNS: usize = 6;
 /// Events that become due at once. They are published in under a second, so it takes many such turns to average out the drift.
 const DUE: usize = 4_000;
 const BURSTS: usize = 24;
 
-/// Transactions of a turn, each of which schedules or cancels one event.
+/// Transactions per turn, each of which schedules or cancels one event.
 const SINGLES: usize = 100;
 /// Turns that schedule after a checkpoint. The first change of an index page logs the whole page, so the first turns are the
 /// slowest, and are also reported alone. PostgreSQL's default interval between checkpoints is several times as long as all of them.
@@ -31,33 +31,34 @@ const CANCELLING: usize = 100;
 /// Keys that one run uses.
 const KEYS: usize = SCHEDULING * SINGLES + BURSTS * DUE;
 
-const WHAT: [&str; 6] =
+const OPERATIONS: [&str; 6] =
     ["relay", "BatchSubscriber", "schedule", "cancel", "publish due events", "schedule, just after a checkpoint"];
 
 /// The size of the benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Args)]
 pub(crate) struct Size {
-    /// Scheduled events that wait
+    /// Pending scheduled events
     #[arg(long, default_value_t = 1_000_000)]
     waiting: usize,
 }
 
-/// The servers with so many events that wait.
+/// One side of the comparison: servers with this many pending events.
 struct Side {
     waiting: usize,
     producer: Rig,
-    /// Apart, because it consumes every event of its stream.
+    /// A separate rig, because the consumer reads every event of its stream.
     consumer: Rig,
 }
 
-/// Seconds without the events that wait, and with them.
+/// Seconds without and with the pending events.
 type Seconds = [f64; 2];
 
 impl Size {
     /// `rows` is the backlog of one turn.
     pub(crate) async fn measure(self, report: &mut Report, runs: usize, rows: usize) -> anyhow::Result<()> {
         let sides = [self.side(0, rows).await?, self.side(self.waiting, rows).await?];
-        let series = |side: &Side| WHAT.map(|what| Series::new(format!("{what}, {} waiting, events/s", side.waiting)));
+        let series =
+            |side: &Side| OPERATIONS.map(|what| Series::new(format!("{what}, {} waiting, events/s", side.waiting)));
         let mut measured = sides.each_ref().map(series);
         let published = TURNS * rows + BURSTS * DUE;
         for run in 0..runs {
@@ -73,8 +74,8 @@ impl Size {
         }
         report.section(&format!("Scheduled: {} events that wait against none, sync always", self.waiting));
         let [without, with] = measured;
-        let name = |what: usize| format!("{}: with / without", WHAT[what]);
-        let worst = WHAT.len() - 1;
+        let name = |what: usize| format!("{}: with / without", OPERATIONS[what]);
+        let worst = OPERATIONS.len() - 1;
         (0..worst).for_each(|what| report.ratio(&name(what), &with[what], &without[what], Goal::AtLeast(0.9)));
         report.limit(&name(worst), &with[worst], &without[worst]);
         without.iter().chain(&with).for_each(|series| report.series(series));
@@ -89,7 +90,7 @@ impl Size {
     }
 }
 
-/// One run, in the order of [`WHAT`]. Earlier runs have `stored` so many events, and used the keys before `key`.
+/// The rates of one run, in the order of [`OPERATIONS`]. Earlier runs stored `stored` events and used the keys below `key`.
 async fn rates(sides: &[Side; 2], rows: usize, stored: usize, key: usize) -> anyhow::Result<[[f64; 2]; 6]> {
     let relay = in_turns(0..TURNS, async |side, turn| {
         let effort = drain::unchecked(&sides[side].producer, rows, stored + (turn + 1) * rows).await?;
@@ -139,7 +140,8 @@ async fn in_turns(
     Ok(seconds)
 }
 
-/// Both sides have seen as many `keys`. For the `waiting` ones a copy of one real row is due between tomorrow and next month.
+/// Creates `keys` keys on either side. `waiting` of them get a copy of one real scheduled row, due between tomorrow and next
+/// month.
 async fn fill(rig: &Rig, keys: usize, waiting: usize) -> anyhow::Result<()> {
     let mesh = rig.embedded().await?;
     let mut tx = rig.pool.begin().await?;
@@ -164,7 +166,7 @@ async fn fill(rig: &Rig, keys: usize, waiting: usize) -> anyhow::Result<()> {
     rig.checkpoint().await
 }
 
-/// An event with a key that lies anywhere among those that wait, which is the worst case for their index.
+/// An event whose key falls randomly among the pending ones, which is the worst case for their index.
 fn event(n: usize) -> Happened {
     Happened { id: envelope::ids::flow(&format!("booking-{n}")), ..Happened::numbered(n) }
 }

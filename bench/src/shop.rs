@@ -1,4 +1,4 @@
-//! The whole shop as the processes that it is made of, customers and goods for it, and orders at a steady pace.
+//! Runs the whole shop as processes, seeds customers and products, and places orders at a steady rate.
 
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -27,34 +27,34 @@ use crate::orders::{self, Client, Workload};
 use crate::verify;
 
 const WORKLOAD: Workload = Workload::SPREAD;
-/// Requests that are under way at most. When so many are, the pace falls behind.
+/// The most requests in flight. At this limit the order rate falls behind.
 const AT_ONCE: usize = 256;
-/// The events of an order that ends well: created, paid, reserved, confirmed.
+/// The events of a successful order: created, paid, reserved, confirmed.
 pub(crate) const EVENTS_OF_AN_ORDER: usize = 4;
-/// How long the shop may take to come to rest.
+/// How long the shop may take to become idle.
 const REST_WITHIN: Duration = Duration::from_secs(300);
 
 /// A running shop.
 pub(crate) struct Shop {
     client: Client,
     broker: Broker,
-    ends: Ends,
-    /// Of each service that has one.
+    ends: Confirmations,
+    /// The pool of each service that has a database, by service name.
     pub(crate) databases: Vec<(String, PgPool)>,
     placed: Arc<AtomicU64>,
-    // Dropped before its logs.
+    // Dropped before `_logs`, so that the processes stop before their log folder is removed.
     mesh: DevMesh,
     _logs: TempDir,
 }
 
-/// Orders that were placed at a pace.
+/// The orders placed by one [`Shop::send`].
 pub(crate) struct Sent {
     pub(crate) orders: Vec<Uuid>,
     /// From the first request to the last answer.
     pub(crate) took: Duration,
 }
 
-/// How many orders have no end yet, while others are placed.
+/// Counts unconfirmed orders while the load is running.
 #[derive(Clone)]
 pub(crate) struct Progress {
     placed: Arc<AtomicU64>,
@@ -65,7 +65,7 @@ pub(crate) struct Progress {
 type Seen = Arc<Mutex<HashSet<Uuid>>>;
 
 /// Reads the confirmations.
-struct Ends {
+struct Confirmations {
     seen: Seen,
     reading: JoinHandle<anyhow::Result<()>>,
 }
@@ -91,12 +91,12 @@ impl Shop {
             }
         }
         let (client, target) = (Client::new()?, mesh.target());
-        let ends = Ends::read(&broker.jetstream).await?;
+        let ends = Confirmations::read(&broker.jetstream).await?;
         WORKLOAD.seed(&client, target.http_url("payments")?, target.http_url("inventory")?).await?;
         Ok(Self { client, broker, ends, databases, placed: Arc::default(), mesh, _logs: logs })
     }
 
-    /// Where its broker is.
+    /// The connection details of the shop's broker.
     pub(crate) fn nats(&self) -> meshctl::target::NatsRecord {
         self.mesh.record().nats
     }
@@ -107,12 +107,12 @@ impl Shop {
         services.flat_map(|(name, replicas)| replicas.into_iter().map(move |one| (name.clone(), one.pid))).collect()
     }
 
-    /// How far the orders are, now and later.
+    /// A live view of the orders' progress.
     pub(crate) fn progress(&self) -> Progress {
         Progress { placed: Arc::clone(&self.placed), seen: Arc::clone(&self.ends.seen) }
     }
 
-    /// Places so many orders, so many in a second, whatever becomes of those before. A refused order is repeated.
+    /// Places `count` orders at `rate` per second, without waiting for earlier ones to finish. A refused order is retried.
     pub(crate) async fn send(&self, count: u64, rate: f64) -> anyhow::Result<Sent> {
         let url = format!("{}/orders", self.mesh.target().http_url("orders")?);
         let room = Arc::new(Semaphore::new(AT_ONCE));
@@ -124,8 +124,9 @@ impl Shop {
             let number = self.placed.fetch_add(1, Ordering::Relaxed);
             let (client, url) = (self.client.clone(), url.clone());
             requests.spawn(async move {
-                let placed =
-                    client.insist(Method::POST, &url, &format!("order-{number}"), &WORKLOAD.order(number)).await;
+                let placed = client
+                    .send_until_accepted(Method::POST, &url, &format!("order-{number}"), &WORKLOAD.order(number))
+                    .await;
                 drop(permit);
                 orders::order_id(&placed?)
             });
@@ -137,7 +138,7 @@ impl Shop {
         Ok(Sent { orders, took: begun.elapsed() })
     }
 
-    /// Waits until no order is open and nothing waits anywhere; how long that took.
+    /// Waits until all orders, deliveries and outbox rows are done, and returns how long that took.
     pub(crate) async fn rest(&self) -> anyhow::Result<Duration> {
         let begun = Instant::now();
         testkit::wait::until("the shop to come to rest", REST_WITHIN, || async {
@@ -148,7 +149,7 @@ impl Shop {
         Ok(begun.elapsed())
     }
 
-    /// Orders without their end, and deliveries and facts that wait.
+    /// Counts unconfirmed orders or, once there are none, pending deliveries and non-empty outboxes.
     pub(crate) async fn open(&self) -> anyhow::Result<u64> {
         ensure!(!self.ends.reading.is_finished(), "the stream cannot be read any more");
         let mut open = self.progress().open();
@@ -167,33 +168,33 @@ impl Shop {
         Ok(open)
     }
 
-    /// No figure without this: every order was confirmed once, and the stream holds the facts of all of them, once and in
-    /// their order.
+    /// Checks that the stream holds every order's events once and in order, and that there are no dead letters.
     pub(crate) async fn verify(&self) -> anyhow::Result<()> {
         let placed = usize::try_from(self.placed.load(Ordering::Relaxed))?;
         verify::stream_holds(&self.broker.jetstream, placed * EVENTS_OF_AN_ORDER).await?;
         for (service, database) in &self.databases {
-            let letters: i64 = sqlx::query_scalar("select count(*) from mesh.dead_letter").fetch_one(database).await?;
-            ensure!(letters == 0, "{service} gave up {letters} deliveries");
+            let dead_letters: i64 =
+                sqlx::query_scalar("select count(*) from mesh.dead_letter").fetch_one(database).await?;
+            ensure!(dead_letters == 0, "{service} has {dead_letters} dead letters");
         }
         Ok(())
     }
 
     pub(crate) async fn stop(self) -> anyhow::Result<()> {
-        // Or the client would report the loss of its server.
+        // Disconnect first, or the client would report the loss of its server.
         drop((self.ends, self.broker));
         self.mesh.stop().await
     }
 }
 
 impl Progress {
-    /// Orders that were placed and have no end.
+    /// Orders that are placed but not yet confirmed.
     pub(crate) fn open(&self) -> u64 {
         self.placed.load(Ordering::Relaxed).saturating_sub(lock(&self.seen).len() as u64)
     }
 }
 
-impl Ends {
+impl Confirmations {
     async fn read(jetstream: &jetstream::Context) -> anyhow::Result<Self> {
         let config = pull::OrderedConfig {
             filter_subject: "evt.orders.order_confirmed.v1.*".to_owned(),
@@ -209,7 +210,7 @@ impl Ends {
             while let Some(message) = messages.next().await {
                 let message = message?;
                 let order = message.headers.as_ref().and_then(|headers| headers.get("ce-partitionkey"));
-                let order: Uuid = order.context("a fact without a key")?.as_str().parse()?;
+                let order: Uuid = order.context("an event without a key")?.as_str().parse()?;
                 lock(&noted).insert(order);
             }
             Ok(())
@@ -222,7 +223,7 @@ fn lock(seen: &Seen) -> MutexGuard<'_, HashSet<Uuid>> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Drop for Ends {
+impl Drop for Confirmations {
     fn drop(&mut self) {
         self.reading.abort();
     }

@@ -1,5 +1,5 @@
-//! P7: the relay while somebody holds a snapshot, as a long report or a forgotten session does: what it has moved cannot be
-//! vacuumed away until the snapshot ends.
+//! P7: measures the relay while another session holds a snapshot, as a long report or a forgotten session does. Moved outbox
+//! rows cannot be vacuumed until the snapshot ends.
 
 use sqlx::{Connection, PgConnection};
 
@@ -7,10 +7,10 @@ use crate::drain::drain;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 
-/// Facts that were relayed before the measured ones: their dead rows lie where the relay begins to look.
+/// Events relayed before the measurement. Their dead rows lie at the start of the relay's scan.
 const BEFORE: usize = 50_000;
 
-/// Drains `rows` facts with and without a held snapshot, `runs` times after one that warms up.
+/// Drains `rows` events with and without a held snapshot, `runs` times after a warm-up run.
 pub(crate) async fn held(report: &mut Report, runs: usize, rows: usize) -> anyhow::Result<()> {
     let mut free = Series::new("relay, events/s");
     let mut held = Series::new("relay with a held snapshot, events/s");

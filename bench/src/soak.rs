@@ -1,4 +1,4 @@
-//! The soak: whole flows at 70 % of what the shop keeps up with, for long enough to see anything that grows and should not.
+//! The soak test: runs whole flows at 70 % of the shop's capacity, long enough to reveal leaks and unbounded growth.
 
 mod dead;
 mod sample;
@@ -12,32 +12,32 @@ use crate::report::{Goal, Report, Series, Timeline};
 use crate::shop::Shop;
 use sample::{Kind, Sample};
 
-/// The first pace that is tried, in flows a second, and how much faster each next one is.
+/// The first rate tried, in flows per second, and the factor between successive rates.
 const FIRST_PACE: f64 = 60.0;
 const FASTER: f64 = 1.15;
-/// How long a pace has to be kept up with, and what may be left of it then.
+/// How long a rate must be sustained, and the most backlog allowed afterwards.
 const KEPT_FOR: Duration = Duration::from_secs(20);
 const BEHIND_MAX: Duration = Duration::from_secs(1);
-/// Of the fastest that is kept up with.
+/// The soak's rate as a share of the highest sustained rate.
 const SHARE: f64 = 0.7;
-/// How often everything is looked at.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// One look of so many is drawn: a plot has fewer places than there are looks.
-const DRAWN: usize = 5;
+/// The sampling interval.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
+/// Only every nth sample is plotted, because there are more samples than a plot can show.
+const PLOT_EVERY: usize = 5;
 
-/// How long, and how fast.
+/// The flags of `soak`.
 #[derive(Debug, Clone, Copy, PartialEq, clap::Args)]
 pub(crate) struct Soak {
-    /// How long it goes on
+    /// Duration of the load
     #[arg(long, default_value_t = 20)]
     minutes: u64,
-    /// Flows in a second [default: 70 % of what the shop has just been seen to keep up with]
+    /// Flows per second [default: 70 % of the capacity measured at the start]
     #[arg(long)]
     rate: Option<f64>,
 }
 
 impl Soak {
-    /// Sends the load and tests every line for a slope.
+    /// Runs the load, and checks every timeline for growth.
     pub(crate) async fn run(self, report: &mut Report) -> anyhow::Result<()> {
         let shop = Shop::start().await?;
         let most = limit(&shop).await?;
@@ -68,10 +68,10 @@ impl Soak {
         shop.stop().await
     }
 
-    /// What was seen while the load ran, and how long the shop needed afterwards.
+    /// Runs the load. Returns the samples, and the time that the shop needed to become idle afterwards.
     async fn load(self, shop: &Shop, rate: f64, begun: Instant) -> anyhow::Result<(Vec<Sample>, Duration)> {
         let watched = sample::Watched::of(shop);
-        let mut looks = interval(LOOK_EVERY);
+        let mut looks = interval(SAMPLE_INTERVAL);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut samples = Vec::new();
         let orders = (rate * (self.minutes * 60) as f64) as u64;
@@ -89,11 +89,11 @@ impl Soak {
     }
 }
 
-/// The fastest pace that the shop keeps up with. It does more of a pile of orders, in large transactions, but nobody's customers
-/// come that way.
+/// The highest steady rate that the shop sustains. It drains a backlog faster, in large transactions, but real orders do not
+/// arrive that way.
 async fn limit(shop: &Shop) -> anyhow::Result<f64> {
     let mut pace = FIRST_PACE;
-    // The first orders pay for connections and plans.
+    // Warm up connections and query plans.
     keeps_up(shop, pace).await?;
     while keeps_up(shop, pace * FASTER).await? {
         pace *= FASTER;
@@ -116,6 +116,6 @@ fn judge(report: &mut Report, name: &str, kind: Kind, points: Vec<(f64, f64)>) {
         Some(most) => report.value(&growth, Goal::Under(most)),
         None => report.series(&growth),
     }
-    let points = points.into_iter().step_by(DRAWN).collect();
+    let points = points.into_iter().step_by(PLOT_EVERY).collect();
     report.timeline(Timeline { name: name.to_owned(), unit: kind.unit().to_owned(), points });
 }

@@ -1,5 +1,5 @@
-//! The textbook outbox, as blog posts and many libraries have it: a status column, a poll every 500 ms, 100 rows
-//! `for update skip locked` by age, published and marked one by one.
+//! Implements the textbook outbox of blog posts and many libraries: a status column, a poll every 500 ms, 100 rows `for update
+//! skip locked` by age, published and marked one by one.
 
 use std::time::{Duration, Instant};
 
@@ -12,13 +12,13 @@ use uuid::Uuid;
 use crate::peers::{Drained, check};
 use crate::rig::Rig;
 
-/// The poll interval of the textbook.
+/// The poll interval.
 const POLL: Duration = Duration::from_millis(500);
 
-/// The batch of the textbook.
+/// Rows per poll.
 const BATCH: i64 = 100;
 
-/// The stream that it publishes to, as every peer has one.
+/// The poller's own stream, as every peer has one.
 const STREAM: &str = "textbook";
 
 const SCHEMA: &str = "
@@ -35,17 +35,17 @@ const SCHEMA: &str = "
     );
     create index textbook_outbox_pending on textbook_outbox (status, created_at);";
 
-/// Facts a second over `time`, with a backlog that does not run out. None without every fact once and in the order of its key.
+/// Events per second over `time`, with a backlog that does not run out. Fails unless every event is stored once and in key order.
 pub(crate) async fn rate(rig: &Rig, rows: usize, time: Duration) -> anyhow::Result<f64> {
     let Drained { rate, reordered } = drain(rig, rows, time).await?;
-    ensure!(reordered == 0, "one poller put {reordered} facts behind later ones of their keys");
+    ensure!(reordered == 0, "one poller stored {reordered} events after later ones of their keys");
     Ok(rate)
 }
 
-/// Drains a backlog of its own into a stream of its own, for as long as `time`.
+/// Drains a separate backlog into a separate stream for at most `time`.
 pub(crate) async fn drain(rig: &Rig, rows: usize, time: Duration) -> anyhow::Result<Drained> {
     sqlx::raw_sql(SCHEMA).execute(&rig.pool).await?;
-    // One after the other, as they would be committed.
+    // Give the rows increasing timestamps, as sequential commits would.
     sqlx::query(
         "insert into textbook_outbox (id, aggregate_type, aggregate_id, event_type, payload, created_at)
          select gen_random_uuid(), 'bench', key, 'bench.happened.v1',
@@ -66,7 +66,7 @@ pub(crate) async fn drain(rig: &Rig, rows: usize, time: Duration) -> anyhow::Res
         published += poll(&rig.pool, &jetstream, &subject).await?;
     }
     let rate = published as f64 / begun.elapsed().as_secs_f64();
-    // The oldest were published, and nothing else.
+    // The stream must hold exactly the oldest `published` events.
     Ok(Drained { rate, reordered: check::reordered(rig, STREAM, published).await? })
 }
 

@@ -1,4 +1,4 @@
-//! No figure without this check: the stream holds every committed fact once, in order per key.
+//! Verifies a run before its figures count: the stream holds every committed event once, in order per key.
 
 use std::collections::{HashMap, HashSet};
 
@@ -9,19 +9,19 @@ use futures_util::StreamExt;
 
 use crate::rig::Rig;
 
-/// Reads the whole stream and checks it against the number of facts that were committed.
+/// Reads the whole stream and checks it against the number of committed events.
 pub(crate) async fn nothing_lost_or_reordered(rig: &Rig, committed: usize) -> anyhow::Result<()> {
     stream_holds(&jetstream::new(rig.nats.admin().await?), committed).await
 }
 
-/// The same for the stream of any run.
+/// Like [`nothing_lost_or_reordered`], for any JetStream context.
 pub(crate) async fn stream_holds(jetstream: &jetstream::Context, committed: usize) -> anyhow::Result<()> {
     let stream = jetstream.get_stream(mesh::STREAM).await?;
     let stored = usize::try_from(stream.cached_info().state.messages)?;
     let config = pull::OrderedConfig { headers_only: true, ..pull::OrderedConfig::default() };
     let mut messages = stream.create_consumer(config).await?.messages().await?.take(stored);
     let mut ids = HashSet::new();
-    // A key has a version in each service that speaks of it.
+    // Each publishing service numbers a key's events separately.
     let mut versions: HashMap<(String, String), u64> = HashMap::new();
     while let Some(message) = messages.next().await {
         let message = message?;
@@ -35,7 +35,7 @@ pub(crate) async fn stream_holds(jetstream: &jetstream::Context, committed: usiz
         ensure!(version == *last + 1, "a key went from version {last} to {version}");
         *last = version;
     }
-    ensure!(ids.len() == committed, "{committed} facts were committed, {} are in the stream", ids.len());
-    ensure!(stored == committed, "{stored} messages for {committed} facts: something was stored twice");
+    ensure!(ids.len() == committed, "{committed} events were committed, {} are in the stream", ids.len());
+    ensure!(stored == committed, "{stored} messages for {committed} events: something was stored twice");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The checker is worth something only while it shares nothing with what it checks.
+//! Enforces that the checker shares no code with the system that it checks.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 const CHECKED: [&str; 6] = ["orders", "payments", "inventory", "mesh", "events", "envelope"];
 
 #[test]
-fn the_checker_uses_no_code_of_what_it_checks() -> Result<()> {
+fn the_checker_shares_no_code_with_the_system_under_test() -> Result<()> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/checker");
     let mut files = 0;
     for entry in std::fs::read_dir(directory)? {

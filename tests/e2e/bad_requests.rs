@@ -1,15 +1,15 @@
-//! Bodies that no client of good will sends: each is refused with a reason that names what is wrong, and leaves nothing.
+//! Invalid requests are rejected with a reason that names the mistake, and change nothing.
 
 use acceptance::shop::{Method, Reply, Request, Service, Shop};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use crate::idempotency::prove_life;
+use crate::idempotency::smoke_test;
 use crate::in_shared_shop;
 
 const CUSTOMER: &str = "c0000000-0000-7000-8000-000000000001";
 
-/// What is sent, what may be answered, and what the answer must name.
+/// A request body, the expected status, and the field that the error must name.
 struct Case {
     about: &'static str,
     body: Vec<u8>,
@@ -29,16 +29,16 @@ fn order() -> Value {
     })
 }
 
-/// A good order with one member changed.
+/// A valid order with one field changed.
 fn with(pointer: &str, value: Value) -> String {
     let mut order = order();
-    if let Some(member) = order.pointer_mut(pointer) {
-        *member = value;
+    if let Some(field) = order.pointer_mut(pointer) {
+        *field = value;
     }
     order.to_string()
 }
 
-/// A good order with the text of its SKU, number or brace replaced by text that no JSON library would write.
+/// A valid order with a textual replacement, to produce input that no JSON library would write.
 fn spelled(from: &str, to: &str) -> String {
     order().to_string().replace(from, to)
 }
@@ -121,16 +121,16 @@ fn not_quite_json() -> Vec<Case> {
     ]
 }
 
-/// An RFC 9457 document about this answer.
+/// Checks that the response is an RFC 9457 problem document.
 pub(super) fn is_problem(reply: &Reply) -> Result<()> {
     ensure!(reply.header("content-type") == Some("application/problem+json"), "{:?}", reply.headers);
     let problem = &reply.body;
-    let complete = ["type", "title", "detail", "instance"].iter().all(|member| problem[member].is_string());
+    let complete = ["type", "title", "detail", "instance"].iter().all(|field| problem[field].is_string());
     ensure!(complete && problem["status"] == reply.status, "{problem}");
     Ok(())
 }
 
-/// One that says what is wrong and where.
+/// Checks that the response is a problem document with the expected status, and that it names the invalid field.
 fn names_fault(reply: &Reply, case: &Case) -> Result<()> {
     let (about, problem) = (case.about, &reply.body);
     ensure!(reply.status == case.status, "{about}: expected {}, was {}: {}", case.status, reply.status, reply.text);
@@ -147,7 +147,7 @@ fn post(path: &str, service: Service) -> Request {
 }
 
 #[test]
-fn every_bad_order_is_refused_with_what_is_wrong_and_leaves_nothing() -> Result<()> {
+fn invalid_orders_are_rejected_with_a_reason_and_store_nothing() -> Result<()> {
     in_shared_shop(async |shop| {
         let before = shop.servers().count(Service::Orders, "select count(*) from orders").await?;
         let cases: Vec<Case> = typed_wrong().into_iter().chain(not_quite_json()).collect();
@@ -164,12 +164,12 @@ fn every_bad_order_is_refused_with_what_is_wrong_and_leaves_nothing() -> Result<
         }
         let after = shop.servers().count(Service::Orders, "select count(*) from orders").await?;
         ensure!(before == after, "a refused order exists");
-        prove_life(shop).await
+        smoke_test(shop).await
     })
 }
 
 #[test]
-fn bad_amounts_and_counts_are_refused_and_leave_nothing() -> Result<()> {
+fn invalid_amounts_and_counts_are_rejected_and_change_nothing() -> Result<()> {
     in_shared_shop(async |shop| {
         let customer = shop.customer("EUR", 100).await?;
         let deposits = format!("/accounts/{customer}/deposits");
@@ -193,12 +193,12 @@ fn bad_amounts_and_counts_are_refused_and_leave_nothing() -> Result<()> {
             let request = request.header("content-type", "application/json").body(format!(r#"{{"on_hand":{count}}}"#));
             names_fault(&shop.send(&request).await?, &case("a count of stock", "", 422, "on_hand"))?;
         }
-        prove_life(shop).await
+        smoke_test(shop).await
     })
 }
 
 #[test]
-fn what_does_not_exist_is_a_problem_too() -> Result<()> {
+fn unknown_resources_and_bad_parameters_get_problem_responses() -> Result<()> {
     in_shared_shop(async |shop| {
         let nobody = shop.stranger();
         let cases = [
@@ -214,7 +214,7 @@ fn what_does_not_exist_is_a_problem_too() -> Result<()> {
             names_fault(&reply, &case("nothing there", "", status, None))?;
         }
         refused_parameters(shop).await?;
-        prove_life(shop).await
+        smoke_test(shop).await
     })
 }
 

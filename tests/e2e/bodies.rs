@@ -1,8 +1,8 @@
-//! Bodies as anybody may send them, to every operation: each is refused with a reason, or what it asks for is done. The
-//! checker then finds it in the databases, in the stream and in the books.
+//! Fuzzes the request body of every operation. Each body is either rejected with a reason or carried out, and the checker then
+//! verifies its effect in the databases, the stream and the ledger.
 //!
-//! `corpus/` has a folder for each operation with one body in each file, as it is sent. Add what fails; every run sends all of
-//! them, and others that are made up anew. `PROPTEST_CASES=5000 cargo test -p acceptance --test e2e bodies` looks for longer.
+//! `corpus/` has a folder for each operation, with one raw body per file. Add any body that fails. Every run sends the whole
+//! corpus plus newly generated bodies. `PROPTEST_CASES=5000 cargo test -p acceptance --test e2e bodies` runs more cases.
 
 use std::path::Path;
 
@@ -17,14 +17,14 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::bad_requests::is_problem;
-use crate::idempotency::prove_life;
+use crate::idempotency::smoke_test;
 use crate::in_shared_shop;
 
 const CORPUS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/corpus");
 
-/// One that takes a body.
+/// An operation that takes a request body.
 struct Operation {
-    /// Its folder of the corpus.
+    /// The name of its folder in the corpus.
     name: &'static str,
     service: Service,
     method: Method,
@@ -34,10 +34,10 @@ struct Operation {
 }
 
 #[test]
-fn every_body_is_refused_with_a_reason_or_what_it_asks_for_is_done() -> Result<()> {
+fn every_body_is_rejected_with_a_reason_or_carried_out() -> Result<()> {
     in_shared_shop(async |shop| {
         tokio::try_join!(orders(shop), accounts(shop), stock(shop))?;
-        prove_life(shop).await
+        smoke_test(shop).await
     })
 }
 
@@ -53,12 +53,12 @@ async fn orders(shop: &Shop) -> Result<()> {
         good: json!({ "customer_id": customer, "currency": "EUR", "lines": [line(&mug), line(&pot)] }),
     };
     let placed = |sent: &Value, reply: &Reply| -> Result<()> {
-        let is_kept = ["currency", "lines"].iter().all(|member| reply.body[*member] == sent[*member]);
+        let is_kept = ["currency", "lines"].iter().all(|field| reply.body[*field] == sent[*field]);
         ensure!(is_kept, "another order was placed: {}", reply.text);
         shop.accepted(reply).map(drop)
     };
-    place.meet(shop, placed).await?;
-    // Nobody pays for it, so that it is never too late.
+    place.fuzz(shop, placed).await?;
+    // The customer has no account, so the order is never confirmed and the cancellation is never too late.
     let order = shop.place(shop.stranger(), "EUR", &[(&mug, 1, 1_999)]).await?;
     let cancel = Operation {
         name: "cancel-order",
@@ -71,7 +71,7 @@ async fn orders(shop: &Shop) -> Result<()> {
         ensure!(reply.body["status"] == "cancelled", "{}", reply.text);
         Ok(())
     };
-    cancel.meet(shop, cancelled).await
+    cancel.fuzz(shop, cancelled).await
 }
 
 async fn accounts(shop: &Shop) -> Result<()> {
@@ -88,7 +88,7 @@ async fn accounts(shop: &Shop) -> Result<()> {
         shop.record().deposits.insert(customer, 0);
         Ok(())
     };
-    open.meet(shop, opened).await?;
+    open.fuzz(shop, opened).await?;
     let customer = shop.customer("EUR", 0).await?;
     let deposit = Operation {
         name: "deposit",
@@ -101,7 +101,7 @@ async fn accounts(shop: &Shop) -> Result<()> {
         *shop.record().deposits.entry(customer).or_default() += number_in(sent, "amount")?;
         Ok(())
     };
-    deposit.meet(shop, deposited).await
+    deposit.fuzz(shop, deposited).await
 }
 
 async fn stock(shop: &Shop) -> Result<()> {
@@ -117,7 +117,7 @@ async fn stock(shop: &Shop) -> Result<()> {
         shop.record().stocked.insert(counted.clone(), number_in(sent, "on_hand")?);
         Ok(())
     };
-    count.meet(shop, set).await?;
+    count.fuzz(shop, set).await?;
     let restock = Operation {
         name: "restock",
         service: Service::Inventory,
@@ -129,16 +129,16 @@ async fn stock(shop: &Shop) -> Result<()> {
         *shop.record().stocked.entry(restocked.clone()).or_default() += number_in(sent, "quantity")?;
         Ok(())
     };
-    restock.meet(shop, added).await
+    restock.fuzz(shop, added).await
 }
 
-fn number_in(sent: &Value, member: &str) -> Result<i64> {
-    sent[member].as_i64().with_context(|| format!("it was accepted without a number as {member}"))
+fn number_in(sent: &Value, field: &str) -> Result<i64> {
+    sent[field].as_i64().with_context(|| format!("it was accepted without a number as {field}"))
 }
 
 impl Operation {
-    /// Sends every body; `taken` notes what an accepted one asks for, so that the checker looks for it.
-    async fn meet(&self, shop: &Shop, taken: impl Fn(&Value, &Reply) -> Result<()>) -> Result<()> {
+    /// Sends every body. `record_effect` records the effect of an accepted body, so that the checker verifies it.
+    async fn fuzz(&self, shop: &Shop, record_effect: impl Fn(&Value, &Reply) -> Result<()>) -> Result<()> {
         let (mut accepted, mut refused) = (0, 0);
         for body in self.bodies()? {
             let request = Request::new(self.service, self.method.clone(), &self.path).key(shop.next_key());
@@ -147,9 +147,9 @@ impl Operation {
             let reply = shop.send(&request).await.with_context(about)?;
             if reply.is_success() {
                 accepted += 1;
-                // Who needs no body takes none at all.
+                // An operation that needs no body also accepts an empty one.
                 let sent = serde_json::from_slice::<Value>(&body).unwrap_or_default();
-                taken(&sent, &reply).with_context(about)?;
+                record_effect(&sent, &reply).with_context(about)?;
             } else {
                 refused += 1;
                 is_refusal(&reply).with_context(about)?;
@@ -159,7 +159,7 @@ impl Operation {
         Ok(())
     }
 
-    /// The good one, others that are made up, and the corpus.
+    /// The valid body, generated variations of it, and the corpus.
     fn bodies(&self) -> Result<Vec<Vec<u8>>> {
         let mut bodies = vec![self.good.to_string().into_bytes()];
         let mut runner = TestRunner::default();
@@ -175,13 +175,13 @@ impl Operation {
     }
 }
 
-/// The caller's mistake, told as a problem.
+/// Checks that the response is a client error with a problem document.
 fn is_refusal(reply: &Reply) -> Result<()> {
     ensure!((400..500).contains(&reply.status), "it was answered {}: {}", reply.status, reply.text);
     is_problem(reply)
 }
 
-/// Bodies of the shape of a good one, the same with pieces in wrong places, and any bytes.
+/// Generates bodies shaped like a valid one, the same with fragments spliced in, and arbitrary bytes.
 fn similar_to(good: &Value) -> BoxedStrategy<Vec<u8>> {
     let whole = shaped(good).prop_map(|body| body.to_string().into_bytes()).boxed();
     let pieces = vec((any::<Index>(), 0_usize..12, piece()), 1..4);
@@ -196,7 +196,7 @@ fn similar_to(good: &Value) -> BoxedStrategy<Vec<u8>> {
     prop_oneof![6 => whole, 3 => broken, 1 => vec(any::<u8>(), 0..300)].boxed()
 }
 
-/// What a parser stumbles over.
+/// Generates fragments that trip up parsers.
 fn piece() -> BoxedStrategy<Vec<u8>> {
     let known = vec![
         "{", "}", "[", "]", ",", ":", "\"", "\\", "\\u0000", "\\ud800", "\u{0}", "\u{feff}", "null", "-", "0", "e9",
@@ -210,12 +210,12 @@ fn piece() -> BoxedStrategy<Vec<u8>> {
     .boxed()
 }
 
-/// Values of the shape of a good one, with others in some of its places. Of an array, any number of what is in it.
+/// Generates values shaped like a valid one, with some leaves replaced. An array gets a random number of its items.
 fn shaped(good: &Value) -> BoxedStrategy<Value> {
     match good {
-        Value::Object(members) => {
-            let members: Vec<_> = members.iter().map(|(name, value)| (Just(name.clone()), shaped(value))).collect();
-            members.prop_map(|members| members.into_iter().collect::<Value>()).boxed()
+        Value::Object(fields) => {
+            let fields: Vec<_> = fields.iter().map(|(name, value)| (Just(name.clone()), shaped(value))).collect();
+            fields.prop_map(|fields| fields.into_iter().collect::<Value>()).boxed()
         }
         Value::Array(items) => vec(Union::new(items.iter().map(shaped)), 0..4).prop_map(Value::Array).boxed(),
         value => {
@@ -225,13 +225,13 @@ fn shaped(good: &Value) -> BoxedStrategy<Value> {
     }
 }
 
-/// Numbers around the bounds of amounts and pieces, and between them.
+/// Generates numbers at and between the limits for amounts and quantities.
 fn number() -> BoxedStrategy<Value> {
     let bounds = vec![-1, 0, 1, 1_000_000, 1_000_001, 1_000_000_001, 4_294_967_296, 9_007_199_254_740_992, i64::MAX];
     prop_oneof![select(bounds), 0_i64..1_000_000, any::<i32>().prop_map(i64::from)].prop_map(Value::from).boxed()
 }
 
-/// Texts that are a customer, a currency or a SKU, or nearly.
+/// Generates valid and nearly valid customer ids, currencies and SKUs.
 fn text() -> BoxedStrategy<Value> {
     prop_oneof![
         any::<u128>().prop_map(|id| Uuid::from_u128(id).to_string()),

@@ -1,4 +1,4 @@
-//! The disk of the broker takes nothing more: orders are taken all the same, and everything is said once it does again.
+//! While the broker's disk rejects writes, orders are still accepted. Their events are published once it recovers.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use anyhow::{Result, ensure};
 use crate::broker_outage::order_for;
 use crate::{run, shop};
 
-/// How long the disk takes nothing: longer than a publish waits for its answer.
+/// How long writes fail: longer than the timeout of a publish.
 const OUTAGE: Duration = Duration::from_secs(8);
 
 #[test]
-fn a_broker_that_cannot_write_costs_no_request_and_no_fact() -> Result<()> {
+fn a_broker_disk_failure_loses_no_request_and_no_event() -> Result<()> {
     run(async {
         let shop = shop("broker-disk").start().await?;
         let customer = shop.customer("EUR", 900_000_000).await?;
@@ -24,10 +24,10 @@ fn a_broker_that_cannot_write_costs_no_request_and_no_fact() -> Result<()> {
 
         shop.nats().process().fail_writes(true)?;
         let orders = order_for(&shop, OUTAGE, customer, &mug).await?;
-        // The server lets publishers wait and answers nothing, so that nothing may count as sent.
+        // The server acknowledges nothing, so no event may count as sent.
         let waiting = shop.servers().unsent(Service::Orders).await?;
-        ensure!(waiting.len() == orders.len(), "{} facts wait for {} orders", waiting.len(), orders.len());
-        // It stores nothing again before it is restarted, whatever its disk takes by then.
+        ensure!(waiting.len() == orders.len(), "{} events are unsent for {} orders", waiting.len(), orders.len());
+        // The server stores nothing until it is restarted, even if its disk works again.
         shop.nats().process().fail_writes(false)?;
         shop.nats().restart().await?;
 

@@ -1,4 +1,4 @@
-//! NATS is away for a minute: orders are taken all the same, and nobody has to touch a service afterwards.
+//! While NATS is down for a minute, orders are still accepted, and the services recover without intervention.
 
 use std::time::Duration;
 
@@ -10,15 +10,15 @@ use uuid::Uuid;
 
 use crate::{run, shop};
 
-/// How long the broker is away.
+/// How long the broker is down.
 const OUTAGE: Duration = Duration::from_secs(60);
-/// An order every so often meanwhile.
+/// The interval between orders during the outage.
 const PACE: Duration = Duration::from_millis(200);
-/// How long after the return of the broker every fact that waited may still be unpublished.
+/// How long the backlog may take to be published after the broker returns.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
 #[test]
-fn a_minute_without_the_broker_costs_nothing_but_the_minute() -> Result<()> {
+fn a_broker_outage_only_delays_events() -> Result<()> {
     run(async {
         let shop = shop("broker-outage").start().await?;
         let customer = shop.customer("EUR", 900_000_000).await?;
@@ -32,9 +32,9 @@ fn a_minute_without_the_broker_costs_nothing_but_the_minute() -> Result<()> {
         let orders = order_for(&shop, OUTAGE, customer, &mug).await?;
         ensure!(orders.len() > 100, "only {} orders in a minute", orders.len());
         let waiting = shop.servers().unsent(Service::Orders).await?;
-        ensure!(waiting.len() == orders.len(), "{} facts wait for {} orders", waiting.len(), orders.len());
+        ensure!(waiting.len() == orders.len(), "{} events are unsent for {} orders", waiting.len(), orders.len());
         shop.nats().restart().await?;
-        wait::until("the facts that waited to be published", CATCH_UP, || async {
+        wait::until("the backlog to be published", CATCH_UP, || async {
             let unsent = shop.servers().unsent(Service::Orders).await.map_err(|error| format!("{error:#}"))?;
             let left = unsent.intersection(&waiting).count();
             if left == 0 { Ok(()) } else { Err(format!("{left} wait")) }
@@ -49,7 +49,7 @@ fn a_minute_without_the_broker_costs_nothing_but_the_minute() -> Result<()> {
     })
 }
 
-/// Places an order at every tick; each must be taken at the first try.
+/// Places an order at every tick. Each must be accepted at the first attempt.
 pub(crate) async fn order_for(shop: &Shop, duration: Duration, customer: Uuid, sku: &str) -> Result<Vec<Uuid>> {
     let end = Instant::now() + duration;
     let mut ticks = interval(PACE);
@@ -57,7 +57,7 @@ pub(crate) async fn order_for(shop: &Shop, duration: Duration, customer: Uuid, s
     let mut orders = Vec::new();
     while ticks.tick().await < end {
         let request = order_request(customer, "EUR", &[(sku, 1, 1_999)]).key(shop.next_key());
-        let reply = shop.send(&request).await.context("an order while the broker is away")?;
+        let reply = shop.send(&request).await.context("an order while the broker is down")?;
         orders.push(shop.accepted(&reply)?);
     }
     Ok(orders)

@@ -1,15 +1,15 @@
-//! Orders that are cancelled while they are on their way: wherever the cancellation meets them, everything is undone.
+//! Cancels orders at each stage of their flow, and checks that everything is compensated.
 
 use acceptance::shop::{End, Service, Shop};
 use anyhow::{Result, ensure};
 use uuid::Uuid;
 
-use crate::flows::story;
+use crate::flows::timeline;
 use crate::in_shared_shop;
 
 const PAID_IN: i64 = 10_000;
 
-/// Orders one mug; who, what.
+/// Orders one mug. Returns the ids of the customer and the order.
 async fn order_a_mug(shop: &Shop) -> Result<(Uuid, Uuid)> {
     let customer = shop.customer("EUR", PAID_IN).await?;
     let mug = shop.stocked(1).await?;
@@ -19,33 +19,33 @@ async fn order_a_mug(shop: &Shop) -> Result<(Uuid, Uuid)> {
 async fn cancel(shop: &Shop, order: Uuid) -> Result<()> {
     let answer = shop.cancel(order).await?;
     ensure!(answer.status == 200 && answer.body["cancel_reason"] == "customer", "{}", answer.text);
-    shop.said(order, "orders.order_cancelled.v1").await
+    shop.wait_published(order, "orders.order_cancelled.v1").await
 }
 
-async fn told(shop: &Shop, order: Uuid) -> Result<Vec<String>> {
-    let mut told = story(shop, order).await?;
-    told.sort_unstable();
-    Ok(told)
+async fn sorted_timeline(shop: &Shop, order: Uuid) -> Result<Vec<String>> {
+    let mut events = timeline(shop, order).await?;
+    events.sort_unstable();
+    Ok(events)
 }
 
 #[test]
-fn an_order_cancelled_before_it_is_paid_costs_nothing() -> Result<()> {
+fn an_order_cancelled_before_payment_is_not_charged() -> Result<()> {
     in_shared_shop(async |shop| {
         let payments = shop.replica(Service::Payments);
         payments.freeze().await?;
-        // An account must exist before the service stands still, so this one orders on credit that it does not have.
+        // No account can be opened while payments is paused, so this customer orders without one.
         let order = shop.place(shop.stranger(), "EUR", &[("never-kept", 1, 1_999)]).await?;
         cancel(shop, order).await?;
         payments.thaw().await?;
         shop.ends(order, End::Cancelled("customer")).await?;
         let expected = ["orders.order_cancelled", "orders.order_created", "payments.payment_declined"];
-        ensure!(told(shop, order).await? == expected);
+        ensure!(sorted_timeline(shop, order).await? == expected);
         Ok(())
     })
 }
 
 #[test]
-fn an_order_cancelled_while_its_payment_is_on_the_way_is_refunded() -> Result<()> {
+fn an_order_cancelled_during_payment_is_refunded() -> Result<()> {
     in_shared_shop(async |shop| {
         let customer = shop.customer("EUR", PAID_IN).await?;
         let mug = shop.stocked(1).await?;
@@ -54,8 +54,8 @@ fn an_order_cancelled_while_its_payment_is_on_the_way_is_refunded() -> Result<()
         let order = shop.place(customer, "EUR", &[(&mug, 1, 1_999)]).await?;
         cancel(shop, order).await?;
         payments.thaw().await?;
-        // Payments hears of the order before it hears of the cancellation; inventory answers the payment of an order that
-        // it knows to be cancelled.
+        // Payments consumes the order before the cancellation. Inventory then receives the payment for an order that it knows
+        // to be cancelled.
         let expected = [
             "inventory.inventory_failed",
             "orders.order_cancelled",
@@ -63,7 +63,7 @@ fn an_order_cancelled_while_its_payment_is_on_the_way_is_refunded() -> Result<()
             "payments.payment_processed",
             "payments.refund_issued",
         ];
-        ensure!(told(shop, order).await? == expected);
+        ensure!(sorted_timeline(shop, order).await? == expected);
         shop.ends(order, End::Cancelled("customer")).await?;
         ensure!(shop.balance(customer).await? == PAID_IN);
         Ok(())
@@ -78,11 +78,11 @@ fn an_order_cancelled_between_payment_and_reservation_is_refunded_and_released()
         let inventory = shop.replica(Service::Inventory);
         inventory.freeze().await?;
         let order = shop.place(customer, "EUR", &[(&mug, 1, 1_999)]).await?;
-        shop.said(order, "payments.payment_processed.v1").await?;
+        shop.wait_published(order, "payments.payment_processed.v1").await?;
         cancel(shop, order).await?;
-        shop.said(order, "payments.refund_issued.v1").await?;
+        shop.wait_published(order, "payments.refund_issued.v1").await?;
         inventory.thaw().await?;
-        // Inventory hears all three in the order of the stream, so it reserves and then releases.
+        // Inventory consumes all three events in stream order, so it reserves and then releases.
         let expected = [
             "inventory.inventory_released",
             "inventory.inventory_reserved",
@@ -91,7 +91,7 @@ fn an_order_cancelled_between_payment_and_reservation_is_refunded_and_released()
             "payments.payment_processed",
             "payments.refund_issued",
         ];
-        ensure!(told(shop, order).await? == expected);
+        ensure!(sorted_timeline(shop, order).await? == expected);
         shop.ends(order, End::Cancelled("customer")).await?;
         ensure!(shop.balance(customer).await? == PAID_IN);
         Ok(())
@@ -99,7 +99,7 @@ fn an_order_cancelled_between_payment_and_reservation_is_refunded_and_released()
 }
 
 #[test]
-fn a_second_cancellation_says_nothing_more() -> Result<()> {
+fn a_second_cancellation_changes_nothing() -> Result<()> {
     in_shared_shop(async |shop| {
         let inventory = shop.replica(Service::Inventory);
         let (_, order) = order_a_mug(shop).await?;
@@ -107,7 +107,7 @@ fn a_second_cancellation_says_nothing_more() -> Result<()> {
         let first = shop.cancel(order).await?;
         let second = shop.cancel(order).await?;
         inventory.thaw().await?;
-        // Whether the first was in time is not the point here; that the second changes nothing is.
+        // It does not matter whether the first cancellation was in time, only that the second changes nothing.
         ensure!(first.status == second.status && first.body["version"] == second.body["version"], "{}", second.text);
         Ok(())
     })
@@ -122,7 +122,7 @@ fn an_order_past_its_deadline_is_cancelled_and_refunded() -> Result<()> {
         orders.restart_with([("ORDERS_FLOW_DEADLINE_SECONDS", "2".to_owned())]).await?;
         inventory.freeze().await?;
         let order = shop.place(customer, "EUR", &[(&mug, 1, 1_999)]).await?;
-        shop.said(order, "orders.order_cancelled.v1").await?;
+        shop.wait_published(order, "orders.order_cancelled.v1").await?;
         inventory.thaw().await?;
         shop.ends(order, End::Cancelled("deadline")).await?;
         let expected = [
@@ -133,7 +133,7 @@ fn an_order_past_its_deadline_is_cancelled_and_refunded() -> Result<()> {
             "payments.payment_processed",
             "payments.refund_issued",
         ];
-        ensure!(told(shop, order).await? == expected);
+        ensure!(sorted_timeline(shop, order).await? == expected);
         ensure!(shop.balance(customer).await? == PAID_IN);
         orders.restart_with([]).await
     })

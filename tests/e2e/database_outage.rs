@@ -1,4 +1,4 @@
-//! The database of a service goes away under load and comes back: the service waits for it, and nobody has to touch it.
+//! A service's database goes down under load and comes back. The service recovers without intervention.
 
 use acceptance::shop::{Service, Workload};
 use anyhow::{Context, Result, ensure};
@@ -7,22 +7,24 @@ use testkit::Postgres;
 use crate::{run, shop};
 
 /// An orderly restart, then a crash with recovery.
-async fn lose(postgres: &Postgres) -> Result<()> {
+async fn restart_then_crash(postgres: &Postgres) -> Result<()> {
     postgres.restart().await?;
     postgres.kill9().await;
     Ok(postgres.restart().await?)
 }
 
 #[test]
-fn a_database_that_restarts_or_crashes_under_load_loses_nothing_and_needs_no_restart_of_its_service() -> Result<()> {
+fn services_survive_a_database_restart_and_crash_under_load() -> Result<()> {
     run(async {
         let shop = shop("database-outage").own_postgres().start().await?;
         let workload = Workload::prepare(&shop).await?;
         let pids = shop.pids().await?;
         let outages = async {
             for service in Service::ALL {
-                lose(shop.servers().postgres(service)?).await.with_context(|| format!("the database of {service}"))?;
-                // The next one goes when this service has noticed that its own is back.
+                restart_then_crash(shop.servers().postgres(service)?)
+                    .await
+                    .with_context(|| format!("the database of {service}"))?;
+                // Wait until this service has reconnected before stopping the next database.
                 shop.ready().await?;
             }
             Ok(())

@@ -1,4 +1,4 @@
-//! The stream delivers what it likes, as often as it likes: nothing is done twice.
+//! Duplicate events, in any order, have no second effect.
 
 use acceptance::checker::Evidence;
 use acceptance::shop::{Forged, Service, Shop, Workload};
@@ -6,36 +6,40 @@ use anyhow::{Result, ensure};
 
 use crate::in_shared_shop;
 
-/// How often every fact is stored once more.
+/// How many duplicates of each event are stored.
 const COPIES: usize = 2;
 
 #[test]
-fn facts_that_are_stored_again_have_no_effect_again() -> Result<()> {
+fn duplicate_events_have_no_second_effect() -> Result<()> {
     in_shared_shop(async |shop| {
         let workload = Workload::prepare(shop).await?;
         let placed = workload.place_many(shop, 12, 4).await?;
         shop.end(&placed).await?;
         let before = shop.evidence().await?;
         let absorbed = absorbed(shop).await?;
-        let facts: Vec<_> = before
+        let events: Vec<_> = before
             .stream
             .iter()
             .filter(|stored| placed.iter().any(|placed| stored.flow() == Some(placed.order_id)))
             .collect();
-        ensure!(facts.len() > 3 * placed.len(), "only {} facts of {} orders", facts.len(), placed.len());
-        // Backwards: the last fact of each order comes again before the first.
-        for stored in facts.iter().rev() {
+        ensure!(events.len() > 3 * placed.len(), "only {} events of {} orders", events.len(), placed.len());
+        // In reverse, so that each order's last event is duplicated before its first.
+        for stored in events.iter().rev() {
             for _ in 0..COPIES {
                 shop.store(&Forged::again(stored), &shop.next_key()).await?;
             }
         }
         let after = shop.evidence().await?;
-        ensure!(after.stream.len() == before.stream.len() + COPIES * facts.len(), "a copy was followed by something");
-        same_books(&before, &after)?;
-        let heard = |kind: &str| {
-            before.reactions.iter().filter(|reaction| reaction.hears.iter().any(|hears| hears == kind)).count()
+        ensure!(after.stream.len() == before.stream.len() + COPIES * events.len(), "a duplicate caused a new event");
+        ensure_same_tables(&before, &after)?;
+        let subscribers_of = |kind: &str| {
+            before
+                .reactions
+                .iter()
+                .filter(|reaction| reaction.event_types.iter().any(|subscribed| subscribed == kind))
+                .count()
         };
-        let repeats: usize = facts.iter().map(|stored| COPIES * heard(stored.kind())).sum();
+        let repeats: usize = events.iter().map(|stored| COPIES * subscribers_of(stored.kind())).sum();
         let counted = self::absorbed(shop).await? - absorbed;
         ensure!(
             counted == u64::try_from(repeats)?,
@@ -45,8 +49,8 @@ fn facts_that_are_stored_again_have_no_effect_again() -> Result<()> {
     })
 }
 
-/// Every table that an effect would show in is as it was.
-fn same_books(before: &Evidence, after: &Evidence) -> Result<()> {
+/// Checks that no business table has changed.
+fn ensure_same_tables(before: &Evidence, after: &Evidence) -> Result<()> {
     ensure!(before.orders == after.orders, "an order has changed");
     ensure!(before.ledger == after.ledger && before.payments == after.payments, "an account has changed");
     ensure!(before.stock == after.stock && before.reservations == after.reservations, "stock has changed");

@@ -1,4 +1,4 @@
-//! The ways of an order through the shop, and what is said on each.
+//! The paths of an order through the shop, and the events that each path publishes.
 
 use acceptance::shop::{End, Shop};
 use anyhow::{Result, ensure};
@@ -6,8 +6,8 @@ use uuid::Uuid;
 
 use crate::in_shared_shop;
 
-/// What was said about an order, in stream order, without the versions: what is told in several of them once.
-pub(crate) async fn story(shop: &Shop, order_id: Uuid) -> Result<Vec<String>> {
+/// The event types of an order, in stream order and without versions. A dual-published event appears once.
+pub(crate) async fn timeline(shop: &Shop, order_id: Uuid) -> Result<Vec<String>> {
     let evidence = shop.evidence().await?;
     let of_order = evidence.stream.iter().filter(|stored| stored.flow() == Some(order_id));
     let once = of_order.filter(|stored| stored.id() == stored.occurrence());
@@ -21,13 +21,13 @@ fn an_order_that_is_paid_and_reserved_is_confirmed() -> Result<()> {
         let (mug, pot) = (shop.stocked(5).await?, shop.stocked(1).await?);
         let order = shop.place(customer, "EUR", &[(&mug, 2, 1_999), (&pot, 1, 4_000)]).await?;
         shop.ends(order, End::Confirmed).await?;
-        let told = [
+        let expected = [
             "orders.order_created",
             "payments.payment_processed",
             "inventory.inventory_reserved",
             "orders.order_confirmed",
         ];
-        ensure!(story(shop, order).await? == told);
+        ensure!(timeline(shop, order).await? == expected);
         ensure!(shop.balance(customer).await? == 10_000 - 2 * 1_999 - 4_000);
         let answer = shop.cancel(order).await?;
         ensure!(answer.status == 409, "a confirmed order was cancelled: {}", answer.text);
@@ -46,8 +46,8 @@ fn an_order_that_cannot_be_paid_is_cancelled() -> Result<()> {
         {
             let order = shop.place(customer, "EUR", &[(&mug, 1, 1_999)]).await?;
             shop.ends(order, End::Cancelled("payment_declined")).await?;
-            let told = ["orders.order_created", "payments.payment_declined", "orders.order_cancelled"];
-            ensure!(story(shop, order).await? == told, "{why}");
+            let expected = ["orders.order_created", "payments.payment_declined", "orders.order_cancelled"];
+            ensure!(timeline(shop, order).await? == expected, "{why}");
             let stream = shop.evidence().await?.stream;
             let declined = stream
                 .iter()
@@ -65,20 +65,20 @@ fn an_order_that_is_out_of_stock_is_refunded_and_cancelled() -> Result<()> {
     in_shared_shop(async |shop| {
         let customer = shop.customer("EUR", 10_000).await?;
         let (few, none) = (shop.stocked(2).await?, shop.stocked(0).await?);
-        // Too many of the last; one line of two is missing; nobody has ever heard of it.
+        // Three cases: more than is in stock, one of two lines out of stock, and an unknown SKU.
         let baskets: [&[(&str, i64, i64)]; 3] =
             [&[(&few, 3, 100)], &[(&few, 1, 100), (&none, 1, 100)], &[("never-kept", 1, 100)]];
         for lines in baskets {
             let order = shop.place(customer, "EUR", lines).await?;
             shop.ends(order, End::Cancelled("out_of_stock")).await?;
-            let told = [
+            let expected = [
                 "orders.order_created",
                 "payments.payment_processed",
                 "inventory.inventory_failed",
                 "payments.refund_issued",
                 "orders.order_cancelled",
             ];
-            ensure!(story(shop, order).await? == told, "{lines:?}");
+            ensure!(timeline(shop, order).await? == expected, "{lines:?}");
         }
         ensure!(shop.balance(customer).await? == 10_000);
         Ok(())

@@ -1,5 +1,5 @@
-//! The hostile corpus of the contracts, stored among good facts: each message is kept with its reason or read, as its verdict
-//! says, everything else flows, and an operator gets rid of what is kept by the endpoint that the command line talks to.
+//! Stores the contracts' hostile corpus among valid events. Each message is dead-lettered or accepted, as its verdict
+//! specifies, and other traffic continues. An operator then clears the dead letters through the control endpoints.
 
 use std::collections::BTreeMap;
 
@@ -12,20 +12,20 @@ use uuid::Uuid;
 
 use crate::{run, shop};
 
-/// The order and the fact that every case is about, as the corpus writes them.
+/// The order id and the event id that every case in the corpus uses.
 const ORDER: &str = "01999c3e-5a40-7c1d-9a52-6f1d0c9b7e11";
-const FACT: &str = "01999c3e-5a40-8d77-b0a1-3c4d5e6f7081";
-/// A version that nobody knows yet: it reaches services whose durables hear it already.
+const EVENT: &str = "01999c3e-5a40-8d77-b0a1-3c4d5e6f7081";
+/// A future major version. It reaches services whose durable consumers already subscribe to it.
 const NEWER: &str = "evt.orders.order_cancelled.v2.*";
-/// Who hears what.
+/// The subscribers of `OrderCreated` and `OrderCancelled`: service and name.
 const CREATED: [(&str, &str); 2] = [("payments", "charge-customer"), ("inventory", "note-order")];
 const CANCELLED: [(&str, &str); 2] = [("payments", "refund-cancelled-order"), ("inventory", "release-stock")];
-/// A subject that names no fact finds no subscriber: the service keeps it under nobody's name.
-const NOBODY: &str = "-";
-const UNROUTABLE: [(&str, &str); 2] = [("payments", NOBODY), ("inventory", NOBODY)];
-/// What keeps dead letters in this shop.
-const KEEPERS: [Service; 2] = [Service::Payments, Service::Inventory];
-/// Reasons about the body alone: with another body, the message is a fact like any other.
+/// The subscriber name of a dead letter whose subject matches no subscriber.
+const NO_SUBSCRIBER: &str = "-";
+const UNROUTABLE: [(&str, &str); 2] = [("payments", NO_SUBSCRIBER), ("inventory", NO_SUBSCRIBER)];
+/// The services that get dead letters in this test.
+const DEAD_LETTERING: [Service; 2] = [Service::Payments, Service::Inventory];
+/// The reasons that concern only the body: with another body, the message would be a valid event.
 const BODY: [&str; 11] = [
     "bad_body",
     "bom",
@@ -52,33 +52,33 @@ struct Case {
 }
 
 #[test]
-fn every_hostile_message_is_kept_with_its_reason_and_an_operator_gets_rid_of_it() -> Result<()> {
+fn hostile_messages_are_dead_lettered_and_an_operator_clears_them() -> Result<()> {
     run(async {
-        let shop = shop("hostile").also_hear([NEWER]).env("MESH_NEWER_VERSION_WAIT_SECONDS", "1").start().await?;
+        let shop = shop("hostile").extra_subjects([NEWER]).env("MESH_NEWER_VERSION_WAIT_SECONDS", "1").start().await?;
         let workload = Workload::prepare(&shop).await?;
         let (placed, ()) = tokio::try_join!(workload.place_many(&shop, 40, 2), publish(&shop))?;
         shop.end(&placed).await?;
         shop.check().await.context("after the corpus")?;
-        for service in KEEPERS {
+        for service in DEAD_LETTERING {
             listed(&shop, service).await?;
         }
-        // Nothing has been mended: nothing goes, and nothing changes but the count of attempts.
-        for service in KEEPERS {
+        // Nothing has been fixed yet, so a redrive removes no dead letter and only increases the attempt counts.
+        for service in DEAD_LETTERING {
             let preview = shop.preview(service, "redrive", &json!({})).await?;
-            ensure!(preview["unknown_subscribers"] == json!({ (NOBODY): 1 }), "{preview}");
+            ensure!(preview["unknown_subscribers"] == json!({ (NO_SUBSCRIBER): 1 }), "{preview}");
             let count = shop.dead_letters(service, &json!({})).await?.len() - 1;
             act(&shop, service, "redrive", &json!({}), count, "failed").await?;
         }
-        shop.check().await.context("after a redrive in vain")?;
-        for service in KEEPERS {
-            mended(&shop, service).await?;
+        shop.check().await.context("after a failed redrive")?;
+        for service in DEAD_LETTERING {
+            repair_and_clear(&shop, service).await?;
         }
         shop.end(&workload.place_each(&shop).await?).await?;
         shop.finish().await
     })
 }
 
-/// Stores the corpus, and two facts that no order can be made of.
+/// Stores the corpus, and a well-formed event that describes an invalid order.
 async fn publish(shop: &Shop) -> Result<()> {
     let mut files: Vec<_> =
         std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../events/hostile"))?.flatten().collect();
@@ -87,42 +87,42 @@ async fn publish(shop: &Shop) -> Result<()> {
     for (number, file) in files.iter().enumerate() {
         let case: Case = serde_json::from_slice(&std::fs::read(file.path())?)?;
         let about = format!("{}: {}", file.path().display(), case.about);
-        let (order, fact) = names(u32::try_from(number)?).ok_or_else(|| anyhow!("no id in bucket {number}"))?;
-        let keepers = keepers(&case);
+        let (order, event) = names(u32::try_from(number)?).ok_or_else(|| anyhow!("no id in bucket {number}"))?;
+        let subscribers = subscribers(&case);
         let reason = reason(&case).to_owned();
-        let letters: Vec<_> = keepers.iter().map(|(service, name)| (*service, *name, reason.as_str())).collect();
-        shop.poison(&case.renamed(order, fact)?, &letters).await.context(about)?;
+        let letters: Vec<_> = subscribers.iter().map(|(service, name)| (*service, *name, reason.as_str())).collect();
+        shop.poison(&case.renamed(order, event)?, &letters).await.context(about)?;
     }
     let unsold = Uuid::from_u128(0x0060_0000_0000_7000_8000_0000_00ff_0000);
     let body = json!({
         "order_id": unsold, "customer_id": unsold, "total": { "minor": -1, "currency": "EUR", "scale": 2 }, "lines": [],
     });
-    let forged = Forged::fact(unsold, "orders", "order_created", 1, unsold, &body.to_string());
+    let forged = Forged::event(unsold, "orders", "order_created", 1, unsold, &body.to_string());
     shop.poison(&forged, &CREATED.map(|(service, name)| (service, name, "rejected"))).await
 }
 
-/// An order whose bucket is `number`, and a fact about it, that no service can draw: where nobody can read whom a message is
-/// about, its subject is the key, and none is to wait behind another.
+/// Returns an order id in bucket `number` and an event id, neither of which a service can generate. Each case needs its own
+/// bucket: a message whose key is unreadable is keyed by its subject, and no case should wait behind another.
 fn names(number: u32) -> Option<(Uuid, Uuid)> {
     let mut orders = (0..).map(|n| Uuid::from_u128(0x0060_0000_0000_7000_8000_0000_0001_0000 + n)).take(65_536);
     let order = orders.find(|order| bucket(&order.to_string()) == number)?;
     Some((order, Uuid::from_u128(0x0060_0000_0000_8000_8000_0000_0002_0000 + u128::from(number))))
 }
 
-/// Who is to keep a message: those who hear its subject, unless it can be read.
-fn keepers(case: &Case) -> &'static [(&'static str, &'static str)] {
+/// The subscribers that must dead-letter a message: those of its subject, unless the message is valid.
+fn subscribers(case: &Case) -> &'static [(&'static str, &'static str)] {
     let parts: Vec<&str> = case.subject.split('.').collect();
     match (case.verdict.as_str(), parts.get(2).copied()) {
         ("accepted", _) => &[],
         (_, Some("order_cancelled")) if case.is_unroutable() => &UNROUTABLE,
         (_, Some("order_created")) => &CREATED,
         (_, Some("order_cancelled")) => &CANCELLED,
-        // Nobody with a database hears the others: they stay where they are.
+        // No service with a database subscribes to the other types, so they just stay in the stream.
         _ => &[],
     }
 }
 
-/// The code under which a message is kept.
+/// The reason code of the expected dead letter.
 fn reason(case: &Case) -> &str {
     match case.verdict.as_str() {
         _ if case.is_unroutable() => "unroutable",
@@ -132,15 +132,15 @@ fn reason(case: &Case) -> &str {
 }
 
 impl Case {
-    /// Whether the subject ends in no bucket.
+    /// Whether the subject lacks a bucket as its last token.
     fn is_unroutable(&self) -> bool {
         self.subject.ends_with('*')
     }
 
-    /// The message, about another order and under another id.
-    fn renamed(self, order: Uuid, fact: Uuid) -> Result<Forged> {
+    /// Builds the message with another order id and event id.
+    fn renamed(self, order: Uuid, event: Uuid) -> Result<Forged> {
         let swap = |text: &str| {
-            let lower = text.replace(ORDER, &order.to_string()).replace(FACT, &fact.to_string());
+            let lower = text.replace(ORDER, &order.to_string()).replace(EVENT, &event.to_string());
             lower.replace(&ORDER.to_uppercase(), &order.to_string().to_uppercase())
         };
         let body = match (self.body, self.body_hex) {
@@ -154,7 +154,7 @@ impl Case {
             _ => anyhow::bail!("one of body and body_hex"),
         };
         let (stem, token) = self.subject.rsplit_once('.').ok_or_else(|| anyhow!("no bucket in {}", self.subject))?;
-        // The bucket of the order, or as far from it as in the corpus.
+        // Use the new order's bucket, plus the offset that the case has in the corpus.
         let token = match token.parse::<u32>() {
             Ok(given) => ((bucket(&order.to_string()) + given + 64 - bucket(ORDER)) % 64).to_string(),
             Err(_) => token.to_owned(),
@@ -164,7 +164,7 @@ impl Case {
     }
 }
 
-/// Letters by subscriber and reason, as they have to be.
+/// The expected number of dead letters, by subscriber and reason.
 fn expected(shop: &Shop, service: Service) -> BTreeMap<(String, String), usize> {
     let mut counts = BTreeMap::new();
     let expected = shop.expected();
@@ -174,13 +174,13 @@ fn expected(shop: &Shop, service: Service) -> BTreeMap<(String, String), usize> 
     counts
 }
 
-/// What the endpoint lists is what is kept: each with its reason, a rejected one as dead and one that cannot be read as
-/// parked; and a filter finds its share.
+/// Checks that the endpoint lists each dead letter with its reason, rejected ones as `dead` and unreadable ones as `parked`,
+/// and that each filter finds the right number.
 async fn listed(shop: &Shop, service: Service) -> Result<()> {
     let expected = expected(shop, service);
     let mut counts: BTreeMap<(String, String), usize> = BTreeMap::new();
     for letter in shop.dead_letters(service, &json!({})).await? {
-        let text = |member: &str| letter[member].as_str().unwrap_or_default().to_owned();
+        let text = |field: &str| letter[field].as_str().unwrap_or_default().to_owned();
         let state = if text("reason") == "rejected" { "dead" } else { "parked" };
         ensure!(letter["state"] == state, "{letter}");
         *counts.entry((text("subscriber"), text("reason"))).or_default() += 1;
@@ -189,12 +189,13 @@ async fn listed(shop: &Shop, service: Service) -> Result<()> {
     for ((subscriber, reason), count) in expected {
         let filter = json!({ "subscriber": subscriber, "reason": reason });
         let found = shop.dead_letters(service, &filter).await?.len();
-        ensure!(found == count, "{service} lists {found} letters for {filter}, expected were {count}");
+        ensure!(found == count, "{service} lists {found} dead letters for {filter}, expected {count}");
     }
     Ok(())
 }
 
-/// Does something to the letters of a filter: the preview says to how many, and so many come to the same outcome.
+/// Applies an action to the dead letters that match a filter. Checks that the preview counts `count`, and that all have
+/// `outcome`.
 async fn act(shop: &Shop, service: Service, action: &str, filter: &Value, count: usize, outcome: &str) -> Result<()> {
     let preview = shop.preview(service, action, filter).await?;
     ensure!(preview["eligible"] == count && preview["blocked"] == 0, "{service}, {action} of {filter}: {preview}");
@@ -205,12 +206,12 @@ async fn act(shop: &Shop, service: Service, action: &str, filter: &Value, count:
     Ok(())
 }
 
-/// Mends every body, as if a build had come that can read it, has it redriven, reason by reason, and discards the rest.
-async fn mended(shop: &Shop, service: Service) -> Result<()> {
+/// Repairs every body, as if a new build could read it, redrives those dead letters reason by reason, and discards the rest.
+async fn repair_and_clear(shop: &Shop, service: Service) -> Result<()> {
     let good = r#"convert_to('{"order_id":"' || partition_key || '","reason":"customer"}', 'UTF8')"#;
     let reasons = BODY.map(|reason| format!("'{reason}'")).join(", ");
-    let mend = format!("update mesh.dead_letter set payload = {good} where reason in ({reasons})");
-    shop.servers().execute(service, mend).await?;
+    let repair = format!("update mesh.dead_letter set payload = {good} where reason in ({reasons})");
+    shop.servers().execute(service, repair).await?;
     for reason in BODY {
         let filter = json!({ "reason": reason });
         let count = shop.dead_letters(service, &filter).await?.len();
@@ -220,7 +221,7 @@ async fn mended(shop: &Shop, service: Service) -> Result<()> {
         act(shop, service, "redrive", &filter, count, "redriven").await?;
         let is_settled = |letter: &DeadLetter| letter.service == service.name() && letter.reason == reason;
         shop.expected().dead_letters.retain(|letter| !is_settled(letter));
-        ensure!(shop.dead_letters(service, &filter).await?.is_empty(), "{service} still keeps {reason}");
+        ensure!(shop.dead_letters(service, &filter).await?.is_empty(), "{service} still has dead letters for {reason}");
     }
     let left: usize = expected(shop, service).values().sum();
     act(shop, service, "discard", &json!({}), left, "discarded").await?;

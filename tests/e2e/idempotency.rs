@@ -1,4 +1,4 @@
-//! `Idempotency-Key`: however often a request is sent, by whomever, whatever dies in between, it is done once.
+//! A request with an `Idempotency-Key` takes effect once, despite retries, concurrent clients and crashes.
 
 use acceptance::shop::{End, Method, Reply, Request, Service, Shop, order_request};
 use anyhow::{Context, Result, ensure};
@@ -17,7 +17,7 @@ async fn orders_of(shop: &Shop, customer: Uuid) -> Result<Vec<Value>> {
     Ok(page["items"].as_array().cloned().unwrap_or_default())
 }
 
-/// The one reply that is not a replay; every other one is its replay, or was told to come back.
+/// Returns the one response that is not a replay. Checks that every other is a replay of it, or a 409 with `Retry-After`.
 fn first_of(replies: &[Reply]) -> Result<&Reply> {
     let done: Vec<&Reply> = replies.iter().filter(|reply| reply.is_success()).collect();
     let first: Vec<&&Reply> = done.iter().filter(|reply| reply.header(REPLAYED).is_none()).collect();
@@ -31,7 +31,7 @@ fn first_of(replies: &[Reply]) -> Result<&Reply> {
 }
 
 #[test]
-fn ten_equal_orders_at_once_are_one_order() -> Result<()> {
+fn ten_concurrent_requests_with_one_key_create_one_order() -> Result<()> {
     in_shared_shop(async |shop| {
         let customer = shop.customer("EUR", 10_000).await?;
         let mug = shop.stocked(100).await?;
@@ -51,7 +51,7 @@ fn ten_equal_orders_at_once_are_one_order() -> Result<()> {
 }
 
 #[test]
-fn ten_equal_deposits_at_once_are_one_deposit() -> Result<()> {
+fn ten_concurrent_requests_with_one_key_make_one_deposit() -> Result<()> {
     in_shared_shop(async |shop| {
         let customer = shop.customer("EUR", 0).await?;
         let path = format!("/accounts/{customer}/deposits");
@@ -61,12 +61,12 @@ fn ten_equal_deposits_at_once_are_one_deposit() -> Result<()> {
         first_of(&replies)?;
         *shop.record().deposits.entry(customer).or_default() += 500;
         ensure!(shop.balance(customer).await? == 500);
-        prove_life(shop).await
+        smoke_test(shop).await
     })
 }
 
 #[test]
-fn a_key_belongs_to_its_request() -> Result<()> {
+fn reusing_a_key_with_another_body_is_rejected() -> Result<()> {
     in_shared_shop(async |shop| {
         let customer = shop.customer("EUR", 10_000).await?;
         let mug = shop.stocked(100).await?;
@@ -81,8 +81,8 @@ fn a_key_belongs_to_its_request() -> Result<()> {
     })
 }
 
-/// A process that dies after the commit has done the work; one that dies before it has not. The client sees no
-/// difference, repeats the request, and has one order.
+/// A process that dies after the commit has done the work; one that dies before it has not. Either way the client retries, and
+/// ends up with one order.
 #[test]
 fn a_crash_around_the_commit_leaves_one_order_for_one_key() -> Result<()> {
     in_shared_shop(async |shop| {
@@ -105,8 +105,8 @@ fn a_crash_around_the_commit_leaves_one_order_for_one_key() -> Result<()> {
     })
 }
 
-/// One order that goes well.
-pub(crate) async fn prove_life(shop: &Shop) -> Result<()> {
+/// Checks that the shop still works, by placing one order that gets confirmed.
+pub(crate) async fn smoke_test(shop: &Shop) -> Result<()> {
     let customer = shop.customer("EUR", 10_000).await?;
     let mug = shop.stocked(1).await?;
     let order = shop.place(customer, "EUR", &[(&mug, 1, 1_999)]).await?;

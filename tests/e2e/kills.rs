@@ -1,5 +1,5 @@
-//! SIGKILL at every fail-point, in every service, with all four flows on their way: the service comes back and every order
-//! ends as it should.
+//! Kills every service with SIGKILL at every fail-point, with all four flows in progress. The service restarts, and every order
+//! has its expected outcome.
 
 use std::collections::BTreeSet;
 use std::os::unix::process::ExitStatusExt;
@@ -12,30 +12,30 @@ use testkit::wait;
 
 use crate::{run, shop};
 
-/// Every fail-point of a service that has a database, in four groups that take about as long.
+/// Every fail-point of a service with a database, in four groups of similar duration.
 const POINTS: [&[&str]; 4] = [
     &["api.before_commit", "api.after_commit_before_reply", "relay.after_claim", "relay.after_publish_before_ack"],
     &["relay.after_ack_before_mark", "relay.mid_batch", "relay.after_mark", DRAIN],
     &["consume.after_receive", "consume.after_inbox_insert", "consume.after_effect_before_outbox"],
     &["consume.before_commit", "consume.after_commit_before_ack", "consume.after_ack"],
 ];
-/// Reached when a process is asked to finish, not before.
+/// Reached only during a graceful shutdown.
 const DRAIN: &str = "shutdown.drain";
-/// Reached when an operator redrives a dead letter: struck in `redrive.rs`.
+/// Reached when an operator redrives a dead letter. Tested in `redrive.rs`.
 pub(crate) const REDRIVE: &str = "redrive.after_requeue";
-/// Reached when the broker has lost facts: struck in `losses.rs`.
+/// Reached when the broker has lost events. Tested in `losses.rs`.
 pub(crate) const REPUBLISH: &str = "reconcile.before_republish";
-/// Reached when something is past its retention: struck in `retention.rs`.
+/// Reached when rows are past their retention. Tested in `retention.rs`.
 pub(crate) const DELETE: &str = "janitor.mid_delete";
-/// Reached when a service without a database keeps a dead letter: struck in `mails.rs`, with the points that such a service
-/// has in common with the others.
-pub(crate) const KEEP: &str = "dead.after_insert_before_term";
-/// Which hits kill: the first, and in the process after it the third, in the middle of the recovery from the first.
+/// Reached when a service without a database stores a dead letter. Tested in `mails.rs`, along with the points that such a
+/// service shares with the others.
+pub(crate) const DEAD_LETTER: &str = "dead.after_insert_before_term";
+/// The hits that kill: the first, and then the next process's third, which interrupts the recovery from the first kill.
 const HITS: [u32; 2] = [1, 3];
-/// How long a point may take until it is hit: the facts before it may wait for a dead owner's lease and for unanswered
-/// deliveries, one service after the other.
+/// How long it may take to reach a point. Earlier events may wait for a dead relay's lease and for unacknowledged deliveries,
+/// in one service after the other.
 pub(crate) const HIT_LIMIT: Duration = Duration::from_secs(90);
-/// The least that services accept: what a killed process had in hand comes back after it.
+/// The minimum that services accept. A killed process's in-flight messages are redelivered after this time.
 const ACK_WAIT: Duration = Duration::from_secs(10);
 
 #[test]
@@ -53,20 +53,20 @@ async fn sweep(name: &str, points: &[&'static str]) -> Result<()> {
     let workload = Workload::prepare(&shop).await?;
     let mut struck = Vec::new();
     for point in points {
-        struck.push((*point, strike(&shop, &workload, point).await.context(*point)?));
+        struck.push((*point, kill_at(&shop, &workload, point).await.context(*point)?));
     }
     let in_flight = struck.iter().flat_map(|(_, placed)| placed).any(|placed| placed.end == End::Cancelled("customer"));
-    ensure!(in_flight, "no cancellation came in time, so none was struck");
-    // The last processes still die at their third hit; those after them do not.
+    ensure!(in_flight, "no cancellation came in time, so none was tested");
+    // The last armed processes still die at their third hit; their successors are not armed.
     for (point, placed) in struck {
         shop.end(&placed).await.context(point)?;
     }
     shop.finish().await
 }
 
-/// Starts every service anew so that it dies at `point`, sends all flows on their way, and sees every service die. Its
-/// orders may still be on their way afterwards: the next strike meets the recovery from this one.
-async fn strike(shop: &Shop, workload: &Workload, point: &str) -> Result<Vec<Placed>> {
+/// Restarts every service armed to die at `point`, places an order of each flow, and waits until every service has died. The
+/// orders may still be in progress afterwards, so the next kill interrupts the recovery from this one.
+async fn kill_at(shop: &Shop, workload: &Workload, point: &str) -> Result<Vec<Placed>> {
     let armed = HITS.map(|hit| ("MESH_FAILPOINT", format!("{point}={hit}:kill")));
     let [orders, payments, inventory] = Service::ALL.map(|service| shop.replica(service));
     tokio::try_join!(
@@ -74,7 +74,7 @@ async fn strike(shop: &Shop, workload: &Workload, point: &str) -> Result<Vec<Pla
         payments.restart_with(armed.clone()),
         inventory.restart_with(armed),
     )?;
-    // Every service has a request of its own to answer, too.
+    // Also send a request to every service, so that each reaches the `api` points.
     let (placed, _, _) = tokio::try_join!(workload.place_each(shop), workload.pay_in(shop), workload.restock(shop))?;
     for service in Service::ALL {
         let replica = shop.replica(service);
@@ -88,8 +88,8 @@ async fn strike(shop: &Shop, workload: &Workload, point: &str) -> Result<Vec<Pla
     Ok(placed)
 }
 
-/// Waits until a process has died at `point`. That may have been before one was ever ready, of what those before it had left to do.
-/// A listed point that is never hit fails here.
+/// Waits until a process has died at `point`. That may happen before it is ready, on work that its predecessors left. Fails if
+/// the point is never hit.
 pub(crate) async fn wait_for_death(replica: &Replica, point: &str) -> Result<()> {
     let poll = || async {
         let ended = replica.ended();
@@ -112,19 +112,19 @@ fn every_fail_point_of_the_runtime_is_in_the_sweep() -> Result<()> {
         found.extend(hits.filter_map(|rest| rest.split('"').next()).map(str::to_owned));
     }
     let swept: BTreeSet<String> =
-        POINTS.concat().into_iter().chain([REDRIVE, REPUBLISH, DELETE, KEEP]).map(str::to_owned).collect();
-    ensure!(found == swept, "the runtime has {found:?}, the sweep strikes {swept:?}");
+        POINTS.concat().into_iter().chain([REDRIVE, REPUBLISH, DELETE, DEAD_LETTER]).map(str::to_owned).collect();
+    ensure!(found == swept, "the runtime has {found:?}, the sweep covers {swept:?}");
     Ok(())
 }
 
 #[test]
-fn a_kill_in_the_middle_of_an_atomic_batch_stores_every_fact_once() -> Result<()> {
+fn a_kill_during_an_atomic_batch_stores_every_event_once() -> Result<()> {
     run(async {
         let shop = shop("kills-batch").ack_wait(ACK_WAIT).start().await?;
         let workload = Workload::prepare(&shop).await?;
         let orders = shop.replica(Service::Orders);
         orders.restart_with([("MESH_FAILPOINT", "relay.mid_batch=15:kill".to_owned())]).await?;
-        // A backlog of more rows than go out one by one.
+        // Build a backlog that is too large to be published one row at a time.
         shop.nats().kill9().await;
         let placed = workload.place_many(&shop, 60, 8).await?;
         shop.nats().restart().await?;

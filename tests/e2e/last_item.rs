@@ -1,4 +1,4 @@
-//! Twelve customers and one mug.
+//! Twelve customers order the last mug concurrently.
 
 use acceptance::shop::End;
 use anyhow::{Result, ensure};

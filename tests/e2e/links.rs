@@ -1,4 +1,4 @@
-//! Links that break in the worst places: in the middle of an answer to COMMIT, or without a word.
+//! Connections that break at the worst moment, such as during the reply to COMMIT, or that go silent.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use crate::{run, shop};
 
 /// How long a cut may wait for traffic to cut.
 const CUT_LIMIT: Duration = Duration::from_secs(30);
-/// After so many bytes of answers the link to a database is cut: somewhere in a statement, a transaction, a commit.
+/// The numbers of reply bytes after which a database connection is cut, to hit a statement, a transaction or a commit.
 const CUTS: [u64; 4] = [1, 333, 2_000, 7_777];
-/// Missed heartbeats and a dead connection are noticed within 15 s; a link that is silent for longer is replaced.
+/// Missed heartbeats reveal a dead connection within 15 s, so a connection that is silent for this long must have been replaced.
 const SILENCE: Duration = Duration::from_secs(20);
 
 #[test]
-fn a_database_link_cut_in_the_middle_of_answers_loses_nothing_and_repeats_nothing() -> Result<()> {
+fn a_database_connection_cut_mid_reply_loses_and_repeats_nothing() -> Result<()> {
     run(async {
         let shop = shop("database-links").linked().start().await?;
         let workload = Workload::prepare(&shop).await?;
@@ -36,7 +36,7 @@ fn a_database_link_cut_in_the_middle_of_answers_loses_nothing_and_repeats_nothin
     })
 }
 
-/// Cuts one connection of a service to its database when so many more bytes have arrived.
+/// Cuts one of a service's database connections after `bytes` more bytes have arrived.
 async fn cut(shop: &Shop, service: Service, bytes: u64) -> Result<()> {
     let link = &shop.servers().links(service)?.database;
     let before = link.passed_bytes(Direction::ToClient);
@@ -50,7 +50,7 @@ async fn cut(shop: &Shop, service: Service, bytes: u64) -> Result<()> {
 }
 
 #[test]
-fn a_silent_link_to_the_broker_is_replaced() -> Result<()> {
+fn a_silent_broker_connection_is_replaced() -> Result<()> {
     run(async {
         let shop = shop("broker-links").linked().start().await?;
         let workload = Workload::prepare(&shop).await?;
@@ -62,12 +62,12 @@ fn a_silent_link_to_the_broker_is_replaced() -> Result<()> {
     })
 }
 
-/// Lets no more answers of the broker reach a service, until it gives the link up and makes another.
+/// Drops all traffic from the broker to a service, until the service opens a new connection.
 async fn fall_silent(shop: &Shop, service: Service) -> Result<()> {
     let link = &shop.servers().links(service)?.nats[0];
     let before = link.accepted();
     link.blackhole(Direction::ToClient);
-    wait::until(&format!("{service} to give the silent link up"), SILENCE, || async {
+    wait::until(&format!("{service} to replace its silent connection"), SILENCE, || async {
         if link.accepted() > before { Ok(()) } else { Err("it still waits") }
     })
     .await?;

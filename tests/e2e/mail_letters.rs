@@ -1,5 +1,5 @@
-//! Mails that a mail server refuses are dead letters of a service without a database. An operator looks at them, and has
-//! them sent, with the command line that serves for every service.
+//! Mails that the mail server refuses become dead letters of a service without a database. An operator lists and redrives them
+//! with the same `meshctl` commands as for any other service.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,10 @@ use meshctl::outcome::Outcome;
 
 use crate::{run, shop};
 
-/// For good, so that the service does not try again.
+/// A permanent SMTP error, so that the service does not retry.
 const REFUSED: &str = "550 no such mailbox";
 
-/// What the command line answers to an operator of the shop.
+/// Runs `meshctl` as the shop's operator.
 pub(crate) async fn meshctl(shop: &Shop, arguments: &[&str]) -> Result<Outcome> {
     acceptance::shop::meshctl(shop.nats(), arguments).await
 }
@@ -23,7 +23,7 @@ fn ids(mails: &[Mail]) -> BTreeSet<&str> {
 }
 
 #[test]
-fn mails_that_were_refused_are_sent_once_each_when_an_operator_says_so() -> Result<()> {
+fn a_redrive_sends_each_refused_mail_once() -> Result<()> {
     run(async {
         let shop = shop("mail-letters").mailing(2).start().await?;
         let workload = Workload::prepare(&shop).await?;
@@ -36,11 +36,11 @@ fn mails_that_were_refused_are_sent_once_each_when_an_operator_says_so() -> Resu
         shop.end(&placed).await?;
         shop.mailed().await?;
         let letters = shop.mail_letters().await?.len();
-        ensure!(letters >= 12, "{letters} letters of 12 orders");
-        ensure!(shop.mails()?.taken()?.len() == sent, "mails that were refused were taken");
+        ensure!(letters >= 12, "{letters} dead letters for 12 orders");
+        ensure!(shop.mails()?.taken()?.len() == sent, "the server accepted mails that it should have refused");
         ensure!(meshctl(&shop, &["dead", "list", "--service", "notifications"]).await? == Outcome::No);
-        // Nothing is mended yet: each fails again, and stays.
-        let redrive = ["dead", "redrive", "--service", "notifications", "--yes", "--because", "the server is mended"];
+        // Nothing is fixed yet, so each dead letter fails again and stays.
+        let redrive = ["dead", "redrive", "--service", "notifications", "--yes", "--because", "the server is fixed"];
         ensure!(meshctl(&shop, &redrive).await? == Outcome::No);
         ensure!(shop.mail_letters().await?.len() == letters && shop.mails()?.taken()?.len() == sent);
 
@@ -56,7 +56,7 @@ fn mails_that_were_refused_are_sent_once_each_when_an_operator_says_so() -> Resu
             taken.len(),
             ids(&taken).len()
         );
-        // Once more, there is nothing to do.
+        // A second redrive has nothing to do.
         ensure!(meshctl(&shop, &redrive).await? == Outcome::Yes);
         ensure!(shop.mails()?.taken()?.len() == taken.len());
         shop.finish().await
@@ -64,7 +64,7 @@ fn mails_that_were_refused_are_sent_once_each_when_an_operator_says_so() -> Resu
 }
 
 #[test]
-fn a_mail_that_nobody_wants_any_more_is_discarded_and_what_waits_behind_it_is_sent() -> Result<()> {
+fn discarded_mails_are_not_sent_but_can_still_be_redriven() -> Result<()> {
     run(async {
         let shop = shop("mail-discarded").mailing(1).start().await?;
         let workload = Workload::prepare(&shop).await?;
@@ -78,7 +78,7 @@ fn a_mail_that_nobody_wants_any_more_is_discarded_and_what_waits_behind_it_is_se
         ensure!(shop.mail_letters().await?.is_empty());
         shop.mails()?.refuse(None)?;
         ensure!(shop.mails()?.taken()?.is_empty(), "a discarded mail was sent");
-        // What was discarded is not lost: named, it is sent after all, so that every fact has its mail.
+        // Discarded dead letters are not lost: selected by state, they can still be redriven, so that every event has its mail.
         let mut redrive = vec!["dead", "redrive", "--service", "notifications", "--state", "discarded", "--yes"];
         redrive.extend(["--because", "they want them after all"]);
         ensure!(meshctl(&shop, &redrive).await? == Outcome::Yes);

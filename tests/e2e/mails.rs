@@ -1,5 +1,5 @@
-//! Every end of a flow and every refund is one mail, however often its fact comes and whoever dies. Only where a process
-//! dies between the mail and the record of it may the same mail be there twice, under one id.
+//! Each confirmation, cancellation and refund causes one mail, despite duplicate events and kills. A mail may be repeated,
+//! under the same id, only if a process dies between sending and recording it.
 
 use std::time::Duration;
 
@@ -8,21 +8,21 @@ use anyhow::{Result, bail, ensure};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::kills::{KEEP, wait_for_death};
+use crate::kills::{DEAD_LETTER, wait_for_death};
 use crate::terminations::replace;
 use crate::{run, shop};
 
-/// What a killed process had in hand comes back after it.
+/// A killed process's in-flight messages are redelivered after this time.
 const ACK_WAIT: Duration = Duration::from_secs(10);
-/// Where a process dies: before the claim, between the claim and the mail, between the record and the acknowledgement, and
-/// after that.
+/// The fail-points before the claim, between the claim and the mail, between the record and the acknowledgement, and after the
+/// acknowledgement.
 const HARMLESS: [&str; 4] =
     ["consume.after_receive", "consume.after_inbox_insert", "consume.after_commit_before_ack", "consume.after_ack"];
-/// Between the mail and the record of it.
+/// The fail-point between sending a mail and recording it.
 const SENT: &str = "consume.before_commit";
 
 #[test]
-fn each_end_is_one_mail_however_often_its_fact_comes_and_the_service_is_replaced() -> Result<()> {
+fn each_outcome_is_mailed_once_despite_duplicates_and_restarts() -> Result<()> {
     run(async {
         let shop = shop("mails").mailing(2).start().await?;
         let workload = Workload::prepare(&shop).await?;
@@ -38,68 +38,68 @@ fn each_end_is_one_mail_however_often_its_fact_comes_and_the_service_is_replaced
         shop.end(&placed).await?;
         let stream = shop.evidence().await?.stream;
         let taken = shop.mails()?.taken()?.len();
-        // Backwards: what ends an order comes before what began it.
+        // In reverse, so that each order's last event arrives before its first.
         for stored in stream.iter().rev() {
             shop.store(&Forged::again(stored), &shop.next_key()).await?;
         }
         shop.quiet().await?;
         let again = shop.mails()?.taken()?.len();
-        ensure!(taken == again, "{taken} mails became {again} when their facts came again");
+        ensure!(taken == again, "{taken} mails became {again} when their events were duplicated");
         shop.finish().await
     })
 }
 
 #[test]
-fn a_kill_of_the_service_loses_no_mail_and_repeats_only_the_one_that_it_could_not_record() -> Result<()> {
-    run(async { tokio::try_join!(struck_around_mails(), struck_after_a_mail()).map(drop) })
+fn a_kill_loses_no_mail_and_repeats_only_the_unrecorded_one() -> Result<()> {
+    run(async { tokio::try_join!(killed_around_mails(), killed_after_a_mail()).map(drop) })
 }
 
-async fn struck_around_mails() -> Result<()> {
+async fn killed_around_mails() -> Result<()> {
     let shop = shop("mails-killed").mailing(1).ack_wait(ACK_WAIT).start().await?;
     let workload = Workload::prepare(&shop).await?;
-    let placed = strike(&shop, &workload).await?;
+    let placed = kill_at_each_point(&shop, &workload).await?;
     shop.end(&placed).await?;
     shop.finish().await
 }
 
-async fn struck_after_a_mail() -> Result<()> {
+async fn killed_after_a_mail() -> Result<()> {
     let shop = shop("mails-sent").mailing(1).ack_wait(ACK_WAIT).start().await?;
     let workload = Workload::prepare(&shop).await?;
-    let placed = strike_a_mail(&shop, &workload).await?;
+    let placed = kill_before_recording(&shop, &workload).await?;
     shop.end(&placed).await?;
     let evidence = shop.evidence().await?;
     let news = ["orders.order_confirmed.v1", "orders.order_cancelled.v1", "payments.refund_issued.v1"];
-    let told = evidence.stream.iter().filter(|fact| news.contains(&fact.kind())).count();
+    let mailed_events = evidence.stream.iter().filter(|event| news.contains(&event.kind())).count();
     let taken = evidence.mails.unwrap_or_default().len();
-    ensure!(taken > told, "{taken} mails for {told} facts: the one that was not recorded came once");
+    ensure!(taken > mailed_events, "{taken} mails for {mailed_events} events: the unrecorded mail was not repeated");
     shop.finish().await
 }
 
 #[test]
-fn a_kill_between_a_letter_and_the_note_of_it_leaves_one_letter_and_holds_up_nobody_else() -> Result<()> {
-    /// An order that nobody placed, confirmed by a fact that does not say which.
+fn a_kill_while_dead_lettering_leaves_one_dead_letter_and_blocks_nothing() -> Result<()> {
+    /// An order that was never placed. The body of its confirmation lacks the order id.
     const ORDER: Uuid = Uuid::from_u128(0x0060_0000_0000_7000_8000_0000_0000_0e0e);
     run(async {
         let shop = shop("mails-letter").mailing(1).ack_wait(ACK_WAIT).start().await?;
         let workload = Workload::prepare(&shop).await?;
         let replica = &shop.mails()?.replicas()[0];
-        replica.restart_with([("MESH_FAILPOINT", format!("{KEEP}=1:kill"))]).await?;
-        // Nobody with a database hears it.
-        shop.poison(&Forged::fact(ORDER, "orders", "order_confirmed", 1, ORDER, "{}"), &[]).await?;
-        wait_for_death(replica, KEEP).await?;
+        replica.restart_with([("MESH_FAILPOINT", format!("{DEAD_LETTER}=1:kill"))]).await?;
+        // No service with a database subscribes to this event.
+        shop.poison(&Forged::event(ORDER, "orders", "order_confirmed", 1, ORDER, "{}"), &[]).await?;
+        wait_for_death(replica, DEAD_LETTER).await?;
         shop.expected().mail_repeats += 1;
         shop.end(&workload.place_each(&shop).await?).await?;
         shop.mailed().await?;
         let letters = shop.mail_letters().await?;
-        let [letter] = &letters[..] else { bail!("one letter was to be kept: {letters:?}") };
+        let [letter] = &letters[..] else { bail!("expected one dead letter: {letters:?}") };
         let found = ["subscriber", "event_id", "state", "reason"].map(|member| letter[member].clone());
         ensure!(found == [json!("mail-confirmation"), json!(ORDER), json!("parked"), json!("bad_body")], "{letter}");
         shop.finish().await
     })
 }
 
-/// Sends orders on their way and has the service die at each point in turn, in one process after the other.
-async fn strike(shop: &Shop, workload: &Workload) -> Result<Vec<Placed>> {
+/// Places orders and kills the service at each point in turn, one process per point.
+async fn kill_at_each_point(shop: &Shop, workload: &Workload) -> Result<Vec<Placed>> {
     let replica = &shop.mails()?.replicas()[0];
     replica.restart_with(HARMLESS.map(|point| ("MESH_FAILPOINT", format!("{point}=2:kill")))).await?;
     let mut placed = Vec::new();
@@ -111,13 +111,13 @@ async fn strike(shop: &Shop, workload: &Workload) -> Result<Vec<Placed>> {
     Ok(placed)
 }
 
-/// Has the service die when it has sent a mail and not written that down.
-async fn strike_a_mail(shop: &Shop, workload: &Workload) -> Result<Vec<Placed>> {
+/// Kills the service after it has sent a mail and before it has recorded that.
+async fn kill_before_recording(shop: &Shop, workload: &Workload) -> Result<Vec<Placed>> {
     let replica = &shop.mails()?.replicas()[0];
     let payments = shop.replica(Service::Payments);
     payments.down().await?;
     let placed = workload.place_many(shop, 8, 4).await?;
-    // It knows whose orders they are: whatever comes now is a mail.
+    // The service now knows every order's customer, so each further delivery sends a mail.
     shop.mailed().await?;
     replica.restart_with([("MESH_FAILPOINT", format!("{SENT}=1:kill"))]).await?;
     payments.up();

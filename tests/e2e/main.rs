@@ -1,6 +1,6 @@
-//! The shop end to end: what its users are promised, with nothing broken and with everything broken in turn.
+//! End-to-end tests of the shop's guarantees, without faults and under each kind of fault.
 //!
-//! Every test ends with the checker (`acceptance::checker`) over all that it left behind.
+//! Every test ends by running the checker (`acceptance::checker`) over the resulting state.
 
 mod arrows;
 mod bad_requests;
@@ -46,26 +46,26 @@ use tokio::sync::Mutex;
 /// No test may hang.
 const TEST_LIMIT: Duration = Duration::from_secs(420);
 
-/// One runtime for all tests: a shop that several of them use must not end with the first.
+/// One runtime for all tests, so that a shared shop outlives the test that started it.
 static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(Runtime::new);
 static SHARED: Mutex<Option<Shop>> = Mutex::const_new(None);
-/// Numbers the shops that tests share, of which there is more than one only after a failure.
+/// Numbers the shared shops. There is more than one only after a failure.
 static SHARED_SHOPS: AtomicU64 = AtomicU64::new(1);
 
-/// Runs a test to its end.
+/// Runs a test on the shared runtime, with a timeout.
 fn run(test: impl Future<Output = Result<()>>) -> Result<()> {
     let runtime = RUNTIME.as_ref().map_err(|error| anyhow::anyhow!("no runtime: {error}"))?;
     runtime.block_on(async { tokio::time::timeout(TEST_LIMIT, test).await.context("the test hangs")? })
 }
 
-/// A shop of the test's own.
+/// Returns a builder for a shop that only this test uses.
 fn shop(name: &str) -> ShopBuilder {
     let bed = Bed { program: env!("CARGO_BIN_EXE_shop-under-test"), directory: env!("CARGO_TARGET_TMPDIR") };
     Shop::builder(bed, name)
 }
 
-/// Runs a test in the shop that all tests share which leave it whole, one at a time; then checks every promise. A test
-/// that fails takes the shop with it.
+/// Runs a test that does no lasting damage in the shared shop, one test at a time, and then checks every guarantee. If the test
+/// fails, the shop is dropped.
 fn in_shared_shop(test: impl AsyncFnOnce(&Shop) -> Result<()>) -> Result<()> {
     run(async {
         let mut slot = SHARED.lock().await;
@@ -74,7 +74,7 @@ fn in_shared_shop(test: impl AsyncFnOnce(&Shop) -> Result<()>) -> Result<()> {
             None => shop(&format!("shared-{}", SHARED_SHOPS.fetch_add(1, Ordering::Relaxed))).start().await?,
         };
         test(&shop).await?;
-        // Not the end of the shop: if the next test fails, the logs are wanted.
+        // Not `finish`, which discards the logs: they are needed if a later test fails.
         shop.check().await?;
         *slot = Some(shop);
         Ok(())

@@ -1,4 +1,4 @@
-//! What alerts and dashboards ask for is what running services show.
+//! Checks that running services export every metric and label that the alerts and dashboards query.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -10,13 +10,13 @@ use serde_json::Value;
 
 use crate::in_shared_shop;
 
-/// Every metric by its name, as the documents have it.
+/// The reference page that lists every metric.
 const DOCUMENTED: &str = include_str!("../../docs/metrics.md");
-/// Labels that Prometheus adds to what it reads, and the bounds of a histogram.
-const OF_OTHERS: [&str; 4] = ["namespace", "job", "pod", "le"];
+/// The labels that Prometheus adds when it scrapes, and the bucket label of histograms.
+const EXTERNAL_LABELS: [&str; 4] = ["namespace", "job", "pod", "le"];
 
 #[test]
-fn alerts_and_dashboards_ask_for_what_the_services_show() -> Result<()> {
+fn alerts_and_dashboards_query_only_exported_metrics() -> Result<()> {
     in_shared_shop(async |shop| {
         let workload = Workload::prepare(shop).await?;
         shop.end(&workload.place_each(shop).await?).await?;
@@ -39,7 +39,7 @@ fn alerts_and_dashboards_ask_for_what_the_services_show() -> Result<()> {
             let known: BTreeSet<&str> = names.iter().flat_map(|name| &shown[*name]).map(String::as_str).collect();
             for label in selected(expression) {
                 ensure!(
-                    known.contains(label) || OF_OTHERS.contains(&label),
+                    known.contains(label) || EXTERNAL_LABELS.contains(&label),
                     "{origin} selects by {label}, which none of {names:?} has"
                 );
             }
@@ -50,14 +50,14 @@ fn alerts_and_dashboards_ask_for_what_the_services_show() -> Result<()> {
     })
 }
 
-/// The name of a series and its labels, of a line of the exposition.
+/// Parses a line of the exposition format into the series name and its label names.
 fn series(line: &str) -> Option<(String, Vec<String>)> {
     let (series, _) = line.rsplit_once(' ').filter(|_| !line.starts_with('#'))?;
     let (name, labels) = series.split_once('{').unwrap_or((series, ""));
     Some((name.to_owned(), selected(&format!("{{{labels}")).into_iter().map(str::to_owned).collect()))
 }
 
-/// Every expression of the charts, with the file that it stands in.
+/// Every PromQL expression in the Helm charts, with the name of its file.
 fn expressions() -> Result<Vec<(String, String)>> {
     let charts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../helm");
     let mut found = Vec::new();
@@ -71,14 +71,17 @@ fn expressions() -> Result<Vec<(String, String)>> {
             let text = fs::read_to_string(&path)?;
             let origin = path.file_name().context("a file without a name")?.to_string_lossy().into_owned();
             if let Some(rule) = text.lines().find_map(|line| line.strip_prefix("expr: ")) {
-                // What the chart puts there selects the service.
+                // The chart replaces this placeholder with a selector for the service.
                 found.push((origin, rule.replace(" {{- .select -}} ", "job=\"orders\"")));
                 continue;
             }
             let dashboard: Value = serde_json::from_str(&text)?;
             let panels = dashboard["panels"].as_array().into_iter().flatten();
             for target in panels.flat_map(|panel| panel["targets"].as_array()).flatten() {
-                found.push((origin.clone(), target["expr"].as_str().context("a panel without a question")?.to_owned()));
+                found.push((
+                    origin.clone(),
+                    target["expr"].as_str().context("a panel without an expression")?.to_owned(),
+                ));
             }
         }
     }
@@ -94,7 +97,7 @@ fn words(expression: &str) -> Vec<&str> {
     expression.split(|character: char| !character.is_ascii_alphanumeric() && character != '_').collect()
 }
 
-/// The labels that stand before an `=` within braces.
+/// The label names in an expression's selectors.
 fn selected(expression: &str) -> Vec<&str> {
     let selectors = expression.split('{').skip(1).filter_map(|part| part.split('}').next());
     let conditions = selectors.flat_map(|selector| selector.split(['=', '~', '!']).map(str::trim_end));

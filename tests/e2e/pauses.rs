@@ -1,4 +1,4 @@
-//! A process that stands still, keeps its leases and its deliveries in hand, and one day goes on as if nothing had happened.
+//! A process is paused while it holds leases and in-flight deliveries, and later resumes unaware of the pause.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use anyhow::{Result, ensure};
 
 use crate::{run, shop};
 
-/// What a paused process had in hand is delivered to the other one after it.
+/// A paused process's in-flight messages are redelivered to the other replica after this time.
 const ACK_WAIT: Duration = Duration::from_secs(10);
 
 #[test]
-fn the_other_replica_takes_over_from_a_paused_one_which_does_no_harm_when_it_goes_on() -> Result<()> {
+fn a_paused_replica_is_taken_over_and_does_no_harm_when_it_resumes() -> Result<()> {
     run(async {
         let shop = shop("pauses").replicas(2).ack_wait(ACK_WAIT).start().await?;
         let workload = Workload::prepare(&shop).await?;
@@ -20,7 +20,7 @@ fn the_other_replica_takes_over_from_a_paused_one_which_does_no_harm_when_it_goe
         for service in Service::ALL {
             shop.replica(service).freeze().await?;
         }
-        // They end although one replica of each service has stopped in the middle of them, with leases and deliveries.
+        // The orders end, although one replica of each service is paused while it holds their leases and deliveries.
         let meanwhile = workload.place_many(&shop, 40, 8).await?;
         shop.end(&before).await?;
         shop.end(&meanwhile).await?;

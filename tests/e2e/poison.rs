@@ -1,4 +1,4 @@
-//! Messages that nobody can read, among good ones: each is kept with its reason, the others flow.
+//! Unreadable messages among valid ones are parked with their reasons, and other traffic continues.
 
 use acceptance::shop::{Forged, Shop, Workload};
 use anyhow::{Result, ensure};
@@ -6,23 +6,23 @@ use uuid::Uuid;
 
 use crate::{run, shop};
 
-/// The subject of a version that nobody knows yet.
+/// The subject of a future major version.
 const NEWER: &str = "evt.orders.order_cancelled.v2.*";
-/// Who hears `OrderCreated` and `OrderCancelled`.
+/// The subscribers of `OrderCreated` and `OrderCancelled`.
 const CREATED: [(&str, &str); 2] = [("payments", "charge-customer"), ("inventory", "note-order")];
 const CANCELLED: [(&str, &str); 2] = [("payments", "refund-cancelled-order"), ("inventory", "release-stock")];
 
-/// What is wrong with a message, who is to keep it, and for which reason.
+/// An invalid message, the subscribers that must park it, and the expected reason.
 type Case = (Forged, [(&'static str, &'static str); 2], &'static str);
 
-/// An id that no service can draw: its time lies decades back.
+/// An id that no service can generate, because its timestamp is decades old.
 fn id(number: u128) -> Uuid {
     Uuid::from_u128(0x0060_0000_0000_7000_8000_0000_0000_0000 + number)
 }
 
 fn cases() -> Vec<Case> {
-    let created = |n| Forged::fact(id(n), "orders", "order_created", 1, id(n), "{}");
-    let cancelled = |n, body: &str| Forged::fact(id(n), "orders", "order_cancelled", 1, id(n), body);
+    let created = |n| Forged::event(id(n), "orders", "order_created", 1, id(n), "{}");
+    let cancelled = |n, body: &str| Forged::event(id(n), "orders", "order_cancelled", 1, id(n), body);
     let reason = |n, reason: &str| format!(r#"{{"order_id":"{}","reason":{reason}}}"#, id(n));
     vec![
         (created(1).body(r#"{"order_id": mug}"#), CREATED, "malformed_json"),
@@ -46,7 +46,7 @@ fn cases() -> Vec<Case> {
         (cancelled(9, &reason(9, r#""\ud800""#)), CANCELLED, "lone_surrogate"),
         (cancelled(10, &reason(10, "7")), CANCELLED, "bad_body"),
         (
-            Forged::fact(id(11), "orders", "order_cancelled", 2, id(11), &reason(11, r#""customer""#)),
+            Forged::event(id(11), "orders", "order_cancelled", 2, id(11), &reason(11, r#""customer""#)),
             CANCELLED,
             "newer_version",
         ),
@@ -54,24 +54,24 @@ fn cases() -> Vec<Case> {
 }
 
 #[test]
-fn what_cannot_be_read_is_kept_with_its_reason_and_everything_else_flows() -> Result<()> {
+fn unreadable_messages_are_parked_and_block_nothing_else() -> Result<()> {
     run(async {
-        let shop = shop("poison").also_hear([NEWER]).env("MESH_NEWER_VERSION_WAIT_SECONDS", "1").start().await?;
+        let shop = shop("poison").extra_subjects([NEWER]).env("MESH_NEWER_VERSION_WAIT_SECONDS", "1").start().await?;
         let workload = Workload::prepare(&shop).await?;
         let mut placed = workload.place_each(&shop).await?;
-        for (forged, keepers, reason) in cases() {
-            let letters = keepers.map(|(service, subscriber)| (service, subscriber, reason));
+        for (forged, subscribers, reason) in cases() {
+            let letters = subscribers.map(|(service, subscriber)| (service, subscriber, reason));
             shop.poison(&forged, &letters).await?;
             placed.extend(workload.place_each(&shop).await?);
         }
         shop.end(&placed).await?;
-        a_reason_from_the_future_is_no_poison(&shop, &workload).await?;
+        an_unknown_cancellation_reason_is_accepted(&shop, &workload).await?;
         shop.finish().await
     })
 }
 
-/// The set of reasons is open: who only needs to know that an order was cancelled must not stumble over a new one.
-async fn a_reason_from_the_future_is_no_poison(shop: &Shop, workload: &Workload) -> Result<()> {
+/// The set of cancellation reasons is open: a subscriber that only needs to know of the cancellation must accept a new reason.
+async fn an_unknown_cancellation_reason_is_accepted(shop: &Shop, workload: &Workload) -> Result<()> {
     let placed = workload.place_each(shop).await?;
     shop.end(&placed).await?;
     let stream = shop.evidence().await?.stream;
@@ -81,5 +81,5 @@ async fn a_reason_from_the_future_is_no_poison(shop: &Shop, workload: &Workload)
     let order = cancelled.map(|placed| placed.order_id).unwrap_or_default();
     ensure!(!order.is_nil(), "no order was cancelled");
     let body = format!(r#"{{"order_id":"{order}","reason":"fraud_suspected"}}"#);
-    shop.poison(&Forged::fact(id(12), "orders", "order_cancelled", 1, order, &body), &[]).await
+    shop.poison(&Forged::event(id(12), "orders", "order_cancelled", 1, order, &body), &[]).await
 }

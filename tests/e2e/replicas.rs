@@ -1,4 +1,4 @@
-//! Two replicas of every service share its keys; one of each dies without a word, under load.
+//! Two replicas of every service share its keys, and one of each is killed under load.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,18 +11,18 @@ use uuid::Uuid;
 
 use crate::{run, shop};
 
-/// How soon another relay has everything that was in the hands of one that died.
+/// How soon another relay must hold all leases of a relay that died.
 const TAKE_OVER: Duration = Duration::from_secs(10);
-/// How long relays may take to share out anew, with one that has just started.
+/// How long relays may take to rebalance after one has started.
 const SHARE_LIMIT: Duration = Duration::from_secs(30);
-/// What a killed process had in hand comes back after it.
+/// A killed process's in-flight messages are redelivered after this time.
 pub(crate) const ACK_WAIT: Duration = Duration::from_secs(10);
-/// Groups of buckets of each service, and buckets of a group.
+/// The number of bucket groups per service, and the total number of buckets.
 const GROUPS: usize = 16;
 const BUCKETS: usize = 64;
 
 #[test]
-fn the_keys_of_a_killed_replica_are_taken_over_within_ten_seconds_and_order_holds_on_the_wire() -> Result<()> {
+fn a_killed_replicas_keys_are_taken_over_in_order_within_ten_seconds() -> Result<()> {
     run(async {
         let shop = shop("replicas").replicas(2).ack_wait(ACK_WAIT).start().await?;
         let workload = Workload::prepare(&shop).await?;
@@ -31,18 +31,18 @@ fn the_keys_of_a_killed_replica_are_taken_over_within_ten_seconds_and_order_hold
         shop.under_load(&workload, faults).await?;
         let stream = shop.evidence().await?.stream;
         for service in Service::ALL {
-            let said = stream.iter().filter(|fact| fact.service() == service.name());
+            let published = stream.iter().filter(|event| event.service() == service.name());
             let bucket = |subject: &str| subject.rsplit('.').next()?.parse::<usize>().ok();
             let groups: BTreeSet<usize> =
-                said.filter_map(|fact| bucket(&fact.subject)).map(|bucket| bucket * GROUPS / BUCKETS).collect();
-            ensure!(groups.len() == GROUPS, "{service} spoke from the groups {groups:?} only");
+                published.filter_map(|event| bucket(&event.subject)).map(|bucket| bucket * GROUPS / BUCKETS).collect();
+            ensure!(groups.len() == GROUPS, "{service} published from the groups {groups:?} only");
         }
-        // The versions of each key are 1, 2, 3 in stream order, by the check `sequence`.
+        // The check `sequence` verifies that each key's versions are 1, 2, 3 in stream order.
         shop.finish().await
     })
 }
 
-/// Who holds how many groups of a service, by lease.
+/// The lease holders of a service: owner, label, and number of groups.
 pub(crate) async fn holders(shop: &Shop, service: Service) -> Result<Vec<(Uuid, String, usize)>> {
     let rows = shop.servers().leases(service).await?;
     Ok(rows.into_iter().map(|(owner, label, groups)| (owner, label, usize::try_from(groups).unwrap_or(0))).collect())
@@ -59,7 +59,7 @@ pub(crate) async fn shared(shop: &Shop, service: Service) -> Result<()> {
     Ok(())
 }
 
-/// Kills the first replica; whatever it held is in other hands in time, and in the end shared again.
+/// Kills the first replica. Checks that its groups are taken over in time, and finally rebalanced.
 pub(crate) async fn taken_over(shop: &Shop, service: Service) -> Result<()> {
     let replica = shop.replica(service);
     let pid = format!(" pid {}", replica.process().await?.pid());

@@ -1,4 +1,4 @@
-//! A database goes back in time, and nobody has to do anything.
+//! A database loses commits through a failover or a restore, and its service recovers automatically.
 
 use acceptance::shop::{End, Flow, Service, Shop, Workload};
 use anyhow::{Result, ensure};
@@ -8,11 +8,11 @@ use crate::kills::HIT_LIMIT;
 use crate::mail_letters::meshctl;
 use crate::{run, shop};
 
-/// Orders that are placed at a time, as many of each flow.
+/// The number of orders placed at a time, divided equally among the flows.
 const WAVE: usize = 12;
 
 #[test]
-fn a_replica_that_lags_is_promoted_under_load_and_every_order_ends_once() -> Result<()> {
+fn every_order_ends_once_after_failover_to_a_lagging_replica() -> Result<()> {
     run(async {
         let shop = shop("failover").own_postgres().start().await?;
         let workload = Workload::prepare(&shop).await?;
@@ -33,7 +33,7 @@ fn a_replica_that_lags_is_promoted_under_load_and_every_order_ends_once() -> Res
 }
 
 #[test]
-fn a_database_from_a_backup_catches_up_with_the_stream_and_charges_nobody_twice() -> Result<()> {
+fn a_restored_database_catches_up_without_double_charges() -> Result<()> {
     run(async {
         let shop = shop("restore").start().await?;
         let workload = Workload::prepare(&shop).await?;
@@ -43,12 +43,12 @@ fn a_database_from_a_backup_catches_up_with_the_stream_and_charges_nobody_twice(
         shop.quiet().await?;
         ensure!(shop.metric(Service::Payments, "database_rolled_back").await? == 0);
 
-        go_back(&shop, Service::Payments).await?;
+        restore_backup(&shop, Service::Payments).await?;
         shop.replica(Service::Payments).up();
         shop.end(&[workload.place(&shop, Flow::OutOfStock).await?]).await?;
 
         ensure!(shop.metric(Service::Payments, "database_rolled_back").await? == 1);
-        // What `doctor` shows of a service.
+        // The status that `meshctl doctor` displays.
         let status = shop.nats().admin().await?.request("mesh.ctl.payments.status", "".into()).await?;
         let status = String::from_utf8_lossy(&status.payload);
         ensure!(status.contains("the database went back in time"), "{status}");
@@ -57,7 +57,7 @@ fn a_database_from_a_backup_catches_up_with_the_stream_and_charges_nobody_twice(
 }
 
 #[test]
-fn redone_orders_keep_their_times_and_their_deadlines() -> Result<()> {
+fn recovered_orders_keep_their_timestamps_and_deadlines() -> Result<()> {
     const DEADLINES: &str = "select sum(floor(extract(epoch from deadline_at) * 1000))::bigint from flow_state";
     run(async {
         let shop = shop("restore-times").start().await?;
@@ -77,7 +77,7 @@ fn redone_orders_keep_their_times_and_their_deadlines() -> Result<()> {
         };
         let before = read().await?;
 
-        go_back(&shop, Service::Orders).await?;
+        restore_backup(&shop, Service::Orders).await?;
         shop.replica(Service::Orders).up();
         let recovering = "select count(*) from mesh.history where recovered_at is null";
         shop.servers().until_none(Service::Orders, "the recovery", recovering, HIT_LIMIT).await?;
@@ -88,9 +88,9 @@ fn redone_orders_keep_their_times_and_their_deadlines() -> Result<()> {
     })
 }
 
-/// The consumer is made anew, as at another site.
+/// The durable consumer is recreated, as it would be at another site.
 #[test]
-fn orders_that_are_open_in_a_backup_end_again_as_they_did_and_not_by_their_deadlines() -> Result<()> {
+fn open_orders_in_a_backup_end_as_before_instead_of_timing_out() -> Result<()> {
     run(async {
         let shop = shop("restore-orders").start().await?;
         let workload = Workload::prepare(&shop).await?;
@@ -106,12 +106,12 @@ fn orders_that_are_open_in_a_backup_end_again_as_they_did_and_not_by_their_deadl
         shop.end(&placed).await?;
         shop.quiet().await?;
 
-        go_back(&shop, Service::Orders).await?;
+        restore_backup(&shop, Service::Orders).await?;
         let answer = shop.nats().admin().await?.request("$JS.API.CONSUMER.DELETE.EVT.orders", "".into()).await?;
         ensure!(serde_json::from_slice::<Value>(&answer.payload)?["success"] == true, "{answer:?}");
         meshctl(&shop, &["streams", "apply"]).await?;
         let servers = shop.servers();
-        // As in a backup that is older than the deadlines, which are an hour long in this shop.
+        // Simulate a backup that is older than the deadlines, which are one hour in this shop.
         let age = "update flow_state set deadline_at = deadline_at - interval '1 day' where stage = 'open'";
         servers.execute(Service::Orders, age.to_owned()).await?;
         let overdue = "select count(*) from flow_state where stage = 'open' and deadline_at <= now()";
@@ -125,7 +125,7 @@ fn orders_that_are_open_in_a_backup_end_again_as_they_did_and_not_by_their_deadl
     })
 }
 
-/// Copies the database of a service, which is down meanwhile.
+/// Stops a service, copies its database, and starts the service again.
 async fn back_up(shop: &Shop, service: Service) -> Result<()> {
     let replica = shop.replica(service);
     replica.down().await?;
@@ -134,8 +134,8 @@ async fn back_up(shop: &Shop, service: Service) -> Result<()> {
     replica.ready().await
 }
 
-/// Stops a service, and puts the copy in the place of its database.
-async fn go_back(shop: &Shop, service: Service) -> Result<()> {
+/// Stops a service, and replaces its database with the copy.
+async fn restore_backup(shop: &Shop, service: Service) -> Result<()> {
     shop.replica(service).down().await?;
     let postgres = shop.servers().postgres(service)?;
     postgres.execute(&format!("drop database {service} with (force)")).await?;

@@ -1,5 +1,4 @@
-//! What is past its retention is removed, and the process that removes it dies in the middle: the rest goes later, and what
-//! is young stays.
+//! The janitor is killed while it deletes expired rows. The remaining ones are deleted later, and recent rows stay.
 
 use std::time::Duration;
 
@@ -11,29 +10,30 @@ use serde_json::json;
 use crate::kills::{DELETE, wait_for_death};
 use crate::{run, shop};
 
-/// Replies past their retention: more than one statement removes, in each service.
+/// The number of expired replies in each service: more than one statement deletes.
 const OLD: i64 = 2_500;
-/// Their age: past the retention that is set here and within the default, so that they stay if the setting is ignored.
+/// Their age: beyond the retention set here but within the default, so that they stay if the setting is ignored.
 const OLD_DAYS: u32 = 2;
 const COUNT_OLD: &str = "select count(*) from mesh.idempotency where created_at < now() - interval '1 day'";
 const COUNT_YOUNG: &str = "select count(*) from mesh.idempotency where created_at >= now() - interval '1 day'";
 const HELD: &str = "select count(*) from mesh.task_lease where task = 'janitor' and expires_at > clock_timestamp()";
-/// The first statement removes published facts, of which none is old; the second removes replies.
+/// The fail-point hit to act on. The first statement deletes published events, none of which has expired; the second deletes
+/// replies.
 const HIT: u32 = 2;
-/// How long the lease of a killed process is in the way of the next, and how long that takes to begin.
-const PATIENCE: Duration = Duration::from_secs(40);
+/// How long a killed process's lease may block its successor, plus the time that the successor takes to start.
+const CLEANUP_LIMIT: Duration = Duration::from_secs(40);
 
 #[test]
-fn a_kill_in_the_middle_of_a_deletion_leaves_the_rest_for_later_and_everything_young() -> Result<()> {
+fn a_killed_cleanup_finishes_later_and_keeps_recent_rows() -> Result<()> {
     run(async {
         let shop = shop("retention").env("MESH_IDEMPOTENCY_RETENTION_DAYS", "1").start().await?;
         let workload = Workload::prepare(&shop).await?;
         shop.end(&workload.place_many(&shop, 20, 4).await?).await?;
         let requests = young(&shop).await?;
         let first = answers(&shop, &requests).await?;
-        try_join_all(Service::ALL.map(|service| struck(&shop, service))).await?;
+        try_join_all(Service::ALL.map(|service| kill_during_cleanup(&shop, service))).await?;
         shop.end(&workload.place_each(&shop).await?).await?;
-        // The janitor removes at the start of a process, once nobody else has the task.
+        // The janitor runs when a process starts, once no other process holds the task's lease.
         try_join_all(Service::ALL.map(|service| removed(&shop, service))).await?;
         let again = answers(&shop, &requests).await?;
         for (first, again) in first.iter().zip(&again) {
@@ -43,7 +43,7 @@ fn a_kill_in_the_middle_of_a_deletion_leaves_the_rest_for_later_and_everything_y
     })
 }
 
-/// A request of each service whose reply is to be remembered.
+/// One request per service whose stored reply must survive the cleanup.
 async fn young(shop: &Shop) -> Result<[Request; 3]> {
     let (customer, mug) = (shop.customer("EUR", 10_000).await?, shop.stocked(5).await?);
     let deposit = Request::new(Service::Payments, Method::POST, format!("/accounts/{customer}/deposits"));
@@ -66,7 +66,7 @@ async fn answers(shop: &Shop, requests: &[Request; 3]) -> Result<[Reply; 3]> {
     Ok(replies)
 }
 
-/// Gives a service more to remove than one statement takes, and begins again with this fault after the first.
+/// Gives a service more expired rows than one statement deletes, and restarts it armed to fail after deleting the first of them.
 async fn armed(shop: &Shop, service: Service, action: &str) -> Result<()> {
     let replica = shop.replica(service);
     replica.down().await?;
@@ -76,7 +76,7 @@ async fn armed(shop: &Shop, service: Service, action: &str) -> Result<()> {
     Ok(())
 }
 
-async fn struck(shop: &Shop, service: Service) -> Result<()> {
+async fn kill_during_cleanup(shop: &Shop, service: Service) -> Result<()> {
     let replica = shop.replica(service);
     armed(shop, service, "kill").await?;
     wait_for_death(replica, DELETE).await?;
@@ -86,7 +86,7 @@ async fn struck(shop: &Shop, service: Service) -> Result<()> {
 }
 
 #[test]
-fn a_process_that_lost_the_task_while_it_stood_still_removes_nothing_more() -> Result<()> {
+fn a_janitor_that_lost_its_lease_while_paused_stops_deleting() -> Result<()> {
     run(async {
         let shop = shop("retention-paused").env("MESH_IDEMPOTENCY_RETENTION_DAYS", "1").start().await?;
         let workload = Workload::prepare(&shop).await?;
@@ -98,10 +98,10 @@ fn a_process_that_lost_the_task_while_it_stood_still_removes_nothing_more() -> R
             0 < left && left < OLD,
             "{left} of {OLD} old replies are left by a process that stopped between two deletions"
         );
-        // The task is not its own any more.
+        // Take the task's lease away from the paused process.
         shop.servers().execute(orders, "delete from mesh.task_lease where task = 'janitor'".to_owned()).await?;
         shop.replica(orders).thaw().await?;
-        // It goes on with everything else.
+        // The process continues with all its other work.
         shop.end(&workload.place_each(&shop).await?).await?;
         let now = shop.servers().count(orders, COUNT_OLD).await?;
         ensure!(now == left, "{left} old replies were left to another replica, {now} are there");
@@ -114,10 +114,10 @@ fn a_process_that_lost_the_task_while_it_stood_still_removes_nothing_more() -> R
 
 async fn removed(shop: &Shop, service: Service) -> Result<()> {
     let young = shop.servers().count(service, COUNT_YOUNG).await?;
-    shop.servers().until_none(service, "leases of the janitor", HELD, PATIENCE).await?;
+    shop.servers().until_none(service, "leases of the janitor", HELD, CLEANUP_LIMIT).await?;
     let status = shop.replica(service).term().await?;
     ensure!(status.success(), "{service} ended with {status}");
-    shop.servers().until_none(service, "old replies", COUNT_OLD, PATIENCE).await?;
+    shop.servers().until_none(service, "old replies", COUNT_OLD, CLEANUP_LIMIT).await?;
     shop.replica(service).ready().await?;
     let left = shop.servers().count(service, COUNT_YOUNG).await?;
     ensure!(left == young, "{service} had {young} young replies and has {left}");

@@ -1,4 +1,4 @@
-//! What operators do while customers order: another release, other keys and certificates, other nats-servers.
+//! Rollouts under load: new releases, rotated keys and certificates, and replaced nats-servers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,18 +13,19 @@ use testkit::{Nats, NatsOptions, wait};
 
 use crate::{run, shop};
 
-/// How long a service may take to come back to a server that has cut it off.
+/// How long a service may take to reconnect after a server has disconnected it.
 const RETURN_LIMIT: Duration = Duration::from_secs(60);
 
-/// How long a nats-server that goes away leaves its clients alone. Who has left within the limit has left by itself.
+/// How long a nats-server in lame duck mode waits before it disconnects clients. A client that leaves within `LEAVE_LIMIT` has
+/// therefore left voluntarily.
 const NATS_GRACE: &str = "60s";
 const LEAVE_LIMIT: Duration = Duration::from_secs(40);
 
-/// Ends the sessions of a role that have shown one of these certificates.
+/// Terminates a role's sessions that presented one of these certificates.
 const END_SESSIONS: &str = "select pg_terminate_backend(pid) from pg_stat_ssl join pg_stat_activity using (pid)
      where usename = $1 and client_serial::text = any($2)";
 
-/// Of the two pools of a service, for its work and for its relay, how many have a session with another certificate than those.
+/// Counts how many of a service's two pools, for its work and for its relay, have a session with a certificate other than these.
 const POOLS_RENEWED: &str = "select count(distinct application_name) from pg_stat_ssl join pg_stat_activity using (pid)
      where usename = $1 and client_serial::text <> all($2)";
 
@@ -38,7 +39,7 @@ fn an_upgrade_a_rollback_and_an_upgrade_again_lose_and_repeat_nothing() -> Resul
                 for replica in shop.replicas(Service::Orders) {
                     replica.roll_to(release).await?;
                 }
-                // Each release has something to say in its own revision.
+                // Make each release publish a cancellation in its own revision.
                 let declined = workload.place(&shop, Flow::Declined).await?;
                 shop.end(&[declined]).await?;
             }
@@ -46,15 +47,19 @@ fn an_upgrade_a_rollback_and_an_upgrade_again_lose_and_repeat_nothing() -> Resul
         };
         shop.under_load(&workload, rollouts).await?;
 
-        // What the newer release wrote has outlived the older one.
+        // The newer release's data has survived the rollback to the older one.
         let noted = shop.servers().count(Service::Orders, "select count(*) from orders where cancelled_by is not null");
         let noted = usize::try_from(noted.await?)?;
         let stream = shop.stream().await?;
         let cancelled = |revision: &str| {
             let schema = format!("urn:mesh:schema:orders.order_cancelled:1:{revision}");
-            stream.iter().filter(|fact| fact.header("ce-dataschema") == Some(schema.as_str())).count()
+            stream.iter().filter(|event| event.header("ce-dataschema") == Some(schema.as_str())).count()
         };
-        ensure!(noted >= 2 && cancelled("2") == noted, "{noted} rows and {} facts say who cancelled", cancelled("2"));
+        ensure!(
+            noted >= 2 && cancelled("2") == noted,
+            "{noted} rows and {} events have `cancelled_by`",
+            cancelled("2")
+        );
         ensure!(cancelled("1") > 0, "the older release has cancelled nothing");
         shop.finish().await
     })
@@ -72,12 +77,12 @@ fn nats_servers_are_replaced_one_by_one_under_load() -> Result<()> {
             for node in cluster.nodes() {
                 node.retire();
                 wait::until("a nats-server that every service has left", LEAVE_LIMIT, || are_gone(node)).await?;
-                // It has nobody to wait for, and would.
+                // No client is left, but the server would still wait for its grace period.
                 node.process().interrupt();
                 node.process().wait_exit(RETURN_LIMIT).await?;
                 node.restart().await?;
                 cluster.ready().await?;
-                // What the readiness of the official chart waits for: its copies of the streams are current.
+                // Wait for the official chart's readiness condition: the node's stream replicas are current.
                 wait::until("a nats-server with current streams", RETURN_LIMIT, || async {
                     let health = node.monitor("/healthz").await.map_err(|error| error.to_string())?;
                     if health["status"] == "ok" { Ok(()) } else { Err(health.to_string()) }
@@ -92,10 +97,10 @@ fn nats_servers_are_replaced_one_by_one_under_load() -> Result<()> {
     })
 }
 
-/// Whether no service is connected to a nats-server.
+/// Succeeds if no service is connected to this nats-server.
 async fn are_gone(node: &Nats) -> Result<(), String> {
     if !node.process().is_running() {
-        // Nobody was connected to it at all.
+        // The server has already exited, because it had no clients.
         return Ok(());
     }
     let state = node.monitor("/connz").await.map_err(|error| error.to_string())?;
@@ -112,9 +117,9 @@ fn keys_and_certificates_are_replaced_under_load_without_a_restart() -> Result<(
         let workload = Workload::prepare(&shop).await?;
         let pids = shop.pids().await?;
         let rotation = async {
-            replace_what_nats_is_shown(&shop).await?;
+            rotate_nats_credentials(&shop).await?;
             for service in Service::ALL {
-                replace_what_a_database_is_shown(&shop, service).await?;
+                rotate_database_certificate(&shop, service).await?;
             }
             Ok(())
         };
@@ -124,8 +129,8 @@ fn keys_and_certificates_are_replaced_under_load_without_a_restart() -> Result<(
     })
 }
 
-/// In the order of `docs/security.md`: the server learns the new keys, the services get them, the server forgets the old ones.
-async fn replace_what_nats_is_shown(shop: &Shop) -> Result<()> {
+/// Rotates in the order of `docs/security.md`: add the new keys to the server, give them to the services, remove the old keys.
+async fn rotate_nats_credentials(shop: &Shop) -> Result<()> {
     let nats = shop.nats();
     let authority = nats.tls_files().context("a server without TLS")?;
     let before = shown(shop).await?;
@@ -161,7 +166,7 @@ async fn replace_what_nats_is_shown(shop: &Shop) -> Result<()> {
     Ok(())
 }
 
-/// The connections of NATS: who it is by its own word, by its key, and by its certificate.
+/// The name, key and certificate of each NATS connection.
 async fn shown(shop: &Shop) -> Result<Vec<(String, String, String)>> {
     let state = shop.nats().monitor("/connz?auth=true").await?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -172,7 +177,7 @@ async fn shown(shop: &Shop) -> Result<Vec<(String, String, String)>> {
     Ok(state["connections"].as_array().into_iter().flatten().map(connection).collect())
 }
 
-async fn replace_what_a_database_is_shown(shop: &Shop, service: Service) -> Result<()> {
+async fn rotate_database_certificate(shop: &Shop, service: Service) -> Result<()> {
     let authority = shop.servers().postgres(service)?.tls_files().context("a server without TLS")?;
     let mut database = PgConnection::connect(&shop.servers().superuser_url(service)).await?;
     let before = serials(&mut database, service).await?;
@@ -182,7 +187,7 @@ async fn replace_what_a_database_is_shown(shop: &Shop, service: Service) -> Resu
     let database = tokio::sync::Mutex::new(database);
     wait::until(&format!("{service} with its new certificate"), RETURN_LIMIT, || async {
         let mut database = database.lock().await;
-        // A session that was being opened meanwhile may have read the old files, so this is done until none is left.
+        // A session that was opening during the rotation may have read the old files, so repeat until none is left.
         let ended = sqlx::query(END_SESSIONS).bind(service.name()).bind(&old).execute(&mut *database).await;
         ended.map_err(|error| error.to_string())?;
         let now = serials(&mut database, service).await.map_err(|error| error.to_string())?;
@@ -194,7 +199,7 @@ async fn replace_what_a_database_is_shown(shop: &Shop, service: Service) -> Resu
     Ok(())
 }
 
-/// The serial numbers of the certificates that the sessions of a service have shown.
+/// The serial numbers of the certificates that a service's sessions presented.
 async fn serials(database: &mut PgConnection, service: Service) -> sqlx::Result<BTreeSet<String>> {
     let shown = "select client_serial::text from pg_stat_ssl join pg_stat_activity using (pid)
                  where usename = $1 and client_serial is not null";

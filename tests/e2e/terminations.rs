@@ -1,4 +1,4 @@
-//! SIGTERM under load: a deployment is not an incident.
+//! Graceful shutdowns and rolling restarts under load lose and repeat nothing.
 
 use acceptance::shop::{Replica, Service, Shop, Workload};
 use anyhow::{Context, Result, ensure};
@@ -9,7 +9,7 @@ use crate::{run, shop};
 /// How often each of the two processes of every service is replaced: twenty restarts of each service.
 const ROUNDS: usize = 10;
 
-/// Asks one process to finish; it must do so by itself, in its drain time.
+/// Sends SIGTERM to a process, which must exit successfully within its drain time. Waits until its successor is ready.
 pub(crate) async fn replace(replica: &Replica) -> Result<()> {
     let status = replica.term().await?;
     ensure!(status.success(), "{} ended with {status}: {}", replica.name(), replica.log_tail(20));
@@ -17,7 +17,7 @@ pub(crate) async fn replace(replica: &Replica) -> Result<()> {
 }
 
 #[test]
-fn every_service_finishes_under_load_and_loses_and_repeats_nothing() -> Result<()> {
+fn a_graceful_shutdown_under_load_loses_and_repeats_nothing() -> Result<()> {
     run(async {
         let shop = shop("terminations").start().await?;
         let workload = Workload::prepare(&shop).await?;
@@ -41,7 +41,7 @@ fn twenty_rolling_restarts_of_two_replicas_lose_and_repeat_nothing() -> Result<(
     })
 }
 
-/// Replaces the replicas of a service one after the other, so that one of them always runs, again and again.
+/// Repeatedly restarts a service's replicas one at a time, so that one of them is always running.
 async fn roll(shop: &Shop, service: Service) -> Result<()> {
     for _ in 0..ROUNDS {
         for replica in shop.replicas(service) {

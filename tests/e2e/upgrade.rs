@@ -31,7 +31,7 @@ const CLIENTS: &str = "clients.json";
 /// The first release, from before installed declarations, the observer, captures and `mesh.toml`.
 const WITHOUT_TOOLS: &str = "b4f7d95";
 
-/// What the clients and the mail server knew when the release stopped.
+/// The state of the clients and the mail server when the release stopped.
 #[derive(Serialize, Deserialize)]
 struct Clients {
     record: Record,

@@ -1,8 +1,8 @@
-//! Every way in which one order can go, exhaustively: the three services' decisions on a bus in memory that delivers in
-//! any order, tells facts again under new ids, and lets the customer and the deadline cancel at any moment.
+//! Explores every possible history of one order. The three services' decisions run on an in-memory bus that delivers in any
+//! order, repeats events under new ids, and lets the customer and the deadline cancel at any moment.
 //!
-//! It runs the same pure tables that the services run; only what their stores do is played here. Real processes, brokers
-//! and faults are the business of the other suites: they can show that something goes wrong, this one that nothing can.
+//! The model runs the same pure decision tables as the services, and simulates only their stores. Other suites use real
+//! processes, brokers and faults: they can find a bug, while this one shows that the tables have none.
 
 #![expect(clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -10,9 +10,9 @@ mod world;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
-use world::{Fact, Resources, Step, World};
+use world::{Event, Resources, Step, World};
 
-/// Visits every world that can be reached, and returns those in which nothing is left to deliver.
+/// Visits every reachable state, and returns those in which nothing is left to deliver.
 fn explore(resources: Resources) -> Vec<World> {
     let first = World::with_a_placed_order(resources);
     let mut seen = HashSet::from([format!("{first:?}")]);
@@ -34,13 +34,13 @@ fn explore(resources: Resources) -> Vec<World> {
     quiet
 }
 
-/// How often each set of facts was the whole story.
-fn stories(quiet: &[World]) -> BTreeMap<Vec<Fact>, usize> {
-    let mut stories = BTreeMap::new();
+/// Counts the final states by their set of published events.
+fn event_sets(quiet: &[World]) -> BTreeMap<Vec<Event>, usize> {
+    let mut event_sets = BTreeMap::new();
     for world in quiet {
-        *stories.entry(world.said().collect()).or_default() += 1;
+        *event_sets.entry(world.published().collect()).or_default() += 1;
     }
-    stories
+    event_sets
 }
 
 #[test]
@@ -54,13 +54,13 @@ fn every_interleaving_ends_legally_with_money_and_stock_conserved() {
 }
 
 #[test]
-fn every_story_that_is_told_of_an_order_can_happen_and_no_other() {
-    use Fact::{
+fn exactly_the_expected_event_sets_are_reachable() {
+    use Event::{
         InventoryFailed as Failed, InventoryReleased as Released, InventoryReserved as Reserved,
         OrderCancelled as Cancelled, OrderConfirmed as Confirmed, OrderCreated as Created, PaymentDeclined as Declined,
         PaymentProcessed as Paid, RefundIssued as Refunded,
     };
-    let cases: [(Resources, Vec<Vec<Fact>>); 3] = [
+    let cases: [(Resources, Vec<Vec<Event>>); 3] = [
         (
             Resources { funds: true, stock: true },
             vec![
@@ -78,21 +78,21 @@ fn every_story_that_is_told_of_an_order_can_happen_and_no_other() {
         (Resources { funds: false, stock: true }, vec![vec![Created, Cancelled, Declined]]),
     ];
     for (resources, expected) in cases {
-        let mut expected: Vec<Vec<Fact>> = expected
+        let mut expected: Vec<Vec<Event>> = expected
             .into_iter()
-            .map(|mut story| {
-                story.sort_unstable();
-                story
+            .map(|mut set| {
+                set.sort_unstable();
+                set
             })
             .collect();
         expected.sort_unstable();
-        let told: Vec<Vec<Fact>> = stories(&explore(resources)).into_keys().collect();
-        assert_eq!(told, expected, "{resources:?}");
+        let reached: Vec<Vec<Event>> = event_sets(&explore(resources)).into_keys().collect();
+        assert_eq!(reached, expected, "{resources:?}");
     }
 }
 
 #[test]
-fn without_a_cancellation_the_resources_alone_decide_the_end() {
+fn without_a_cancellation_funds_and_stock_decide_the_outcome() {
     for funds in [true, false] {
         for stock in [true, false] {
             let mut world = World::with_a_placed_order(Resources { funds, stock });
@@ -100,7 +100,7 @@ fn without_a_cancellation_the_resources_alone_decide_the_end() {
                 world = world.after(step);
             }
             world.check_end();
-            assert_eq!(world.said().any(|fact| fact == Fact::OrderConfirmed), funds && stock);
+            assert_eq!(world.published().any(|event| event == Event::OrderConfirmed), funds && stock);
         }
     }
 }

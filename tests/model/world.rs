@@ -1,4 +1,4 @@
-//! One order, the three services that know of it, and the facts under way between them.
+//! The model's state: one order, its state in the three services, and the events in flight between them.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ const FUNDS: i64 = 5_000;
 const TOTAL: i64 = 1_999;
 const PIECES: u32 = 3;
 
-/// What the customer and the shop have.
+/// The customer's funds and the shop's stock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Resources {
     /// The account covers the order.
@@ -21,9 +21,9 @@ pub(crate) struct Resources {
     pub(crate) stock: bool,
 }
 
-/// A fact of the flow. Each is said at most once: saying one again fails the exploration.
+/// An event of the flow. Each is published at most once; a second publish fails the exploration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Fact {
+pub(crate) enum Event {
     OrderCreated,
     OrderConfirmed,
     OrderCancelled,
@@ -35,7 +35,7 @@ pub(crate) enum Fact {
     InventoryReleased,
 }
 
-/// Who hears.
+/// A service that consumes events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Service {
     Orders,
@@ -46,10 +46,10 @@ pub(crate) enum Service {
 /// Something that can happen next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// A service hears a fact for the first time.
-    Deliver(Fact, Service),
-    /// A service hears a fact that it knows, under an id that its inbox does not know.
-    TellAgain(Fact, Service),
+    /// A service receives an event for the first time.
+    Deliver(Event, Service),
+    /// A service receives an event again under a new id, so that its inbox cannot deduplicate it.
+    DeliverAgain(Event, Service),
     CustomerCancels,
     DeadlinePasses,
 }
@@ -62,13 +62,13 @@ pub(crate) struct World {
     reservation: Option<Reservation>,
     balance: i64,
     reserved: u32,
-    said: BTreeSet<Fact>,
-    heard: BTreeSet<(Fact, Service)>,
+    published: BTreeSet<Event>,
+    delivered: BTreeSet<(Event, Service)>,
 }
 
-impl Fact {
-    /// Who subscribes, as in the catalogue.
-    fn audience(self) -> &'static [Service] {
+impl Event {
+    /// The services that subscribe to this event, as in the catalogue.
+    fn subscribers(self) -> &'static [Service] {
         match self {
             Self::OrderCreated | Self::OrderCancelled => &[Service::Payments, Service::Inventory],
             Self::PaymentProcessed => &[Service::Inventory],
@@ -88,42 +88,43 @@ impl World {
             reservation: None,
             balance: if resources.funds { FUNDS } else { TOTAL - 1 },
             reserved: 0,
-            said: BTreeSet::from([Fact::OrderCreated]),
-            heard: BTreeSet::new(),
+            published: BTreeSet::from([Event::OrderCreated]),
+            delivered: BTreeSet::new(),
         }
     }
 
-    pub(crate) fn said(&self) -> impl Iterator<Item = Fact> {
-        self.said.iter().copied()
+    pub(crate) fn published(&self) -> impl Iterator<Item = Event> {
+        self.published.iter().copied()
     }
 
-    /// Whether every fact has reached everyone that hears it.
+    /// Whether every event has reached all its subscribers.
     pub(crate) fn is_quiet(&self) -> bool {
         !self.steps().iter().any(|step| matches!(step, Step::Deliver(..)))
     }
 
     pub(crate) fn steps(&self) -> Vec<Step> {
-        let deliveries = self.said.iter().flat_map(|&fact| fact.audience().iter().map(move |&service| (fact, service)));
-        let told = deliveries.map(|(fact, service)| match self.heard.contains(&(fact, service)) {
-            true => Step::TellAgain(fact, service),
-            false => Step::Deliver(fact, service),
+        let deliveries =
+            self.published.iter().flat_map(|&event| event.subscribers().iter().map(move |&service| (event, service)));
+        let steps = deliveries.map(|(event, service)| match self.delivered.contains(&(event, service)) {
+            true => Step::DeliverAgain(event, service),
+            false => Step::Deliver(event, service),
         });
-        told.chain([Step::CustomerCancels, Step::DeadlinePasses]).collect()
+        steps.chain([Step::CustomerCancels, Step::DeadlinePasses]).collect()
     }
 
     pub(crate) fn after(&self, step: Step) -> Self {
         let mut next = self.clone();
         match step {
-            Step::Deliver(fact, service) => {
-                next.heard.insert((fact, service));
-                next.hear(fact, service);
+            Step::Deliver(event, service) => {
+                next.delivered.insert((event, service));
+                next.deliver(event, service);
             }
-            Step::TellAgain(fact, service) => {
-                next.hear(fact, service);
+            Step::DeliverAgain(event, service) => {
+                next.deliver(event, service);
                 assert_eq!(
                     format!("{next:?}"),
                     format!("{self:?}"),
-                    "{fact:?} told again to {service:?} changed something"
+                    "{event:?} delivered again to {service:?} changed something"
                 );
             }
             Step::CustomerCancels => next.act_on_order(ordering::Input::CustomerCancel),
@@ -132,18 +133,18 @@ impl World {
         next
     }
 
-    fn hear(&mut self, fact: Fact, service: Service) {
-        match (service, fact) {
-            (Service::Orders, Fact::InventoryReserved) => self.act_on_order(ordering::Input::InventoryReserved),
-            (Service::Orders, Fact::PaymentDeclined) => self.act_on_order(ordering::Input::PaymentDeclined),
-            (Service::Orders, Fact::RefundIssued) => self.act_on_order(ordering::Input::RefundIssued),
-            (Service::Payments, Fact::OrderCreated) => self.act_on_payment(paying::Input::OrderCreated(bill())),
-            (Service::Payments, Fact::InventoryFailed) => self.act_on_payment(paying::Input::InventoryFailed),
-            (Service::Payments, Fact::OrderCancelled) => self.act_on_payment(paying::Input::OrderCancelled),
-            (Service::Inventory, Fact::OrderCreated) => self.act_on_stock(&stocking::Input::OrderCreated(demand())),
-            (Service::Inventory, Fact::PaymentProcessed) => self.act_on_stock(&stocking::Input::PaymentProcessed),
-            (Service::Inventory, Fact::OrderCancelled) => self.act_on_stock(&stocking::Input::OrderCancelled),
-            deaf => panic!("nobody subscribes: {deaf:?}"),
+    fn deliver(&mut self, event: Event, service: Service) {
+        match (service, event) {
+            (Service::Orders, Event::InventoryReserved) => self.act_on_order(ordering::Input::InventoryReserved),
+            (Service::Orders, Event::PaymentDeclined) => self.act_on_order(ordering::Input::PaymentDeclined),
+            (Service::Orders, Event::RefundIssued) => self.act_on_order(ordering::Input::RefundIssued),
+            (Service::Payments, Event::OrderCreated) => self.act_on_payment(paying::Input::OrderCreated(bill())),
+            (Service::Payments, Event::InventoryFailed) => self.act_on_payment(paying::Input::InventoryFailed),
+            (Service::Payments, Event::OrderCancelled) => self.act_on_payment(paying::Input::OrderCancelled),
+            (Service::Inventory, Event::OrderCreated) => self.act_on_stock(&stocking::Input::OrderCreated(demand())),
+            (Service::Inventory, Event::PaymentProcessed) => self.act_on_stock(&stocking::Input::PaymentProcessed),
+            (Service::Inventory, Event::OrderCancelled) => self.act_on_stock(&stocking::Input::OrderCancelled),
+            unsubscribed => panic!("no such subscription: {unsubscribed:?}"),
         }
     }
 
@@ -151,11 +152,11 @@ impl World {
         match ordering::on(Some(&self.order), input) {
             ordering::Decision::Confirm => {
                 self.order = Status::Confirmed;
-                self.say(Fact::OrderConfirmed);
+                self.publish(Event::OrderConfirmed);
             }
             ordering::Decision::Cancel(reason) => {
                 self.order = Status::Cancelled(reason);
-                self.say(Fact::OrderCancelled);
+                self.publish(Event::OrderCancelled);
             }
             ordering::Decision::Keep(kept) => assert_ne!(kept, ordering::Kept::ContradictsConfirmed, "{self:?}"),
             ordering::Decision::Unknown => panic!("the order is there from the start"),
@@ -167,16 +168,16 @@ impl World {
             paying::Decision::Charge(bill) if self.balance >= bill.amount.minor => {
                 self.balance -= bill.amount.minor;
                 self.payment = Some(Payment::Charged(Charge { payment_id: Uuid::max(), bill }));
-                self.say(Fact::PaymentProcessed);
+                self.publish(Event::PaymentProcessed);
             }
             paying::Decision::Charge(_) | paying::Decision::Decline(..) => {
                 self.payment = Some(Payment::Declined);
-                self.say(Fact::PaymentDeclined);
+                self.publish(Event::PaymentDeclined);
             }
             paying::Decision::Refund(charge, _) => {
                 self.balance += charge.bill.amount.minor;
                 self.payment = Some(Payment::Refunded(charge));
-                self.say(Fact::RefundIssued);
+                self.publish(Event::RefundIssued);
             }
             paying::Decision::Block => self.payment = Some(Payment::Blocked),
             paying::Decision::Keep(_) => {}
@@ -190,16 +191,16 @@ impl World {
             stocking::Decision::Reserve(demand) if self.resources.stock => {
                 self.reserved += pieces(&demand);
                 self.reservation = Some(Reservation::Reserved(Held { reservation_id: Uuid::max(), demand }));
-                self.say(Fact::InventoryReserved);
+                self.publish(Event::InventoryReserved);
             }
             stocking::Decision::Reserve(_) | stocking::Decision::Refuse => {
                 self.reservation = Some(Reservation::Failed);
-                self.say(Fact::InventoryFailed);
+                self.publish(Event::InventoryFailed);
             }
             stocking::Decision::Release(held) => {
                 self.reserved -= pieces(&held.demand);
                 self.reservation = Some(Reservation::Released);
-                self.say(Fact::InventoryReleased);
+                self.publish(Event::InventoryReleased);
             }
             stocking::Decision::Block => self.reservation = Some(Reservation::Cancelled),
             stocking::Decision::BlockPaid => self.reservation = Some(Reservation::CancelledPaid),
@@ -207,30 +208,30 @@ impl World {
         }
     }
 
-    fn say(&mut self, fact: Fact) {
-        assert!(self.said.insert(fact), "{fact:?} is said a second time: {self:?}");
+    fn publish(&mut self, event: Event) {
+        assert!(self.published.insert(event), "{event:?} is published a second time: {self:?}");
     }
 
-    /// What must hold at every moment.
+    /// Checks the invariants that must hold in every state.
     pub(crate) fn check(&self) {
-        let has = |fact| self.said.contains(&fact);
-        let spent = self.resources.funds && has(Fact::PaymentProcessed) && !has(Fact::RefundIssued);
+        let has = |event| self.published.contains(&event);
+        let spent = self.resources.funds && has(Event::PaymentProcessed) && !has(Event::RefundIssued);
         let opening = Self::with_a_placed_order(self.resources).balance;
         assert_eq!(self.balance, opening - i64::from(spent) * TOTAL, "money: {self:?}");
-        let held = has(Fact::InventoryReserved) && !has(Fact::InventoryReleased);
+        let held = has(Event::InventoryReserved) && !has(Event::InventoryReleased);
         assert_eq!(self.reserved, u32::from(held) * PIECES, "stock: {self:?}");
         for (effect, undoing) in [
-            (Fact::PaymentProcessed, Fact::RefundIssued),
-            (Fact::PaymentProcessed, Fact::InventoryReserved),
-            (Fact::InventoryReserved, Fact::InventoryReleased),
-            (Fact::InventoryReserved, Fact::OrderConfirmed),
+            (Event::PaymentProcessed, Event::RefundIssued),
+            (Event::PaymentProcessed, Event::InventoryReserved),
+            (Event::InventoryReserved, Event::InventoryReleased),
+            (Event::InventoryReserved, Event::OrderConfirmed),
         ] {
             assert!(has(effect) || !has(undoing), "{undoing:?} without {effect:?}: {self:?}");
         }
-        assert!(!(has(Fact::OrderConfirmed) && has(Fact::OrderCancelled)), "two ends: {self:?}");
+        assert!(!(has(Event::OrderConfirmed) && has(Event::OrderCancelled)), "two ends: {self:?}");
     }
 
-    /// What must hold when nothing is left to deliver.
+    /// Checks the invariants that must hold when nothing is left to deliver.
     pub(crate) fn check_end(&self) {
         let charged = matches!(self.payment, Some(Payment::Charged(_)));
         let reserved = matches!(self.reservation, Some(Reservation::Reserved(_)));
@@ -239,11 +240,11 @@ impl World {
             Status::Confirmed => assert!(charged && reserved, "confirmed for nothing: {self:?}"),
             Status::Cancelled(_) => assert!(!charged && !reserved, "cancelled, not undone: {self:?}"),
         }
-        // Whoever asks is answered: the order by payments, the payment by inventory.
-        let count = |facts: [Fact; 2]| facts.into_iter().filter(|fact| self.said.contains(fact)).count();
-        assert_eq!(count([Fact::PaymentProcessed, Fact::PaymentDeclined]), 1, "{self:?}");
-        let paid = usize::from(self.said.contains(&Fact::PaymentProcessed));
-        assert_eq!(count([Fact::InventoryReserved, Fact::InventoryFailed]), paid, "{self:?}");
+        // Payments responds to the order exactly once, and inventory to the payment.
+        let count = |events: [Event; 2]| events.into_iter().filter(|event| self.published.contains(event)).count();
+        assert_eq!(count([Event::PaymentProcessed, Event::PaymentDeclined]), 1, "{self:?}");
+        let paid = usize::from(self.published.contains(&Event::PaymentProcessed));
+        assert_eq!(count([Event::InventoryReserved, Event::InventoryFailed]), paid, "{self:?}");
     }
 }
 

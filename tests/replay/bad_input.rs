@@ -1,4 +1,4 @@
-//! What cannot be replayed is refused with its cause, before anything starts.
+//! Input that cannot be replayed is rejected with its cause, before anything starts.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ fn project() -> Project {
 }
 
 #[test]
-fn a_file_that_cannot_be_used_ends_with_2_and_is_not_touched() {
+fn an_invalid_file_exits_with_2_and_is_not_modified() {
     let (project, good) = (project(), fs::read_to_string(flow("confirmed")).unwrap());
     let last = good.lines().count();
     let confirmed = 1 + good.lines().position(|line| line.contains("evt.orders.order_confirmed")).unwrap();
@@ -46,7 +46,7 @@ fn a_file_that_cannot_be_used_ends_with_2_and_is_not_touched() {
 }
 
 #[test]
-fn a_body_that_todays_schema_refuses_fails_a_dry_run() {
+fn a_body_that_violates_the_current_schema_fails_a_dry_run() {
     let project = project();
     let text = fs::read_to_string(flow("confirmed")).unwrap().replacen("\"quantity\":1", "\"quantity\":\"one\"", 1);
     let printed = project.expect(1, &["replay", &project.write("old.jsonl", &text), "--dry"]);
@@ -54,7 +54,7 @@ fn a_body_that_todays_schema_refuses_fails_a_dry_run() {
 }
 
 #[test]
-fn a_service_that_does_not_start_ends_with_3() {
+fn a_service_that_fails_to_start_gives_exit_code_3() {
     let printed = project().expect(3, &["replay", &flow("confirmed")]);
     assert!(printed.contains("the sandbox did not start: orders ended with exit status: 1"), "{printed}");
 }

@@ -1,4 +1,4 @@
-//! A replay finds what a build does differently, and says where.
+//! A replay detects where a buggy build behaves differently from the capture.
 
 use serde_json::json;
 
@@ -7,7 +7,7 @@ use crate::{Project, each, flow};
 const THE_REFUND: &str = "service payments, subscriber refund-failed-order, event payments.refund_issued.v1";
 
 #[test]
-fn a_wrong_amount_is_named_in_the_first_lines_with_all_services_and_with_one() {
+fn a_wrong_amount_is_reported_first_with_all_services_or_one() {
     let (project, file) = (Project::with_bug("wrong-refund"), flow("out_of_stock"));
     let printed = project.expect(1, &["replay", &file]);
     let first: Vec<&str> = printed.lines().take(3).collect();
@@ -23,7 +23,7 @@ fn a_wrong_amount_is_named_in_the_first_lines_with_all_services_and_with_one() {
 }
 
 #[test]
-fn a_refund_that_is_forgotten_is_named_before_what_follows_from_it() {
+fn a_missing_refund_is_reported_before_its_consequences() {
     for build in ["forgotten-refund", "removed-refund"] {
         let printed = Project::with_bug(build).expect(1, &["replay", &flow("out_of_stock")]);
         let first: Vec<&str> = printed.lines().take(3).collect();
@@ -33,7 +33,7 @@ fn a_refund_that_is_forgotten_is_named_before_what_follows_from_it() {
 }
 
 #[test]
-fn a_subscriber_that_depends_on_the_order_of_two_events_is_caught_by_reordering_and_again_by_the_seed() {
+fn reordering_finds_an_order_dependency_and_its_seed_reproduces_it() {
     let (project, file) = (Project::with_bug("no-tombstone"), flow("cancelled_in_flight"));
     project.expect(0, &["replay", &file]);
     let report = project.json(1, &["replay", &file, "--mutate", "reorder", "--seed", "1", "--times", "6"]);

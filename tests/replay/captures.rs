@@ -1,4 +1,4 @@
-//! The captures in `tests/flows`, as regression tests of the shop.
+//! Replays the captures in `tests/flows` as regression tests of the shop.
 
 use std::fs;
 
@@ -14,7 +14,7 @@ fn all() -> Vec<String> {
 }
 
 #[test]
-fn every_capture_replays_the_same_and_the_contracts_read_it() {
+fn every_capture_replays_identically_and_matches_the_contracts() {
     let (project, files) = (Project::shop(), all());
     assert!(files.len() >= 10, "{files:?}");
     let replay = [&["replay"], &files.iter().map(String::as_str).collect::<Vec<_>>()[..]].concat();
@@ -24,7 +24,7 @@ fn every_capture_replays_the_same_and_the_contracts_read_it() {
 }
 
 #[test]
-fn a_race_ends_the_same_twenty_times_because_the_file_says_who_won() {
+fn a_race_replays_deterministically_in_the_captured_order() {
     let (project, file) = (Project::shop(), flow("cancelled_before_confirmation"));
     let printed = project.expect(0, &["replay", &file, "--times", "20"]);
     assert!(printed.ends_with("the same in 20 of 20 runs\n"), "{printed}");
@@ -40,7 +40,7 @@ fn a_race_ends_the_same_twenty_times_because_the_file_says_who_won() {
 }
 
 #[test]
-fn the_shop_ends_well_under_duplicates_reordering_and_crashes() {
+fn the_shop_passes_under_duplicates_reordering_and_crashes() {
     let (race, failure) = (flow("cancelled_in_flight"), flow("out_of_stock"));
     let mutated = ["replay", &race, &failure, "--mutate", "duplicate,reorder,crash", "--seed", "7", "--times", "4"];
     assert_eq!(Project::shop().expect(0, &mutated).matches("4 of 4 mutated runs ended well").count(), 2);
@@ -83,7 +83,7 @@ fn cloud_events(file: &str) -> Value {
 }
 
 #[test]
-fn a_plain_log_has_no_state_which_the_report_says_and_load_makes_up_for() {
+fn a_plain_log_reports_missing_state_and_passes_with_load() {
     let (project, events) = (Project::shop(), cloud_events(&flow("out_of_stock")));
     let log = project.write("log.json", &format!("\u{feff}{events:#}").replace('\n', "\r\n"));
     let printed = project.expect(1, &["replay", &log]);
@@ -106,7 +106,7 @@ fn a_plain_log_has_no_state_which_the_report_says_and_load_makes_up_for() {
 
 #[test]
 fn a_program_that_cannot_be_stepped_consumes_from_the_stream() {
-    // Without the variable the runtime is like any other program.
+    // Without `MESH_SANDBOX` the runtime cannot be stepped, like a program that does not use it.
     let unstepped = format!("command = [\"env\", \"-u\", \"MESH_SANDBOX\", {SHOP:?}, \"payments\"]");
     let payments = format!("[services.payments]\n{unstepped}\nmigrate = [{SHOP:?}, \"payments\", \"migrate\"]\n");
     let report = Project::with_payments(&payments).json(0, &["replay", &flow("unknown_account")]);

@@ -1,4 +1,4 @@
-//! From a running mesh to files, and from those to the same flows again.
+//! Captures flows from a running mesh, and checks that they replay identically.
 
 use std::fs;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::{Project, each, ended_with, lines};
 
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// `dev`, with a build of payments that cannot charge 13.13.
+/// A running `meshctl dev`, with a build of payments that fails to charge 13.13.
 struct Mesh {
     project: Project,
     record: DevRecord,
@@ -25,7 +25,7 @@ struct Mesh {
     jetstream: async_nats::jetstream::Context,
 }
 
-/// A service that stands still until this is dropped.
+/// Keeps a service paused until it is dropped.
 struct Held(u32);
 
 impl Drop for Held {
@@ -37,7 +37,7 @@ impl Drop for Held {
 impl Drop for Mesh {
     fn drop(&mut self) {
         let _ = self.project.command(&["dev", "stop", "--state-dir", "state"]).output();
-        // For root, the data of PostgreSQL is where its account may go.
+        // When run as root, PostgreSQL's data is in another directory, which its own user can access.
         if let Ok(elsewhere) = fs::read_link(self.project.path("state/postgres")) {
             let _ = fs::remove_dir_all(elsewhere);
         }
@@ -83,8 +83,8 @@ impl Mesh {
         wait::until(event, WITHIN, seen).await.unwrap();
     }
 
-    /// Until no outbox and no consumer has anything left.
-    async fn rest(&self) {
+    /// Waits until every outbox is empty and no consumer has pending messages.
+    async fn wait_until_idle(&self) {
         let stream = self.jetstream.get_stream("EVT").await.unwrap();
         let look = || async {
             let before = stream.get_info().await.unwrap().state.last_sequence;
@@ -105,7 +105,7 @@ impl Mesh {
                 .then_some(())
                 .ok_or("new events".to_owned())
         };
-        wait::until("the mesh to rest", WITHIN, look).await.unwrap();
+        wait::until("the mesh to become idle", WITHIN, look).await.unwrap();
     }
 
     async fn cancelled_in_flight(&self) -> Uuid {
@@ -117,7 +117,7 @@ impl Mesh {
         order
     }
 
-    /// The reservation is in the stream before the cancellation, and orders takes the cancellation first.
+    /// Creates a race: the reservation precedes the cancellation in the stream, but orders processes the cancellation first.
     async fn cancelled_before_the_confirmation(&self) -> Uuid {
         let still = self.hold("inventory");
         let order = self.place(RICH, PLENTY, 1_999, "EUR").await;
@@ -159,7 +159,7 @@ impl Mesh {
         orders.custom_inbox_prefix("_INBOX_orders").connect(&self.record.nats.url).await.unwrap()
     }
 
-    /// An order for nothing, which the HTTP interface refuses and payments rejects.
+    /// Publishes an order with a total of zero, which the HTTP API would refuse and payments rejects.
     async fn free_order(&self) -> Uuid {
         let (order_id, total) = (Uuid::from_u128(0xf4ee), Money::new(0, Currency::parse("EUR").unwrap()).unwrap());
         let lines = vec![OrderLine { sku: Sku::parse(PLENTY).unwrap(), quantity: 1, unit_price: total }];
@@ -172,7 +172,7 @@ impl Mesh {
         order_id
     }
 
-    /// An order for each way to end, by the name of its file.
+    /// Places one order for each possible outcome. Returns each with the name of its capture file.
     async fn every_ending(&self) -> Vec<(&'static str, Uuid)> {
         let mut flows = vec![
             ("confirmed", self.place(RICH, PLENTY, 1_999, "EUR").await),
@@ -184,18 +184,18 @@ impl Mesh {
             ("unlucky", self.place(RICH, PLENTY, 1_313, "EUR").await),
             ("dead_letter", self.free_order().await),
         ];
-        self.rest().await;
+        self.wait_until_idle().await;
         flows.push(("cancelled_in_flight", self.cancelled_in_flight().await));
-        self.rest().await;
+        self.wait_until_idle().await;
         flows.push(("cancelled_before_confirmation", self.cancelled_before_the_confirmation().await));
-        self.rest().await;
+        self.wait_until_idle().await;
         flows.push(("deadline", self.past_its_deadline().await));
-        self.rest().await;
+        self.wait_until_idle().await;
         flows
     }
 
-    /// Afterwards each of the failed orders would be confirmed.
-    async fn move_on(&self) {
+    /// Changes accounts and stock so that the orders that failed would now be confirmed.
+    async fn change_state(&self) {
         self.shop.deposit(POOR, 1_000_000, "later").await.unwrap();
         self.shop.open_account(Uuid::from_u128(3), "EUR", "later").await.unwrap();
         for sku in [SOLD_OUT, "teapot"] {
@@ -203,15 +203,15 @@ impl Mesh {
         }
         let order = self.place(POOR, SOLD_OUT, 1_999, "EUR").await;
         self.until(order, "orders.order_confirmed").await;
-        self.rest().await;
+        self.wait_until_idle().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flows_are_captured_after_the_state_has_moved_on_and_replay_the_same_without_the_mesh() {
+async fn flows_captured_after_state_changes_replay_identically_offline() {
     let mesh = Mesh::start().await;
     let flows = mesh.every_ending().await;
-    mesh.move_on().await;
+    mesh.change_state().await;
     let files: Vec<String> = flows.iter().map(|(name, _)| mesh.project.path(&format!("{name}.jsonl"))).collect();
     for ((_, flow), file) in flows.iter().zip(&files) {
         let printed = mesh.run(0, &["capture", &flow.to_string(), "-o", file]);
@@ -222,10 +222,10 @@ async fn flows_are_captured_after_the_state_has_moved_on_and_replay_the_same_wit
             "{text}"
         );
     }
-    selectors_and_dead_letters_select(&mesh, &flows);
+    flows_are_selected_by_filter_or_dead_letter(&mesh, &flows);
     let tail = ["flows", "tail", "--json", "--all", "--count", "4", "--state-dir", "state", "--flow"];
     let (log, _) = ended_with(0, mesh.project.command(&tail).arg(flows[0].1.to_string()));
-    what_is_missing_is_refused_or_named(&mesh, flows[4].1).await;
+    missing_flows_are_rejected_and_gaps_are_reported(&mesh, flows[4].1).await;
     a_cancellation_far_down_the_stream_is_found(&mesh).await;
     mesh.run(0, &["dev", "stop"]);
 
@@ -249,12 +249,12 @@ async fn flows_are_captured_after_the_state_has_moved_on_and_replay_the_same_wit
     assert_eq!((&dead["ending"], &dead["reason"]), (&json!("dead"), &json!("attempts_exhausted")), "{dead}");
     project.expect(0, &["replay", "all.jsonl"]);
     assert!(project.expect(1, &["replay", "expired.jsonl"]).contains("likely cause: the file lacks earlier events"));
-    a_fix_finishes_the_flow_and_becomes_what_is_expected(&files[6]);
+    a_fix_finishes_the_flow_and_updates_the_capture(&files[6]);
     let loyalty = Project::loyalty();
     assert!(loyalty.expect(0, &["replay", &loyalty.write("tail.jsonl", &log)]).contains("events: 4"));
 }
 
-fn selectors_and_dead_letters_select(mesh: &Mesh, flows: &[(&str, Uuid)]) {
+fn flows_are_selected_by_filter_or_dead_letter(mesh: &Mesh, flows: &[(&str, Uuid)]) {
     let flows_in = |arguments: &[&str]| -> Value {
         let all = [&["capture", "--state-dir", "state"], arguments].concat();
         mesh.project.json(0, &all)["flows"].clone()
@@ -270,7 +270,7 @@ fn selectors_and_dead_letters_select(mesh: &Mesh, flows: &[(&str, Uuid)]) {
     assert_eq!(delivery["error"], format!("an unlucky total for {RICH}"));
 }
 
-async fn what_is_missing_is_refused_or_named(mesh: &Mesh, out_of_stock: Uuid) {
+async fn missing_flows_are_rejected_and_gaps_are_reported(mesh: &Mesh, out_of_stock: Uuid) {
     let before = fs::read_dir(mesh.project.path("")).unwrap().count();
     let unknown = Uuid::from_u128(404).to_string();
     let printed = mesh.run(2, &["capture", &out_of_stock.to_string(), &unknown, "-o", "unknown.jsonl"]);
@@ -285,19 +285,19 @@ async fn what_is_missing_is_refused_or_named(mesh: &Mesh, out_of_stock: Uuid) {
     assert_eq!(lines(&mesh.project.path("expired.jsonl"), "capture")[0]["gaps"][0]["cause"], "expired");
 }
 
-/// The cancellation is a second request, so no outbox finds it by the first one's id.
+/// The cancellation is a second request, so no outbox can find it by the first request's id.
 async fn a_cancellation_far_down_the_stream_is_found(mesh: &Mesh) {
     let still = mesh.hold("inventory");
     let order = mesh.place(RICH, PLENTY, 1_999, "EUR").await;
     mesh.until(order, "payments.payment_processed").await;
     let client = mesh.as_orders().await;
     for batch in 0..21 {
-        for place in 1..=1_000 {
+        for position in 1..=1_000 {
             let mut headers = async_nats::HeaderMap::new();
             headers.insert("Nats-Batch-Id", batch.to_string());
-            headers.insert("Nats-Batch-Sequence", place.to_string());
+            headers.insert("Nats-Batch-Sequence", position.to_string());
             let subject = "evt.orders.unheard.v1.0";
-            if place < 1_000 {
+            if position < 1_000 {
                 client.publish_with_headers(subject, headers, "".into()).await.unwrap();
             } else {
                 headers.insert("Nats-Batch-Commit", "1");
@@ -308,7 +308,7 @@ async fn a_cancellation_far_down_the_stream_is_found(mesh: &Mesh) {
     }
     mesh.shop.cancel(order, &order.to_string()).await.unwrap();
     drop(still);
-    mesh.rest().await;
+    mesh.wait_until_idle().await;
     let ids = |flags: &[&str]| {
         mesh.run(0, &[&["capture", &order.to_string(), "-o", "far.jsonl"], flags].concat());
         let events = lines(&mesh.project.path("far.jsonl"), "event");
@@ -319,7 +319,7 @@ async fn a_cancellation_far_down_the_stream_is_found(mesh: &Mesh) {
     assert_eq!(ids(&[]), all);
 }
 
-fn a_fix_finishes_the_flow_and_becomes_what_is_expected(file: &str) {
+fn a_fix_finishes_the_flow_and_updates_the_capture(file: &str) {
     let fixed = Project::shop();
     let printed = fixed.expect(1, &["replay", file]);
     let first = printed.lines().next().unwrap();

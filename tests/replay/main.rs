@@ -21,12 +21,12 @@ fn checkout(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
 }
 
-/// A committed capture.
+/// The path of a committed capture.
 fn flow(name: &str) -> String {
     checkout(&format!("tests/flows/{name}.jsonl")).to_str().unwrap().to_owned()
 }
 
-/// A project in a folder of its own, with programs that are built already.
+/// A project in a temporary folder, whose programs are already built.
 struct Project(TempDir);
 
 impl Project {
@@ -88,7 +88,7 @@ impl Project {
         command
     }
 
-    /// Runs a command that has to end with `code`. Returns its standard output, and its standard error after it.
+    /// Runs a command that must exit with `code`. Returns its standard output followed by its standard error.
     fn expect(&self, code: i32, arguments: &[&str]) -> String {
         let (out, errors) = ended_with(code, &mut self.command(arguments));
         out + &errors

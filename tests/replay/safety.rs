@@ -16,7 +16,7 @@ pub(crate) fn signal(signal: &str, pid: u32) {
 }
 
 #[test]
-fn no_address_of_the_environment_or_of_the_project_is_called() {
+fn a_replay_connects_to_no_address_from_the_environment_or_project() {
     let outside = TcpListener::bind("127.0.0.1:0").unwrap();
     outside.set_nonblocking(true).unwrap();
     let (project, address) = (Project::shop(), outside.local_addr().unwrap());
@@ -44,19 +44,19 @@ fn no_address_of_the_environment_or_of_the_project_is_called() {
     assert_eq!(outside.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
 }
 
-/// The processes that descend from one.
-fn family(pid: u32) -> Vec<u32> {
+/// The ids of a process's descendants.
+fn descendants(pid: u32) -> Vec<u32> {
     let parent_of = |entry: &fs::DirEntry| {
         let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
         stat.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse::<u32>().ok()
     };
     let children = fs::read_dir("/proc").unwrap().flatten().filter(|entry| parent_of(entry) == Some(pid));
     let children: Vec<u32> = children.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
-    children.iter().flat_map(|child| family(*child)).chain(children.clone()).collect()
+    children.iter().flat_map(|child| descendants(*child)).chain(children.clone()).collect()
 }
 
 #[tokio::test]
-async fn a_kept_sandbox_can_be_looked_at_and_a_kill_leaves_no_process_and_no_file() {
+async fn a_kept_sandbox_can_be_inspected_and_a_kill_leaves_nothing_behind() {
     let (project, file) = (Project::loyalty(), flow("out_of_stock"));
     let mut replay = project.command(&["replay", &file, "--keep", "--json"]).stdout(Stdio::piped()).spawn().unwrap();
     let mut printed = serde_json::Deserializer::from_reader(replay.stdout.take().unwrap()).into_iter::<Value>();
@@ -68,7 +68,7 @@ async fn a_kept_sandbox_can_be_looked_at_and_a_kill_leaves_no_process_and_no_fil
     let database = sqlx::PgPool::connect(sandbox["services"]["loyalty"][0]["database_url"].as_str().unwrap()).await;
     let award =
         sqlx::query_as::<_, (i64, bool)>("select points, taken_back from award").fetch_all(&database.unwrap()).await;
-    let processes = family(replay.id());
+    let processes = descendants(replay.id());
     replay.kill().unwrap();
     replay.wait().unwrap();
 

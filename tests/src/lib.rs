@@ -1,6 +1,7 @@
-//! The shop as its users meet it: real processes, a real nats-server, real databases, faults on purpose.
+//! The acceptance test harness: runs the shop as real processes on a real nats-server and real databases, and injects faults.
 //!
-//! [`shop`] starts it and breaks it; [`checker`] says afterwards whether every promise was kept. The tests are in `e2e/`.
+//! [`shop`] starts the shop and injects the faults; [`checker`] verifies afterwards that every guarantee held. The tests are in
+//! `e2e/`.
 
 pub mod checker;
 pub mod program;

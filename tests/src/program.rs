@@ -1,4 +1,4 @@
-//! The services in one program: `shop-under-test orders serve`.
+//! Runs any of the shop's services from one binary: `shop-under-test orders serve`.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -9,7 +9,7 @@ mod next;
 
 use clock::clock;
 
-/// The release of orders after this one.
+/// The name of a simulated next release of the orders service.
 pub const ORDERS_NEXT: &str = "orders-next";
 
 const SERVICES: [&str; 5] = ["orders", ORDERS_NEXT, "payments", "inventory", "notifications"];
@@ -34,7 +34,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Runs itself again, in the same process, under the name of the service: a service reads the whole command line.
+/// Re-executes this binary with the service's name as `argv[0]`, because a service parses the whole command line.
 fn become_service(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let Some(service) = arguments.next().filter(|name| SERVICES.iter().any(|service| name == service)) else {
         return refuse(&format!("the first argument must be one of {}", SERVICES.join(", ")));

@@ -1,4 +1,4 @@
-//! Made-up orders with the shop's events. Of a hundred, 90 complete, 9 are declined and 1 waits for inventory.
+//! Generates synthetic orders with the shop's events. Of a hundred, 90 complete, 9 are declined and 1 waits for inventory.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::replay::publish_in_batches;
 
 /// The first seven digits of every id. The eighth numbers the copy, so that replacing it in a text makes another flow.
 const PREFIX: u128 = 0x0b5_e000;
-/// Values in place of a copy's number, for flows that are published while the observer is live.
+/// Reserved copy numbers for flows that are published while the observer is live.
 pub(super) const TIMED: u64 = 16;
 const BACKGROUND: u64 = 17;
 /// The flows start evenly over this time, which ended five minutes ago.
@@ -154,7 +154,7 @@ pub(super) async fn copy(database: &str, times: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Does now what autovacuum would do in the middle of the measurement.
+/// Vacuums now, so that autovacuum does not run during the measurement.
 pub(super) async fn settle(database: &str) -> anyhow::Result<()> {
     let pool = PgPool::connect(database).await?;
     sqlx::raw_sql("vacuum analyze observer.flow, observer.event, observer.category").execute(&pool).await?;

@@ -1,4 +1,4 @@
-//! The short tables of `docs/performance.md`.
+//! Writes the summary tables of `docs/performance.md`.
 
 use std::fmt::{self, Write};
 
@@ -55,7 +55,7 @@ fn grid(text: &mut String, cells: &[Cell<'_>]) -> fmt::Result {
     Ok(())
 }
 
-/// A row that only a later column has goes right after the row that precedes it there.
+/// The row names in order. A row that only a later column has follows its predecessor in that column.
 fn rows<'a>(cells: &[Cell<'a>]) -> Vec<&'a str> {
     let (mut rows, mut next) = (Vec::new(), 0);
     for cell in cells {

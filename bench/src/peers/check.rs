@@ -1,4 +1,4 @@
-//! No figure of a peer without this check: its stream holds every fact once. Whether it kept their order is counted.
+//! Verifies that a peer's stream holds every event once, and counts the events that are out of order.
 
 use std::collections::{HashMap, HashSet};
 
@@ -11,16 +11,16 @@ use uuid::Uuid;
 
 use crate::rig::Rig;
 
-/// The body of a fact, as the scripts make it.
+/// The body of an event, as the peers' scripts create it.
 #[derive(Deserialize)]
 struct Body {
     /// The key.
     id: Uuid,
-    /// The place among all facts, which is the order in which they were committed.
+    /// The event's position in commit order.
     number: usize,
 }
 
-/// What has been read of a stream.
+/// The events read from a stream so far.
 #[derive(Default)]
 struct Seen {
     numbers: HashSet<usize>,
@@ -28,7 +28,7 @@ struct Seen {
     reordered: usize,
 }
 
-/// Reads the whole stream; how many of its facts came after a later one of their key.
+/// Reads the whole stream, and returns how many events came after a later one of their key.
 pub(crate) async fn reordered(rig: &Rig, stream: &str, committed: usize) -> anyhow::Result<usize> {
     let stream = jetstream::new(rig.nats.admin().await?).get_stream(stream).await?;
     let stored = usize::try_from(stream.cached_info().state.messages)?;
@@ -44,7 +44,7 @@ pub(crate) async fn reordered(rig: &Rig, stream: &str, committed: usize) -> anyh
 
 impl Seen {
     fn add(&mut self, body: &Body) -> anyhow::Result<()> {
-        ensure!(self.numbers.insert(body.number), "fact {} was stored twice", body.number);
+        ensure!(self.numbers.insert(body.number), "event {} was stored twice", body.number);
         let latest = self.latest.entry(body.id).or_insert(body.number);
         self.reordered += usize::from(body.number < *latest);
         *latest = body.number.max(*latest);
@@ -53,8 +53,8 @@ impl Seen {
 
     fn all(&self, committed: usize) -> anyhow::Result<usize> {
         let held = (0..committed).filter(|number| self.numbers.contains(number)).count();
-        ensure!(held == committed, "{committed} facts were committed, {held} of them are in the stream");
-        ensure!(self.numbers.len() == committed, "the stream holds facts that were not committed");
+        ensure!(held == committed, "{committed} events were committed, {held} of them are in the stream");
+        ensure!(self.numbers.len() == committed, "the stream holds events that were not committed");
         Ok(self.reordered)
     }
 }
@@ -63,10 +63,10 @@ impl Seen {
 mod tests {
     use super::*;
 
-    /// Facts as pairs of key and number.
-    fn read(facts: &[(u128, usize)], committed: usize) -> anyhow::Result<usize> {
+    /// Checks events given as pairs of key and number.
+    fn read(events: &[(u128, usize)], committed: usize) -> anyhow::Result<usize> {
         let mut seen = Seen::default();
-        for (key, number) in facts {
+        for (key, number) in events {
             seen.add(&Body { id: Uuid::from_u128(*key), number: *number })?;
         }
         seen.all(committed)
@@ -75,12 +75,12 @@ mod tests {
     #[test]
     fn order_counts_within_a_key_only() {
         assert_eq!(read(&[(2, 1), (1, 0), (2, 3), (1, 2)], 4).unwrap(), 0);
-        // 0 and 1 come after 2, which is of their key.
+        // 0 and 1 come after 2, which has the same key.
         assert_eq!(read(&[(1, 2), (1, 0), (1, 1), (1, 3)], 4).unwrap(), 2);
     }
 
     #[test]
-    fn a_lost_a_repeated_and_a_strange_fact_are_refused() {
+    fn lost_duplicate_and_unknown_events_are_refused() {
         assert!(read(&[(1, 0), (1, 2)], 3).is_err());
         assert!(read(&[(1, 0), (1, 1), (1, 1)], 2).is_err());
         assert!(read(&[(1, 0), (1, 1), (1, 7)], 2).is_err());

@@ -1,4 +1,4 @@
-//! The peers: how each is installed and run.
+//! Installs and runs the third-party outbox libraries.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,17 +10,17 @@ use testkit::{ChildProcess, Program, install};
 use super::{Drained, check};
 use crate::rig::Rig;
 
-/// One outbox that others have written.
+/// A third-party outbox library.
 pub(super) struct Peer {
     /// The package and its version, as they are pinned.
     pub(super) name: &'static str,
-    /// Names its database, its role and its stream. PostgreSQL keeps names that begin with `pg_` for itself.
+    /// The name of the peer's database, role and stream. PostgreSQL reserves names that begin with `pg_`.
     label: &'static str,
     script: &'static str,
     language: Language,
 }
 
-/// What a peer is written in.
+/// The language of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Language {
     Python,
@@ -56,7 +56,7 @@ const LOCK: &str = include_str!("../../peers/package-lock.json");
 /// The longest that a peer may take.
 const TIME_LIMIT: Duration = Duration::from_secs(600);
 
-/// What a script prints when the stream holds every fact.
+/// The result that a script prints once the stream holds every event.
 #[derive(Debug, PartialEq, Deserialize)]
 struct Printed {
     facts: usize,
@@ -70,7 +70,7 @@ pub(super) struct Installed {
 }
 
 impl Installed {
-    /// Installs what is missing into the cache.
+    /// Installs missing packages into the cache.
     pub(super) async fn prepare() -> anyhow::Result<Self> {
         Ok(Self {
             python: install::python_packages(REQUIREMENTS).await?,
@@ -78,9 +78,9 @@ impl Installed {
         })
     }
 
-    /// Gives the peer a database and a stream of its own and lets it drain so many facts.
-    pub(super) async fn run(&self, peer: &Peer, rig: &Rig, facts: usize) -> anyhow::Result<Drained> {
-        let place = rig.place_of_a_peer(peer.label).await?;
+    /// Gives the peer its own database and stream, and has it drain this many events.
+    pub(super) async fn run(&self, peer: &Peer, rig: &Rig, events: usize) -> anyhow::Result<Drained> {
+        let place = rig.peer_resources(peer.label).await?;
         let (interpreter, path, packages) = match peer.language {
             Language::Python => ("python3", "PYTHONPATH", &self.python),
             Language::JavaScript => ("node", "NODE_PATH", &self.node),
@@ -88,7 +88,7 @@ impl Installed {
         let program = Program::new(peer.label, interpreter)
             .arg(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/peers")).join(peer.script))
             .args(["--database", &place.database, "--nats", &rig.nats.url()])
-            .args(["--stream", &place.stream, "--subject", &place.subject, "--facts", &facts.to_string()])
+            .args(["--stream", &place.stream, "--subject", &place.subject, "--facts", &events.to_string()])
             .env(path, packages)
             .env("PYTHONDONTWRITEBYTECODE", "1");
         let process = ChildProcess::spawn(program)?;
@@ -96,13 +96,13 @@ impl Installed {
         ensure!(status.success(), "{} ended with {status}:\n{}", peer.name, process.log_tail(30));
         let output = std::fs::read_to_string(process.log_path())?;
         let printed = result(&output).with_context(|| format!("{} printed no result:\n{output}", peer.name))?;
-        ensure!(printed.facts == facts, "{} drained {} of {facts} facts", peer.name, printed.facts);
-        let reordered = check::reordered(rig, &place.stream, facts).await.context(peer.name)?;
-        Ok(Drained { rate: facts as f64 / printed.seconds, reordered })
+        ensure!(printed.facts == events, "{} drained {} of {events} events", peer.name, printed.facts);
+        let reordered = check::reordered(rig, &place.stream, events).await.context(peer.name)?;
+        Ok(Drained { rate: events as f64 / printed.seconds, reordered })
     }
 }
 
-/// The last line that is a result: libraries may print what they like around it.
+/// Parses the last line that is a result, since libraries may print other lines around it.
 fn result(output: &str) -> Option<Printed> {
     output.lines().rev().find_map(|line| serde_json::from_str(line).ok())
 }
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_version_that_is_printed_is_the_one_that_is_installed() {
+    fn peer_names_match_the_pinned_versions() {
         for peer in &PEERS {
             let (package, version) = peer.name.split_once(' ').unwrap();
             let (list, pinned) = match peer.language {
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_is_found_among_what_libraries_print() {
+    fn a_result_is_found_among_other_output() {
         let output = "a warning\n{\"facts\": 20, \"seconds\": 0.5}\nclosed\n";
         assert_eq!(result(output), Some(Printed { facts: 20, seconds: 0.5 }));
         assert_eq!(result("a warning\n{\"facts\": 20}\n"), None);

@@ -1,4 +1,4 @@
-//! The check after every trial: each accepted order was confirmed, charged and reserved exactly once, and nothing else was.
+//! Checks after every trial that each accepted order was confirmed, charged and reserved exactly once, and nothing else was.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use anyhow::ensure;
 use super::databases::Databases;
 use crate::orders::{PLENTY, PRICE, Workload};
 
-/// What the three databases say.
+/// The totals read from the three databases.
 #[derive(Debug, Clone)]
 pub(super) struct Books {
     orders: i64,

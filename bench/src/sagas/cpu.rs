@@ -1,4 +1,4 @@
-//! CPU time by part of a system. A part is a process with all its descendants.
+//! Measures CPU time by part of a system. A part is a process with all its descendants.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -44,7 +44,7 @@ impl Usage {
         Ok(Self { ticks: by_part(&processes, parts), machine: Busy::now()? })
     }
 
-    /// The time of each part since then, and that of the rest of the machine.
+    /// The CPU time of each part since this reading, and that of the rest of the machine.
     pub(super) fn elapsed(&self, parts: &[Part]) -> anyhow::Result<BTreeMap<String, Duration>> {
         let since = |(name, ticks): (String, u64)| {
             let before = self.ticks.get(&name).copied().unwrap_or_default();
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn a_process_counts_for_the_nearest_part_above_it() {
-        // 10 is the generator, 20 the postmaster, 22 the generator's backend, 30 and 31 replicas, 40 a stranger.
+        // 10 is the generator, 20 the postmaster, 22 the generator's backend, 30 and 31 replicas, 40 unrelated.
         let processes = [(10, 1, 1), (20, 10, 2), (21, 20, 4), (22, 20, 8), (30, 10, 16), (31, 10, 32), (40, 1, 64)];
         let processes = processes.map(|(pid, parent, ticks)| (pid, Process { parent, ticks })).into();
         let parts = [("generator", 10), ("generator", 22), ("postgres", 20), ("orders", 30), ("orders", 31)];

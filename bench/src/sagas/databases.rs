@@ -1,4 +1,4 @@
-//! The PostgreSQL servers of a trial. Every system gets them from here, so all have the same build and settings.
+//! Starts the PostgreSQL servers of a trial, with the same build and settings for every system.
 
 use futures_util::future::try_join_all;
 use sqlx::{Connection, PgConnection};
@@ -10,7 +10,7 @@ use super::cpu::Part;
 pub(super) const BUSINESS: [&str; 3] = ["orders", "payments", "inventory"];
 
 pub(super) struct Databases {
-    /// One for all, or one for each name.
+    /// One shared server, or one per database.
     pub(super) servers: Vec<Postgres>,
     names: Vec<&'static str>,
 }
@@ -43,7 +43,7 @@ impl Databases {
         self.server(name).url_for(name, name)
     }
 
-    /// The benchmark connects as the superuser, which tells its statements from those of the system.
+    /// Connects as the superuser, which distinguishes the benchmark's statements from the system's.
     pub(super) async fn connect(&self, name: &str) -> sqlx::Result<PgConnection> {
         PgConnection::connect(&self.server(name).url(name)).await
     }

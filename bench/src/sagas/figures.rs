@@ -52,7 +52,7 @@ impl Runs {
     }
 }
 
-/// The ratios that the measured systems allow, then the figures of each.
+/// Reports the ratios between the systems that were measured, then the figures of each.
 pub(super) fn comparison(report: &mut Report, measured: &[Runs], rate: u32) {
     let of = |kind| measured.iter().find(|runs| runs.kind == kind);
     if let (Some(shop), Some(restate)) = (of(Kind::Shop), of(Kind::Restate)) {

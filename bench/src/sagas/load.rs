@@ -1,7 +1,7 @@
 //! The load generator, the same for every system.
 //!
 //! A saga begins with its first request and ends at the commit timestamp of the order's confirmation. PostgreSQL records that
-//! moment, so it does not matter when the generator looks, and no system has to announce anything.
+//! moment, so the generator's polling does not affect latency, and no system has to signal completion.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -24,11 +24,11 @@ use super::phase::{Phase, Tally};
 use super::system::{Ingress, System};
 use crate::orders::{self, Client, Exchange, Workload};
 
-/// The trial fails when no order is confirmed for so long, or the system is still busy so long after the last.
+/// The trial fails if no order is confirmed for this long, or the system is still busy this long after the last confirmation.
 const STALL: Duration = Duration::from_secs(90);
-/// The pause between two looks at the open orders, or at a busy system.
+/// The interval for polling open orders or a busy system.
 const POLL: Duration = Duration::from_millis(50);
-/// The oldest so many open orders are looked up, so that a backlog does not make a look more expensive.
+/// Each poll looks up only this many of the oldest open orders, so that a backlog does not make polling more expensive.
 const LOOKED_UP: usize = 512;
 /// CPU time is counted for this long after a phase, for work that a system defers.
 const AFTERMATH: Duration = Duration::from_millis(500);
@@ -39,9 +39,9 @@ const SETTLED: &str = "
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) enum Pace {
-    /// Closed loop: so many sagas between request and confirmation. A refused request is repeated until the phase ends.
+    /// Closed loop: this many sagas between request and confirmation. A refused request is retried until the phase ends.
     InFlight(usize),
-    /// Open loop: so many a second, whatever becomes of the earlier ones. A refused request is repeated.
+    /// Open loop: this many sagas per second, regardless of earlier ones. A refused request is retried.
     PerSecond(f64),
     /// Open loop at this multiple of the best throughput of the earlier steps. A refused request is dropped.
     TimesBest(f64),
@@ -63,7 +63,7 @@ pub(super) struct Step {
     pub(super) seconds: f64,
 }
 
-/// A request whose last answer has come.
+/// A request that has received its final response.
 struct Answered {
     number: u64,
     /// Seconds since the epoch, at the first try.
@@ -71,7 +71,7 @@ struct Answered {
     /// None for a dropped request.
     order_id: Option<Uuid>,
     exchange: Exchange,
-    /// Its place in a closed loop, free again when this is dropped.
+    /// The request's slot in a closed loop, released on drop.
     _slot: Option<OwnedSemaphorePermit>,
 }
 
@@ -169,7 +169,7 @@ impl Sender {
             let order_id = exchange.accepted.take().map(id).transpose()?;
             anyhow::Ok(Answered { number, begun, order_id, exchange, _slot: slot })
         };
-        // Nobody listens once the phase has failed.
+        // The receiver is gone if the phase has failed.
         tokio::spawn(async move { drop(answers.send(request.await)) });
     }
 }
@@ -182,9 +182,9 @@ async fn watch(
     confirmed: &mut Vec<u64>,
 ) -> anyhow::Result<Tally> {
     let pause = match step.pace {
-        // A slot stays taken until the next look, so few slots need frequent looks, or the generator would be the limit.
+        // A slot stays taken until the next poll, so few slots need frequent polls, or the generator would be the bottleneck.
         Pace::InFlight(count) => Duration::from_millis(count as u64 / 5).clamp(POLL / 10, POLL),
-        // An open loop waits for nothing, so the system is left alone while it lasts.
+        // An open loop does not wait for confirmations, so do not poll while it runs.
         Pace::PerSecond(_) | Pace::TimesBest(_) => {
             sleep(Duration::from_secs_f64(step.seconds)).await;
             POLL

@@ -1,7 +1,7 @@
-//! A network namespace with nothing but loopback.
+//! Runs programs in a network namespace with only a loopback interface.
 //!
-//! The orchestrators are other people's programs, and Restate looks for a newer release on the internet with no setting to
-//! stop it. The shop runs the same way, so that all systems have the same network.
+//! The orchestrators are third-party programs, and Restate checks the internet for a newer release, with no setting to stop it.
+//! The shop runs the same way, so that all systems have the same network.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -23,7 +23,7 @@ pub(super) fn isolated(name: &str, program: &Path) -> anyhow::Result<Program> {
     Ok(Program::new(name, "unshare").arg("--net").args(user).args(["sh", "-c", ENTER, "sh"]).arg(program))
 }
 
-/// Fails with the remedy on a machine that does not allow it.
+/// Fails with a remedy if this machine does not allow network namespaces.
 pub(super) async fn check() -> anyhow::Result<()> {
     let probe = ChildProcess::spawn(isolated("unshare", Path::new("true"))?).context(REMEDY)?;
     let status = probe.wait_exit(Duration::from_secs(30)).await?;
@@ -31,7 +31,7 @@ pub(super) async fn check() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Fails unless this process is cut off: its routing table is then empty but for the heading.
+/// Fails unless this process is isolated, which leaves only the header line in its routing table.
 pub(super) fn ensure_inside() -> anyhow::Result<()> {
     let routes = std::fs::read_to_string("/proc/net/route").context("cannot read /proc/net/route")?;
     ensure!(routes.lines().count() <= 1, "a trial runs only in the network namespace that `bench sagas` gives it");

@@ -1,4 +1,4 @@
-//! Restate and DBOS, running the applications in `bench/orchestrators`.
+//! Runs the applications in `bench/orchestrators` on Restate and DBOS.
 //!
 //! They do less than the shop: one process runs all steps, an account is a balance instead of a ledger, and nothing is
 //! validated or compensated.

@@ -1,4 +1,4 @@
-//! The shop under more load than it can take, with orders spread over customers and with all of them on one.
+//! Measures the shop under more load than it can handle, with orders spread over customers and with all on one customer.
 
 use clap::{Parser, value_parser};
 

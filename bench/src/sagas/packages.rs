@@ -36,7 +36,7 @@ impl Packages {
         Ok(packages)
     }
 
-    /// The server itself. The package's launcher would keep a Node.js process beside it.
+    /// The server binary itself. The package's launcher would add a Node.js process.
     pub(super) fn restate_server(&self) -> PathBuf {
         let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "x64" };
         let package = format!("node_modules/@restatedev/restate-server-linux-{architecture}");

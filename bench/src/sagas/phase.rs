@@ -1,4 +1,4 @@
-//! The figures of one phase of load.
+//! Computes the figures of one phase of load.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,7 +30,7 @@ pub(super) struct Percentiles {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Phase {
-    /// Without repeats.
+    /// Requests, not counting retries.
     pub(super) requests: usize,
     pub(super) sagas: usize,
     /// Sagas a second, from the first request until the system has nothing left to do.
@@ -83,7 +83,7 @@ impl Tally {
 }
 
 impl Percentiles {
-    /// By nearest rank: the smallest sample that so many percent of all do not exceed.
+    /// Uses the nearest-rank method: the smallest sample that the given percentage of all samples do not exceed.
     fn of(mut samples: Vec<f64>) -> Self {
         samples.sort_by(f64::total_cmp);
         let rank = |percent: usize| (samples.len() * percent).div_ceil(100).saturating_sub(1);
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn the_drain_counts_against_throughput_and_the_generator_not_as_cpu() {
+    fn throughput_includes_the_drain_and_cpu_excludes_the_generator() {
         let mut tally = Tally::default();
         tally.confirmed(100.0, 104.0);
         tally.confirmed(100.5, 101.0);

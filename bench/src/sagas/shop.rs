@@ -1,6 +1,6 @@
-//! The shop as a system under comparison.
+//! Runs the shop as one of the systems under comparison.
 //!
-//! It has the users, streams and programs of `meshctl dev`. That command cannot be used here: it has no say in PostgreSQL's
+//! It uses the users, streams and programs of `meshctl dev`. That command cannot be used here: it cannot change PostgreSQL's
 //! settings, has one server for all services, and runs the observer inside its own process.
 
 use std::collections::BTreeMap;
@@ -48,12 +48,13 @@ struct Process {
     child: ChildProcess,
 }
 
-/// What the services went through in a whole trial.
+/// The services' peak memory and failed deliveries over a whole trial.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Health {
     /// The peak resident memory of each service's largest replica, in MiB.
     pub(super) memory: BTreeMap<String, f64>,
-    /// Every used-up attempt but the last ends in a retry. So does an outage, which makes this an upper bound.
+    /// Deliveries that were retried. Outages also cause retries, so this is an upper bound on failed attempts that were not the
+    /// last.
     pub(super) retried: f64,
     /// Deliveries that were parked or dead-lettered.
     pub(super) dead: f64,
@@ -114,7 +115,7 @@ impl Shop {
     /// The caller's environment is inherited, so that a setting such as `MESH_CONCURRENCY` can be tried out.
     fn program(&self, launch: &Launch, command: &CommandLine) -> anyhow::Result<Program> {
         let service = &launch.service;
-        // The orchestrators log no more than that either.
+        // Match the orchestrators' log level.
         let log = std::env::var_os("MESH_LOG").unwrap_or_else(|| "warn".into());
         let mut program = Program::new(&service.name, &command.program).args(&command.arguments).env("MESH_LOG", log);
         for (name, template) in &service.env {
@@ -159,12 +160,12 @@ impl Shop {
         Ok(health)
     }
 
-    /// The ends of the logs, which go with the trial.
+    /// The last lines of each log, since the files are removed with the trial.
     pub(super) fn logs(&self) -> String {
         self.processes.iter().map(|process| format!("\n{}:\n{}", process.name, process.child.log_tail(5))).collect()
     }
 
-    /// The stream holds each event once, in order per key.
+    /// Checks that the stream holds each event once, in order per key.
     pub(super) async fn verify(&self, sagas: usize) -> anyhow::Result<()> {
         crate::verify::stream_holds(&self.jetstream, sagas * EVENTS_OF_AN_ORDER).await
     }
@@ -189,7 +190,8 @@ impl System for Shop {
         processes.chain([Part::new("nats-server", self.nats.pid())]).collect()
     }
 
-    /// Until every event is in the stream, every service has acknowledged its own, and the observer has read them all.
+    /// Busy until every event is in the stream, every service has acknowledged its deliveries, and the observer has read all
+    /// events.
     async fn is_busy(&self, sagas: usize) -> anyhow::Result<bool> {
         let stream = self.jetstream.get_stream(mesh::STREAM).await?;
         let last = stream.cached_info().state.last_sequence;

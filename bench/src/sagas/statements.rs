@@ -1,4 +1,4 @@
-//! `pg_stat_statements` of one phase, per saga.
+//! Reports the `pg_stat_statements` of one phase, per saga.
 
 use std::fmt::Write;
 
@@ -8,7 +8,7 @@ use testkit::{PostgresOptions, install};
 
 use super::databases::Databases;
 
-/// The most expensive ones are listed; the total counts all.
+/// How many of the most expensive statements are listed; the total counts all.
 const LISTED: usize = 30;
 const QUERY_WIDTH: usize = 130;
 

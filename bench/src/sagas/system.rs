@@ -45,7 +45,7 @@ impl Kind {
 pub(super) struct Ingress {
     /// Used in turn.
     pub(super) urls: Vec<String>,
-    /// Whether the answer names the order. Otherwise the request does, with its idempotency key.
+    /// Whether the response carries the order id. Otherwise the request sets it to its idempotency key.
     pub(super) assigns_ids: bool,
 }
 

@@ -1,4 +1,4 @@
-//! One system under a series of loads, in a child process that has no network.
+//! Runs one system under a series of loads, in a child process without network access.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::system::{Kind, System};
 use super::{namespace, statements};
 use crate::orders::Workload;
 
-/// What a trial may take beyond its load: starting, draining and checking.
+/// The time allowed for starting, draining and checking, in addition to the load.
 const SLACK: Duration = Duration::from_secs(900);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -28,11 +28,11 @@ pub(super) struct Trial {
     pub(super) warm_up: Step,
     pub(super) steps: Vec<Step>,
     pub(super) statements: bool,
-    /// For an orchestrator.
+    /// Set only for an orchestrator.
     pub(super) packages: Option<Packages>,
 }
 
-/// The figures of a trial whose money and stock were right.
+/// The figures of a trial whose balances and stock were verified.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Outcome {
     /// One for each step.
@@ -89,7 +89,7 @@ impl Trial {
         Ok(Outcome { phases, health: health? })
     }
 
-    /// The phases, and the number of sagas with those of the warm-up.
+    /// Returns the phases, and the number of sagas including the warm-up.
     async fn measure<S: System>(&self, system: &S) -> anyhow::Result<(Vec<Phase>, usize)> {
         let (databases, mut generator) = (system.databases(), Generator::new(system, self.workload).await?);
         generator.run(self.warm_up, 0.0).await.context("in the warm-up")?;

@@ -1,4 +1,4 @@
-//! What is looked at while the load runs, and how much of it may grow.
+//! Samples memory, tables and backlogs during the soak, and defines how much each may grow.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,33 +18,33 @@ pub(super) struct Sample {
     pub(super) dead: BTreeMap<(String, String), Dead>,
 }
 
-/// What a number is about.
+/// The kind of a sampled value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     /// Resident memory of a process.
     Memory,
-    /// The tables that hold only what is in flight.
+    /// The size of the tables that hold only in-flight work.
     HotTables,
     /// Everything else: orders, entries, reservations, and what the runtime keeps for a window of days.
     History,
     /// Rows that vacuum has to remove.
     DeadRows,
     Connections,
-    /// Facts that are not published yet.
+    /// Events that are not published yet.
     Waiting,
-    /// Orders that have no end yet.
+    /// Orders that are not confirmed yet.
     Open,
 }
 
-/// Where it is read.
+/// The processes and databases that are sampled.
 pub(super) struct Watched {
     processes: Vec<(String, u32)>,
     databases: Vec<(String, PgPool)>,
     progress: Progress,
 }
 
-/// The tables that hold what is in flight, and leases. All others grow with what has happened.
-const LOOK: &str = "
+/// Hot tables hold in-flight work and leases. All others grow with history.
+const QUERY: &str = "
     with sizes as (
         select n_dead_tup, pg_total_relation_size(relid) as size,
                schemaname = 'mesh' and relname in ('outbox', 'outbox_lease', 'outbox_relay', 'outbox_dead', 'delivery_attempt',
@@ -74,7 +74,7 @@ impl Watched {
         for (service, database) in &self.databases {
             dead.extend(dead::look(database).await?.into_iter().map(|(table, rows)| ((service.clone(), table), rows)));
             let (hot, history, dead_rows, connections, waiting): (f64, f64, f64, f64, f64) =
-                sqlx::query_as(LOOK).fetch_one(database).await?;
+                sqlx::query_as(QUERY).fetch_one(database).await?;
             let of_database = [
                 (Kind::HotTables, hot / MIB),
                 (Kind::History, history / MIB),
@@ -111,8 +111,8 @@ impl Kind {
         }
     }
 
-    /// The least growth that counts as such: a twentieth of the level, and not what is within the grain of the thing. None
-    /// for what has to grow with the tables.
+    /// The growth tolerated: a twentieth of the median, and at least the measurement's granularity. `None` for values that must
+    /// grow with the tables.
     pub(super) fn allowance(self, points: &[(f64, f64)]) -> Option<f64> {
         let grain = match self {
             // Dead rows are judged by table: see `dead`.
@@ -126,10 +126,10 @@ impl Kind {
     }
 }
 
-/// The name of a thing, what it is, and how it was after so many seconds.
+/// A timeline: its name, its kind, and its points as seconds and value.
 pub(super) type Line = (String, Kind, Vec<(f64, f64)>);
 
-/// One line for each thing.
+/// One timeline for each sampled value.
 pub(super) fn lines(samples: &[Sample]) -> Vec<Line> {
     let Some(first) = samples.first() else { return Vec::new() };
     let line = |key: &(String, Kind)| {

@@ -1,5 +1,5 @@
-//! Whether a line rises: the median of the slopes between all pairs of points (Theil and Sen), which neither the saw of a
-//! vacuum nor a single peak moves.
+//! Estimates the growth of a timeline with the Theil-Sen estimator, the median slope over all pairs of points, which is robust
+//! against vacuum's sawtooth and single peaks.
 
 /// How much the line has risen from its first point to its last, in its own unit.
 pub(super) fn growth(points: &[(f64, f64)]) -> f64 {
@@ -15,7 +15,7 @@ fn rise(one: &(f64, f64), two: &(f64, f64)) -> f64 {
     (two.1 - one.1) / (two.0 - one.0)
 }
 
-/// The middle of the values.
+/// The median of the values.
 pub(super) fn level(points: &[(f64, f64)]) -> f64 {
     let mut values: Vec<f64> = points.iter().map(|(_, value)| *value).collect();
     values.sort_by(f64::total_cmp);
@@ -31,7 +31,7 @@ mod tests {
     }
 
     #[test]
-    fn what_rises_is_found_and_a_saw_or_a_peak_is_not() {
+    fn growth_is_detected_but_a_sawtooth_or_peak_is_not() {
         assert!((growth(&line(|second| 50.0 + f64::from(second) * 0.1)) - 10.0).abs() < 1e-9);
         assert!(growth(&line(|second| f64::from(second % 10))).abs() < 1.0);
         assert!(growth(&line(|second| if second == 99 { 1e6 } else { 7.0 })).abs() < 1e-9);

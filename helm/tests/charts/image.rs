@@ -1,4 +1,4 @@
-//! The image that the charts run, as far as its file says. `cargo xtask image --trial` builds one and runs it.
+//! Static checks of the `Dockerfile`. `cargo xtask image --trial` builds an image and runs it.
 
 use std::process::Command;
 
@@ -14,23 +14,23 @@ fn hadolint_finds_nothing() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
-/// Kubernetes cannot tell that a user with a name is not root, and there is no shell to start anything with.
+/// Kubernetes can verify `runAsNonRoot` only for a numeric user, and the image has no shell to start the program.
 #[test]
-fn the_image_is_one_program_and_a_user_by_number() {
+fn the_image_has_one_program_and_a_numeric_user() {
     let file = read("Dockerfile").unwrap();
     let lines = |word: &str| file.lines().filter_map(|line| line.strip_prefix(word)).map(str::trim).collect::<Vec<_>>();
     assert_eq!(lines("FROM "), ["scratch"]);
     assert_eq!(lines("USER "), ["65532:65532"]);
     assert_eq!(lines("ENTRYPOINT "), ["[\"/app\"]"]);
-    // The program, and whom it may trust.
+    // The program and the CA bundle.
     assert_eq!(lines("COPY ").len(), 2);
-    assert!(lines("RUN ").is_empty(), "nothing could run it");
-    // The user of the chart is the user of the image.
+    assert!(lines("RUN ").is_empty(), "the image has no shell for RUN");
+    // The chart and the image use the same user.
     let values = read("helm/service/values.yaml").unwrap();
     assert!(values.contains("runAsUser: 65532") && values.contains("runAsGroup: 65532"));
 }
 
-/// BuildKit gives the mode of `--chmod` to the folders that a `COPY` creates. Buildah does not, so building with it would not tell.
+/// BuildKit applies `--chmod` to the folders that a `COPY` creates. Buildah does not, so the trial build would miss a wrong mode.
 #[test]
 fn every_user_can_enter_the_folders_that_a_dockerfile_creates() {
     for file in ["Dockerfile", "crates/meshctl/templates/project/Dockerfile.in"] {

@@ -1,4 +1,4 @@
-//! The installations of `docs/install.md`: production with its own NATS, a team's release, and another project's platform.
+//! Tests the installations of `docs/install.md`: production with its own NATS, a team's release, and another project's platform.
 
 use charts::{Manifest, Object, Values, read};
 use serde_json::{Value, json};
@@ -28,7 +28,7 @@ fn production_takes_at_most_five_commands_and_sixty_lines() {
 }
 
 #[test]
-fn every_client_finds_the_address_and_the_authority_in_its_own_secret() {
+fn every_client_reads_the_nats_url_and_ca_from_its_own_secret() {
     let shop = case("shop, own NATS");
     let users = [("shop-orders", "orders"), ("shop-notifications", "notifications"), ("shop-mesh-toolbox", "operator")];
     for (name, user) in users {
@@ -47,7 +47,7 @@ fn every_client_finds_the_address_and_the_authority_in_its_own_secret() {
 }
 
 #[test]
-fn the_stream_is_on_every_server_and_is_full_before_their_disks_are() {
+fn the_stream_is_fully_replicated_and_fills_before_the_disks() {
     let shop = case("shop, own NATS");
     let stream = shop.the("ConfigMap", "shop-mesh-nats").at("/data/stream.json").as_str().unwrap();
     let stream: Value = serde_json::from_str(stream).unwrap();
@@ -63,7 +63,7 @@ fn the_stream_is_on_every_server_and_is_full_before_their_disks_are() {
 }
 
 #[test]
-fn a_server_that_could_not_work_is_refused() {
+fn unworkable_server_values_are_refused() {
     let (server, secrets) = ("server.enabled=true", "global.defaultSecrets=true");
     let keys = format!("authorization.publicKeys.operator={{{KEY}}}");
     for (set, why) in [
@@ -113,7 +113,7 @@ fn a_refusal_fails_the_release_before_it_changes_anything() {
         assert_eq!(hook.at("/metadata/annotations/helm.sh~1hook"), events);
         assert_eq!(hook.at("/metadata/annotations/helm.sh~1hook-output-log-policy"), "hook-failed");
         assert_eq!(hook.at("/spec/podFailurePolicy/rules/0/onExitCodes/values"), &json!([1, 2]));
-        // The release's own objects are missing or old when it runs.
+        // When the hook runs, the release's own objects are missing or outdated.
         assert!(hook.pod()["serviceAccountName"].is_null() && !hook.pod()["volumes"].to_string().contains("configMap"));
     }
     let notes = helm().notes("mesh", &Values::new().set("nats.url=nats://nats:4222")).unwrap();
@@ -135,9 +135,9 @@ fn only_the_job_of_a_service_gets_the_deploy_user() {
     assert!(helm().template("service", &values).unwrap().manifest.of("Job").is_empty());
 }
 
-/// A hook would run before the Job that creates the stream, and wait for it in vain.
+/// A hook would run before the Job that creates the stream, and time out waiting for the stream.
 #[test]
-fn below_a_parent_chart_the_job_of_a_service_is_no_hook() {
+fn a_services_job_is_not_a_hook_in_a_subchart() {
     let values = Values::new().file("helm/examples/values-shop-trial.yaml").set("orders.provisioning.service=orders");
     let manifest = helm().template("shop", &values).unwrap().manifest;
     let job = manifest.of("Job").into_iter().find(|job| job.name().starts_with("shop-orders-apply-")).unwrap();

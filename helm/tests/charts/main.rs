@@ -1,6 +1,6 @@
-//! The charts' guarantees, one test for each. Many guard against mistakes that are common in other charts.
+//! Tests the charts' guarantees, one test for each. Many guard against mistakes that are common in other charts.
 
-#![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a helper of a test fails the test")]
+#![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic in a test helper fails the test")]
 
 mod image;
 mod installs;
@@ -26,7 +26,7 @@ use charts::{Helm, Rendering, Values};
 use testkit::install::HelmMajor;
 use tokio::runtime::Runtime;
 
-/// The oldest Kubernetes that is supported, one between, and the newest that there are schemas of.
+/// The oldest supported Kubernetes version, one in between, and the newest with published schemas.
 const KUBERNETES: [&str; 3] = ["1.29", "1.33", "1.37"];
 
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
@@ -37,13 +37,13 @@ fn helm() -> &'static Helm {
     FOUND.get_or_init(|| RUNTIME.block_on(Helm::find(HelmMajor::Four)).unwrap())
 }
 
-/// Both Helms.
+/// Helm 4 and Helm 3.
 fn helms() -> [&'static Helm; 2] {
     static FOUND: OnceLock<Helm> = OnceLock::new();
     [helm(), FOUND.get_or_init(|| RUNTIME.block_on(Helm::find(HelmMajor::Three)).unwrap())]
 }
 
-/// Every chart with the least that it needs, and every example.
+/// Every chart with its minimal values, and every example.
 fn cases() -> Vec<(&'static str, &'static str, Values)> {
     let example = |file: &str| Values::new().file(&format!("helm/examples/{file}"));
     vec![
@@ -60,7 +60,8 @@ fn cases() -> Vec<(&'static str, &'static str, Values)> {
     ]
 }
 
-/// Those that `cargo xtask cluster` installs. They are rendered once, and left out of the tests that render every case many times.
+/// The cases that `cargo xtask cluster` installs. They are rendered once, and left out of the tests that render every case many
+/// times.
 fn installed_cases() -> [(&'static str, &'static str, Values); 2] {
     let synced = Values::new().file("examples/loyalty/helm/values/loyalty.yaml");
     let production = Values::new().file("helm/examples/values-production.yaml");
@@ -70,7 +71,7 @@ fn installed_cases() -> [(&'static str, &'static str, Values); 2] {
     ]
 }
 
-/// What every case renders, by its title.
+/// The cached rendering of every case, with its title.
 fn rendered() -> impl Iterator<Item = &'static (String, Rendering)> {
     static RENDERED: OnceLock<Vec<(String, Rendering)>> = OnceLock::new();
     let all = RENDERED.get_or_init(|| {
@@ -84,19 +85,19 @@ fn rendered() -> impl Iterator<Item = &'static (String, Rendering)> {
     all.iter()
 }
 
-/// The chart `service` with the least that it needs and these values.
+/// Renders the chart `service` with its minimal values plus `set`.
 fn service(set: &[&str]) -> Rendering {
     let values = set.iter().fold(Values::of_a_service(), |values, value| values.set(value));
     helm().template("service", &values).unwrap()
 }
 
-/// The chart `mesh` with the least that it needs and these values.
+/// Renders the chart `mesh` with its minimal values plus `set`.
 fn mesh(set: &[&str]) -> Rendering {
     let values = Values::new().set("nats.url=nats://nats:4222");
     helm().template("mesh", &set.iter().fold(values, |values, value| values.set(value))).unwrap()
 }
 
-/// What Helm says to the chart `service` with these values; it has to refuse.
+/// The error with which Helm refuses the chart `service` with these values. Panics if it renders.
 fn refusal(set: &[&str]) -> String {
     let values = set.iter().fold(Values::of_a_service(), |values, value| values.set(value));
     helm().template("service", &values).map(|rendering| rendering.text).expect_err("it was rendered")

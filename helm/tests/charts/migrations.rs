@@ -1,4 +1,4 @@
-//! Who brings the tables up to date, and what may go wrong with hooks.
+//! Tests how migrations run, in init containers or hooks, and the pitfalls of hooks.
 
 use serde_json::{Value, json};
 
@@ -32,15 +32,15 @@ fn meshctl_migrates_and_relays_for_a_service_in_another_language() {
 }
 
 #[test]
-fn disabled_migrations_are_not_there() {
+fn disabled_migrations_render_no_container_or_job() {
     let rendering = service(&["migrations.mode=disabled"]);
     assert!(rendering.manifest.the("Deployment", "shop").pod()["initContainers"].is_null());
     assert!(rendering.manifest.of("Job").is_empty());
 }
 
-/// Before the first install nothing of the release exists, and after it pods may wait for the hook.
+/// A pre-install hook runs before the release's objects exist, and a post-install hook may run while pods wait for it.
 #[test]
-fn a_hook_comes_before_and_uses_nothing_of_the_release() {
+fn the_hook_runs_first_and_uses_no_object_of_the_release() {
     let rendering = service(&["migrations.mode=hook", "database.tls.caSecret=ca"]);
     let job = job(&rendering);
     assert_eq!(job.at("/metadata/annotations/helm.sh~1hook"), "pre-install,pre-upgrade");
@@ -72,30 +72,30 @@ fn referenced(pod: &Value) -> Vec<String> {
     }
 }
 
-/// The hook would wait for a database that comes after it.
+/// The hook would wait for a database that is created only after the hook.
 #[test]
 fn a_hook_and_a_database_of_the_same_release_are_refused() {
     let trial = Values::new().file("helm/examples/values-shop-trial.yaml").set("orders.migrations.mode=hook");
-    let said = helm().template("shop", &trial).map(drop).unwrap_err();
-    assert!(said.contains("would wait for ever: use initContainer"), "{said}");
+    let error = helm().template("shop", &trial).map(drop).unwrap_err();
+    assert!(error.contains("would wait for ever: use initContainer"), "{error}");
 }
 
-/// A pod of a Job cannot be changed, a Job that vanishes looks like drift, an endless one blocks Helm.
+/// A Job's pod template is immutable, a deleted Job looks like drift, and a Job without a deadline blocks Helm.
 #[test]
-fn jobs_can_be_upgraded_and_end() {
+fn jobs_are_upgradable_and_have_a_deadline() {
     for (title, rendering) in rendered() {
         for job in rendering.manifest.of("Job") {
-            // Helm waits for hooks, five minutes unless it is told otherwise.
+            // Helm waits five minutes for hooks by default.
             let limit = if job.is_hook() { 300 } else { 86_400 };
             assert!(job.at("/spec/activeDeadlineSeconds").as_u64().is_some_and(|seconds| seconds < limit), "{title}");
-            // The log of an attempt goes with its pod, and that would go at the end of a Job that restarts it.
+            // With `OnFailure`, a failed Job would delete its pod, and the log with it.
             assert_eq!(job.at("/spec/template/spec/restartPolicy"), "Never", "{title}");
-            // Hooks are no part of what a GitOps tool compares, and `helm uninstall` leaves them.
+            // GitOps tools ignore hooks when comparing, and `helm uninstall` leaves them behind.
             let provisions = job.is_hook() && job.at("/metadata/labels/app.kubernetes.io~1component") == "provisioning";
             assert_eq!(job.at("/spec").get("ttlSecondsAfterFinished").is_some(), provisions, "{title}");
             assert!(job.at("/spec/backoffLimit").is_u64(), "{title}");
             if job.is_hook() {
-                // Kept after a failure, with its log.
+                // A failed hook is kept, with its log.
                 assert_eq!(
                     job.at("/metadata/annotations/helm.sh~1hook-delete-policy"),
                     if provisions { "before-hook-creation,hook-succeeded" } else { "before-hook-creation" },
@@ -118,16 +118,16 @@ fn jobs_can_be_upgraded_and_end() {
     assert_eq!(job(&annotated).at("/metadata/annotations/argocd.argoproj.io~1hook"), "PreSync");
 }
 
-/// A large table takes longer than Helm waits by itself, and whoever tells Helm to wait tells the Job.
+/// Migrating a large table can exceed Helm's default timeout, so the Job's deadline must be adjustable along with `--timeout`.
 #[test]
-fn a_long_migration_can_be_given_the_time() {
+fn the_migration_deadline_is_configurable() {
     let rendering = service(&["migrations.mode=hook", "migrations.hookDeadlineSeconds=7200"]);
     assert_eq!(job(&rendering).at("/spec/activeDeadlineSeconds"), 7200);
 }
 
-/// A program that does not find its files at a migration finds them nowhere: the pod never gets further.
+/// If the program cannot find its files during the migration, the pod never starts.
 #[test]
-fn what_is_mounted_beside_ours_is_in_every_container() {
+fn extra_volumes_are_mounted_in_every_container() {
     let extra = [
         "extraVolumes[0].name=rates",
         "extraVolumes[0].configMap.name=rates",
@@ -149,7 +149,7 @@ fn what_is_mounted_beside_ours_is_in_every_container() {
     }
 }
 
-/// The role that owns the tables is not that of requests.
+/// The role that owns the tables is not the role that serves requests.
 #[test]
 fn only_migrate_connects_as_the_owner() {
     let rendering = service(&["database.migration.existingSecret=owner", "database.migration.urlKey=url"]);
@@ -160,9 +160,9 @@ fn only_migrate_connects_as_the_owner() {
     assert!(variable("serve").is_null());
 }
 
-/// Behind a pooler, the relay goes by it.
+/// If the service uses a pooler, the relay can bypass it.
 #[test]
-fn the_relay_may_have_an_address_of_its_own() {
+fn the_relay_can_have_its_own_database_url() {
     let own = ["database.relay.existingSecret=direct", "database.relay.urlKey=url"];
     let apart = service(&[&own[..], &["relay.mode=deployment"]].concat());
     let inside = service(&own);
@@ -177,16 +177,16 @@ fn the_relay_may_have_an_address_of_its_own() {
 
 /// `notifications` refuses to start with variables of a database that it does not have.
 #[test]
-fn a_service_without_a_database_is_told_nothing_of_one() {
+fn a_service_without_a_database_gets_no_database_variables() {
     let rendering = service(&["database.enabled=false", "config.reconcileSeconds=60"]);
     assert!(rendering.manifest.of("Job").is_empty());
     let deployment = rendering.manifest.the("Deployment", "shop");
     assert!(deployment.pod()["initContainers"].is_null());
     for variable in deployment.container("serve")["env"].as_array().unwrap() {
         let name = variable["name"].as_str().unwrap();
-        let told = ["MESH_NATS_URL", "MESH_NATS_CREDS", "MESH_LISTEN", "MESH_DRAIN_SECONDS", "MESH_LOG_FORMAT"];
-        assert!(told.contains(&name), "{name}");
+        let allowed = ["MESH_NATS_URL", "MESH_NATS_CREDS", "MESH_LISTEN", "MESH_DRAIN_SECONDS", "MESH_LOG_FORMAT"];
+        assert!(allowed.contains(&name), "{name}");
     }
-    let said = refusal(&["database.enabled=false", "relay.mode=deployment"]);
-    assert!(said.contains("a service without one publishes nothing"), "{said}");
+    let error = refusal(&["database.enabled=false", "relay.mode=deployment"]);
+    assert!(error.contains("a service without one publishes nothing"), "{error}");
 }

@@ -1,11 +1,11 @@
-//! The declaration of `nats/` as custom resources of NACK.
+//! Tests the rendering of `nats/` as custom resources for NACK, the JetStream controller.
 
 use charts::Values;
 use serde_json::{Value, json};
 
 use super::helm;
 
-/// The group of the resources, in the version that has all that is declared.
+/// The API group and version that supports every declared field.
 const API: &str = "jetstream.nats.io/v1beta2";
 
 /// The chart `mesh` in a cluster where NACK is installed.
@@ -28,9 +28,9 @@ fn streams_buckets_and_consumers_are_resources_and_there_is_no_job() {
     assert!(manifest.of("Job").is_empty());
 }
 
-/// What is not said has the default of the resource, which is another than the server's: memory for storage, for instance.
+/// An omitted field gets the resource's default, which may differ from the server's: storage defaults to memory, for instance.
 #[test]
-fn a_resource_says_what_is_declared() {
+fn a_resource_spells_out_every_declared_field() {
     let stream = spec(&values(), "Stream", "evt");
     let expected = json!({
         "name": "EVT", "description": "All facts of the mesh", "subjects": ["evt.>"], "retention": "limits",
@@ -60,9 +60,9 @@ fn a_resource_says_what_is_declared() {
     assert_eq!(spec(&team, "Consumer", "loyalty"), expected);
 }
 
-/// Who takes a release away, or a resource, means neither the facts nor the positions in them.
+/// Removing a release or a resource must not delete events or consumer positions.
 #[test]
-fn nothing_is_deleted_with_a_resource() {
+fn deleting_a_resource_keeps_its_stream_or_consumer() {
     let manifest = helm().template("mesh", &values()).unwrap().manifest;
     for object in ["Stream", "Consumer"].into_iter().flat_map(|kind| manifest.of(kind)) {
         assert_eq!(object.at("/metadata/annotations/helm.sh~1resource-policy"), "keep", "{object:?}");
@@ -71,21 +71,21 @@ fn nothing_is_deleted_with_a_resource() {
 }
 
 #[test]
-fn what_nack_cannot_do_is_refused() {
-    let said = |values: &Values| helm().template("mesh", values).map(drop).unwrap_err();
-    let absent = said(&Values::new().set("nats.url=nats://nats:4222").set("provisioning.mode=nack"));
-    // Without its loop the controller does not mend what was changed behind its back.
+fn a_missing_controller_or_unsupported_field_is_refused() {
+    let render_error = |values: &Values| helm().template("mesh", values).map(drop).unwrap_err();
+    let absent = render_error(&Values::new().set("nats.url=nats://nats:4222").set("provisioning.mode=nack"));
+    // Without its control loop, the controller does not correct drift.
     assert!(absent.contains("install its chart first, with jetstream.controlLoop=true"), "{absent}");
     let unknown = values()
         .set("provisioning.consumers.loyalty.filter_subjects={evt.a.b.v1.*}")
         .set("provisioning.consumers.loyalty.no_such_field=on");
-    let unknown = said(&unknown);
+    let unknown = render_error(&unknown);
     assert!(unknown.contains("consumer loyalty has no_such_field: on, for which NACK has no word"), "{unknown}");
 }
 
-/// NACK applies `pinned_client` only together with a time.
+/// NACK applies `pinned_client` only together with a timeout.
 #[test]
-fn a_pinned_consumer_keeps_its_policy_its_group_and_its_time() {
+fn a_pinned_consumer_keeps_its_policy_group_and_timeout() {
     let pinned = values()
         .set("provisioning.consumers.loyalty.filter_subjects={evt.a.b.v1.*}")
         .set("provisioning.consumers.loyalty.priority_policy=pinned_client")

@@ -1,5 +1,5 @@
-//! The names in the charts are those of the programs. The documents that they are compared with are themselves compared
-//! with the programs, by `cargo test -p mesh` and `cargo test -p meshctl`.
+//! Checks that the charts use variables and subcommands that the programs know. Variables are compared with the docs, which
+//! other tests compare with the programs.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +7,8 @@ use charts::{Values, read};
 
 use super::{cases, helm, rendered};
 
-/// Those that the images of PostgreSQL and NATS read.
-const OF_OTHERS: [&str; 3] = ["PGDATA", "POSTGRES_HOST_AUTH_METHOD", "POD_NAME"];
+/// The variables that the PostgreSQL and NATS images read.
+const THIRD_PARTY_VARIABLES: [&str; 3] = ["PGDATA", "POSTGRES_HOST_AUTH_METHOD", "POD_NAME"];
 
 fn everything_set() -> Values {
     Values::of_a_service()
@@ -43,15 +43,15 @@ fn every_variable_is_one_that_a_program_reads() {
             for container in workload.containers() {
                 for variable in container["env"].as_array().into_iter().flatten() {
                     let name = variable["name"].as_str().unwrap();
-                    let known = documented.contains(&format!("`{name}`")) || OF_OTHERS.contains(&name);
-                    assert!(known, "{title}: {workload:?} is told {name}, which docs/configuration.md does not know");
+                    let known = documented.contains(&format!("`{name}`")) || THIRD_PARTY_VARIABLES.contains(&name);
+                    assert!(known, "{title}: {workload:?} sets {name}, which docs/configuration.md does not list");
                 }
             }
         }
     }
 }
 
-/// A new setting of the services that no value reaches is found.
+/// Catches a new service setting that no chart value sets.
 #[test]
 fn every_variable_of_a_service_can_be_set() {
     let documented = read("docs/configuration.md").unwrap();
@@ -81,12 +81,15 @@ fn every_argument_is_a_command_that_exists() {
                     [command] => {
                         assert!(of_services.contains(&format!("\n    {},", variant(command))), "{title}: {command}");
                     }
-                    ["pod", verb, ..] => {
+                    ["pod", subcommand, ..] => {
                         let of_pods = read("crates/meshctl/src/commands/pod.rs").unwrap();
-                        assert!(of_pods.contains(&format!("\n    {}", variant(verb))), "{title}: {verb}");
+                        assert!(of_pods.contains(&format!("\n    {}", variant(subcommand))), "{title}: {subcommand}");
                     }
-                    ["streams", verb, "--dir" | "--project", ..] => {
-                        assert!(of_meshctl.contains(&format!("\n    {}(Folders),", variant(verb))), "{title}: {verb}");
+                    ["streams", subcommand, "--dir" | "--project", ..] => {
+                        assert!(
+                            of_meshctl.contains(&format!("\n    {}(Folders),", variant(subcommand))),
+                            "{title}: {subcommand}"
+                        );
                         assert!(of_meshctl.contains("pub dir: Vec<PathBuf>"));
                     }
                     other => panic!("{title}: {workload:?} is started with {other:?}"),
@@ -96,7 +99,7 @@ fn every_argument_is_a_command_that_exists() {
     }
 }
 
-/// Names and labels have limits, and what is cut must not become the same.
+/// Names and labels have length limits, and truncation must not make them collide.
 #[test]
 fn the_longest_release_has_valid_and_distinct_names() {
     let longest = "a".repeat(53);
@@ -117,7 +120,7 @@ fn the_longest_release_has_valid_and_distinct_names() {
 
 /// Two releases in one namespace share no name.
 #[test]
-fn two_releases_have_nothing_in_common() {
+fn two_releases_share_no_object_name() {
     for (chart, case, values) in cases() {
         let names = |release: &str| -> BTreeSet<String> {
             let manifest = helm().template(chart, &values.clone().release(release)).unwrap().manifest;

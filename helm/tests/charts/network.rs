@@ -1,4 +1,4 @@
-//! What may reach a service, and what it may reach.
+//! Tests the network policies, and the labels of monitoring objects.
 
 use charts::{Object, Rendering};
 use serde_json::{Value, json};
@@ -11,13 +11,13 @@ fn ports(rules: &Value) -> Vec<(u64, &str)> {
 }
 
 #[test]
-fn there_is_no_policy_unless_it_is_wanted() {
+fn there_is_no_policy_by_default() {
     assert!(service(&[]).manifest.of("NetworkPolicy").is_empty());
 }
 
-/// A policy that forgets names, metrics or a server turns a service off.
+/// A policy that blocks DNS, metrics or a server breaks the service.
 #[test]
-fn a_policy_leaves_open_all_that_the_service_needs() {
+fn a_policy_allows_all_traffic_that_the_service_needs() {
     let rendering = service(&[
         "networkPolicy.enabled=true",
         "networkPolicy.metricsFrom[0].namespaceSelector.matchLabels.name=monitoring",
@@ -28,7 +28,7 @@ fn a_policy_leaves_open_all_that_the_service_needs() {
         let policy = rendering.manifest.the("NetworkPolicy", name);
         assert_eq!(policy.at("/spec/podSelector"), rendering.manifest.the("Deployment", name).at("/spec/selector"));
         assert_eq!(policy.at("/spec/policyTypes"), &json!(["Ingress", "Egress"]));
-        // Names by UDP and TCP, NATS, the database, the collector.
+        // DNS over UDP and TCP, NATS, the database, the collector.
         let expected = [(53, "UDP"), (53, "TCP"), (4222, "TCP"), (5432, "TCP"), (4318, "TCP")];
         assert_eq!(ports(policy.at("/spec/egress")), expected, "{name}");
         let metrics = json!([{ "namespaceSelector": { "matchLabels": { "name": "monitoring" } } }]);
@@ -39,9 +39,9 @@ fn a_policy_leaves_open_all_that_the_service_needs() {
     assert_eq!(serving["from"], json!([{ "podSelector": {} }]));
 }
 
-/// With a pooler there are two databases to reach, and a migration that comes before everything has its own way.
+/// With a pooler there are two database endpoints, and the migration hook needs its own policy because it runs first.
 #[test]
-fn the_server_behind_a_pooler_can_be_reached_and_so_can_both_from_the_hook() {
+fn the_service_and_the_hook_reach_both_pooler_and_server() {
     let rendering = service(&[
         "networkPolicy.enabled=true",
         "networkPolicy.database.port=6432",
@@ -65,9 +65,9 @@ fn selects(policy: &Object, labels: &Value) -> bool {
     selected.iter().all(|(label, value)| labels[label] == *value)
 }
 
-/// Where a namespace denies everything, whatever runs once needs a way out as well.
+/// In a default-deny namespace, Jobs and test pods need egress too.
 #[test]
-fn what_runs_once_reaches_what_it_needs_and_nothing_else() {
+fn jobs_and_test_pods_get_only_the_egress_they_need() {
     let (of_service, of_mesh) = (service(&["networkPolicy.enabled=true"]), mesh(&["networkPolicy.enabled=true"]));
     let names = [(53, "UDP"), (53, "TCP")];
     let check = |rendering: &Rendering, name: &str, labels: &Value, servers: &[(u64, &str)]| {
@@ -84,9 +84,9 @@ fn what_runs_once_reaches_what_it_needs_and_nothing_else() {
     check(&of_mesh, "shop-mesh-provisioning", provisioning.at("/spec/template/metadata/labels"), &[(4222, "TCP")]);
 }
 
-/// A policy sees the port of the pod that resolves names, not that of the Service before it.
+/// A policy matches the port of the DNS pod, not that of its Service.
 #[test]
-fn names_can_be_resolved_where_dns_has_ports_of_its_own() {
+fn dns_ports_are_configurable() {
     let set = ["networkPolicy.enabled=true", "networkPolicy.dns.ports={5353,8053}"];
     let names = [(5353, "UDP"), (5353, "TCP"), (8053, "UDP"), (8053, "TCP")];
     let hook = service(&[&set[..], &["migrations.mode=hook"]].concat());
@@ -100,13 +100,13 @@ fn names_can_be_resolved_where_dns_has_ports_of_its_own() {
 }
 
 #[test]
-fn what_is_not_used_is_not_left_open() {
+fn a_service_without_a_database_gets_no_database_egress() {
     let rendering = service(&["networkPolicy.enabled=true", "database.enabled=false"]);
     let egress = ports(rendering.manifest.the("NetworkPolicy", "shop").at("/spec/egress"));
     assert_eq!(egress, [(53, "UDP"), (53, "TCP"), (4222, "TCP")]);
 }
 
-/// Prometheus selects by labels that everybody chooses otherwise.
+/// Each Prometheus installation selects by different labels.
 #[test]
 fn labels_and_namespace_of_monitoring_objects_can_be_chosen() {
     let rendering = service(&[
@@ -126,7 +126,7 @@ fn labels_and_namespace_of_monitoring_objects_can_be_chosen() {
     let monitor = rendering.manifest.the("ServiceMonitor", "shop");
     assert_eq!(monitor.at("/spec/endpoints/0/port"), "http");
     assert_eq!(monitor.at("/spec/endpoints/0/path"), "/metrics");
-    // It reads the relay as well: every label that it selects by is on both Services.
+    // The monitor also scrapes the relay: both Services carry every label that it selects by.
     for name in ["shop", "shop-relay"] {
         let labels = rendering.manifest.the("Service", name).at("/metadata/labels").clone();
         for (label, value) in monitor.at("/spec/selector/matchLabels").as_object().unwrap() {

@@ -1,4 +1,4 @@
-//! The observer in the chart `mesh`.
+//! Tests the observer in the chart `mesh`.
 
 use charts::{Object, Rendering, Values};
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use super::{helm, mesh};
 
 const NAME: &str = "shop-mesh-observer";
 
-/// With these, every object and variable of the observer is rendered.
+/// Values that render every object and variable of the observer.
 pub(super) const EVERYTHING: [&str; 11] = [
     "nats.existingSecret=operator-nats",
     "nats.tls.caSecret=nats-ca",
@@ -22,7 +22,7 @@ pub(super) const EVERYTHING: [&str; 11] = [
     "metrics.prometheusRule.enabled=true",
 ];
 
-/// The least that installs the observer, and these values.
+/// The minimal values that install the observer, plus `set`.
 pub(super) fn values(set: &[&str]) -> Values {
     let least =
         ["nats.url=nats://n:4222", "observer.database.existingSecret=db", "observer.auth.existingSecret=logins"];
@@ -38,7 +38,7 @@ fn variable<'a>(rendering: &'a Rendering, name: &str) -> &'a Value {
 }
 
 #[test]
-fn values_that_do_not_mention_it_install_neither_it_nor_its_alerts() {
+fn the_observer_and_its_alerts_are_off_by_default() {
     let set = ["metrics.prometheusRule.enabled=true", "networkPolicy.enabled=true"];
     for rendering in [mesh(&set), mesh(&[set[0], "observer=null"])] {
         assert!(rendering.manifest.objects().all(|object| !object.name().contains("observer")));
@@ -47,7 +47,7 @@ fn values_that_do_not_mention_it_install_neither_it_nor_its_alerts() {
 }
 
 #[test]
-fn an_unsafe_or_incomplete_observer_is_refused_with_the_value_that_is_missing() {
+fn unsafe_or_incomplete_values_are_refused_naming_the_missing_one() {
     let proxy = "observer.auth.proxy.userHeader=X-User";
     let networks = "observer.auth.proxy.networks={10.0.0.0/8}";
     let cases: [(&[&str], &str); 7] = [
@@ -66,7 +66,7 @@ fn an_unsafe_or_incomplete_observer_is_refused_with_the_value_that_is_missing() 
 }
 
 #[test]
-fn its_secrets_are_references_and_the_operators_credentials_stay_out_of_its_pod() {
+fn secrets_are_referenced_and_operator_credentials_are_not_mounted() {
     let rendering = render(&EVERYTHING);
     for (name, secret, key) in [
         ("OBSERVER_DATABASE_URL", "db", "uri"),
@@ -80,12 +80,12 @@ fn its_secrets_are_references_and_the_operators_credentials_stay_out_of_its_pod(
     let volumes = rendering.manifest.the("Deployment", NAME).pod()["volumes"].as_array().unwrap();
     let mounted: Vec<&Value> = volumes.iter().map(|volume| &volume["secret"]["secretName"]).collect();
     assert_eq!(mounted, ["observer-nats", "nats-ca", "database-ca"]);
-    // The Job keeps the operator's.
+    // The Job still uses the operator's credentials.
     assert!(rendering.manifest.of("Job")[0].pod()["volumes"].to_string().contains("operator-nats"));
 }
 
 #[test]
-fn it_answers_to_its_service_and_the_given_hosts_and_a_policy_admits_nobody_by_default() {
+fn allowed_hosts_are_set_and_ingress_is_denied_by_default() {
     let rendering = render(&["observer.hosts={flows.example.org}", "networkPolicy.enabled=true"]);
     let hosts: Vec<&str> =
         variable(&rendering, "OBSERVER_ALLOWED_HOSTS")["value"].as_str().unwrap().split(',').collect();
@@ -101,14 +101,14 @@ fn it_answers_to_its_service_and_the_given_hosts_and_a_policy_admits_nobody_by_d
 }
 
 #[test]
-fn it_gets_the_port_and_the_path_of_its_proxy() {
+fn the_observer_gets_the_port_and_path_prefix_of_its_proxy() {
     let rendering = render(&["observer.hosts={example.org:8443}", "observer.pathPrefix=/tools/observer"]);
     assert!(variable(&rendering, "OBSERVER_ALLOWED_HOSTS")["value"].as_str().unwrap().starts_with("example.org:8443,"));
     assert_eq!(variable(&rendering, "OBSERVER_PATH_PREFIX")["value"], "/tools/observer");
 }
 
 #[test]
-fn it_is_scraped_whenever_the_alerts_are_installed() {
+fn the_observer_is_scraped_whenever_the_alerts_are_installed() {
     assert!(render(&[]).manifest.of("ServiceMonitor").is_empty());
     let rendering =
         render(&["metrics.prometheusRule.enabled=true", "metrics.prometheusRule.labels.release=prometheus"]);
@@ -124,6 +124,6 @@ fn it_is_scraped_whenever_the_alerts_are_installed() {
             .iter()
             .all(|(name, value)| labels[name] == *value)
     );
-    // The operator names a job after its Service.
+    // The Prometheus operator names a job after its Service.
     assert!(rendering.text.contains(&format!("job=\"{NAME}\"")));
 }

@@ -1,11 +1,11 @@
-//! In which order things are installed, and what is said to those who come too early.
+//! Tests that the docs and the charts' notes explain the order of installation.
 
 use charts::{Values, read};
 
 use super::helm;
 
 #[test]
-fn a_service_says_what_it_needs_and_where_it_says_for_what_it_waits() {
+fn service_notes_list_prerequisites_and_point_to_the_logs() {
     let notes = helm().notes("service", &Values::of_a_service().release("orders")).unwrap();
     let needs = ["NATS, the database with its roles, Secrets", "the stream and consumer that the chart mesh applies"];
     assert!(needs.iter().all(|words| notes.contains(words)), "{notes}");
@@ -18,7 +18,7 @@ fn a_service_says_what_it_needs_and_where_it_says_for_what_it_waits() {
 }
 
 #[test]
-fn whoever_installs_the_mesh_learns_what_services_wait_for() {
+fn mesh_notes_explain_what_services_wait_for() {
     let notes = |set: &str| helm().notes("mesh", &Values::new().set("nats.url=nats://nats:4222").set(set)).unwrap();
     assert!(notes("provisioning.mode=job").contains("The services come next"));
     assert!(notes("provisioning.mode=none").contains("Nothing was applied, and services wait until it is"));
@@ -27,7 +27,7 @@ fn whoever_installs_the_mesh_learns_what_services_wait_for() {
     assert!(shop.contains("until a release of the chart mesh has created the stream and consumers"), "{shop}");
 }
 
-/// What a step uses was made by one before it.
+/// Each step uses only resources that an earlier step created.
 #[test]
 fn the_page_installs_in_the_order_that_works() {
     let page = read("docs/install.md").unwrap();

@@ -1,4 +1,4 @@
-//! Charts as they are handed on.
+//! Tests the charts as they are packaged and distributed.
 
 use std::fs;
 use std::path::Path;
@@ -15,9 +15,9 @@ fn chart(name: &str) -> Value {
     serde_saphyr::from_str(&read(&format!("helm/{name}/Chart.yaml")).unwrap()).unwrap()
 }
 
-/// A packed chart holds everything: the links inside the repository are followed.
+/// A packaged chart is self-contained, because Helm follows the repository's symlinks.
 #[test]
-fn a_packed_chart_renders_what_the_folder_renders() {
+fn a_packaged_chart_renders_like_its_folder() {
     for helm in helms() {
         let directory = charts::scratch().unwrap();
         for name in ["mesh", "service", "shop"] {
@@ -30,7 +30,7 @@ fn a_packed_chart_renders_what_the_folder_renders() {
     }
 }
 
-/// A dependency that has to be fetched makes a chart useless where there is no network.
+/// A dependency that has to be fetched makes a chart unusable offline.
 #[test]
 fn every_dependency_is_in_the_repository() {
     for name in CHARTS {
@@ -41,7 +41,7 @@ fn every_dependency_is_in_the_repository() {
     }
 }
 
-/// The charts and what they link to, where they may be changed.
+/// A scratch copy of the charts and their symlink targets, which a test may change.
 fn copied() -> tempfile::TempDir {
     let copy = charts::scratch().unwrap();
     let copied =
@@ -50,26 +50,26 @@ fn copied() -> tempfile::TempDir {
     copy
 }
 
-/// An archive, or a checkout on a system without links, loses what is declared: the Job would make nothing and succeed.
+/// An archive, or a checkout without symlinks, loses the declarations: the Job would create nothing and succeed.
 #[test]
 fn a_chart_that_has_lost_the_declaration_is_refused() {
     let copy = copied();
     let mesh = copy.path().join("helm/mesh");
-    let said = |set: &str| {
+    let render_error = |set: &str| {
         let values = Values::new().set("nats.url=nats://nats:4222").set(set);
         helm().template(&mesh.display().to_string(), &values).map(drop).unwrap_err()
     };
     fs::remove_file(copy.path().join("nats/stream.json")).unwrap();
-    let stream = said("provisioning.maxAgeDays=30");
+    let stream = render_error("provisioning.maxAgeDays=30");
     assert!(stream.contains("mesh: files/nats/stream.json is missing"), "{stream}");
-    // This is what git leaves in place of a link where there are none.
+    // On a system without symlinks, git writes the link's target into a plain file.
     fs::remove_file(mesh.join("files/nats")).unwrap();
     fs::write(mesh.join("files/nats"), "../../../nats").unwrap();
-    let link = said("provisioning.shop=false");
+    let link = render_error("provisioning.shop=false");
     assert!(link.contains("mesh: files/nats/stream.json is missing"), "{link}");
 }
 
-/// Who works with `helm dependency update` gets the same chart.
+/// `helm dependency update` must yield the same chart.
 #[test]
 fn updating_the_dependencies_changes_nothing() {
     let copy = copied();
@@ -85,7 +85,7 @@ fn updating_the_dependencies_changes_nothing() {
     }
 }
 
-/// A chart whose default image is another version than the chart was written for.
+/// A chart's default image must be the version that the chart was written for.
 #[test]
 fn charts_programs_and_images_have_one_version() {
     let manifest = read("Cargo.toml").unwrap();
@@ -103,7 +103,7 @@ fn charts_programs_and_images_have_one_version() {
         page.contains(&format!("/event-mesh/orders:{version}`")),
         "docs/install.md names images of another version"
     );
-    // Images of a team have versions of their own.
+    // A team's images have their own versions.
     let ours = super::rendered().filter(|(title, _)| !["shop, trial", "service, subscriber"].contains(&title.as_str()));
     for (title, rendering) in ours {
         for workload in rendering.manifest.workloads() {

@@ -1,4 +1,4 @@
-//! What holds for every pod, whoever starts it: workloads, migrations, hooks, tests, servers for a trial.
+//! Tests the rules for every pod: workloads, migrations, hooks, tests and trial servers.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{mesh, rendered, service};
 
-/// Namespaces that enforce the standard `restricted` refuse one forgotten container.
+/// A namespace that enforces the standard `restricted` refuses a pod if a single container violates it.
 #[test]
 fn every_container_passes_the_restricted_standard() {
     for (title, rendering) in rendered() {
@@ -27,9 +27,9 @@ fn every_container_passes_the_restricted_standard() {
     }
 }
 
-/// Kubernetes makes variables of the Services of a namespace, which look like somebody's configuration.
+/// Kubernetes injects a variable for each Service in the namespace, which a program could mistake for configuration.
 #[test]
-fn no_pod_gets_the_variables_of_services_or_a_token() {
+fn no_pod_gets_service_links_or_a_service_account_token() {
     for (title, rendering) in rendered() {
         for workload in rendering.manifest.workloads() {
             assert_eq!(workload.pod()["enableServiceLinks"], false, "{title}: {workload:?}");
@@ -38,9 +38,10 @@ fn no_pod_gets_the_variables_of_services_or_a_token() {
     }
 }
 
-/// The image has no shell and nothing but the program, so whatever is executed cannot be. The hook of NATS runs that program.
+/// The image contains only the program, so `exec` probes and hooks cannot work. The exception is the NATS hook, which runs
+/// `nats-server`.
 #[test]
-fn nothing_is_executed_in_a_container_and_no_command_replaces_the_program() {
+fn no_container_uses_exec_or_overrides_the_entrypoint() {
     for (title, rendering) in rendered() {
         for workload in rendering.manifest.workloads() {
             for container in workload.containers() {
@@ -54,7 +55,7 @@ fn nothing_is_executed_in_a_container_and_no_command_replaces_the_program() {
 }
 
 #[test]
-fn every_container_asks_for_what_it_needs_and_bounds_its_memory() {
+fn every_container_has_requests_and_a_memory_limit() {
     for (title, rendering) in rendered() {
         for workload in rendering.manifest.workloads() {
             for container in workload.containers() {
@@ -62,7 +63,7 @@ fn every_container_asks_for_what_it_needs_and_bounds_its_memory() {
                 assert!(resources["requests"]["cpu"].is_string(), "{title}: {workload:?}");
                 assert!(resources["requests"]["memory"].is_string(), "{title}: {workload:?}");
                 assert!(resources["limits"]["memory"].is_string(), "{title}: {workload:?}");
-                // A limit of processor time stops a process in the middle of its work.
+                // A CPU limit throttles a process in the middle of its work.
                 assert!(resources["limits"]["cpu"].is_null(), "{title}: {workload:?}");
             }
         }
@@ -78,7 +79,7 @@ fn a_key_of_the_security_context_can_be_left_out() {
     assert_eq!(security["runAsNonRoot"], true);
 }
 
-/// A test in an image of others cannot be mirrored.
+/// A third-party test image would be missing from a registry mirror.
 #[test]
 fn the_test_runs_the_image_of_the_service() {
     for (title, rendering) in rendered() {
@@ -87,7 +88,7 @@ fn the_test_runs_the_image_of_the_service() {
         for test in tests {
             assert_eq!(test.at("/metadata/annotations/helm.sh~1hook"), "test", "{title}");
             let delete = test.at("/metadata/annotations/helm.sh~1hook-delete-policy");
-            // `helm uninstall` would leave a failed one behind.
+            // `helm uninstall` would leave a failed test pod behind.
             assert_eq!(delete, "before-hook-creation,hook-succeeded,hook-failed", "{title}");
             assert_eq!(test.at("/metadata/annotations/helm.sh~1hook-output-log-policy"), "hook-failed", "{title}");
             let name = test.at("/metadata/labels/app.kubernetes.io~1name");
@@ -95,7 +96,7 @@ fn the_test_runs_the_image_of_the_service() {
                 *workload != test && workload.at("/metadata/labels/app.kubernetes.io~1name") == name
             });
             let images: Vec<_> = of_the_chart.map(|workload| &workload.pod()["containers"][0]["image"]).collect();
-            // Where NACK looks after streams, nothing else of the chart runs.
+            // When NACK manages the streams, the chart has no other workload.
             let alone = title == "mesh, nack" && images.is_empty();
             assert!(
                 alone || images.contains(&&test.containers()[0]["image"]),
@@ -107,17 +108,16 @@ fn the_test_runs_the_image_of_the_service() {
     assert!(service(&["tests.enabled=false"]).manifest.of("Pod").is_empty());
 }
 
-/// Wrong credentials, a consumer that is missing or tables that are behind would pass a test that is told less than the
-/// service.
+/// With less configuration than the service, the test would miss wrong credentials, a missing consumer or outdated tables.
 #[test]
-fn the_test_asks_as_the_service_and_changes_nothing() {
+fn the_test_pod_runs_check_with_the_services_configuration() {
     let own = ["migrations.mode=disabled", "database.migration.existingSecret=owner", "relay.mode=deployment"];
-    for (set, told) in [(&own[..], "MESH_DATABASE_URL"), (&["database.enabled=false"][..], "MESH_NATS_CREDS")] {
+    for (set, expected) in [(&own[..], "MESH_DATABASE_URL"), (&["database.enabled=false"][..], "MESH_NATS_CREDS")] {
         let rendering = service(set);
         let test = rendering.manifest.the("Pod", "shop-test").container("check");
         assert_eq!(test["args"], serde_json::json!(["check"]));
         let serve = rendering.manifest.the("Deployment", "shop").container("serve");
-        assert!(!Object::variable(test, told).is_null());
+        assert!(!Object::variable(test, expected).is_null());
         for variable in serve["env"].as_array().unwrap().iter().filter(|variable| variable["name"] != "MESH_RELAY") {
             assert!(test["env"].as_array().unwrap().contains(variable), "{variable}");
         }
@@ -126,9 +126,9 @@ fn the_test_asks_as_the_service_and_changes_nothing() {
     }
 }
 
-/// A liveness that depends on NATS or the database restarts every pod in an outage of either.
+/// A liveness probe that depends on NATS or the database restarts every pod in an outage of either.
 #[test]
-fn liveness_asks_the_process_and_readiness_what_it_depends_on() {
+fn liveness_probes_the_process_and_readiness_its_dependencies() {
     let rendering = service(&["relay.mode=deployment"]);
     for (name, container) in [("shop", "serve"), ("shop-relay", "relay")] {
         let container = rendering.manifest.the("Deployment", name).container(container);
@@ -142,28 +142,28 @@ fn liveness_asks_the_process_and_readiness_what_it_depends_on() {
     }
 }
 
-/// A cluster may have IPv6 alone. Probes and policies go by the port, whatever the address.
+/// A cluster may be IPv6-only. Probes and policies depend on the port, not on the address.
 #[test]
-fn a_service_listens_where_it_is_told_and_nothing_else_changes() {
+fn the_listen_address_changes_only_mesh_listen() {
     let listening = |address: &str| {
         let address = format!("config.address={address}");
         service(&[&address, "relay.mode=deployment", "networkPolicy.enabled=true"])
     };
     let usual = listening("0.0.0.0");
-    for (address, told) in [("::", "[::]:8080"), ("fd00::7", "[fd00::7]:8080"), ("10.1.2.3", "10.1.2.3:8080")] {
+    for (address, expected) in [("::", "[::]:8080"), ("fd00::7", "[fd00::7]:8080"), ("10.1.2.3", "10.1.2.3:8080")] {
         let rendering = listening(address);
         for (name, container) in [("shop", "serve"), ("shop-relay", "relay")] {
             let container = rendering.manifest.the("Deployment", name).container(container);
-            assert_eq!(Object::variable(container, "MESH_LISTEN")["value"], told, "{name}");
+            assert_eq!(Object::variable(container, "MESH_LISTEN")["value"], expected, "{name}");
         }
-        assert!(told.parse::<SocketAddr>().is_ok_and(|listen| listen.ip().to_string() == address));
-        assert_eq!(rendering.text.replace(told, "0.0.0.0:8080"), usual.text, "{address}");
+        assert!(expected.parse::<SocketAddr>().is_ok_and(|listen| listen.ip().to_string() == address));
+        assert_eq!(rendering.text.replace(expected, "0.0.0.0:8080"), usual.text, "{address}");
     }
 }
 
-/// What is charged to a team, admitted or let through by a label must not miss the pods that run once.
+/// Labels used for billing, admission or network policies must also be on Jobs and test pods.
 #[test]
-fn a_label_of_the_team_is_on_every_pod() {
+fn pod_labels_are_on_every_pod() {
     let team = "podLabels.team=checkout";
     let cases = [
         (
@@ -182,14 +182,15 @@ fn a_label_of_the_team_is_on_every_pod() {
     }
 }
 
-/// Of the pod of a workload.
+/// The labels of a workload's pod.
 fn labels(workload: &Object) -> &Value {
     workload.at(if workload.kind() == "Pod" { "/metadata/labels" } else { "/spec/template/metadata/labels" })
 }
 
-/// Strict readers of YAML, ours among them, refuse a key that stands there twice; lenient ones would take the team's for a selector.
+/// Strict YAML parsers, including ours, refuse a duplicate key; lenient ones would let the team's label override a selector
+/// label.
 #[test]
-fn a_label_of_the_team_replaces_ours_but_none_that_selects() {
+fn custom_labels_override_defaults_but_not_selector_labels() {
     let set = [
         r"podLabels.app\.kubernetes\.io/part-of=checkout",
         r"podLabels.app\.kubernetes\.io/component=mine",

@@ -1,4 +1,4 @@
-//! Stream, buckets and consumers: what `nats/` declares, and what values change.
+//! Tests the provisioning of the stream, buckets and consumers from `nats/`, and the values that override it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,7 +10,7 @@ use testkit::{Postgres, PostgresOptions, install};
 
 use super::{RUNTIME, helm, mesh};
 
-/// Public keys of users, from the documents of NATS and of its client.
+/// Sample public user keys, from the documentation of NATS and of its client.
 const KEYS: [&str; 2] = [
     "UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4",
     "UBCXCMGAZQZN55X5TTTWMB5CZNZIKJHEDZJOJ3TV63NKPJ6FRXSR2ZO4",
@@ -58,7 +58,7 @@ fn the_job_applies_exactly_what_the_repository_declares() {
 }
 
 #[test]
-fn a_cluster_gets_three_of_everything_that_is_stored() {
+fn stream_replicas_apply_to_every_stream_and_bucket() {
     let files = mounted(&mesh(&["provisioning.streamReplicas=3"]));
     for (path, config) in files {
         let stored = path == "stream.json" || path.starts_with("streams/") || path.starts_with("buckets/");
@@ -75,9 +75,9 @@ fn the_age_of_the_stream_is_in_nanoseconds() {
     );
 }
 
-/// A service without a database does not start on an inbox that forgets while a fact may come again.
+/// A service without a database refuses to start if its inbox expires while an event can still be redelivered.
 #[test]
-fn an_inbox_remembers_for_twice_the_age_of_the_stream() {
+fn inbox_retention_is_at_least_twice_the_age_of_the_stream() {
     const DAY: u64 = 86_400 * 1_000_000_000;
     let inbox = |set: &[&str]| mounted(&mesh(set))["buckets/inbox_notifications.json"]["max_age"].clone();
     assert_eq!(inbox(&["provisioning.maxAgeDays=30"]), 60 * DAY);
@@ -90,9 +90,9 @@ fn the_size_of_the_stream_is_in_bytes() {
     assert_eq!(files["stream.json"]["max_bytes"], 53_687_091_200_u64);
 }
 
-/// A consumer as a team declares it in its own repository.
+/// A consumer declared in values equals one that a team declares in its own repository.
 #[test]
-fn a_teams_consumer_has_the_usual_members() {
+fn a_teams_consumer_gets_the_default_fields() {
     let values = Values::new().file("helm/examples/values-mesh-production.yaml");
     let consumer = mounted(&helm().template("mesh", &values).unwrap()).remove("consumers/loyalty.json").unwrap();
     let path = root().join("examples/loyalty/nats/consumers/loyalty.json");
@@ -101,7 +101,7 @@ fn a_teams_consumer_has_the_usual_members() {
     assert_eq!(consumer, expected);
 }
 
-/// A durable of the shop that begins later, as the page of its service shows it.
+/// Uses the example in `docs/services/notifications.md`.
 #[test]
 fn a_consumer_of_the_shop_can_begin_later() {
     let page = std::fs::read_to_string(root().join("docs/services/notifications.md")).unwrap();
@@ -121,9 +121,9 @@ fn a_consumer_of_the_shop_can_begin_later() {
     assert_eq!(files, expected);
 }
 
-/// What is false or nothing is a value like any other.
+/// A false or empty value overrides the default like any other.
 #[test]
-fn a_member_of_a_bucket_can_be_switched_off() {
+fn a_bucket_field_can_be_set_to_false() {
     let set =
         ["provisioning.buckets.inbox_mail.max_age=3600000000000", "provisioning.buckets.inbox_mail.deny_delete=false"];
     let bucket = mounted(&mesh(&set)).remove("buckets/inbox_mail.json").unwrap();
@@ -146,14 +146,14 @@ fn a_platform_without_the_shop_has_its_streams_alone() {
 }
 
 #[test]
-fn what_belongs_to_a_service_that_is_not_installed_is_left_out() {
+fn declarations_of_an_excluded_service_are_left_out() {
     let files = mounted(&mesh(&["provisioning.without={notifications}"]));
     let mut others = declared();
     others.retain(|path, _| !path.contains("notifications"));
     assert_eq!(files, others);
 }
 
-/// A consumer that nobody reads from is missed by whoever asks all services.
+/// Tools that query all services would report a consumer without a service as missing.
 #[test]
 fn the_shop_has_consumers_for_the_services_that_it_installs() {
     for (example, mails) in [("values-shop-trial.yaml", false), ("values-shop-production.yaml", true)] {
@@ -165,12 +165,12 @@ fn the_shop_has_consumers_for_the_services_that_it_installs() {
 }
 
 #[test]
-fn nothing_is_applied_where_somebody_else_does_it() {
+fn provisioning_mode_none_renders_no_job() {
     let rendering = mesh(&["provisioning.mode=none"]);
     assert!(rendering.manifest.of("Job").is_empty() && rendering.manifest.of("ConfigMap").is_empty());
 }
 
-/// Another declaration is another Job; a ConfigMap alone would be read by nobody.
+/// A changed declaration must create a new Job, since nothing would read a changed ConfigMap alone.
 #[test]
 fn a_changed_declaration_is_applied() {
     let name = |set: &[&str]| mesh(set).manifest.of("Job")[0].name().to_owned();
@@ -178,9 +178,9 @@ fn a_changed_declaration_is_applied() {
     assert_ne!(name(&[]), name(&["provisioning.maxAgeDays=30"]));
 }
 
-/// The servers for a trial.
+/// Covers the NATS and PostgreSQL servers of `global.devStack`.
 #[test]
-fn the_servers_for_a_trial_start_by_themselves_and_restart_on_a_change() {
+fn trial_servers_start_independently_and_restart_on_a_change() {
     let values = Values::new().set("global.devStack.enabled=true");
     let rendering = helm().template("shop", &values).unwrap();
     for name in ["shop-dev-nats", "shop-dev-postgres"] {
@@ -191,7 +191,7 @@ fn the_servers_for_a_trial_start_by_themselves_and_restart_on_a_change() {
     }
     let config = rendering.manifest.the("ConfigMap", "shop-dev-nats").at("/data/nats.conf").as_str().unwrap();
     assert!(config.contains("sync_interval: always"), "{config}");
-    // Each service finds its own database, and nobody is asked for a password.
+    // Each service gets its own database, without a password.
     for service in ["orders", "payments", "inventory"] {
         let secret = rendering.manifest.the("Secret", &format!("shop-dev-database-{service}"));
         assert_eq!(
@@ -203,9 +203,9 @@ fn the_servers_for_a_trial_start_by_themselves_and_restart_on_a_change() {
     }
 }
 
-/// A user has two keys while it changes them, and who has none cannot connect.
+/// A user has two keys during a rotation, and a user without a key cannot connect.
 #[test]
-fn users_of_the_server_are_those_with_a_key_and_may_do_what_is_declared() {
+fn only_users_with_a_key_are_rendered_with_declared_permissions() {
     let keys = format!("authorization.publicKeys.orders={{{},{}}}", KEYS[0], KEYS[1]);
     let rendering = mesh(&[&keys, "authorization.namespace=nats"]);
     let map = rendering.manifest.the("ConfigMap", "shop-mesh-users");
@@ -219,12 +219,12 @@ fn users_of_the_server_are_those_with_a_key_and_may_do_what_is_declared() {
 }
 
 #[test]
-fn a_teams_user_is_added_and_a_key_of_nobody_is_refused() {
+fn a_teams_user_is_added_and_a_key_without_a_user_is_refused() {
     let key = format!("authorization.publicKeys.loyalty={{{}}}", KEYS[0]);
     let values = Values::new().set("nats.url=nats://nats:4222").set(&key);
-    let said = helm().template("mesh", &values).map(drop).unwrap_err();
-    assert!(said.contains("has a key for loyalty, which is no user"), "{said}");
-    // The file as `meshctl nats permissions --catalogue` prints it, below the key where it belongs.
+    let error = helm().template("mesh", &values).map(drop).unwrap_err();
+    assert!(error.contains("has a key for loyalty, which is no user"), "{error}");
+    // The output of `meshctl nats permissions --catalogue`, nested under `authorization`.
     let printed = std::fs::read_to_string(root().join("examples/loyalty/nats/users.json")).unwrap();
     let directory = charts::scratch().unwrap();
     let file = directory.path().join("users.json");
@@ -234,9 +234,9 @@ fn a_teams_user_is_added_and_a_key_of_nobody_is_refused() {
     assert!(users.contains("evt.loyalty.>") || users.contains("EVT.loyalty"), "{users}");
 }
 
-/// Each service owns its database there, and may not enter another's.
+/// Each service owns its trial database, and cannot connect to another's.
 #[test]
-fn a_postgresql_server_takes_the_databases_of_the_trial() {
+fn postgresql_accepts_the_trial_database_script() {
     let rendering = mesh(&["global.devStack.enabled=true"]);
     let script = rendering.manifest.the("ConfigMap", "shop-dev-postgres").at("/data/databases.sql").as_str().unwrap();
     RUNTIME.block_on(async {
@@ -250,9 +250,9 @@ fn a_postgresql_server_takes_the_databases_of_the_trial() {
     });
 }
 
-/// The server for a trial admits users as well, when it is told of any.
+/// The trial server also authenticates users, if any are configured.
 #[test]
-fn a_nats_server_takes_the_configuration_of_the_trial() {
+fn nats_server_accepts_the_trial_configuration() {
     let keys = format!("authorization.publicKeys.operator={{{}}}", KEYS[0]);
     for set in [&["global.devStack.enabled=true"] as &[_], &["global.devStack.enabled=true", &keys]] {
         let rendering = mesh(set);

@@ -1,4 +1,4 @@
-//! Both Helms, every supported Kubernetes.
+//! Lints, renders and validates the charts with both Helm versions, for every supported Kubernetes version.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -10,7 +10,7 @@ use testkit::install;
 
 use super::{KUBERNETES, RUNTIME, cases, helm, helms};
 
-/// With what it needs, so that nothing else is installed.
+/// The validator, pinned with all its dependencies so that nothing else is installed.
 const KUBERNETES_VALIDATE: &str = "\
 kubernetes-validate==1.37.0
 PyYAML==6.0.4
@@ -24,7 +24,7 @@ importlib-resources==7.1.0
 typing-extensions==4.16.0
 ";
 
-/// Models of the custom resources, made of the definitions that their operators install; with what they need.
+/// Models of the custom resources, generated from their operators' CRDs, pinned with their dependencies.
 const OPERATORS: &str = "\
 cloudcoil-models-keda==2.16.1.0
 cloudcoil-models-prometheus-operator==0.80.1.0
@@ -43,7 +43,7 @@ idna==3.22
 certifi==2026.10.19.post1
 ";
 
-/// Kinds that no API server has by itself.
+/// The kinds that need a CRD.
 const CUSTOM: [&str; 5] = ["ServiceMonitor", "PrometheusRule", "ScaledObject", "Stream", "Consumer"];
 
 #[test]
@@ -69,7 +69,7 @@ fn both_helms_render_the_same_objects() {
     }
 }
 
-/// What is drawn anew at each rendering changes passwords and never comes to rest.
+/// Randomly generated values would change passwords on every rendering, and the release would never converge.
 #[test]
 fn rendering_twice_gives_the_same_bytes() {
     for (chart, name, values) in cases() {
@@ -79,7 +79,7 @@ fn rendering_twice_gives_the_same_bytes() {
 }
 
 #[test]
-fn every_supported_kubernetes_knows_every_member() {
+fn objects_are_valid_for_every_supported_kubernetes() {
     let packages = RUNTIME.block_on(install::python_packages(KUBERNETES_VALIDATE)).unwrap();
     for version in KUBERNETES {
         let mut documents = String::new();
@@ -96,13 +96,13 @@ fn every_supported_kubernetes_knows_every_member() {
         fs::write(&file, documents).unwrap();
         let validate = ["-m", "kubernetes_validate", "--strict", "-k", version];
         let output = Command::new("python3").args(validate).arg(&file).env("PYTHONPATH", &packages).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "Kubernetes {version}: {said}");
+        let report = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "Kubernetes {version}: {report}");
     }
 }
 
-/// What is wrong with custom resources by the models of their operators; empty when nothing is.
-fn wrong(resources: &[Value]) -> String {
+/// Validates custom resources against their operators' models. Returns the errors, or an empty string.
+fn validation_errors(resources: &[Value]) -> String {
     let packages = RUNTIME.block_on(install::python_packages(OPERATORS)).unwrap();
     let directory = charts::scratch().unwrap();
     let file = directory.path().join("resources.json");
@@ -110,46 +110,46 @@ fn wrong(resources: &[Value]) -> String {
     let mut check = Command::new("python3");
     check.args(["-c", include_str!("custom.py")]).env("PYTHONPATH", &packages).stdin(File::open(&file).unwrap());
     let output = check.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    let said = said.trim().to_owned();
-    assert_eq!(output.status.success(), said.is_empty(), "{said}");
-    said
+    let report = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    let report = report.trim().to_owned();
+    assert_eq!(output.status.success(), report.is_empty(), "{report}");
+    report
 }
 
 #[test]
-fn every_operator_knows_every_member_of_its_resources() {
+fn custom_resources_are_valid_for_their_operators() {
     let all = super::rendered().flat_map(|(_, rendering)| rendering.manifest.objects());
     let mut resources: Vec<Value> =
         all.filter(|object| CUSTOM.contains(&object.kind())).map(|object| object.0.clone()).collect();
     for kind in CUSTOM {
         assert!(resources.iter().any(|resource| resource["kind"] == kind), "no example has a {kind}");
     }
-    assert_eq!(wrong(&resources), "");
+    assert_eq!(validation_errors(&resources), "");
     for resource in &mut resources {
         resource["spec"]["misspelt"] = json!(1);
     }
-    let said = wrong(&resources);
-    assert_eq!(said.matches("spec.misspelt is not known").count(), resources.len(), "{said}");
+    let report = validation_errors(&resources);
+    assert_eq!(report.matches("spec.misspelt is not known").count(), resources.len(), "{report}");
 }
 
-/// Charts are put into others, whose `global` they have to bear.
+/// A subchart must tolerate the `global` values of its parent.
 #[test]
-fn a_chart_bears_the_globals_of_others() {
+fn a_chart_tolerates_unknown_global_values() {
     for (chart, _, values) in cases() {
         helm().template(chart, &values.set("global.somebody.elses=value")).unwrap();
     }
 }
 
-/// What others host may vanish, and CRDs in a chart are never upgraded.
+/// Third-party images may disappear, and Helm never upgrades the CRDs in a chart.
 #[test]
-fn nothing_of_others_is_rendered_by_default_and_no_crd_is_shipped() {
+fn no_third_party_image_or_crd_is_rendered_by_default() {
     for (title, rendering) in
         super::rendered().filter(|(title, _)| !["shop, trial", "shop, own NATS"].contains(&&**title))
     {
         for workload in rendering.manifest.workloads() {
             for container in workload.containers() {
                 let image = container["image"].as_str().unwrap();
-                // The last one stands for the registry of whoever installs it.
+                // The last prefix stands for the user's own registry.
                 let ours = ["event-mesh/", "shop/", "registry.example.org/"].iter().any(|from| image.starts_with(from));
                 assert!(ours, "{title}: {workload:?} runs {image}");
             }
@@ -159,17 +159,17 @@ fn nothing_of_others_is_rendered_by_default_and_no_crd_is_shipped() {
     }
 }
 
-/// The chart is not ours and not here, so its values are held to what a server of the mesh needs.
+/// The official NATS chart is not available here, so only check that its example values meet the mesh's needs.
 #[test]
-fn the_values_for_the_official_chart_of_nats_keep_what_is_acknowledged() {
+fn values_for_the_official_nats_chart_are_durable_and_restricted() {
     let text = charts::read("helm/examples/values-nats-official.yaml").unwrap();
     let values: serde_json::Value = serde_saphyr::from_str(&text).unwrap();
     assert_eq!(values.pointer("/config/jetstream/merge/sync_interval").unwrap(), "always");
     assert_eq!(values.pointer("/config/cluster/replicas").unwrap(), 3);
-    // A server that is followed by the next too early leaves its streams without a majority.
+    // Restarting the next server too early leaves the streams without a quorum.
     assert!(values.pointer("/statefulSet/merge/spec/minReadySeconds").unwrap().as_u64() >= Some(10));
     assert!(values.pointer("/container/merge/readinessProbe/initialDelaySeconds").unwrap().as_u64() >= Some(30));
-    // The users are in the file and under the name that the chart `mesh` gives them.
+    // The mounted ConfigMap and file name must match those that the chart `mesh` renders.
     let users = "authorization.publicKeys.orders={UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4}";
     let mesh = charts::Values::new().set("nats.url=nats://nats:4222").set(users).release("mesh");
     let mesh = helm().template("mesh", &mesh).unwrap();

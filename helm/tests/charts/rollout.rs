@@ -1,10 +1,10 @@
-//! Rolling out, scaling, draining.
+//! Tests rollouts, scaling and draining.
 
 use charts::Values;
 
 use super::{helm, refusal, rendered, service};
 
-/// Who scales owns the number, and a chart that names it as well takes it back at each upgrade.
+/// If the chart also set `replicas`, each upgrade would reset the autoscaler's count.
 #[test]
 fn an_autoscaler_owns_the_number_of_pods() {
     assert_eq!(service(&[]).manifest.the("Deployment", "shop").at("/spec/replicas"), 2);
@@ -18,7 +18,7 @@ fn an_autoscaler_owns_the_number_of_pods() {
 }
 
 #[test]
-fn the_autoscaler_of_kubernetes_looks_at_the_processor() {
+fn the_hpa_scales_on_cpu() {
     let rendering = service(&["autoscaling.mode=hpa"]);
     let scaler = rendering.manifest.the("HorizontalPodAutoscaler", "shop");
     assert_eq!(scaler.at("/spec/scaleTargetRef/name"), "shop");
@@ -28,9 +28,9 @@ fn the_autoscaler_of_kubernetes_looks_at_the_processor() {
     assert_eq!(scaler.at("/spec/behavior/scaleDown/stabilizationWindowSeconds"), 300);
 }
 
-/// An error of the scaler must not scale to the maximum, and numbers of metadata are strings.
+/// A scaler error must not scale to the maximum, and KEDA needs numbers in `metadata` as strings.
 #[test]
-fn keda_scales_on_what_waits_for_the_durable_and_falls_back() {
+fn keda_scales_on_consumer_lag_and_has_a_fallback() {
     let rendering =
         helm().template("service", &Values::new().file("helm/examples/values-service-production.yaml")).unwrap();
     let scaled = rendering.manifest.of("ScaledObject")[0];
@@ -50,9 +50,9 @@ fn keda_scales_on_what_waits_for_the_durable_and_falls_back() {
     assert_eq!(trigger["metadata"], expected);
 }
 
-/// A budget over a single pod blocks the drain of its node.
+/// A disruption budget for a single pod blocks the drain of its node.
 #[test]
-fn a_budget_is_only_there_where_a_pod_can_be_spared() {
+fn a_disruption_budget_needs_at_least_two_pods() {
     let two = service(&["relay.mode=deployment"]);
     for name in ["shop", "shop-relay"] {
         let budget = two.manifest.the("PodDisruptionBudget", name);
@@ -70,12 +70,12 @@ fn a_budget_is_only_there_where_a_pod_can_be_spared() {
     );
 }
 
-/// A process that is killed while it drains repeats or loses time.
+/// Killing a process while it drains repeats work or delays it.
 #[test]
-fn the_grace_is_longer_than_the_drain() {
+fn the_grace_period_is_longer_than_the_drain() {
     let grace =
         |set: &[&str]| service(set).manifest.the("Deployment", "shop").pod()["terminationGracePeriodSeconds"].clone();
-    // Drain, pause before it, ten seconds for the rest.
+    // The drain, the pause before it, and ten seconds for the rest.
     assert_eq!(grace(&[]), 20 + 5 + 10);
     assert_eq!(grace(&["config.drainSeconds=100", "preStopSleepSeconds=0"]), 110);
     assert_eq!(grace(&["terminationGracePeriodSeconds=60"]), 60);
@@ -83,7 +83,7 @@ fn the_grace_is_longer_than_the_drain() {
     assert!(short.contains("terminationGracePeriodSeconds is 34") && short.contains("= 35"), "{short}");
 }
 
-/// There is no `sleep` to execute, and Kubernetes sleeps by itself from 1.30 on.
+/// The image has no `sleep` program, and Kubernetes has a built-in sleep action from 1.30 on.
 #[test]
 fn requests_are_still_served_while_the_pod_leaves_the_service() {
     let pause = |version: &str| {
@@ -95,7 +95,7 @@ fn requests_are_still_served_while_the_pod_leaves_the_service() {
 }
 
 #[test]
-fn a_rollout_takes_no_pod_away_before_another_is_ready() {
+fn a_rollout_stops_no_pod_before_its_replacement_is_ready() {
     for (title, rendering) in rendered() {
         for deployment in rendering.manifest.of("Deployment") {
             assert_eq!(deployment.at("/spec/strategy/rollingUpdate/maxUnavailable"), 0, "{title}");
@@ -105,7 +105,7 @@ fn a_rollout_takes_no_pod_away_before_another_is_ready() {
     }
 }
 
-/// Without the hash, pods of the rollout before are counted and the new ones end up on one node.
+/// Without `pod-template-hash`, pods of the previous rollout are counted and the new ones end up on one node.
 #[test]
 fn pods_are_spread_over_nodes_and_zones_by_rollout() {
     for (title, rendering) in rendered() {
@@ -122,9 +122,9 @@ fn pods_are_spread_over_nodes_and_zones_by_rollout() {
     }
 }
 
-/// With a relay of its own the service does not publish, or it would for nothing.
+/// With a separate relay Deployment, the service's own relay would be redundant, so it is off.
 #[test]
-fn one_of_the_two_publishes() {
+fn the_relay_runs_either_in_the_service_or_separately() {
     let value = |rendering: &charts::Rendering| {
         let deployment = rendering.manifest.the("Deployment", "shop");
         charts::Object::variable(deployment.container("serve"), "MESH_RELAY")["value"].clone()
@@ -137,7 +137,7 @@ fn one_of_the_two_publishes() {
     let relay = outside.manifest.the("Deployment", "shop-relay");
     assert_eq!(relay.container("relay")["args"], serde_json::json!(["relay"]));
     assert_eq!(relay.at("/spec/replicas"), 2);
-    // Requests go to those that serve them.
+    // The Service selects only the serving pods.
     let selects = outside.manifest.the("Service", "shop").at("/spec/selector/app.kubernetes.io~1component");
     assert_eq!(selects, "serve");
 }

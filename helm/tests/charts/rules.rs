@@ -1,4 +1,4 @@
-//! Alerts and dashboards: expressions that Prometheus takes, over metrics that exist.
+//! Tests that alerts and dashboards use valid Prometheus expressions over metrics that exist.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,12 +17,12 @@ fn promtool(arguments: &[&str], file: &Path) -> String {
     static FOUND: OnceLock<Tool> = OnceLock::new();
     let program = FOUND.get_or_init(|| RUNTIME.block_on(install::promtool()).unwrap());
     let output = program.command().args(arguments).arg(file).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "promtool {arguments:?}: {said}");
-    said
+    let report = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "promtool {arguments:?}: {report}");
+    report
 }
 
-/// What Prometheus itself reads out of the object of its operator.
+/// The rule file that Prometheus gets from a `PrometheusRule`.
 fn groups(rule: &Object) -> Value {
     json!({ "groups": rule.at("/spec/groups") })
 }
@@ -37,7 +37,7 @@ fn alerts(groups: &Value) -> &[Value] {
     groups["groups"][0]["rules"].as_array().unwrap()
 }
 
-/// The names that `/metrics` shows, with what a histogram adds.
+/// The metric names that `/metrics` exposes, including histogram suffixes.
 fn known() -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     let observer = read("docs/observer.md").unwrap();
@@ -55,7 +55,7 @@ fn known() -> BTreeSet<String> {
     names
 }
 
-/// The words of an expression that are neither functions nor keywords, labels, numbers or units of time.
+/// The metric names in an expression: the words that are not functions, keywords, labels, numbers or time units.
 fn metrics(expression: &str) -> BTreeSet<String> {
     let mut outside = String::new();
     let (mut braces, mut quoted) = (0_u32, false);
@@ -68,7 +68,7 @@ fn metrics(expression: &str) -> BTreeSet<String> {
             _ => {}
         }
     }
-    // Labels of a grouping stand in parentheses behind `by` or `without`.
+    // Remove the label lists after `by` and `without`.
     while let Some(at) = [" by (", " by(", " without ("].iter().filter_map(|word| outside.find(word)).min() {
         let end = outside[at..].find(')').map_or(outside.len(), |end| at + end + 1);
         outside.replace_range(at..end, "");
@@ -94,7 +94,7 @@ fn names_of_metrics_are_found_in_an_expression() {
 }
 
 #[test]
-fn prometheus_takes_every_rule() {
+fn prometheus_accepts_every_rule() {
     for groups in both() {
         let directory = charts::scratch().unwrap();
         let file = directory.path().join("rules.json");
@@ -116,7 +116,7 @@ fn every_alert_is_about_metrics_that_exist() {
     }
 }
 
-/// Whoever is woken finds what to do.
+/// The on-call engineer needs instructions for every alert.
 #[test]
 fn every_alert_has_a_runbook_and_every_runbook_an_alert() {
     let list = read("docs/runbooks/README.md").unwrap();
@@ -154,9 +154,9 @@ fn an_alert_can_be_left_out_and_labelled() {
     );
 }
 
-/// Two meshes of one cluster have the same metrics. A mesh may be spread over namespaces, its chart in one of its own.
+/// Two meshes in one cluster have the same metric names. A mesh may span namespaces, with its chart in a separate one.
 #[test]
-fn alerts_about_the_whole_look_at_one_mesh() {
+fn mesh_wide_alerts_select_only_their_namespaces() {
     let selected = |set: &[&str], selector: &str| {
         let groups = groups(mesh(set).manifest.the("PrometheusRule", "shop-mesh"));
         for alert in alerts(&groups) {
@@ -170,9 +170,9 @@ fn alerts_about_the_whole_look_at_one_mesh() {
     selected(&[ON, "metrics.prometheusRule.servicesIn={shop,loyalty}"], "{namespace=~\"shop|loyalty\"}");
 }
 
-/// Kubernetes takes a namespace of digits, and no label that is a number.
+/// Kubernetes accepts an all-digit namespace, but not a label value that is a YAML number.
 #[test]
-fn a_namespace_of_digits_stays_a_text() {
+fn a_numeric_namespace_stays_a_string() {
     let set =
         "image.repository=orders,nats.url=nats://n:4222,database.existingSecret=db,metrics.serviceMonitor.enabled=true";
     let arguments = ["template", "orders", "helm/service", "--namespace", "2024", "--set", set, "--set", ON];
@@ -182,7 +182,7 @@ fn a_namespace_of_digits_stays_a_text() {
     assert_eq!(manifest.the("ServiceMonitor", "orders").at("/spec/namespaceSelector/matchNames/0"), "2024");
 }
 
-/// The series and what they must lead to are in `rules/`, in the form of promtool.
+/// The input series and expected alerts are in `rules/`, in promtool's test format.
 #[test]
 fn alerts_fire_when_they_should_and_not_before() {
     let [orders, mesh] = both();
@@ -239,9 +239,9 @@ fn every_dashboard_asks_for_metrics_that_exist() {
     promtool(&["check", "rules", "--lint=none"], &file);
 }
 
-/// With a relay of its own a service is two jobs, whose pods all report the same rows of one database.
+/// With a separate relay, a service is two Prometheus jobs whose pods all report the same database rows.
 #[test]
-fn the_whole_counts_the_rows_of_a_service_once_however_many_report_them() {
+fn the_mesh_dashboard_counts_each_services_rows_once() {
     let dashboard: Value = serde_json::from_str(&read("helm/mesh/files/dashboards/mesh.json").unwrap()).unwrap();
     let panels = dashboard["panels"].as_array().unwrap().iter();
     let expressions = panels.flat_map(|panel| panel["targets"].as_array().into_iter().flatten());
@@ -253,7 +253,7 @@ fn the_whole_counts_the_rows_of_a_service_once_however_many_report_them() {
         json!({ "series": format!("{metric}{{namespace=\"shop\",job=\"{job}\",pod=\"{pod}\"}}"), "values": "5" })
     });
     let counted = expressions.filter(|expression| reported.iter().any(|metric| expression.contains(metric)));
-    // Five of the one service and five of the other, whether the panel adds them or shows a line for each.
+    // Five for each of the two services, whether the panel sums them or draws a line for each.
     let counted: Vec<Value> = counted
         .map(|expression| {
             let sample = json!({ "labels": "{}", "value": 10 });
@@ -268,9 +268,9 @@ fn the_whole_counts_the_rows_of_a_service_once_however_many_report_them() {
     promtool(&["test", "rules"], &file);
 }
 
-/// Legends have braces of their own, which Helm must not touch.
+/// Grafana legends use double braces, which Helm must not expand.
 #[test]
-fn a_dashboard_arrives_as_it_is_in_the_repository() {
+fn dashboards_are_rendered_unchanged() {
     let set =
         Values::new().set("nats.url=nats://n:4222").set("dashboards.enabled=true").set("dashboards.labels.folder=mesh");
     let rendering = helm().template("mesh", &set).unwrap();

@@ -1,13 +1,13 @@
-//! Who a service is: always somebody else's Secret, never a value.
+//! Tests that credentials always come from existing Secrets, never from values.
 
 use charts::{Object, Values, read, root};
 use serde_json::{Value, json};
 
 use super::{rendered, service};
 
-/// What a chart draws, looks up or is given in values ends up in two places that differ.
+/// A secret that a chart generates, looks up or takes from values ends up in two places that can diverge.
 #[test]
-fn no_template_draws_or_looks_up_and_no_secret_is_made() {
+fn no_template_generates_or_looks_up_secrets() {
     for chart in ["mesh-common", "service", "mesh", "shop"] {
         for entry in std::fs::read_dir(root().join("helm").join(chart).join("templates")).unwrap() {
             let path = entry.unwrap().path();
@@ -58,9 +58,9 @@ fn keys(value: &Value, into: &mut Vec<String>) {
     }
 }
 
-/// A file of a mounted Secret follows the Secret; one that is mounted by itself (`subPath`) never changes.
+/// Kubernetes updates the files of a mounted Secret, but never one mounted with `subPath`.
 #[test]
-fn credentials_of_nats_are_a_file_that_follows_its_secret() {
+fn nats_credentials_are_mounted_without_subpath() {
     let rendering = service(&["nats.credsKey=seed.nk"]);
     let deployment = rendering.manifest.the("Deployment", "shop");
     let container = deployment.container("serve");
@@ -75,7 +75,7 @@ fn credentials_of_nats_are_a_file_that_follows_its_secret() {
 }
 
 #[test]
-fn the_address_of_the_database_is_a_key_of_a_secret() {
+fn the_database_url_comes_from_a_secret() {
     let rendering = service(&[]);
     let deployment = rendering.manifest.the("Deployment", "shop");
     for container in ["migrate", "serve"] {
@@ -87,7 +87,7 @@ fn the_address_of_the_database_is_a_key_of_a_secret() {
 }
 
 #[test]
-fn mutual_tls_with_the_database_is_files_and_the_variables_of_its_client() {
+fn database_mutual_tls_mounts_files_and_sets_pgssl_variables() {
     let tls = ["database.tls.mode=verify-full", "database.tls.caSecret=ca", "database.tls.clientSecret=client"];
     let rendering = service(&tls);
     let deployment = rendering.manifest.the("Deployment", "shop");
@@ -106,9 +106,10 @@ fn mutual_tls_with_the_database_is_files_and_the_variables_of_its_client() {
     }
 }
 
-/// A server that takes the role from the certificate (`cert` in `pg_hba.conf`) wants another one from whoever owns the tables.
+/// A server that derives the role from the certificate (`cert` in `pg_hba.conf`) needs a separate certificate for the tables'
+/// owner.
 #[test]
-fn migrate_may_show_the_certificate_of_another_role() {
+fn migrate_can_present_another_roles_certificate() {
     let owner = ["database.migration.existingSecret=owner", "database.migration.clientSecret=owner-tls"];
     let serving = ["database.tls.clientSecret=orders-tls", "relay.mode=deployment"];
     for (mode, migrating) in [("initContainer", ["shop", "shop-relay"]), ("hook", ["shop-migrate"; 2])] {
@@ -134,7 +135,7 @@ fn migrate_may_show_the_certificate_of_another_role() {
 }
 
 #[test]
-fn mutual_tls_with_nats_is_files_that_the_programs_read() {
+fn nats_mutual_tls_mounts_files_and_sets_their_variables() {
     let set = ["nats.tls.caSecret=nats-ca", "nats.tls.clientSecret=orders-tls", "nats.existingSecret="];
     let rendering = service(&[&set[..], &["relay.mode=deployment"]].concat());
     let mesh = Values::new().set("nats.url=tls://nats:4222").set(set[0]).set(set[1]);
@@ -160,7 +161,7 @@ fn mutual_tls_with_nats_is_files_that_the_programs_read() {
 }
 
 #[test]
-fn an_authority_of_the_database_is_never_named_in_vain() {
+fn a_database_ca_always_enables_verification() {
     for (mode, rendered) in [("", "verify-ca"), ("require", "verify-ca"), ("verify-full", "verify-full")] {
         let rendering = service(&[&format!("database.tls.mode={mode}"), "database.tls.caSecret=ca"]);
         let container = rendering.manifest.the("Deployment", "shop").container("serve");

@@ -1,4 +1,4 @@
-//! The NATS servers of the chart `mesh`: their memory, their shutdown, and the upgrades that would remove them.
+//! Tests the NATS servers of the chart `mesh`: their memory, their shutdown, and upgrades that would remove them.
 
 use charts::{Object, Values, root};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ fn server(set: &str) -> Values {
 }
 
 #[test]
-fn go_collects_garbage_below_the_memory_limit_however_that_is_written() {
+fn gomemlimit_is_below_the_memory_limit_in_any_notation() {
     let limit = |values: Values, name: &str| {
         let manifest = helm().template("mesh", &values).unwrap().manifest;
         let variables = manifest.the("StatefulSet", name).container("nats")["env"].as_array().unwrap();
@@ -46,7 +46,8 @@ fn a_server_enters_lame_duck_mode_and_ends_before_it_is_killed() {
     assert!(needed < servers.pod()["terminationGracePeriodSeconds"].as_u64().unwrap());
 }
 
-/// Answers Helm's `lookup` with the ConfigMaps of a release of the shop. `cargo xtask cluster` asks a real API server.
+/// Starts a fake API server that answers Helm's `lookup` with the ConfigMaps of a shop release, and returns its address. `cargo
+/// xtask cluster` tests against a real one.
 fn installed(values: &Values) -> String {
     let manifest = helm().template("shop", values).unwrap().manifest;
     let maps: Vec<Object> = manifest.of("ConfigMap").into_iter().cloned().collect();
@@ -100,11 +101,11 @@ fn an_upgrade_that_would_remove_nats_is_refused_unless_it_is_allowed() {
         let line = format!(
             "template {release} helm/shop --is-upgrade --dry-run=server --kube-apiserver {cluster} --values {file} --set={set}"
         );
-        // Helm 3 asks the cluster for nothing but the lookups.
+        // Use Helm 3, which sends the cluster only the lookups.
         let found = helms()[1].run(&Vec::from_iter(line.split(' ')), &root()).err();
         match (&found, refusal) {
             (Some(found), Some(why)) => {
-                assert!(found.contains(why) && found.contains("allowNatsRemoval=true"), "{found}")
+                assert!(found.contains(why) && found.contains("allowNatsRemoval=true"), "{found}");
             }
             _ => assert_eq!(found.as_deref(), refusal, "{line}"),
         }

@@ -1,5 +1,5 @@
-//! Every command of Helm and Kubernetes that a page shows is one that these programs take, with the files that it names.
-//! There is no cluster behind them: what is well-formed fails for want of one, and for nothing else.
+//! Checks that every `helm` and `kubectl` command in the docs is valid and names files that exist. There is no cluster, so a
+//! valid command may fail only for lack of one.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -10,8 +10,8 @@ use charts::{commands, read, root};
 use serde_json::json;
 use testkit::install::{self, HelmMajor};
 
-/// Nobody listens there.
-const NOBODY: &str = "http://127.0.0.1:1";
+/// An address where no server listens.
+const NO_SERVER: &str = "http://127.0.0.1:1";
 
 fn pages() -> Vec<String> {
     let runbooks = fs::read_dir(root().join("docs/runbooks")).unwrap();
@@ -20,7 +20,7 @@ fn pages() -> Vec<String> {
     pages.map(str::to_owned).into_iter().chain(runbooks).collect()
 }
 
-/// The directory in which a reader of `docs/install.md` is: the checkout, with the files that they have made.
+/// Sets up the working directory of a reader of `docs/install.md`: the checkout, plus the files that they have created.
 fn checkout(directory: &Path) {
     for folder in ["examples", "helm", "nats"] {
         symlink(root().join(folder), directory.join(folder)).unwrap();
@@ -37,15 +37,15 @@ fn checkout(directory: &Path) {
     fs::write(directory.join("keys.json"), keys.to_string()).unwrap();
 }
 
-/// Whether a command asks for charts that others keep, or takes ours to a registry. Without a way there it fails, and only its options
-/// can be held to anything.
-fn goes_elsewhere(command: &[String]) -> bool {
+/// Whether a command fetches third-party charts or pushes ours to a registry. Offline it fails, so only its options can be
+/// checked.
+fn needs_network(command: &[String]) -> bool {
     let hosts = ["https://", "oci://"];
     command.iter().any(|word| hosts.iter().any(|host| word.starts_with(host)))
 }
 
 #[tokio::test]
-async fn every_command_is_one_that_helm_and_kubectl_take() {
+async fn helm_and_kubectl_accept_every_documented_command() {
     let helms = [install::helm(HelmMajor::Four).await.unwrap(), install::helm(HelmMajor::Three).await.unwrap()];
     let kubectl = [install::kubectl().await.unwrap()];
     let directory = charts::scratch().unwrap();
@@ -57,22 +57,22 @@ async fn every_command_is_one_that_helm_and_kubectl_take() {
                 "helm" if command[1] == "install" => (&helms, &["--dry-run=client"]),
                 "helm" => (&helms, &[]),
                 "kubectl" if command.iter().any(|word| word == "create") => (&kubectl, &["--dry-run=client"]),
-                "kubectl" => (&kubectl, &["--server", NOBODY]),
+                "kubectl" => (&kubectl, &["--server", NO_SERVER]),
                 _ => continue,
             };
             for program in programs {
                 let mut run = Command::new(program);
-                // What follows `--` is for a program in a pod.
+                // The arguments after `--` are for a program in a pod.
                 run.args(command[1..].iter().take_while(|word| *word != "--")).args(more);
                 run.args(command.iter().skip_while(|word| *word != "--")).current_dir(directory.path());
-                run.env("KUBECONFIG", "/dev/null").env("HELM_KUBEAPISERVER", NOBODY);
+                run.env("KUBECONFIG", "/dev/null").env("HELM_KUBEAPISERVER", NO_SERVER);
                 run.env("HELM_REPOSITORY_CONFIG", directory.path().join("repositories.yaml"));
                 let output = run.output().unwrap();
-                let said = String::from_utf8_lossy(&output.stderr);
-                let for_want_of_a_cluster = said.contains("refused") || said.contains("unreachable");
-                let for_want_of_a_way = goes_elsewhere(&command) && !said.contains("unknown");
-                let is_taken = output.status.success() || for_want_of_a_cluster || for_want_of_a_way;
-                assert!(is_taken, "{page}: {}: {said}", command.join(" "));
+                let stderr = String::from_utf8_lossy(&output.stderr);
+                let lacks_cluster = stderr.contains("refused") || stderr.contains("unreachable");
+                let lacks_network = needs_network(&command) && !stderr.contains("unknown");
+                let is_accepted = output.status.success() || lacks_cluster || lacks_network;
+                assert!(is_accepted, "{page}: {}: {stderr}", command.join(" "));
                 tried += 1;
             }
         }

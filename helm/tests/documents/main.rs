@@ -1,6 +1,6 @@
-//! The charts' documentation against the charts: every value has a comment in `values.yaml`, and the pages name what exists.
+//! Checks the charts' documentation: every value has a comment in `values.yaml`, and the pages name only things that exist.
 
-#![expect(clippy::unwrap_used, reason = "a helper of a test fails the test")]
+#![expect(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 mod commands;
 mod production;
@@ -11,14 +11,14 @@ use charts::{read, root};
 use serde_json::Value;
 use testkit::install;
 
-/// A value that somebody may set, as `values.yaml` introduces it.
+/// A configurable value, as `values.yaml` documents it.
 #[derive(Debug, PartialEq)]
 struct Setting {
     path: String,
     meaning: String,
 }
 
-/// The keys that a comment with `--` stands above. What is below such a key belongs to it.
+/// The keys preceded by a `# --` comment. Keys nested under such a key are covered by its comment.
 fn settings(values: &str) -> Result<Vec<Setting>, String> {
     let mut found: Vec<Setting> = Vec::new();
     let mut parents: Vec<(usize, String)> = Vec::new();
@@ -69,9 +69,9 @@ fn every_value_has_a_comment_and_the_readme_links_to_them() {
     }
 }
 
-/// The schema knows the same keys as `values.yaml`, so that nothing that is told of is refused.
+/// The schema has the same keys as `values.yaml`, so that no documented value is refused.
 #[test]
-fn every_value_is_in_the_schema_and_every_key_of_the_schema_in_the_values() {
+fn values_and_schema_have_the_same_keys() {
     for chart in ["service", "mesh"] {
         let values: Value = serde_saphyr::from_str(&read(&format!("helm/{chart}/values.yaml")).unwrap()).unwrap();
         let schema: Value = serde_json::from_str(&read(&format!("helm/{chart}/values.schema.json")).unwrap()).unwrap();
@@ -79,8 +79,8 @@ fn every_value_is_in_the_schema_and_every_key_of_the_schema_in_the_values() {
     }
 }
 
-/// Keys that Helm itself puts in: values for the library, and the switch of a chart that depends on this one.
-const OF_HELM: [&str; 2] = ["mesh-common", "enabled"];
+/// Keys that Helm itself adds: the library chart's values, and the switch that a parent chart sets.
+const HELM_KEYS: [&str; 2] = ["mesh-common", "enabled"];
 
 fn compare(values: &Value, schema: &Value, root: &Value, path: &str) {
     let schema = match schema["$ref"].as_str().and_then(|reference| reference.strip_prefix("#")) {
@@ -97,14 +97,14 @@ fn compare(values: &Value, schema: &Value, root: &Value, path: &str) {
         compare(value, known.unwrap(), root, &format!("{path}.{key}"));
     }
     let top = !path.contains('.');
-    for key in properties.keys().filter(|key| !(top && OF_HELM.contains(&key.as_str()))) {
+    for key in properties.keys().filter(|key| !(top && HELM_KEYS.contains(&key.as_str()))) {
         assert!(values.contains_key(key), "{path}.{key} is in the schema only");
     }
 }
 
-/// Whoever upgrades looks for the version that `helm list` shows, and whoever goes back for what becomes of the tables.
+/// An upgrade needs a section for the version that `helm list` shows; a rollback needs to know what happens to the tables.
 #[test]
-fn upgrading_tells_of_the_version_and_of_every_way_to_migrate() {
+fn upgrading_covers_this_version_and_every_migration_mode() {
     let page = read("helm/UPGRADING.md").unwrap();
     let chart: Value = serde_saphyr::from_str(&read("helm/service/Chart.yaml").unwrap()).unwrap();
     let version = chart["version"].as_str().unwrap();
@@ -125,7 +125,7 @@ fn a_teams_subscriber_is_at_most_fifteen_lines() {
 }
 
 #[test]
-fn the_oldest_versions_of_the_page_are_those_that_are_supported() {
+fn documented_minimum_versions_match_the_supported_ones() {
     let page = read("docs/install.md").unwrap();
     let chart: Value = serde_saphyr::from_str(&read("helm/service/Chart.yaml").unwrap()).unwrap();
     let kubernetes = chart["kubeVersion"].as_str().unwrap().trim_start_matches(">=").trim_end_matches(".0-0");
@@ -139,18 +139,18 @@ fn the_oldest_versions_of_the_page_are_those_that_are_supported() {
     }
 }
 
-/// What a page shows is what the tests install.
+/// The examples that the tests install are the ones that the page shows.
 #[test]
-fn every_example_is_told_of() {
+fn every_example_is_documented() {
     let page = read("docs/install.md").unwrap();
     for entry in fs::read_dir(root().join("helm/examples")).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        assert!(page.contains(&format!("helm/examples/{name}")), "docs/install.md does not tell of {name}");
+        assert!(page.contains(&format!("helm/examples/{name}")), "docs/install.md does not mention {name}");
     }
 }
 
 #[test]
-fn a_key_without_words_is_found_and_what_is_below_a_key_belongs_to_it() {
+fn an_uncommented_key_is_found_unless_its_parent_is_commented() {
     let found =
         settings("a:\n  # -- One\n  # and more.\n  b: 1\n# -- Two.\nc:\n  d: 1\n\ne:\n  # -- Three.\n  f: []\n")
             .unwrap();

@@ -1,10 +1,10 @@
-//! What the pages say about a production cluster, against what the charts render and the examples hold.
+//! Checks the docs about production against the rendered charts and the example values.
 
 use charts::{Helm, Manifest, Values, read};
 use serde_json::{Value, json};
 use testkit::install::HelmMajor;
 
-/// A file of YAML with one document.
+/// Reads a YAML file with one document.
 fn yaml(path: &str) -> Value {
     serde_saphyr::from_str(&read(path).unwrap()).unwrap()
 }
@@ -14,17 +14,17 @@ fn block(page: &str, language: &str) -> String {
     charts::blocks(&read(page).unwrap(), language).remove(0)
 }
 
-/// The sum of `docs/operate.md`, with one more pod of each Deployment during a rollout.
+/// Uses the formula of `docs/operate.md`, with one extra pod per Deployment during a rollout.
 #[test]
-fn the_database_allows_what_the_service_may_open() {
-    const OF_A_PROCESS: u64 = 20;
-    const OF_PEOPLE: u64 = 20;
+fn max_connections_covers_the_service_at_full_scale() {
+    const PER_PROCESS: u64 = 20;
+    const FOR_PEOPLE: u64 = 20;
     let service = yaml("helm/examples/values-service-production.yaml");
     let pods = service["autoscaling"]["maxReplicas"].as_u64().unwrap();
     let relays = yaml("helm/service/values.yaml")["relay"]["replicaCount"].as_u64().unwrap();
     let cluster = yaml("helm/examples/postgres-cluster.yaml");
     let allowed = cluster["spec"]["postgresql"]["parameters"]["max_connections"].as_str().unwrap();
-    let needed = (pods + 1 + relays + 1) * OF_A_PROCESS + OF_PEOPLE;
+    let needed = (pods + 1 + relays + 1) * PER_PROCESS + FOR_PEOPLE;
     assert!(needed <= allowed.parse::<u64>().unwrap(), "{needed} connections, of which {allowed} are allowed");
 }
 
@@ -49,16 +49,16 @@ fn the_database_has_the_roles_and_secrets_that_the_examples_name() {
     assert_eq!(yaml("helm/examples/values-production.yaml")["orders"]["database"], *database);
 }
 
-/// What the example of the whole shop for production renders.
+/// Renders the shop's production example.
 async fn shop() -> Manifest {
     let helm = Helm::find(HelmMajor::Four).await.unwrap();
     helm.template("shop", &Values::new().file("helm/examples/values-shop-production.yaml")).unwrap().manifest
 }
 
 #[tokio::test]
-async fn only_who_is_named_may_make_a_deposit() {
+async fn network_policies_admit_only_the_documented_callers() {
     let shop = shop().await;
-    let told: Value = serde_saphyr::from_str(&block("docs/security.md", "yaml")).unwrap();
+    let documented: Value = serde_saphyr::from_str(&block("docs/security.md", "yaml")).unwrap();
     let space =
         |name: &str| json!([{ "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": name } } }]);
     let pods = |name: &str| json!([{ "podSelector": { "matchLabels": { "app.kubernetes.io/name": name } } }]);
@@ -68,13 +68,13 @@ async fn only_who_is_named_may_make_a_deposit() {
         let ingress = shop.the("NetworkPolicy", &format!("shop-{service}")).at("/spec/ingress").as_array().unwrap();
         let let_in: Vec<&Value> = ingress.iter().map(|rule| &rule["from"]).collect();
         assert_eq!(let_in, [&callers, &space("monitoring")], "{service}");
-        assert_eq!(told[service]["networkPolicy"]["httpFrom"], callers, "{service}");
+        assert_eq!(documented[service]["networkPolicy"]["httpFrom"], callers, "{service}");
     }
 }
 
-/// A shop that nobody watches fails unseen, and one whose mails may not leave tells no customer.
+/// Without monitoring, failures go unnoticed; without egress to the mail server, customers get no mail.
 #[tokio::test]
-async fn the_shop_is_watched_and_reaches_its_mail_server() {
+async fn the_shop_is_monitored_and_reaches_its_mail_server() {
     let (shop, page) = (shop().await, read("docs/install.md").unwrap());
     let services = shop.of("Deployment");
     assert_eq!(services.len(), 4, "{services:?}");
@@ -88,7 +88,7 @@ async fn the_shop_is_watched_and_reaches_its_mail_server() {
             }
         }
     }
-    // The port of `smtps://` where the address says none.
+    // 465 is the default port of `smtps://`.
     assert!(page.contains("`smtps://shop:p%40ss@mail.example.org`"));
     for shop in [shop, monitored] {
         let egress = shop.the("NetworkPolicy", "shop-notifications").at("/spec/egress").as_array().unwrap();
@@ -96,7 +96,8 @@ async fn the_shop_is_watched_and_reaches_its_mail_server() {
     }
 }
 
-/// A server whose disk is full takes facts again only after a restart; a stream that is full refuses them, and they wait.
+/// A server with a full disk accepts events again only after a restart; a full stream just refuses them, and they wait in the
+/// outbox.
 #[test]
 fn the_stream_is_full_before_the_disk_is() {
     let nats = yaml("helm/examples/values-nats-official.yaml");
@@ -110,9 +111,9 @@ fn the_stream_is_full_before_the_disk_is() {
     }
 }
 
-/// The clients of a server that has joined are held to no permission of ours.
+/// Any server that joins the cluster could let its clients bypass our permissions.
 #[test]
-fn servers_of_nats_admit_each_other_by_the_certificate_that_meshctl_makes() {
+fn nats_routes_require_the_certificate_that_meshctl_creates() {
     let nats = yaml("helm/examples/values-nats-official.yaml");
     let tls = &nats["config"]["cluster"]["tls"];
     assert_eq!(tls["enabled"], true);
@@ -129,9 +130,9 @@ fn the_servers_of_a_second_site_are_named_like_their_pods() {
     assert!(second["config"]["serverNamePrefix"].is_null() && second["statefulSet"]["name"] == "two", "{second}");
 }
 
-/// The namespace may hold volumes of others.
+/// The namespace may also hold volumes of other releases.
 #[tokio::test]
-async fn of_a_trial_its_own_volumes_are_removed() {
+async fn trial_cleanup_selects_only_its_own_volumes() {
     let helm = Helm::find(HelmMajor::Four).await.unwrap();
     let trial = helm.template("shop", &Values::new().file("helm/examples/values-shop-trial.yaml")).unwrap();
     let of = |label: &str| -> Vec<String> {
@@ -147,10 +148,10 @@ async fn of_a_trial_its_own_volumes_are_removed() {
 }
 
 #[test]
-fn the_charts_that_are_published_are_those_of_this_version() {
+fn the_publishing_commands_name_the_current_chart_version() {
     let version = yaml("helm/shop/Chart.yaml")["version"].as_str().unwrap().to_owned();
     let page = read("docs/install.md").unwrap();
-    for told in [format!("\"$chart-{version}.tgz\""), format!("`--version {version}`")] {
-        assert!(page.contains(&told), "docs/install.md does not say {told}");
+    for documented in [format!("\"$chart-{version}.tgz\""), format!("`--version {version}`")] {
+        assert!(page.contains(&documented), "docs/install.md does not say {documented}");
     }
 }

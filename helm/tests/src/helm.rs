@@ -14,7 +14,7 @@ pub struct Helm {
     program: PathBuf,
 }
 
-/// Values for a rendering: files of the checkout, then single ones.
+/// Values for a rendering: values files from the checkout, then `--set` overrides.
 #[derive(Debug, Clone, Default)]
 pub struct Values {
     files: Vec<PathBuf>,
@@ -24,23 +24,23 @@ pub struct Values {
     api: Option<String>,
 }
 
-/// What `helm template` did.
+/// The output of `helm template`.
 #[derive(Debug, Clone)]
 pub struct Rendering {
     /// The text as it was printed.
     pub text: String,
-    /// The same as objects.
+    /// The text parsed into objects.
     pub manifest: Manifest,
 }
 
 impl Values {
-    /// No values but the chart's own.
+    /// Only the chart's defaults.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// What a service cannot be rendered without.
+    /// The minimal values that the chart `service` requires.
     #[must_use]
     pub fn of_a_service() -> Self {
         Self::new()
@@ -94,10 +94,10 @@ impl Values {
 }
 
 impl Helm {
-    /// Installs it if need be.
+    /// Finds this major version of Helm, installing it if necessary.
     ///
     /// # Errors
-    /// Why it cannot be had, with the remedy.
+    /// If Helm cannot be installed; the message names the remedy.
     pub async fn find(major: HelmMajor) -> Result<Self, String> {
         let program = install::helm(major).await.map_err(|error| error.to_string())?;
         Ok(Self { program })
@@ -106,7 +106,7 @@ impl Helm {
     /// Renders a chart of `helm/`, or one elsewhere by its whole path, as the release `shop`.
     ///
     /// # Errors
-    /// What Helm says when it refuses.
+    /// Helm's output, if it fails.
     pub fn template(&self, chart: &str, values: &Values) -> Result<Rendering, String> {
         let chart = root().join("helm").join(chart);
         let mut helm = self.command();
@@ -117,21 +117,21 @@ impl Helm {
         Ok(Rendering { text, manifest })
     }
 
-    /// What `helm install` tells whoever has installed a chart of `helm/`. Helm 3 does not say it without a cluster.
+    /// The notes that `helm install` prints for a chart of `helm/`. Helm 3 needs a cluster for this.
     ///
     /// # Errors
-    /// What Helm says when it refuses.
+    /// Helm's output, if it fails.
     pub fn notes(&self, chart: &str, values: &Values) -> Result<String, String> {
         let mut helm = self.command();
         helm.args(["install", "--dry-run=client", values.release.as_deref().unwrap_or("shop")]);
-        let said = succeeded(helm.arg(root().join("helm").join(chart)).args(values.arguments()))?;
-        said.rsplit_once("NOTES:\n").map(|(_, notes)| notes.to_owned()).ok_or(said)
+        let output = succeeded(helm.arg(root().join("helm").join(chart)).args(values.arguments()))?;
+        output.rsplit_once("NOTES:\n").map(|(_, notes)| notes.to_owned()).ok_or(output)
     }
 
-    /// Lints a chart of `helm/`; warnings count.
+    /// Lints a chart of `helm/`, treating warnings as errors.
     ///
     /// # Errors
-    /// What it finds.
+    /// The linter's findings.
     pub fn lint(&self, chart: &str, values: &Values) -> Result<String, String> {
         let mut helm = self.command();
         helm.args(["lint", "--strict"]).arg(root().join("helm").join(chart));
@@ -141,24 +141,24 @@ impl Helm {
     /// Packs a chart into a file of `directory` and returns its path.
     ///
     /// # Errors
-    /// What Helm says when it refuses.
+    /// Helm's output, if it fails.
     pub fn package(&self, chart: &Path, directory: &Path) -> Result<PathBuf, String> {
-        let said = succeeded(self.command().arg("package").arg(chart).arg("--destination").arg(directory))?;
-        let path = said.trim().rsplit(": ").next().unwrap_or_default();
+        let output = succeeded(self.command().arg("package").arg(chart).arg("--destination").arg(directory))?;
+        let path = output.trim().rsplit(": ").next().unwrap_or_default();
         Ok(PathBuf::from(path))
     }
 
-    /// Runs anything else.
+    /// Runs any other Helm command.
     ///
     /// # Errors
-    /// What Helm says when it refuses.
+    /// Helm's output, if it fails.
     pub fn run(&self, arguments: &[&str], directory: &Path) -> Result<String, String> {
         succeeded(self.command().args(arguments).current_dir(directory))
     }
 
     fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
-        // Nobody's plugins, repositories and cluster.
+        // Ignore the user's plugins, repositories and cluster.
         for variable in ["HELM_PLUGINS", "HELM_REPOSITORY_CONFIG", "HELM_REPOSITORY_CACHE", "KUBECONFIG"] {
             command.env(variable, "/dev/null");
         }

@@ -1,4 +1,4 @@
-//! The charts as their users meet them: rendered by the two Helms that are supported, read as objects.
+//! Test support: renders the charts with both supported Helm versions, and parses the output into objects.
 
 mod helm;
 mod markdown;

@@ -1,4 +1,4 @@
-//! The code blocks of a page, and the commands in them.
+//! Extracts code blocks and shell commands from Markdown pages.
 
 use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag};
 
@@ -12,16 +12,16 @@ pub fn blocks(page: &str, language: &str) -> Vec<String> {
         .collect()
 }
 
-/// The commands in the `sh` blocks of a page, as words. A continued line is one command, a loop over names is written out; `&`, a
-/// comment and what becomes of the output are left out.
+/// The commands in a page's `sh` blocks, split into words. Continued lines are joined and `for` loops are unrolled; `&`,
+/// comments, pipes and redirections are dropped.
 #[must_use]
 pub fn commands(page: &str) -> Vec<Vec<String>> {
     let script = blocks(page, "sh").concat().replace("\\\n", "");
-    written_out(&script).iter().map(|line| words(line)).filter(|words| !words.is_empty()).collect()
+    unrolled(&script).iter().map(|line| words(line)).filter(|words| !words.is_empty()).collect()
 }
 
-/// The lines with what a loop does for each name.
-fn written_out(script: &str) -> Vec<String> {
+/// The script's lines, with `for` loops unrolled.
+fn unrolled(script: &str) -> Vec<String> {
     let mut written = Vec::new();
     let mut lines = script.lines();
     while let Some(line) = lines.next() {
@@ -40,7 +40,7 @@ fn written_out(script: &str) -> Vec<String> {
     written
 }
 
-/// The words of a command as a shell takes them, without its variables.
+/// Splits a command into words as a shell would, without expanding variables.
 fn words(command: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
@@ -66,13 +66,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_loop_is_written_out_for_each_name() {
+    fn a_for_loop_is_unrolled() {
         let page = "```sh\nfor user in a b; do\n  run \"$user-nats\" \\\n    ${user}_x\ndone\nrun c\n```\n";
         assert_eq!(commands(page), [vec!["run", "a-nats", "a_x"], vec!["run", "b-nats", "b_x"], vec!["run", "c"]]);
     }
 
     #[test]
-    fn a_command_is_taken_apart_like_by_a_shell() {
+    fn a_command_is_split_into_shell_words() {
         let page = "text\n```sh\nmeshctl dead show a/1 # the first\n\nhelm install \\\n  --set a='b c' x > out\nrun &\n```\n```sql\nselect 1\n```\n";
         assert_eq!(
             commands(page),

@@ -1,4 +1,4 @@
-//! What Helm rendered: objects with the paths that tests ask about.
+//! Parses rendered Kubernetes objects, with accessors for the fields that tests check.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Manifest(Vec<Object>);
 
-/// One object of Kubernetes.
+/// One Kubernetes object.
 #[derive(Clone, PartialEq)]
 pub struct Object(pub Value);
 
@@ -16,7 +16,7 @@ impl Manifest {
     /// Reads what `helm template` prints.
     ///
     /// # Errors
-    /// When it is no YAML.
+    /// If the text is not valid YAML.
     pub fn parse(text: &str) -> Result<Self, String> {
         let documents: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|error| error.to_string())?;
         Ok(Self(documents.into_iter().filter(|document| !document.is_null()).map(Object).collect()))
@@ -35,7 +35,7 @@ impl Manifest {
     /// The one object of this kind and name.
     ///
     /// # Panics
-    /// When there is none, with the names that there are.
+    /// If there is no such object; the message lists the existing ones.
     #[must_use]
     pub fn the(&self, kind: &str, name: &str) -> &Object {
         let found = self.0.iter().position(|object| object.kind() == kind && object.name() == name);
@@ -50,25 +50,25 @@ impl Manifest {
 }
 
 impl Object {
-    /// What kind it is.
+    /// The object's kind.
     #[must_use]
     pub fn kind(&self) -> &str {
         self.0["kind"].as_str().unwrap_or_default()
     }
 
-    /// Its name.
+    /// The object's name.
     #[must_use]
     pub fn name(&self) -> &str {
         self.0["metadata"]["name"].as_str().unwrap_or_default()
     }
 
-    /// A member by a JSON pointer; null when there is none.
+    /// The field at a JSON pointer; null if there is none.
     #[must_use]
     pub fn at(&self, pointer: &str) -> &Value {
         self.0.pointer(pointer).unwrap_or(&Value::Null)
     }
 
-    /// Its pod, whatever holds it; null when it has none.
+    /// The pod spec of a Pod or of a workload's template; null if there is none.
     #[must_use]
     pub fn pod(&self) -> &Value {
         match self.kind() {
@@ -77,14 +77,14 @@ impl Object {
         }
     }
 
-    /// Its containers, those of the start included.
+    /// All containers, including init containers.
     #[must_use]
     pub fn containers(&self) -> Vec<&Value> {
         let of = |name: &str| self.pod()[name].as_array().map(Vec::as_slice).unwrap_or_default().iter();
         of("initContainers").chain(of("containers")).collect()
     }
 
-    /// Its container of this name.
+    /// The container with this name.
     ///
     /// # Panics
     /// When there is none.
@@ -95,13 +95,13 @@ impl Object {
         found.unwrap_or(&Value::Null)
     }
 
-    /// Whether Helm runs it beside the release.
+    /// Whether the object is a Helm hook.
     #[must_use]
     pub fn is_hook(&self) -> bool {
         self.0["metadata"]["annotations"]["helm.sh/hook"].is_string()
     }
 
-    /// The variable of a container; null when it has none.
+    /// An environment variable of a container; null if it is not set.
     #[must_use]
     pub fn variable<'a>(container: &'a Value, name: &str) -> &'a Value {
         let variables = container["env"].as_array().map(Vec::as_slice).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Where things are in the checkout.
+//! Locates and reads files in the checkout.
 
 use std::path::{Path, PathBuf};
 
@@ -12,12 +12,12 @@ pub fn root() -> PathBuf {
 /// A file of the checkout as text.
 ///
 /// # Errors
-/// What is wrong with which file.
+/// If the file cannot be read; the message names it.
 pub fn read(path: &str) -> Result<String, String> {
     std::fs::read_to_string(root().join(path)).map_err(|error| format!("{path}: {error}"))
 }
 
-/// A directory that goes away with the value.
+/// A temporary directory that is removed on drop.
 ///
 /// # Errors
 /// When it cannot be made.

@@ -1,4 +1,4 @@
-//! The same in a build that breaks the promise that `MESH_BROKEN` names.
+//! The shop's services in one binary, built with the mutation that `MESH_BROKEN` selects.
 
 fn main() -> std::process::ExitCode {
     acceptance::program::main()

@@ -1,4 +1,4 @@
-//! The command line.
+//! The command line of the chaos suite.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -25,84 +25,84 @@ mod everything;
 
 use everything::Everything;
 
-/// The program of the shop, beside this one.
+/// The name of the shop's binary, which is in the same directory as this one.
 const SHOP: &str = "shop-under-chaos";
-/// The same in a build that breaks promises.
+/// The name of the shop's binary that is built with mutations.
 const BROKEN: &str = "broken-shop";
-/// From so many runs on, a random suite has to pass every fail-point that it can.
+/// A random suite with at least this many runs must reach every fail-point that random schedules can reach.
 const WHOLE_RUNS: usize = 100;
 /// Exit code when the suite could not run at all.
 const HARNESS: u8 = 8;
 
-/// Break the running shop by seeded schedules and hold it to every promise afterwards
+/// Inject seeded faults into a running shop, then check every guarantee
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask chaos", bin_name = "cargo xtask chaos")]
 struct Cli {
     #[command(subcommand)]
-    verb: Verb,
+    subcommand: ChaosCommand,
     #[command(flatten)]
-    place: Place,
+    options: Options,
 }
 
 #[derive(Debug, Args)]
-struct Place {
-    /// How much of a shop to start at least; what needs the larger one gets it
+struct Options {
+    /// The smallest shop to start; a schedule that needs the full profile always gets it
     #[arg(long, global = true, value_enum, default_value = "small")]
     profile: Profile,
-    /// Where to write the report and what failed runs leave behind
+    /// Directory for the report and the data of failed runs
     #[arg(long, global = true, default_value = "target/chaos")]
     out: PathBuf,
     /// Look for the smallest list of faults that still fails
     #[arg(long, global = true, default_value_t = true, action = clap::ArgAction::Set)]
     minimise: bool,
-    /// Run so many shops at the same time: they mostly wait
+    /// Number of shops to run concurrently; they are mostly idle
     #[arg(long, global = true, default_value = "1", value_name = "N")]
     jobs: NonZeroUsize,
-    /// Run nats-server of this version, "2.14.6" for instance; of several, everything on each
+    /// nats-server version, such as "2.14.6"; repeat to run everything on each
     #[arg(long, global = true, value_name = "VERSION")]
     nats: Vec<String>,
-    /// Run PostgreSQL of this major version, 15 for instance; of several, everything on each
+    /// PostgreSQL major version, such as 15; repeat to run everything on each
     #[arg(long, global = true, value_name = "MAJOR")]
     postgres: Vec<u32>,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
-    /// Every set that a release is held to, one after the other, with one report and one exit code
+enum ChaosCommand {
+    /// Run every set that a release must pass, with one report and one exit code
     Everything(Everything),
-    /// Every single fault once; fails when a fail-point was never passed
+    /// Inject each fault once; fails if a fail-point was never reached
     Sweep {
-        /// Only the schedules whose name contains this, or one of these
+        /// Only schedules whose name contains this text; may be repeated
         #[arg(long)]
         only: Vec<String>,
     },
-    /// The schedules of a range of seeds
+    /// Run the random schedules of a range of seeds
     Random {
-        /// First seed and the one after the last, as A..B
+        /// Range of seeds as A..B, excluding B
         #[arg(long, value_parser = seeds)]
         seeds: std::ops::Range<u64>,
     },
-    /// One schedule again and again, to see how often it fails
+    /// Repeat one schedule, to measure how often it fails
     Rerun {
-        /// Its seed
+        /// The schedule's seed
         #[arg(long, required_unless_present = "schedule")]
         seed: Option<u64>,
-        /// Or its file, as a failed run leaves it
+        /// The schedule's file, as saved by a failed run
         #[arg(long, conflicts_with = "seed")]
         schedule: Option<PathBuf>,
-        /// How often
+        /// Number of runs
         #[arg(long, default_value_t = 10)]
         times: usize,
     },
-    /// Break promises on purpose, one after the other, and see each caught within thirty runs
+    /// Mutation test: break each guarantee on purpose, and check that the suite catches it within thirty runs
     Teeth {
-        /// Only the promise of this name
+        /// Only the mutation with this name
         #[arg(long)]
         only: Option<String>,
     },
-    /// Random schedules for as long as given, from a seed that is printed
+    /// Run random schedules for a given time, and print the first seed
     Sample {
-        /// For how long runs are begun
+        /// How long to keep starting new runs
         #[arg(long)]
         minutes: u64,
         /// The first seed
@@ -116,7 +116,7 @@ pub fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(refusal) => {
-            // Nothing can be done about a terminal that is gone.
+            // If the terminal is gone, there is nowhere to report that.
             let _ = refusal.print();
             return ExitCode::from(u8::from(refusal.use_stderr()) * 2);
         }
@@ -133,16 +133,16 @@ pub fn main() -> ExitCode {
 
 impl Cli {
     async fn run(self) -> Result<u8> {
-        let (has_teeth, only, nothing_else) = match &self.verb {
-            Verb::Teeth { only } => (true, only.as_deref(), true),
-            Verb::Everything(chosen) => (chosen.has_teeth(), None, chosen.has_only_teeth()),
+        let (has_teeth, only, nothing_else) = match &self.subcommand {
+            ChaosCommand::Teeth { only } => (true, only.as_deref(), true),
+            ChaosCommand::Everything(chosen) => (chosen.has_teeth(), None, chosen.has_only_teeth()),
             _ => (false, None, false),
         };
         let mut caught = 0;
         if has_teeth {
-            let place = &self.place;
-            let tested = teeth::test(&place.bench(BROKEN)?, only, place.profile, place.jobs.get()).await;
-            // The other sets are worth running all the same.
+            let options = &self.options;
+            let tested = teeth::test(&options.bench(BROKEN)?, only, options.profile, options.jobs.get()).await;
+            // The other sets are still worth running.
             caught = tested.unwrap_or_else(|error| {
                 eprintln!("error: {error:#}");
                 HARNESS
@@ -151,13 +151,14 @@ impl Cli {
         if nothing_else {
             return Ok(caught);
         }
-        let bench = self.place.bench(SHOP)?;
+        let bench = self.options.bench(SHOP)?;
         let command = std::env::args().skip(1).collect::<Vec<_>>().join(" ");
-        let place = &self.place;
-        let plan = Plan { minimise: place.minimise, until: None, jobs: place.jobs.get(), versions: place.versions() };
-        let profile = self.place.profile;
-        let (outcomes, required) = match self.verb {
-            Verb::Sweep { only } => {
+        let options = &self.options;
+        let plan =
+            Plan { minimise: options.minimise, until: None, jobs: options.jobs.get(), versions: options.versions() };
+        let profile = self.options.profile;
+        let (outcomes, required) = match self.subcommand {
+            ChaosCommand::Sweep { only } => {
                 let schedules = sweep::all(profile).into_iter();
                 let chosen = schedules.filter(|run| only.is_empty() || only.iter().any(|only| run.name.contains(only)));
                 (
@@ -165,22 +166,22 @@ impl Cli {
                     if only.is_empty() { Required::All } else { Required::Nothing },
                 )
             }
-            Verb::Everything(chosen) => (chosen.run(&bench, &plan, profile).await, chosen.required()),
-            Verb::Random { seeds } => {
+            ChaosCommand::Everything(chosen) => (chosen.run(&bench, &plan, profile).await, chosen.required()),
+            ChaosCommand::Random { seeds } => {
                 let outcomes = suite::run(&bench, seeds.map(|seed| generate::random(seed, profile)), &plan).await;
                 let required = if outcomes.len() >= WHOLE_RUNS { Required::Anywhere } else { Required::Nothing };
                 (outcomes, required)
             }
-            Verb::Rerun { seed, schedule, times } => {
-                let schedule = again(seed, schedule, profile)?;
+            ChaosCommand::Rerun { seed, schedule, times } => {
+                let schedule = load_schedule(seed, schedule, profile)?;
                 let plan = Plan { minimise: false, ..plan };
                 let outcomes = suite::run(&bench, std::iter::repeat_n(schedule, times), &plan).await;
                 println!("{}", report::rate(&outcomes));
                 (outcomes, Required::Nothing)
             }
-            // Has returned already.
-            Verb::Teeth { .. } => return Ok(HARNESS),
-            Verb::Sample { minutes, seed } => {
+            // Unreachable: this subcommand has returned above.
+            ChaosCommand::Teeth { .. } => return Ok(HARNESS),
+            ChaosCommand::Sample { minutes, seed } => {
                 let until = Instant::now() + Duration::from_secs(minutes * 60);
                 let plan = Plan { until: Some(until), ..plan };
                 println!("seeds from {seed}");
@@ -190,13 +191,13 @@ impl Cli {
                 )
             }
         };
-        let code = self.place.told(command, &outcomes, required)?;
+        let code = self.options.write_report(command, &outcomes, required)?;
         Ok(if code == 0 { caught } else { code })
     }
 }
 
-impl Place {
-    /// Where the shop's program is: beside this one, as Cargo builds them.
+impl Options {
+    /// Finds the shop's binary, which Cargo builds into the same directory as this one.
     fn bench(&self, program: &str) -> Result<Bench> {
         let own = std::env::current_exe().context("find this program's own file")?;
         let shop = own.with_file_name(program);
@@ -209,14 +210,14 @@ impl Place {
         let directory = std::path::absolute(&self.out)?;
         let text = |path: PathBuf| -> Result<&'static str> {
             let text = path.into_os_string().into_string().map_err(|path| anyhow!("{path:?} is not UTF-8"))?;
-            // Once per process: a bed lives as long as its program.
+            // Leaked, because `Bed` needs static strings and lives as long as the process.
             Ok(Box::leak(text.into_boxed_str()))
         };
         let bed = Bed { program: text(shop)?, directory: text(directory)? };
         Ok(Bench { bed, environment: Vec::new(), versions: Versions::default(), sabotage: None })
     }
 
-    /// Every chosen nats-server with every chosen PostgreSQL.
+    /// Every combination of the chosen nats-server and PostgreSQL versions.
     fn versions(&self) -> Vec<Versions> {
         fn or_any<T: Clone>(chosen: &[T]) -> Vec<Option<T>> {
             if chosen.is_empty() { vec![None] } else { chosen.iter().cloned().map(Some).collect() }
@@ -227,7 +228,7 @@ impl Place {
         or_any(&self.nats).into_iter().flat_map(with).collect()
     }
 
-    fn told(&self, command: String, outcomes: &[Outcome], required: Required) -> Result<u8> {
+    fn write_report(&self, command: String, outcomes: &[Outcome], required: Required) -> Result<u8> {
         let report = Report::of(command, outcomes, required);
         report.write(&self.out)?;
         println!("{}\nthe report is in {}", report.summary(), self.out.display());
@@ -235,10 +236,10 @@ impl Place {
     }
 }
 
-fn again(seed: Option<u64>, file: Option<PathBuf>, profile: Profile) -> Result<Schedule> {
+fn load_schedule(seed: Option<u64>, file: Option<PathBuf>, profile: Profile) -> Result<Schedule> {
     if let Some(file) = file {
         let text = std::fs::read(&file).with_context(|| format!("read {}", file.display()))?;
-        return serde_json::from_slice(&text).with_context(|| format!("{} is no schedule", file.display()));
+        return serde_json::from_slice(&text).with_context(|| format!("{} is not a schedule", file.display()));
     }
     Ok(sets::of_seed(seed.context("a seed or a file")?, profile))
 }
@@ -255,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_coherent() {
+    fn the_command_line_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
@@ -263,7 +264,7 @@ mod tests {
     fn every_nats_server_runs_with_every_postgresql() {
         let versions = |arguments: &str| {
             let cli = Cli::try_parse_from(format!("chaos sweep {arguments}").split_whitespace()).unwrap();
-            cli.place.versions().into_iter().map(|versions| (versions.nats, versions.postgres)).collect::<Vec<_>>()
+            cli.options.versions().into_iter().map(|versions| (versions.nats, versions.postgres)).collect::<Vec<_>>()
         };
         assert_eq!(versions(""), [(None, None)]);
         let (old, new) = (Some("2.14.6".to_owned()), Some("2.15.1".to_owned()));
@@ -272,10 +273,10 @@ mod tests {
     }
 
     #[test]
-    fn broken_builds_are_caught_by_everything_when_somebody_asks_for_it() {
+    fn everything_runs_mutation_tests_only_on_request() {
         let teeth = |arguments: &str| {
             let cli = Cli::try_parse_from(format!("chaos everything {arguments}").split_whitespace()).unwrap();
-            let Verb::Everything(chosen) = cli.verb else { panic!("{arguments}") };
+            let ChaosCommand::Everything(chosen) = cli.subcommand else { panic!("{arguments}") };
             (chosen.has_teeth(), chosen.has_only_teeth())
         };
         assert_eq!(teeth(""), (false, false));
@@ -292,8 +293,8 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_of_the_sweep_is_found_again() {
+    fn a_sweep_schedule_is_found_by_its_seed() {
         let first = sweep::all(Profile::Small).swap_remove(0);
-        assert_eq!(again(Some(first.seed), None, Profile::Small).unwrap(), first);
+        assert_eq!(load_schedule(Some(first.seed), None, Profile::Small).unwrap(), first);
     }
 }

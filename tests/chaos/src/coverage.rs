@@ -1,11 +1,11 @@
-//! Which fail-points the processes of a suite have passed. A point that is never passed is a gap that nobody strikes.
+//! Tracks which fail-points a suite's processes have reached. A point that is never reached is never tested.
 
 use std::collections::BTreeSet;
 
 use crate::outcome::{Outcome, Tally};
 use crate::schedule::Schedule;
 
-/// The points that every service with a database passes in some random schedules.
+/// The points that random schedules reach in every service with a database.
 pub(crate) const ANYWHERE: [&str; 15] = [
     "api.before_commit",
     "api.after_commit_before_reply",
@@ -23,22 +23,22 @@ pub(crate) const ANYWHERE: [&str; 15] = [
     "consume.after_ack",
     "shutdown.drain",
 ];
-/// The others, which take a schedule of their own: a letter without a database, an operator, rows past their retention.
+/// The points that need a dedicated schedule: a dead letter without a database, a redrive, and expired rows.
 const AIMED_AT: [&str; 3] = ["dead.after_insert_before_term", "redrive.after_requeue", "janitor.mid_delete"];
 
-/// Which points the runs of a suite have to pass between them.
+/// The points that a suite's runs must reach between them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Required {
-    /// None: it is a part of a set.
+    /// None, because only part of a set runs.
     Nothing,
-    /// Those that random schedules come by.
+    /// The points that random schedules reach.
     Anywhere,
-    /// All that the runtime has.
+    /// Every point of the runtime.
     All,
 }
 
 impl Required {
-    /// Whether it fails a suite that this point was not passed.
+    /// Whether the suite fails if this point was not reached.
     pub(crate) fn includes(self, point: &str) -> bool {
         self == Required::All || (self == Required::Anywhere && ANYWHERE.contains(&point))
     }
@@ -49,15 +49,15 @@ pub(crate) fn all() -> impl Iterator<Item = &'static str> {
     ANYWHERE.into_iter().chain(AIMED_AT)
 }
 
-/// The points that no run has passed.
+/// The points that no run has reached.
 pub(crate) fn missed(outcomes: &[Outcome]) -> Vec<&'static str> {
     let passed: BTreeSet<&str> =
         outcomes.iter().flat_map(|outcome| outcome.tally.points.iter().map(String::as_str)).collect();
     all().filter(|point| !passed.contains(point)).collect()
 }
 
-/// Where an aimed schedule had processes of a service fail, and none did. One is enough: a point is armed in both, since nobody
-/// knows which of them gets the work, and again in those that take their place.
+/// The armed points of a targeted schedule that fired in no process of their service. One process is enough: a point is armed
+/// in both replicas and in their successors, because either may get the work.
 pub(crate) fn not_struck(schedule: &Schedule, tally: &Tally) -> Vec<String> {
     let armed = schedule.events.iter().filter_map(|event| event.what.armed());
     let armed = armed.map(|(service, point)| (service.to_owned(), point.to_owned()));
@@ -72,7 +72,7 @@ mod tests {
     use crate::sweep;
 
     #[test]
-    fn every_point_of_the_runtime_has_to_be_passed() {
+    fn the_list_matches_the_fail_points_of_the_runtime() {
         let source = include_str!("../../../crates/mesh/src/base/failpoints/mod.rs");
         let list = source.split_once("NAMES: [&str;").unwrap().1.split_once("];").unwrap().0;
         let named: BTreeSet<&str> = list.split('"').skip(1).step_by(2).collect();
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn one_process_of_a_service_has_to_be_struck_at_each_point() {
+    fn each_armed_point_must_fire_in_one_process_of_its_service() {
         let events = |service, points: [&str; 2]| {
             let armed = |replica, point| sweep::armed(Process::new(service, replica), point, 1, Action::Kill);
             [0, 1].into_iter().flat_map(|replica| points.map(|point| armed(replica, point))).collect::<Vec<_>>()
@@ -95,7 +95,7 @@ mod tests {
         let one = struck(&[("payments", points[0]), ("orders", points[1])]);
         assert_eq!(not_struck(&aimed, &one), ["payments at consume.after_ack"]);
         assert!(not_struck(&aimed, &struck(&points.map(|point| ("payments", point)))).is_empty());
-        // Of a schedule that was drawn, a hit may never come.
+        // In a random schedule, an armed hit may never come.
         assert!(not_struck(&Schedule { aimed: false, ..aimed }, &one).is_empty());
     }
 }

@@ -1,12 +1,12 @@
-//! Randomness that is the same on every machine and with every release: a seed decides a run.
+//! A random number generator that is the same on every machine and in every release, so that a seed determines a run.
 
 /// SplitMix64: a counter and a mixer. Small, known, and good enough to choose faults with.
 #[derive(Debug, Clone)]
-pub(crate) struct Dice(u64);
+pub(crate) struct SeededRng(u64);
 
-impl Dice {
-    pub(crate) fn new(seed: u64) -> Dice {
-        Dice(seed)
+impl SeededRng {
+    pub(crate) fn new(seed: u64) -> SeededRng {
+        SeededRng(seed)
     }
 
     pub(crate) fn next(&mut self) -> u64 {
@@ -21,9 +21,9 @@ impl Dice {
         least + self.next() % (most - least + 1)
     }
 
-    /// One of these.
+    /// Picks one of the choices at random.
     pub(crate) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        // No list of this package is longer than a `usize` counts.
+        // The index is below the slice's length, so it fits a `usize`.
         choices[usize::try_from(self.next() % choices.len() as u64).unwrap_or_default()]
     }
 }
@@ -33,16 +33,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_numbers_of_a_seed_are_those_of_the_published_algorithm() {
+    fn output_matches_the_reference_implementation() {
         // The first outputs of SplitMix64 for the seed 1234567, as its reference implementation prints them.
-        let mut dice = Dice::new(1_234_567);
+        let mut dice = SeededRng::new(1_234_567);
         let numbers = [dice.next(), dice.next(), dice.next()];
         assert_eq!(numbers, [6_457_827_717_110_365_317, 3_203_168_211_198_807_973, 9_817_491_932_198_370_423]);
     }
 
     #[test]
-    fn bounds_are_included_and_kept() {
-        let mut dice = Dice::new(1);
+    fn between_includes_both_bounds_and_stays_within_them() {
+        let mut dice = SeededRng::new(1);
         let mut seen: Vec<u64> = (0..200).map(|_| dice.between(3, 5)).collect();
         seen.sort_unstable();
         seen.dedup();

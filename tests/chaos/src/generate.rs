@@ -1,15 +1,16 @@
-//! From a seed to a schedule.
+//! Generates a random schedule from a seed.
 
-use crate::dice::Dice;
+use crate::dice::SeededRng;
 use crate::schedule::{
-    Action, Break, Cut, End, Event, Fault, Hearer, Load, Mishap, Process, Profile, Schedule, Service, Spoilt, Trigger,
+    Action, Break, Corruption, Cut, End, Event, Fault, Load, PoisonTarget, Process, Profile, Schedule, Service,
+    SmtpFailure, Trigger,
 };
 
-/// Faults of one run.
+/// The range of the number of faults in a run.
 const FAULTS: (u64, u64) = (3, 7);
-/// Orders of one run at least.
+/// The range of a run's minimum number of orders.
 const ORDERS: (u64, u64) = (60, 120);
-/// Points that every service passes while orders flow, and how often at least within a run.
+/// The points that every service reaches under load, each with the fewest hits that a run produces.
 const POINTS: [(&str, u64); 12] = [
     ("api.before_commit", 4),
     ("api.after_commit_before_reply", 4),
@@ -24,14 +25,14 @@ const POINTS: [(&str, u64); 12] = [
     ("consume.after_commit_before_ack", 12),
     ("consume.after_ack", 20),
 ];
-/// How wrong a clock can be, in seconds: more than the longest lease and the deadline of an order.
+/// The largest clock skew, in seconds: more than the longest lease and the deadline of an order.
 const HOURS: i64 = 2 * 3_600;
-/// A second fault in the recovery from the one before comes so soon after it.
+/// The range of delays after which a fault follows the previous one, to hit the recovery from it.
 const RECOVERY_MILLIS: (u64, u64) = (50, 2_500);
 
-/// The schedule of a seed.
+/// Generates the schedule of a seed.
 pub(crate) fn random(seed: u64, profile: Profile) -> Schedule {
-    let mut dice = Dice::new(seed);
+    let mut dice = SeededRng::new(seed);
     let orders = narrow(dice.between(ORDERS.0, ORDERS.1));
     let load = Load {
         orders,
@@ -44,9 +45,9 @@ pub(crate) fn random(seed: u64, profile: Profile) -> Schedule {
     for _ in 0..count {
         let what = fault(&mut dice, profile);
         let when = match what {
-            // A fail-point is armed in a process that starts; before the load, nothing is lost by a start.
+            // Arming a fail-point restarts the process, so do it before the load, when a restart loses nothing.
             Fault::FailPoint { .. } => Trigger::after(0),
-            // One in three falls into the recovery from the one before it.
+            // One fault in three hits the recovery from the previous one.
             _ if before.accepted > 0 && dice.between(1, 3) == 1 => {
                 let later = dice.between(RECOVERY_MILLIS.0, RECOVERY_MILLIS.1);
                 Trigger { then_millis: before.then_millis + later, ..before }
@@ -58,7 +59,7 @@ pub(crate) fn random(seed: u64, profile: Profile) -> Schedule {
         }
         events.push(Event { when, what });
     }
-    // A stream that loses facts gives their places to others: what was poison at a place is not to be told from them.
+    // A stream that loses events reuses their sequences, and the checker identifies poison messages by sequence.
     let loses = |event: &Event| {
         let what = &event.what;
         matches!(what, Fault::StoreRolledBack { .. } | Fault::NodesRolledBack { .. } | Fault::StreamRecreated)
@@ -69,7 +70,7 @@ pub(crate) fn random(seed: u64, profile: Profile) -> Schedule {
     Schedule { aimed: false, ..Schedule::aimed(seed, format!("random {seed}"), profile, load, events) }
 }
 
-fn fault(dice: &mut Dice, profile: Profile) -> Fault {
+fn fault(dice: &mut SeededRng, profile: Profile) -> Fault {
     if profile == Profile::Full && dice.between(1, 5) == 1 {
         return of_the_full_shop(dice);
     }
@@ -104,8 +105,8 @@ fn fault(dice: &mut Dice, profile: Profile) -> Fault {
         92..=94 => Fault::Duplicates { copies: narrow(dice.between(5, 60)) },
         95 => Fault::RedeliveryStorm { service, millis: dice.between(2_000, 8_000) },
         96..=97 => Fault::Poison {
-            heard_by: dice.pick(&[Hearer::PaymentsAndInventory, Hearer::Orders]),
-            how: dice.pick(&Spoilt::ALL),
+            heard_by: dice.pick(&[PoisonTarget::PaymentsAndInventory, PoisonTarget::Orders]),
+            how: dice.pick(&Corruption::ALL),
         },
         98 => Fault::DurableRecreated { service },
         99 => Fault::StoreRolledBack { millis: dice.between(200, 3_000) },
@@ -118,10 +119,10 @@ fn fault(dice: &mut Dice, profile: Profile) -> Fault {
     }
 }
 
-/// What only the larger shop has: nats-servers that replicate to each other, a service that writes mails, and its server.
-fn of_the_full_shop(dice: &mut Dice) -> Fault {
+/// Picks a fault that needs the full profile: a NATS cluster, or the notifications service and its mail server.
+fn of_the_full_shop(dice: &mut SeededRng) -> Fault {
     let leads = dice.between(0, 1) == 1;
-    let cut_off = |how, dice: &mut Dice| Fault::NodeIsolated { leads, how, millis: dice.between(1_000, 15_000) };
+    let cut_off = |how, dice: &mut SeededRng| Fault::NodeIsolated { leads, how, millis: dice.between(1_000, 15_000) };
     match dice.between(1, 17) {
         1..=4 => Fault::NodeKill { leads, millis: dice.between(0, 8_000) },
         5 => cut_off(Cut::BothWays, dice),
@@ -135,11 +136,11 @@ fn of_the_full_shop(dice: &mut Dice) -> Fault {
         10 => Fault::NodeDamaged { millis: dice.between(0, 3_000) },
         11..=12 => Fault::MailerKill { replica: usize::from(leads) },
         13 => Fault::NodesRolledBack { nodes: dice.pick(&[1, 2]), millis: dice.between(200, 3_000) },
-        _ => Fault::MailServer { how: dice.pick(&Mishap::ALL), millis: dice.between(500, 8_000) },
+        _ => Fault::MailServer { how: dice.pick(&SmtpFailure::ALL), millis: dice.between(500, 8_000) },
     }
 }
 
-fn link(dice: &mut Dice, service: Service) -> Fault {
+fn link(dice: &mut SeededRng, service: Service) -> Fault {
     let end = dice.pick(&[End::Database, End::Nats]);
     let how = match dice.between(1, 7) {
         1 => Break::CutAnswers { bytes: dice.between(0, 8_000) },
@@ -153,7 +154,7 @@ fn link(dice: &mut Dice, service: Service) -> Fault {
     Fault::Link { service, end, how, millis: dice.between(500, 6_000) }
 }
 
-/// Small numbers out of a small range.
+/// Converts a small number to `u32`.
 fn narrow(number: u64) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
@@ -166,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_one_schedule_and_another_seed_another() {
+    fn the_seed_determines_the_schedule() {
         assert_eq!(random(5, Profile::Small), random(5, Profile::Small));
         assert_ne!(random(5, Profile::Small).events, random(6, Profile::Small).events);
     }
@@ -185,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_hundred_seeds_hold_every_fault_and_every_point() {
+    fn a_few_hundred_seeds_cover_every_fault_and_fail_point() {
         let of = |profile| (0..400).flat_map(move |seed| random(seed, profile).events);
         let kinds = |profile| {
             let mut kinds = Vec::new();
@@ -196,7 +197,7 @@ mod tests {
             }
             kinds.len()
         };
-        // Not those that take a tool, or a shop in which nothing else goes wrong; the larger shop has eight of its own.
+        // Excludes faults that need an external tool or an otherwise healthy shop. The full profile adds eight.
         assert_eq!((kinds(Profile::Small), kinds(Profile::Full)), (25, 33));
         let events: Vec<Event> = of(Profile::Small).collect();
         let points: BTreeSet<&str> = events
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn some_faults_fall_into_the_recovery_from_another() {
+    fn some_faults_hit_the_recovery_from_another() {
         let later =
             |seed| random(seed, Profile::Small).events.iter().filter(|event| event.when.then_millis > 0).count();
         assert!((0..100).map(later).sum::<usize>() > 50);

@@ -1,4 +1,4 @@
-//! The promises by their numbers, and the checks that look at them.
+//! Maps the numbered invariants to their checks, and defines the checks that only the chaos suite runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,9 +11,9 @@ use serde_json::Value;
 use testkit::{NatsCluster, wait};
 
 use crate::driver::{self, History};
-use crate::outcome::Looked;
+use crate::outcome::CheckStats;
 
-/// Which invariants a check of the acceptance checker looks at.
+/// The invariants that each check of the acceptance checker verifies.
 const OF_CHECK: [(&str, &[&str]); 8] = [
     ("money", &["I1", "I4"]),
     ("stock", &["I2", "I12"]),
@@ -24,19 +24,19 @@ const OF_CHECK: [(&str, &[&str]); 8] = [
     ("settlement", &["I8", "I13"]),
     ("mails", &["I8"]),
 ];
-/// Invariants that not every run can look at, and why.
+/// Invariants that not every run can check, and why.
 pub(crate) const UNCHECKED: [(&str, &str); 2] = [
     ("I15", "the shop of this suite runs no observer"),
     ("I16", "one nats-server has no replicas that could disagree"),
 ];
-/// A replica opens so many connections at most, and two are not one: sixteen for requests and handlers, four for the relay,
-/// one sentinel, two replicas.
+/// The most connections that a service may have. Each of its two replicas has sixteen for requests and handlers, four for the
+/// relay, and one sentinel.
 const CONNECTIONS_MAX: i64 = 2 * (16 + 4 + 1);
-/// What a few hundred orders and their retries leave in tables whose rows come and go, when nobody has cleaned up yet, and
-/// room: a process that writes without need leaves more.
+/// The size limit for tables with short-lived rows: what a few hundred orders and their retries leave before any cleanup, plus
+/// a margin. A process that writes needlessly exceeds it.
 const BLOAT_MAX: i64 = 64 << 20;
-/// What would be wrong with the books at any moment, by a statement that counts it. Each sees one moment, and what it compares
-/// is written by one transaction: a charge or a refund, and stock with the reservation that it is set aside for.
+/// Queries that count violations of the accounting rules that must hold at every moment. Each reads one snapshot, and compares
+/// only data that one transaction writes: a charge or a refund, or stock together with its reservation.
 const BOOKS: [(Service, &str, &str); 3] = [
     (
         Service::Payments,
@@ -57,7 +57,7 @@ const BOOKS: [(Service, &str, &str); 3] = [
     ),
     (
         Service::Inventory,
-        "stock that is set aside for nobody, or is not there",
+        "stock that is reserved without a reservation, or beyond what is on hand",
         "select count(*) from stock where reserved not between 0 and on_hand or reserved <> (
              select coalesce(sum((line ->> 'quantity')::bigint), 0)
              from reservation, jsonb_array_elements(lines) line
@@ -65,12 +65,12 @@ const BOOKS: [(Service, &str, &str); 3] = [
          )",
     ),
 ];
-/// What a service answers that failed and does not know why.
+/// The status of an unexpected failure in a service.
 const INTERNAL_ERROR: u16 = 500;
-/// How far a node may be behind the others when nothing moves any more.
+/// How long the nodes may take to converge once the shop is idle.
 const REPLICATED_LIMIT: Duration = Duration::from_secs(30);
 
-/// A check of this package.
+/// The result of a check that this package defines.
 #[derive(Debug, Default)]
 pub(crate) struct Own {
     name: &'static str,
@@ -84,7 +84,7 @@ impl Own {
         self.items > 0 && self.violations.is_empty()
     }
 
-    /// Looks at the books as they are now. A database that is gone has nothing to show.
+    /// Checks the current accounts and stock. A database that is down is skipped.
     pub(crate) async fn look(&mut self, shop: &Shop) {
         for (service, wrong, sql) in BOOKS {
             let Ok(count) = shop.servers().count(service, sql).await else { continue };
@@ -104,12 +104,12 @@ impl fmt::Display for Own {
     }
 }
 
-/// The books of payments and inventory, which have to be right at every moment.
+/// Starts the check of accounts and stock, which must be consistent at every moment.
 pub(crate) fn books() -> Own {
     Own { name: "books", invariants: &["I1", "I2", "I4"], ..Own::default() }
 }
 
-/// Every order has ended as it had to, whatever happened on the way.
+/// Checks that every order has its expected outcome, whichever faults were injected.
 pub(crate) fn ends(placed: &[Placed], evidence: &Evidence) -> Own {
     let mut check = Own { name: "ends", invariants: &["I3", "I17"], ..Own::default() };
     for Placed { order_id, end } in placed {
@@ -126,8 +126,8 @@ pub(crate) fn ends(placed: &[Placed], evidence: &Evidence) -> Own {
     check
 }
 
-/// Whoever cannot serve a request says so: an answer without a reason is one that nobody has thought of. `panics` is whether
-/// handlers were made to panic.
+/// Checks that no request was answered with 500, which would reveal a failure that the service does not anticipate. `panics` is
+/// whether the schedule made handlers panic, which excuses it.
 pub(crate) fn answers(answers: &BTreeMap<u16, usize>, panics: bool) -> Own {
     let mut check = Own { name: "answers", invariants: &["I17"], items: answers.values().sum(), ..Own::default() };
     let unexplained = answers.get(&INTERNAL_ERROR).filter(|_| !panics);
@@ -135,14 +135,15 @@ pub(crate) fn answers(answers: &BTreeMap<u16, usize>, panics: bool) -> Own {
     check
 }
 
-/// Nobody ends unasked, unless it was made to panic: the supervisor would start another, and no other check would notice.
+/// Checks that no process exited unexpectedly, unless it was made to panic. The supervisor restarts such a process, so no other
+/// check would notice.
 pub(crate) fn processes(replicas: usize, crashes: &[String], panics: bool) -> Own {
     let violations = if panics { Vec::new() } else { crashes.to_vec() };
     Own { name: "processes", invariants: &[], items: replicas, violations }
 }
 
-/// No subscriber has said twice that it has handled a fact, in whichever of the processes that wrote these logs. A table can only
-/// show that it has done so once at least.
+/// Checks that no subscriber logged the same event as handled twice, across all processes. The tables can only show that an
+/// event was handled at least once.
 pub(crate) fn handled_once(logs: impl Iterator<Item = String>) -> Own {
     let mut check = Own { name: "once", invariants: &["I8"], ..Own::default() };
     let mut handled = BTreeSet::new();
@@ -151,19 +152,18 @@ pub(crate) fn handled_once(logs: impl Iterator<Item = String>) -> Own {
         let lines = lines.filter_map(|line| serde_json::from_str::<Value>(line).ok());
         for line in lines.filter(|line| line["verdict"] == "handled") {
             check.items += 1;
-            let said = format!("{} has handled {}", line["subscriber"], line["event"]);
-            check.violations.extend(handled.replace(said).map(|said| format!("{said} again")));
+            let entry = format!("{} has handled {}", line["subscriber"], line["event"]);
+            check.violations.extend(handled.replace(entry).map(|entry| format!("{entry} again")));
         }
     }
     check
 }
 
-/// Nothing is held on to: no unsent row, no lock, no session beyond the pools, no transaction left open, no room for rows that
-/// are gone.
+/// Checks that no resources leak: no unsent rows, lock waits, sessions beyond the pools, long-open transactions or table bloat.
 pub(crate) async fn bounded(shop: &Shop) -> Result<Own> {
     const QUESTIONS: [(&str, &str, i64); 6] = [
-        ("unsent facts", "select count(*) from mesh.outbox", 0),
-        ("facts that the relay gave up", "select count(*) from mesh.outbox_dead", 0),
+        ("unsent events", "select count(*) from mesh.outbox", 0),
+        ("events that the relay dead-lettered", "select count(*) from mesh.outbox_dead", 0),
         (
             "transactions open for longer than a minute",
             "select count(*) from pg_stat_activity where datname = current_database() and pid <> pg_backend_pid()
@@ -202,7 +202,7 @@ pub(crate) async fn bounded(shop: &Shop) -> Result<Own> {
     Ok(check)
 }
 
-/// Every node of a cluster holds the same stream, by its own account.
+/// Checks that every node of a cluster reports the same stream state.
 pub(crate) async fn replicas(cluster: &NatsCluster) -> Own {
     let mut check = Own { name: "replicas", invariants: &["I16"], items: cluster.nodes().len(), ..Own::default() };
     if let Err(apart) = wait::until("the nodes to agree", REPLICATED_LIMIT, || driver::agree(cluster)).await {
@@ -211,7 +211,8 @@ pub(crate) async fn replicas(cluster: &NatsCluster) -> Own {
     check
 }
 
-/// Every node of a cluster holds the same message at each place of the stream. A node that cannot show them has failed.
+/// Checks that every node of a cluster holds the same message at each stream sequence. A node that cannot be read fails the
+/// check.
 pub(crate) fn histories(of_each_node: Result<Vec<History>>) -> Own {
     let mut check = Own { name: "histories", invariants: &["I16"], ..Own::default() };
     let histories = match of_each_node {
@@ -220,30 +221,30 @@ pub(crate) fn histories(of_each_node: Result<Vec<History>>) -> Own {
     };
     check.items = histories.iter().map(Vec::len).sum();
     for (node, pair) in histories.windows(2).enumerate() {
-        let places = 0..pair[0].len().max(pair[1].len());
-        let mut apart = places.filter(|place| pair[0].get(*place) != pair[1].get(*place));
+        let sequences = 0..pair[0].len().max(pair[1].len());
+        let mut apart = sequences.filter(|index| pair[0].get(*index) != pair[1].get(*index));
         if let Some(first) = apart.next() {
             let (next, count, first) = (node + 1, 1 + apart.count(), first + 1);
             check
                 .violations
-                .push(format!("nodes {node} and {next} differ at {count} places, from sequence {first} on"));
+                .push(format!("nodes {node} and {next} differ at {count} sequences, from sequence {first} on"));
         }
     }
     check
 }
 
-/// What every check looked at.
-pub(crate) fn looked(report: &Report, own: &[Own]) -> Vec<Looked> {
+/// Lists how many items each check examined, and for which invariants.
+pub(crate) fn looked(report: &Report, own: &[Own]) -> Vec<CheckStats> {
     let shared = report.checks().iter().map(|check| {
         let invariants = OF_CHECK.iter().find(|(name, _)| *name == check.name()).map(|(_, invariants)| *invariants);
-        Looked {
+        CheckStats {
             check: check.name().to_owned(),
             invariants: invariants.unwrap_or_default().to_vec(),
             items: check.items(),
             violations: check.violations().len(),
         }
     });
-    let own = own.iter().map(|check| Looked {
+    let own = own.iter().map(|check| CheckStats {
         check: check.name.to_owned(),
         invariants: check.invariants.to_vec(),
         items: check.items,
@@ -268,28 +269,28 @@ mod tests {
     }
 
     #[test]
-    fn every_check_of_the_checker_is_about_an_invariant() {
+    fn every_acceptance_check_maps_to_an_invariant() {
         let report = checker::check(&Evidence::default(), &Record::default(), &checker::Expected::default());
         let looked = looked(&report, &[]);
         assert!(looked.len() >= 7 && looked.iter().all(|check| !check.invariants.is_empty()), "{looked:?}");
     }
 
     #[test]
-    fn an_answer_without_a_reason_is_found_unless_it_was_asked_for() {
+    fn a_status_500_is_a_violation_unless_panics_were_injected() {
         let (good, bad) = (BTreeMap::from([(201, 4), (503, 2)]), BTreeMap::from([(201, 4), (500, 1)]));
         assert!(answers(&good, false).is_clean() && answers(&bad, true).is_clean());
         assert!(!answers(&bad, false).is_clean() && !answers(&BTreeMap::new(), false).is_clean());
     }
 
     #[test]
-    fn a_process_that_ended_by_itself_is_found_unless_it_was_made_to_panic() {
+    fn an_unexpected_exit_is_a_violation_unless_panics_were_injected() {
         let crashes = ["orders-0: exit status: 1".to_owned()];
         assert!(processes(6, &[], false).is_clean() && processes(6, &crashes, true).is_clean());
         assert!(!processes(6, &crashes, false).is_clean());
     }
 
     #[test]
-    fn a_fact_that_two_processes_have_handled_for_one_subscriber_is_found() {
+    fn an_event_handled_twice_by_one_subscriber_is_a_violation() {
         let line = |subscriber: &str, verdict: &str| {
             serde_json::json!({ "message": "delivered", "verdict": verdict, "subscriber": subscriber, "event": "1" })
                 .to_string()
@@ -300,16 +301,16 @@ mod tests {
     }
 
     #[test]
-    fn nodes_with_as_many_messages_and_other_ones_are_found() {
+    fn nodes_with_equal_counts_but_different_messages_are_a_violation() {
         let of = |nodes: [&str; 3]| histories(Ok(nodes.map(|node| node.bytes().map(Into::into).collect()).into()));
         assert!(of(["abc", "abc", "abc"]).is_clean());
-        assert_eq!(of(["abc", "abc", "axy"]).violations, ["nodes 1 and 2 differ at 2 places, from sequence 2 on"]);
+        assert_eq!(of(["abc", "abc", "axy"]).violations, ["nodes 1 and 2 differ at 2 sequences, from sequence 2 on"]);
         assert!(!of(["ab", "abc", "abc"]).is_clean() && !of(["", "", ""]).is_clean());
         assert!(!histories(Err(anyhow::anyhow!("it does not lead"))).is_clean());
     }
 
     #[test]
-    fn an_order_that_ended_otherwise_is_found_and_no_order_at_all_too() {
+    fn a_wrong_outcome_or_a_missing_order_is_a_violation() {
         let order_id = Uuid::from_u128(1);
         let row = |status: &str, reason: Option<&str>| OrderRow {
             status: status.to_owned(),

@@ -1,14 +1,14 @@
-//! The chaos suite: schedules of faults that a seed decides, run against real processes of the whole shop, each run followed
-//! by the checker of the end-to-end tests.
+//! The chaos suite: runs seeded fault schedules against real processes of the whole shop. After each run, the checker of the
+//! end-to-end tests verifies the guarantees.
 //!
 //! | | |
 //! |---|---|
-//! | [`schedule`], [`generate`], [`sweep`], [`sets`] | what happens in a run; pure, so that a seed says it all |
-//! | [`driver`] | starts a shop, loads it, breaks it, heals it, looks at what is left |
-//! | [`invariants`], [`coverage`] | which promises were looked at, which fail-points were reached |
+//! | [`schedule`], [`generate`], [`sweep`], [`sets`] | the faults of a run; pure, so that a seed determines them |
+//! | [`driver`] | starts a shop, applies load, injects and heals faults, checks the result |
+//! | [`invariants`], [`coverage`] | which guarantees were checked, which fail-points were reached |
 //! | [`minimise`] | the smallest list of faults that still fails |
-//! | [`suite`], [`report`] | many runs, and what came of them |
-//! | [`teeth`] | whether the suite notices a promise that is broken on purpose |
+//! | [`suite`], [`report`] | runs many schedules, reports their results |
+//! | [`teeth`] | mutation tests: whether the suite notices a guarantee that is broken on purpose |
 
 mod cli;
 mod coverage;

@@ -1,4 +1,4 @@
-//! `chaos`: breaks the shop on purpose and says which promises held. Called by `cargo xtask chaos`.
+//! `chaos`: injects faults into the shop and reports which guarantees held. Called by `cargo xtask chaos`.
 
 fn main() -> std::process::ExitCode {
     chaos::main()

@@ -1,7 +1,7 @@
-//! Delta debugging: the smallest part of a list that still fails.
+//! Delta debugging: finds the smallest subset of a list that still fails.
 
-/// Reduces a list that fails to one from which no part can be left out any more, by the algorithm of Zeller and Hildebrandt.
-/// `fails` is asked about candidates, each of them smaller than the last that failed.
+/// Reduces a failing list until no part can be removed, by the algorithm of Zeller and Hildebrandt. `fails` is called with
+/// candidates, each smaller than the last one that failed.
 pub(crate) async fn smallest<T: Clone>(list: Vec<T>, mut fails: impl AsyncFnMut(&[T]) -> bool) -> Vec<T> {
     let mut failing = list;
     let mut parts = 2;
@@ -25,7 +25,7 @@ pub(crate) async fn smallest<T: Clone>(list: Vec<T>, mut fails: impl AsyncFnMut(
             None => parts = (parts * 2).min(failing.len()),
         }
     }
-    // A shop that fails by itself needs no fault at all.
+    // The failure may not need any fault at all.
     if failing.len() == 1 && fails(&[]).await { Vec::new() } else { failing }
 }
 
@@ -38,7 +38,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_takes_is_found_among_much_that_it_does_not() {
+    fn the_required_items_are_found_in_a_long_list() {
         let list: Vec<u32> = (0..40).collect();
         let needed = [3, 17, 38];
         let found = run(smallest(list, async |part: &[u32]| needed.iter().all(|one| part.contains(one))));
@@ -46,24 +46,24 @@ mod tests {
     }
 
     #[test]
-    fn one_of_many_is_found_in_few_tries() {
+    fn a_single_cause_is_found_in_logarithmically_many_tries() {
         let mut tries = 0;
         let found = run(smallest((0..64).collect(), async |part: &[u32]| {
             tries += 1;
             part.contains(&41)
         }));
         assert_eq!(found, [41]);
-        // Halving takes two tries a step at most.
+        // Halving takes at most two tries per step.
         assert!(tries <= 2 * 6 + 2, "{tries}");
     }
 
     #[test]
-    fn a_failure_that_needs_nothing_needs_nothing() {
+    fn an_unconditional_failure_reduces_to_the_empty_list() {
         assert_eq!(run(smallest(vec![1, 2, 3], async |_: &[u32]| true)), Vec::<u32>::new());
     }
 
     #[test]
-    fn what_does_not_fail_again_stays_whole() {
+    fn a_failure_that_does_not_reproduce_keeps_the_whole_list() {
         assert_eq!(run(smallest(vec![1, 2, 3], async |_: &[u32]| false)), [1, 2, 3]);
     }
 }

@@ -1,4 +1,4 @@
-//! What came of one run.
+//! The result of one run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -7,32 +7,32 @@ use serde::Serialize;
 
 use crate::schedule::Schedule;
 
-/// Whether the run kept every promise.
+/// Whether every guarantee held in a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case", tag = "verdict", content = "why")]
 pub(crate) enum Verdict {
-    /// Every promise was looked at and held.
+    /// Every guarantee was checked and held.
     Passed,
-    /// A promise is broken, with what the checks found.
+    /// A guarantee was violated. Holds the findings of the checks.
     Broken(String),
-    /// The shop did not come to rest, or did not answer, with what still moved.
+    /// The shop did not become idle, or did not respond. Holds the remaining work.
     NotQuiet(String),
     /// The suite itself failed.
     Harness(String),
-    /// Every promise held, and a fault that the run is there for did not happen: it has shown nothing.
+    /// Every guarantee held, but a fault that the run targets never fired, so the run proves nothing.
     NotStruck(String),
 }
 
-/// What one check looked at.
+/// How many items one check examined, and how many violations it found.
 #[derive(Debug, Clone, Serialize)]
-pub(crate) struct Looked {
+pub(crate) struct CheckStats {
     pub(crate) check: String,
     pub(crate) invariants: Vec<&'static str>,
     pub(crate) items: usize,
     pub(crate) violations: usize,
 }
 
-/// What happened in one run, beside its verdict.
+/// The statistics of one run.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct Tally {
     /// Orders by how they ended.
@@ -42,25 +42,25 @@ pub(crate) struct Tally {
     /// Messages in the stream, and how many of them are repeats.
     pub(crate) messages: usize,
     pub(crate) repeats_in_stream: usize,
-    /// Deliveries beyond the first of each message, as counted by the durables that were there at the end.
+    /// The number of redeliveries, according to the durable consumers that existed at the end.
     pub(crate) redeliveries: u64,
-    /// As counted by the processes that were there at the end.
+    /// According to the metrics of the processes that were running at the end.
     pub(crate) duplicates_absorbed: u64,
     pub(crate) republished: u64,
     pub(crate) dead_letters: usize,
-    /// Ends of processes that the schedule did not ask for, and that no fail-point caused.
+    /// Process exits that neither the schedule nor a fail-point caused.
     pub(crate) crashes: Vec<String>,
-    /// Processes that ended, for whatever reason.
+    /// The number of process exits, for any reason.
     pub(crate) ended: usize,
-    /// Faults that acted at a fail-point; the others of the schedule were armed for a hit that did not come.
+    /// The number of faults that fired at a fail-point. The schedule's other armed hits never came.
     pub(crate) injected: usize,
-    /// Where they did: services, and the fail-points at which one of their processes was struck.
+    /// The service and the fail-point of each of those faults.
     pub(crate) struck: BTreeSet<(String, String)>,
-    /// Fail-points that a process has passed.
+    /// The fail-points that any process reached.
     pub(crate) points: BTreeSet<String>,
 }
 
-/// One fault as it happened.
+/// One injected fault, with its actual start and end.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Fired {
     /// Milliseconds since the load began.
@@ -69,25 +69,25 @@ pub(crate) struct Fired {
     pub(crate) fault: String,
 }
 
-/// One run.
+/// The schedule, verdict and statistics of one run.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Outcome {
     pub(crate) schedule: Schedule,
     #[serde(flatten)]
     pub(crate) verdict: Verdict,
-    /// Versions of what the services ran on.
+    /// The versions of NATS and PostgreSQL.
     pub(crate) servers: String,
-    /// What the suite did. What processes did to themselves at fail-points is in the tally.
+    /// The faults that the suite injected from outside. Faults at fail-points are counted in the tally.
     pub(crate) fired: Vec<Fired>,
-    pub(crate) looked: Vec<Looked>,
+    pub(crate) looked: Vec<CheckStats>,
     #[serde(flatten)]
     pub(crate) tally: Tally,
-    /// From the end of the last fault until nothing moved any more.
+    /// The time from the end of the last fault until the shop was idle.
     pub(crate) recovery_millis: Option<u64>,
     pub(crate) took_millis: u64,
-    /// Where a failed run has left its databases, store and logs.
+    /// The directory with a failed run's databases, store and logs.
     pub(crate) kept: Option<PathBuf>,
-    /// The smallest list of faults that was found to fail, too.
+    /// The smallest schedule that was found to fail as well.
     pub(crate) smallest: Option<Smallest>,
 }
 
@@ -106,7 +106,7 @@ impl Outcome {
 }
 
 impl Verdict {
-    /// The exit code of a suite in which this was the worst.
+    /// The suite's exit code if this is its worst verdict.
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Verdict::Passed => 0,
@@ -117,7 +117,7 @@ impl Verdict {
         }
     }
 
-    /// A word for a table.
+    /// The verdict's label in reports.
     pub(crate) fn word(&self) -> &'static str {
         match self {
             Verdict::Passed => "ok",
@@ -128,7 +128,7 @@ impl Verdict {
         }
     }
 
-    /// What was found.
+    /// The reason for a failure.
     pub(crate) fn why(&self) -> Option<&str> {
         match self {
             Verdict::Passed => None,

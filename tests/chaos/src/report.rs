@@ -1,4 +1,4 @@
-//! What a suite has to say: lines and a table in the terminal, JSON for programs, a page for people.
+//! Reports a suite's results: text in the terminal, a JSON file and an HTML page.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::outcome::{Outcome, Verdict};
 
 mod page;
 
-/// The whole suite.
+/// The results of a whole suite.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report<'a> {
     pub(crate) command: String,
@@ -21,7 +21,7 @@ pub(crate) struct Report<'a> {
     pub(crate) failed: usize,
     pub(crate) recovery_millis_p50: Option<u64>,
     pub(crate) recovery_millis_p99: Option<u64>,
-    /// How much was looked at for each invariant, over all runs.
+    /// The number of items checked for each invariant, over all runs.
     pub(crate) invariants: BTreeMap<&'static str, usize>,
     pub(crate) unchecked: BTreeMap<&'static str, &'static str>,
     pub(crate) points_missed: Vec<&'static str>,
@@ -62,7 +62,7 @@ impl<'a> Report<'a> {
         std::fs::write(&html, page::render(self)).with_context(|| format!("write {}", html.display()))
     }
 
-    /// The sum, for the terminal.
+    /// Formats the totals for the terminal.
     pub(crate) fn summary(&self) -> String {
         let mut text = format!("\n{} runs, {} failed\n", self.runs, self.failed);
         for (invariant, items) in &self.invariants {
@@ -75,16 +75,16 @@ impl<'a> Report<'a> {
             text += &format!("  recovery after the last fault: p50 {p50} ms, p99 {p99} ms\n");
         }
         if !self.points_missed.is_empty() {
-            text += &format!("  fail-points that no process has passed: {}\n", self.points_missed.join(", "));
+            text += &format!("  fail-points that no process has reached: {}\n", self.points_missed.join(", "));
         }
         for outcome in self.outcomes.iter().filter(|outcome| !outcome.passed()) {
-            text += &format!("  {} {}, as told above\n", outcome.verdict.word(), outcome.schedule.name);
+            text += &format!("  {} {}, see above\n", outcome.verdict.word(), outcome.schedule.name);
         }
         text
     }
 }
 
-/// One line about a run.
+/// Formats a run as one line.
 pub(crate) fn line(outcome: &Outcome) -> String {
     let tally = &outcome.tally;
     let orders: usize = tally.orders.values().sum();
@@ -105,7 +105,7 @@ pub(crate) fn line(outcome: &Outcome) -> String {
     )
 }
 
-/// Everything that is known about a run that failed.
+/// Formats all details of a failed run.
 pub(crate) fn failure(outcome: &Outcome) -> String {
     let mut text =
         format!("\n{} (seed {}): {}\n", outcome.schedule.name, outcome.schedule.seed, outcome.verdict.word());
@@ -131,12 +131,12 @@ pub(crate) fn failure(outcome: &Outcome) -> String {
 }
 
 fn exit_code(outcomes: &[Outcome], gap: bool) -> u8 {
-    // A broken promise before one that was not kept in time, before a suite that failed itself or missed what it aimed at.
+    // In order of severity: a violated guarantee, a shop that did not become idle, a harness error, a fault that never fired.
     let codes = [1, 4, 8, 9];
     let worst = codes.into_iter().find(|code| outcomes.iter().any(|outcome| outcome.verdict.exit_code() == *code));
     match worst {
         Some(code) => code,
-        // A suite that ran nothing has shown nothing.
+        // A suite that ran nothing, or missed a required fail-point, proves too little.
         None if gap || outcomes.is_empty() => 9,
         None => 0,
     }

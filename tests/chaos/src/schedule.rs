@@ -1,4 +1,4 @@
-//! What happens in one run: who is loaded how much, what breaks, and when.
+//! The schedule of one run: its load, its faults, and when each fault begins.
 
 use std::fmt;
 
@@ -10,10 +10,10 @@ mod mail;
 mod poison;
 
 pub(crate) use fault::{Action, Break, Cut, End, Fault};
-pub(crate) use mail::Mishap;
-pub(crate) use poison::{Hearer, Spoilt};
+pub(crate) use mail::SmtpFailure;
+pub(crate) use poison::{Corruption, PoisonTarget};
 
-/// How much of a shop is started.
+/// The size of the shop to start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Profile {
@@ -32,15 +32,15 @@ pub(crate) enum Service {
     Inventory,
 }
 
-/// One process of a service, by its place among the replicas. The process after it has the same place.
+/// One process of a service, by its replica index. A restarted process keeps the index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Process {
     pub(crate) service: Service,
     pub(crate) replica: usize,
 }
 
-/// When a fault begins: so many orders were accepted, so many other faults are over, and so long after that. Zero orders is
-/// before the load.
+/// When a fault begins: `then_millis` after `accepted` orders were accepted and `healed` other faults have ended. With zero
+/// orders, it begins before the load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Trigger {
     pub(crate) accepted: u32,
@@ -49,7 +49,7 @@ pub(crate) struct Trigger {
     pub(crate) then_millis: u64,
 }
 
-/// One fault at its time.
+/// A fault and its trigger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Event {
     pub(crate) when: Trigger,
@@ -57,40 +57,40 @@ pub(crate) struct Event {
     pub(crate) what: Fault,
 }
 
-/// What customers do.
+/// The order load of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Load {
-    /// Orders at least; more while a fault is not over.
+    /// The minimum number of orders. More are placed while a fault is active.
     pub(crate) orders: u32,
-    /// Customers at the same time.
+    /// The number of concurrent clients.
     pub(crate) clients: usize,
-    /// Orders in a second at most.
+    /// The maximum number of orders per second.
     pub(crate) per_second: u32,
 }
 
-/// One run.
+/// The definition of one run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Schedule {
-    /// Names the run, and decides which kinds of orders come in which order.
+    /// Identifies the run, and determines the sequence of order kinds.
     pub(crate) seed: u64,
-    /// What it is for, as its report calls it.
+    /// The run's name in reports.
     pub(crate) name: String,
     pub(crate) profile: Profile,
     pub(crate) load: Load,
     pub(crate) events: Vec<Event>,
-    /// Whether every fail-point that it arms has to strike. Of a schedule that is drawn, a hit may be more than its load makes.
+    /// Whether every armed fail-point must fire. A random schedule may arm a hit that its load never produces.
     #[serde(default)]
     pub(crate) aimed: bool,
-    /// Whether nats-server acknowledges before it has flushed, as one does that somebody else has set up.
+    /// Whether nats-server acknowledges before it flushes, as it does in its default configuration.
     #[serde(default)]
     pub(crate) default_sync: bool,
-    /// Whether a wrong clock of a process is that of its machine, which its libraries go by too. It takes libfaketime.
+    /// Whether clock skew affects the whole process, including its libraries. Requires libfaketime.
     #[serde(default)]
     pub(crate) machine_clocks: bool,
 }
 
 impl Schedule {
-    /// A run of these faults in this shop, or in the larger one that they need. Every fail-point that it arms has to strike.
+    /// A targeted schedule, in which every armed fail-point must fire. Uses a larger profile if the faults need one.
     pub(crate) fn aimed(seed: u64, name: String, profile: Profile, load: Load, events: Vec<Event>) -> Schedule {
         let profile = events.iter().map(|event| event.what.needs()).fold(profile, Profile::max);
         Schedule { seed, name, profile, load, events, aimed: true, default_sync: false, machine_clocks: false }
@@ -105,7 +105,7 @@ impl Schedule {
 impl Service {
     pub(crate) const ALL: [Service; 3] = [Service::Orders, Service::Payments, Service::Inventory];
 
-    /// The same service, as the shop calls it.
+    /// Converts to the acceptance harness's service type.
     pub(crate) fn of_shop(self) -> shop::Service {
         match self {
             Service::Orders => shop::Service::Orders,
@@ -122,12 +122,12 @@ impl Process {
 }
 
 impl Trigger {
-    /// After so many orders.
+    /// Begins after this many accepted orders.
     pub(crate) fn after(accepted: u32) -> Trigger {
         Trigger { accepted, healed: 0, then_millis: 0 }
     }
 
-    /// In the recovery from the fault before this one, the only one beside it.
+    /// Begins during the recovery from the schedule's only other fault.
     pub(crate) fn in_the_recovery(accepted: u32, then_millis: u64) -> Trigger {
         Trigger { accepted, healed: 1, then_millis }
     }
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_schedule_survives_its_file() {
+    fn a_schedule_round_trips_through_json() {
         let process = Process::new(Service::Payments, 1);
         let what = Fault::FailPoint { process, point: "relay.mid_batch".to_owned(), hit: 3, action: Action::Kill };
         let link = Fault::Link {

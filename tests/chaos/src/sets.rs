@@ -1,9 +1,9 @@
-//! The sets of schedules that a release is held to, each for one kind of trouble.
+//! The sets of schedules that a release must pass, one for each kind of failure.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use crate::dice::Dice;
+use crate::dice::SeededRng;
 use crate::driver::Versions;
 use crate::generate;
 use crate::schedule::{Profile, Schedule};
@@ -14,42 +14,42 @@ mod poison;
 mod servers;
 mod stalls;
 
-/// Seeds of the sets lie far from those that people choose, and so far from each other.
+/// The first seed of the sets, far from hand-picked seeds, and the distance between the seeds of two sets.
 const SEEDS: u64 = 1 << 42;
 const SEEDS_OF_ONE: u64 = 1 << 20;
 /// Random schedules for every combination of servers.
 const SEEDS_PER_VERSION: Range<u64> = 1..11;
-/// The lines of the servers that are supported: the oldest release and the newest of each.
+/// The oldest and the newest supported version of each server.
 const NATS: [&str; 2] = ["2.14.6", "2.15.1"];
 const POSTGRES: [u32; 2] = [15, 18];
 
-/// One set.
+/// A set of schedules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Set {
     /// Every single fault
     Sweep,
     /// Two faults, the second in the recovery from the first
     Pairs,
-    /// Facts and durables that the broker loses
+    /// The broker loses events or durable consumers
     Losses,
-    /// Clocks that are wrong
+    /// Clock skew
     Clocks,
     /// Disks that are slow, full or broken
     Disks,
     /// Random schedules on every supported nats-server with every supported PostgreSQL
     Versions,
-    /// Random schedules of the larger shop
+    /// Random schedules in the full profile
     Random,
-    /// Messages that nobody can read, and one that nobody survives
+    /// Unreadable messages, and events that crash or hang their handler
     Poison,
-    /// A process that stands still at a fail-point, or loses its connections there
+    /// A process pauses or loses its connections at a fail-point
     Stalls,
-    /// Builds that break a promise each, which has to be caught; only when it is asked for
+    /// Mutation tests: builds that each break one guarantee must be caught; runs only on request
     Teeth,
 }
 
 impl Set {
-    /// All that a build holds that keeps its promises.
+    /// The sets that a correct build must pass: all but the mutation tests.
     pub(crate) const ALL: [Set; 9] = [
         Set::Sweep,
         Set::Pairs,
@@ -62,11 +62,11 @@ impl Set {
         Set::Stalls,
     ];
 
-    /// The schedules of the set, in `profile` or in the larger one that the set needs; `seeds` are those of the random ones.
+    /// The set's schedules, in `profile` or in a larger one if they need it. `seeds` selects the schedules of the random set.
     pub(crate) fn schedules(self, profile: Profile, seeds: Range<u64>) -> Vec<Schedule> {
         let lists = match self {
             Set::Sweep => return sweep::all(profile),
-            // Each promise has its own.
+            // Each mutation has its own schedules.
             Set::Teeth => return Vec::new(),
             Set::Versions => return SEEDS_PER_VERSION.map(|seed| generate::random(seed, profile)).collect(),
             Set::Random => return seeds.map(|seed| generate::random(seed, profile.max(Profile::Full))).collect(),
@@ -83,12 +83,12 @@ impl Set {
             .collect()
     }
 
-    /// What the set has otherwise than the sweep.
+    /// Applies the settings in which this set differs from the sweep.
     fn fitted(self, schedule: Schedule) -> Schedule {
         match self {
             Set::Stalls => Schedule { load: stalls::LOAD, ..schedule },
             Set::Clocks => Schedule { machine_clocks: true, ..schedule },
-            // Such a server is the one that loses what it has acknowledged.
+            // A server that acknowledges before it flushes is the kind that loses acknowledged messages.
             Set::Losses if schedule.seed % 2 == 1 => {
                 Schedule { name: format!("{}, default sync", schedule.name), default_sync: true, ..schedule }
             }
@@ -96,26 +96,26 @@ impl Set {
         }
     }
 
-    /// What the set runs on, when it is not for the caller to choose.
+    /// The server versions that the set requires, or `None` if the caller chooses.
     pub(crate) fn versions(self) -> Option<Vec<Versions>> {
         let with = |nats: &str| POSTGRES.map(|major| Versions { nats: Some(nats.to_owned()), postgres: Some(major) });
         (self == Set::Versions).then(|| NATS.into_iter().flat_map(with).collect())
     }
 }
 
-/// The schedule of a seed: of a set, or else the random one.
+/// The schedule with this seed in any set, or else the seed's random schedule.
 pub(crate) fn of_seed(seed: u64, profile: Profile) -> Schedule {
     let sets = Set::ALL.into_iter().flat_map(|set| set.schedules(profile, 0..0));
     sets.into_iter().find(|schedule| schedule.seed == seed).unwrap_or_else(|| generate::random(seed, profile))
 }
 
-/// So many of a list: one out of each of as many parts of it, as a seed decides.
+/// Takes a stratified sample: splits the list into `count` parts, and picks one item of each by the seed.
 pub(crate) fn sample<T>(list: Vec<T>, count: usize, seed: u64) -> Vec<T> {
     let (all, count) = (list.len() as u64, count.min(list.len()) as u64);
-    let mut dice = Dice::new(seed);
+    let mut dice = SeededRng::new(seed);
     let chosen: BTreeSet<u64> =
         (0..count).map(|part| dice.between(part * all / count, (part + 1) * all / count - 1)).collect();
-    (0..).zip(list).filter(|(place, _)| chosen.contains(place)).map(|(_, one)| one).collect()
+    (0..).zip(list).filter(|(index, _)| chosen.contains(index)).map(|(_, one)| one).collect()
 }
 
 #[cfg(test)]
@@ -127,13 +127,13 @@ mod tests {
     }
 
     #[test]
-    fn the_sets_are_as_large_as_they_have_to_be() {
+    fn the_sets_have_the_expected_sizes() {
         let size = |set: Set| set.schedules(Profile::Small, 1..301).len() * set.versions().map_or(1, |all| all.len());
         assert_eq!(Set::ALL[1..].iter().map(|set| size(*set)).collect::<Vec<_>>(), [120, 30, 20, 15, 40, 300, 32, 72]);
     }
 
     #[test]
-    fn seeds_and_names_are_each_given_once() {
+    fn seeds_and_names_are_unique() {
         for profile in [Profile::Small, Profile::Full] {
             let seeds: BTreeSet<u64> = all(profile).map(|schedule| schedule.seed).collect();
             let names: BTreeSet<String> = all(profile).map(|schedule| schedule.name).collect();
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn no_fault_waits_for_more_than_there_is() {
+    fn every_trigger_is_reachable() {
         for schedule in all(Profile::Full) {
             for event in &schedule.events {
                 assert!(
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_has_one_of_each_part() {
+    fn a_sample_takes_one_item_from_each_part() {
         for seed in 0..50 {
             let [first, second] = sample((0..10).collect(), 2, seed)[..] else { panic!("two were asked for") };
             assert!(first < 5 && (5..10).contains(&second), "{first} {second}");

@@ -1,4 +1,4 @@
-//! Many runs, some of them at the same time.
+//! Runs many schedules concurrently, and minimises those that fail.
 
 use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
@@ -9,23 +9,23 @@ use crate::outcome::{Outcome, Smallest, Verdict};
 use crate::report;
 use crate::schedule::Schedule;
 
-/// How often a candidate of the minimiser is tried: real processes do not fail every time.
+/// How often the minimiser tries a candidate, because real processes do not fail every time.
 const TRIES: u32 = 3;
 
-/// Which runs, and what to do about one that fails.
+/// The options for running a list of schedules.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     /// Whether to look for the smallest list of faults that still fails.
     pub(crate) minimise: bool,
-    /// When to begin no more runs.
+    /// The time after which no new run starts.
     pub(crate) until: Option<Instant>,
-    /// Shops at the same time. They mostly wait.
+    /// The number of concurrent shops. They are mostly idle.
     pub(crate) jobs: usize,
     /// Each schedule runs once on each of these.
     pub(crate) versions: Vec<Versions>,
 }
 
-/// Begins the schedules in their order.
+/// Runs the schedules, starting them in order.
 pub(crate) async fn run(bench: &Bench, schedules: impl Iterator<Item = Schedule>, plan: &Plan) -> Vec<Outcome> {
     let benches: Vec<Bench> =
         plan.versions.iter().map(|versions| Bench { versions: versions.clone(), ..bench.clone() }).collect();
@@ -58,7 +58,7 @@ async fn smallest(bench: &Bench, schedule: &Schedule) -> Smallest {
     Smallest { schedule, failures, tries: TRIES }
 }
 
-/// How many of a few tries fail; `once` when one is enough to know.
+/// Counts the failures in [`TRIES`] runs. With `once`, stops at the first failure.
 async fn failures(bench: &Bench, schedule: &Schedule, once: bool) -> u32 {
     let mut failures = 0;
     for _ in 0..TRIES {

@@ -1,4 +1,4 @@
-//! The sweep: every single fault once, so that no gap is left to luck.
+//! The sweep: injects every fault once, so that coverage does not depend on luck.
 
 use crate::coverage::ANYWHERE;
 use crate::schedule::{Action, Break, Cut, End, Event, Fault, Load, Process, Profile, Schedule, Service, Trigger};
@@ -6,16 +6,16 @@ use crate::schedule::{Action, Break, Cut, End, Event, Fault, Load, Process, Prof
 mod mails;
 mod order;
 
-/// A little load: every kind of order several times.
+/// A small load, with several orders of each kind.
 const LOAD: Load = Load { orders: 40, clients: 6, per_second: 40 };
-/// The hits of a point that kill: the first, and a later one of the process after it.
+/// The hits that kill: the first, and then a later one in the restarted process.
 const HITS: [u32; 2] = [1, 5];
 /// Points that need more than a kill at a hit; their schedules are written out below.
 const SPECIAL: [&str; 3] = ["relay.mid_batch", "reconcile.before_republish", "shutdown.drain"];
-/// Seeds of the sweep lie far from those that people choose.
+/// The first seed of the sweep, far from hand-picked seeds.
 const SEEDS: u64 = 1 << 40;
 
-/// The schedules of the sweep, each with a seed of its own; those that need a larger shop than this run in that one.
+/// The sweep's schedules, each with its own seed. A schedule uses a larger profile if its faults need one.
 pub(crate) fn all(profile: Profile) -> Vec<Schedule> {
     let mut lists = Vec::new();
     for service in Service::ALL {
@@ -38,13 +38,13 @@ pub(crate) fn all(profile: Profile) -> Vec<Schedule> {
     numbered(SEEDS, profile, lists)
 }
 
-/// Schedules of these faults with the load of the sweep, and with seeds from the first one on, each in this shop or in the
-/// larger one that its faults need.
+/// Turns lists of faults into schedules with the sweep's load and consecutive seeds from `first`. A schedule uses a larger
+/// profile if its faults need one.
 pub(crate) fn numbered(first: u64, profile: Profile, lists: Lists) -> Vec<Schedule> {
     (first..).zip(lists).map(|(seed, (name, events))| Schedule::aimed(seed, name, profile, LOAD, events)).collect()
 }
 
-/// What happens in each run of a set, with a name.
+/// The name and the faults of each run in a set.
 pub(crate) type Lists = Vec<(String, Vec<Event>)>;
 
 pub(crate) fn at(accepted: u32, what: Fault) -> Event {
@@ -55,7 +55,7 @@ pub(crate) fn armed(process: Process, point: &str, hit: u32, action: Action) -> 
     at(0, Fault::FailPoint { process, point: point.to_owned(), hit, action })
 }
 
-/// The fail-points that every service passes while nothing goes wrong.
+/// The fail-points that every service reaches in normal operation.
 pub(crate) fn ordinary_points() -> impl Iterator<Item = &'static str> {
     ANYWHERE.into_iter().filter(|point| !SPECIAL.contains(point))
 }
@@ -63,7 +63,7 @@ pub(crate) fn ordinary_points() -> impl Iterator<Item = &'static str> {
 fn points(service: Service, lists: &mut Lists) {
     let name = service.of_shop();
     for point in ordinary_points() {
-        // Both replicas: whichever gets the work dies, and the one after it dies again.
+        // Arm both replicas: the one that gets the work dies, and so does its successor.
         let events = [0, 1]
             .into_iter()
             .flat_map(|replica| HITS.map(|hit| armed(Process::new(service, replica), point, hit, Action::Kill)));
@@ -73,10 +73,10 @@ fn points(service: Service, lists: &mut Lists) {
         let events = [0, 1].map(|replica| armed(Process::new(service, replica), point, 2, Action::Panic));
         lists.push((format!("{name} panics at {point}"), events.into()));
     }
-    // Longer than a lease and than the time in which a delivery has to be acknowledged.
+    // Longer than a lease and than the acknowledgement timeout.
     let slow = Action::Sleep { millis: 12_000 };
     for point in ["relay.after_claim", "consume.before_commit"] {
-        // Orders go on until the process that was started to be slow has its share of the work again.
+        // A late, harmless fault keeps the load running until the restarted, slow process has its share of the work again.
         let later = Trigger { then_millis: 6_000, ..Trigger::after(1) };
         let events = vec![
             armed(Process::new(service, 0), point, 3, slow),
@@ -95,12 +95,13 @@ fn points(service: Service, lists: &mut Lists) {
     let mut events: Vec<Event> = [0, 1]
         .map(|replica| armed(Process::new(service, replica), "reconcile.before_republish", 1, Action::Kill))
         .into();
-    // Long enough for every service to say something that is lost.
+    // Long enough for every service to publish an event that is then lost.
     events.push(at(10, Fault::StoreRolledBack { millis: 2_500 }));
-    lists.push((format!("{name} dies while it puts lost facts back"), events));
+    lists.push((format!("{name} dies while it puts lost events back"), events));
 }
 
-/// The first statement of a round removes published facts, of which none is old; the second leaves old replies for a third.
+/// Kills the janitor at its second statement. The first deletes published events, none of which has expired; the second leaves
+/// some expired replies for a third.
 fn janitor(service: Service) -> (String, Vec<Event>) {
     let mut events = vec![at(0, Fault::Expired { service })];
     events.extend([0, 1].map(|replica| armed(Process::new(service, replica), "janitor.mid_delete", 2, Action::Kill)));
@@ -119,31 +120,31 @@ fn processes(service: Service, lists: &mut Lists) {
         ("cannot write to its outbox", Fault::OutboxLocked { service, millis: 4_000 }),
         ("durable made anew", Fault::DurableRecreated { service }),
         ("gets no more memory", Fault::MemoryLimited { process: first, millis: 6_000 }),
-        ("hears everything again and again", Fault::RedeliveryStorm { service, millis: 8_000 }),
+        ("consumes everything again and again", Fault::RedeliveryStorm { service, millis: 8_000 }),
         ("finds no session left", Fault::SessionsUsedUp { service, millis: 4_000 }),
         ("an hour ahead", Fault::Clock { process: first, seconds: 3_600, millis: 8_000 }),
         ("an hour behind", Fault::Clock { process: first, seconds: -3_600, millis: 8_000 }),
     ];
     lists.extend(faults.map(|(what, fault)| (format!("{name} {what}"), vec![at(12, fault)])));
-    // Whoever can open nothing more has to connect anew.
+    // Break the connections too, so that the process must reconnect while it cannot open any.
     let nothing_more = vec![
         at(12, Fault::FilesLimited { process: first, millis: 6_000 }),
         at(14, Fault::SessionsEnded { service }),
         at(14, Fault::Link { service, end: End::Nats, how: Break::Refused, millis: 300 }),
     ];
     lists.push((format!("{name} can open nothing more"), nothing_more));
-    // Everybody who waits for the oldest transaction to end waits for this one.
+    // This transaction blocks everything that waits for the oldest transaction to end.
     let open = Fault::TransactionOpen { service, millis: 60_000 };
     lists.push((format!("{name} beside an open transaction"), vec![at(0, open)]));
-    // From before the first order until after the last: who dies meanwhile held leases by a clock that was hours wrong.
+    // The skew lasts for the whole load, so the killed process held its leases with a clock that was hours off.
     let wrong =
         |replica, seconds| at(0, Fault::Clock { process: Process::new(service, replica), seconds, millis: 12_000 });
     let apart = vec![wrong(0, 7_200), wrong(1, -7_200), at(20, Fault::Kill { process: first })];
     lists.push((format!("{name} with clocks that are hours apart"), apart));
 }
 
-/// The clock that leases, retries and deadlines go by: wrong by more than any lease, and less than the deadline of an order. Who
-/// dies meanwhile leaves a lease that ends much later, or has ended.
+/// Skews the database clock, which leases, retries and deadlines use, by more than any lease and less than an order's deadline.
+/// A process that dies meanwhile leaves a lease that expires much later, or has already expired.
 fn clocks_of_databases(service: Service, lists: &mut Lists) {
     for (seconds, wrong) in [(1_800, "ahead"), (-1_800, "behind")] {
         let clock = at(5, Fault::DatabaseClock { service, seconds, millis: 9_000 });
@@ -196,27 +197,27 @@ fn stores(lists: &mut Lists) {
             "the disk of PostgreSQL is slow",
             Fault::DatabaseDiskSlow { service: Service::Payments, delay_millis: 300, millis: 5_000 },
         ),
-        ("single facts are deleted", Fault::FactsDeleted { facts: 20 }),
+        ("single events are deleted", Fault::FactsDeleted { facts: 20 }),
         ("the disk of the broker is slow", Fault::SlowDisk { delay_millis: 300, millis: 5_000 }),
         ("the disk of the broker is full", Fault::DiskFull { millis: 5_000 }),
         ("the disk of the broker fails", Fault::WritesFail { millis: 5_000 }),
-        ("facts are repeated", Fault::Duplicates { copies: 60 }),
-        ("one fact is repeated a thousand times", Fault::Burst { copies: 1_000 }),
+        ("events are repeated", Fault::Duplicates { copies: 60 }),
+        ("one event is repeated a thousand times", Fault::Burst { copies: 1_000 }),
     ];
     lists.extend(alone.map(|(name, fault)| (name.to_owned(), vec![at(15, fault)])));
     let killed = Fault::KillBoth { service: Service::Payments };
     let killed = Event { when: Trigger { then_millis: 20_000, ..Trigger::after(15) }, what: killed };
-    lists.push(("a fact fails at every try".to_owned(), vec![at(15, Fault::Hopeless), killed]));
+    lists.push(("an event fails at every try".to_owned(), vec![at(15, Fault::Hopeless), killed]));
     let mut redriven = vec![at(15, Fault::Redriven)];
     redriven.extend([0, 1].map(|replica| {
         let process = Process::new(Service::Payments, replica);
         let point = "redrive.after_requeue".to_owned();
         at(0, Fault::FailPoint { process, point, hit: 1, action: Action::Kill })
     }));
-    lists.push(("a fact is given up, and whoever redrives it dies".to_owned(), redriven));
+    lists.push(("an event is dead-lettered, and the process that redrives it dies".to_owned(), redriven));
 }
 
-/// What only the larger shop has: nats-servers that replicate to each other, and a service that writes mails.
+/// Adds the faults that need the full profile: a NATS cluster, or the notifications service.
 fn of_the_full_shop(lists: &mut Lists) {
     for (leads, which) in [(true, "the leading node"), (false, "a following node")] {
         lists.push((format!("{which} is killed"), vec![at(15, Fault::NodeKill { leads, millis: 5_000 })]));
@@ -244,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_any_run_may_pass_is_struck_in_every_service() {
+    fn every_common_fail_point_is_armed_in_every_service() {
         let all = all(Profile::Small);
         for point in ANYWHERE {
             for service in Service::ALL {
@@ -258,21 +259,21 @@ mod tests {
     }
 
     #[test]
-    fn every_point_is_struck() {
+    fn every_fail_point_is_armed() {
         let all = all(Profile::Small);
         let armed = all.iter().flat_map(|schedule| &schedule.events).filter_map(|event| event.what.armed());
         assert_eq!(armed.map(|(_, point)| point).collect::<BTreeSet<_>>(), crate::coverage::all().collect());
     }
 
     #[test]
-    fn seeds_and_names_are_each_given_once() {
+    fn seeds_and_names_are_unique() {
         let all = all(Profile::Small);
         assert_eq!(all.iter().map(|schedule| schedule.seed).collect::<BTreeSet<_>>().len(), all.len());
         assert_eq!(all.iter().map(|schedule| &schedule.name).collect::<BTreeSet<_>>().len(), all.len());
     }
 
     #[test]
-    fn what_only_the_larger_shop_has_is_broken_there_whatever_was_asked_for() {
+    fn faults_that_need_the_full_profile_always_get_it() {
         let of =
             |profile| all(profile).into_iter().map(|schedule| (schedule.name, schedule.profile)).collect::<Vec<_>>();
         let (small, full) = (of(Profile::Small), of(Profile::Full));
@@ -280,8 +281,8 @@ mod tests {
         let names = |all: &[(String, Profile)]| all.iter().map(|(name, _)| name.clone()).collect::<Vec<_>>();
         assert_eq!(names(&small), names(&full));
         let larger = small.iter().filter(|(_, profile)| *profile == Profile::Full).count();
-        // Four fates of two kinds of nodes, a damaged store, two histories; seven deaths of the processes that write mails, and
-        // seven mishaps of their server.
+        // Four faults for each of two kinds of node, one damaged store, two rollbacks, seven kills of notifications, and seven
+        // mail server failures.
         assert_eq!(larger, 8 + 1 + 2 + 7 + 7);
     }
 

@@ -1,4 +1,4 @@
-//! The suite has no blind spot: every fault is injected, and every invariant has a documented check.
+//! Checks the suite's coverage: every fault is injected, and every invariant has a documented check.
 //!
 //! The lists are private to the suite, so they are read from its source.
 
@@ -60,7 +60,7 @@ fn every_invariant_has_a_check_or_a_reason() {
 }
 
 #[test]
-fn the_page_lists_every_check_and_no_other() {
+fn the_reliability_page_lists_exactly_the_existing_checks() {
     let rows = between(PAGE, "\n## Checks\n", "\n## ").lines().filter_map(|row| row.strip_prefix('|'));
     let documented: BTreeSet<&str> =
         rows.flat_map(|row| row.split('|').next().unwrap().split('`').skip(1).step_by(2)).collect();

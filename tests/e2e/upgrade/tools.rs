@@ -29,7 +29,7 @@ const CAPTURE: &str = "capture.jsonl";
 const SHOP_PROJECT: &str = "shop.toml";
 const TEMPLATE_PROJECT: &str = "template.toml";
 const OBSERVER_DUMP: &str = "observer.sql";
-/// What the release showed of its observer's database, and of its installed contracts.
+/// The release's own output for its observer's database, and for its installed contracts.
 const FLOWS: &str = "flows.json";
 const GRAPH: &str = "graph.json";
 

@@ -1,4 +1,4 @@
-//! The command line, as a program of this package: only those are sure to be built for its tests.
+//! `meshctl` as a binary of this package, because Cargo only guarantees to build a package's own binaries for its tests.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! What replays are tried on beside the shop: loyalty, and builds of payments with one bug each. `BUILD` names which.
+//! Extra services for the replay tests: loyalty, and builds of payments with one bug each. The variable `BUILD` selects one.
 
 use std::process::ExitCode;
 
@@ -83,7 +83,7 @@ impl Subscriber for ForgottenRefund {
     }
 }
 
-/// Takes for granted that an order is created before it is cancelled.
+/// The bug: assumes that `OrderCreated` always arrives before `OrderCancelled`.
 struct NoTombstone;
 
 impl Subscriber for NoTombstone {

@@ -1,19 +1,19 @@
-//! The catalogue, read as data: which subscriber hears which fact.
+//! Reads the catalogue as plain data, to learn which subscriber consumes which event types.
 
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use serde::Deserialize;
 
-/// One subscriber of one service and what it hears.
+/// One subscriber of one service, and its subscription.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reaction {
     /// The service.
     pub service: String,
     /// The subscriber.
     pub subscriber: String,
-    /// The types that it hears, `<domain>.<fact>.v<major>`, older ones that it lifts included.
-    pub hears: Vec<String>,
+    /// The types that it consumes, as `<domain>.<event>.v<major>`, including older versions that it upcasts.
+    pub event_types: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -32,8 +32,8 @@ struct Declared {
     lifts: Vec<u16>,
 }
 
-/// Reads every entry of a catalogue directory that says something. A service that says nothing has no tables to look at, and
-/// is no part of this shop.
+/// Reads the subscribers of every service in a catalogue directory that publishes events. A service that publishes nothing has
+/// no tables to check, and is skipped.
 pub(super) fn read(directory: &Path) -> Result<Vec<Reaction>> {
     let mut reactions = Vec::new();
     for file in std::fs::read_dir(directory).with_context(|| format!("list {}", directory.display()))? {
@@ -48,7 +48,7 @@ pub(super) fn read(directory: &Path) -> Result<Vec<Reaction>> {
             entry.reactions.into_iter().map(|declared| Reaction {
                 service: service.clone(),
                 subscriber: declared.subscriber,
-                hears: declared
+                event_types: declared
                     .lifts
                     .iter()
                     .chain(&declared.majors)

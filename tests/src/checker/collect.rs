@@ -1,4 +1,4 @@
-//! Reads what a run left behind: the databases, the stream, and what the services answer.
+//! Collects the evidence of a run from the databases, the stream and the services' HTTP APIs.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ use super::{
 
 const STREAM: &str = "EVT";
 
-/// Where to look.
+/// The addresses from which evidence is collected.
 #[derive(Debug)]
 pub struct Sources {
     /// Database of each service, as a URL of a role that may read everything.
@@ -32,7 +32,7 @@ pub struct Sources {
     pub catalogue: PathBuf,
 }
 
-/// Collects everything. The run must be over: nothing in flight, every service up.
+/// Collects all evidence. The run must be over: nothing in flight, and every service up.
 ///
 /// # Errors
 /// When something cannot be read.
@@ -40,7 +40,7 @@ pub async fn collect(sources: &Sources, record: &Record) -> Result<Evidence> {
     let mut evidence = Evidence { reactions: catalogue::read(&sources.catalogue)?, ..Evidence::default() };
     for (service, url) in &sources.databases {
         let mut database =
-            PgConnection::connect(url).await.with_context(|| format!("enter the database of {service}"))?;
+            PgConnection::connect(url).await.with_context(|| format!("connect to the database of {service}"))?;
         let read = async {
             match service.as_str() {
                 "orders" => evidence.orders = orders(&mut database).await?,
@@ -61,7 +61,7 @@ pub async fn collect(sources: &Sources, record: &Record) -> Result<Evidence> {
         database.close().await?;
     }
     evidence.stream = stream(&sources.nats).await.context("read the stream")?;
-    evidence.shown = shown(&sources.http, record).await.context("ask the services")?;
+    evidence.shown = shown(&sources.http, record).await.context("query the services")?;
     Ok(evidence)
 }
 
@@ -89,7 +89,7 @@ async fn ledger(database: &mut PgConnection) -> Result<Vec<LedgerEntry>> {
             let amount = if kind == "opened" { &payload["balance"] } else { &payload["amount"] };
             let minor = amount["minor"].as_i64().filter(|minor| *minor >= 0);
             Ok(LedgerEntry {
-                customer_id: customer.ok_or_else(|| anyhow!("{stream_id} is no account"))?,
+                customer_id: customer.ok_or_else(|| anyhow!("{stream_id} is not an account"))?,
                 version,
                 order_id: id(&payload["order_id"]),
                 payment_id: id(&payload["payment_id"]),
@@ -138,7 +138,7 @@ async fn mesh_tables(database: &mut PgConnection, service: &str) -> Result<MeshT
         payload,
         stream_sequence,
     };
-    // A delivery that is kept as a dead letter has a row in the inbox as well, which says so.
+    // A dead-lettered delivery also has an inbox row, marked `dead_letter`.
     let settled =
         sqlx::query_as("select event_id, subscriber from mesh.inbox where no_effect is distinct from 'dead_letter'")
             .fetch_all(&mut *database)
@@ -183,11 +183,12 @@ pub async fn stream(nats: &Client) -> Result<Vec<Stored>> {
     let mut messages = consumer.messages().await?;
     while let Some(message) = messages.next().await {
         let message = message?;
-        let sequence = message.info().map_err(|error| anyhow!("a message without its place: {error}"))?.stream_sequence;
+        let sequence =
+            message.info().map_err(|error| anyhow!("a message without a stream sequence: {error}"))?.stream_sequence;
         let headers = message.headers.clone().unwrap_or_default();
-        let headers = headers
-            .iter()
-            .flat_map(|(name, values)| values.iter().map(move |value| (name.to_string(), plain(value.as_str()))));
+        let headers = headers.iter().flat_map(|(name, values)| {
+            values.iter().map(move |value| (name.to_string(), percent_decode(value.as_str())))
+        });
         all.push(Stored {
             sequence,
             subject: message.subject.to_string(),
@@ -201,8 +202,8 @@ pub async fn stream(nats: &Client) -> Result<Vec<Stored>> {
     bail!("the stream ended before its message {last}")
 }
 
-/// A header value without the percent-encoding that CloudEvents allow for any character, needed or not.
-fn plain(value: &str) -> String {
+/// Decodes a header value. CloudEvents allows any character to be percent-encoded, whether or not that is needed.
+fn percent_decode(value: &str) -> String {
     let mut bytes = Vec::with_capacity(value.len());
     let mut rest = value.as_bytes();
     while let [first, after @ ..] = rest {
@@ -214,7 +215,7 @@ fn plain(value: &str) -> String {
     String::from_utf8(bytes).unwrap_or_else(|_| value.to_owned())
 }
 
-/// What the services answer about everything in the record.
+/// Queries the services' HTTP APIs for all orders, and for every account and SKU in the record.
 async fn shown(http: &BTreeMap<String, String>, record: &Record) -> Result<Shown> {
     let client = reqwest::Client::new();
     let mut shown = Shown::default();
@@ -224,7 +225,7 @@ async fn shown(http: &BTreeMap<String, String>, record: &Record) -> Result<Shown
         let next = cursor.map(|cursor: String| format!("&cursor={cursor}")).unwrap_or_default();
         let page = get(&client, &format!("{}/orders?limit=200{next}", base("orders")?)).await?;
         for order in page["items"].as_array().ok_or_else(|| anyhow!("the list of orders has no items: {page}"))? {
-            let text = |member: &str| order[member].as_str().map(str::to_owned);
+            let text = |field: &str| order[field].as_str().map(str::to_owned);
             let id = text("order_id").and_then(|id| id.parse().ok()).ok_or_else(|| anyhow!("no id in {order}"))?;
             shown.orders.insert(id, (text("status").unwrap_or_default(), text("cancel_reason")));
         }
@@ -239,7 +240,7 @@ async fn shown(http: &BTreeMap<String, String>, record: &Record) -> Result<Shown
     }
     for sku in record.stocked.keys() {
         let stock = get(&client, &format!("{}/stock/{sku}", base("inventory")?)).await?;
-        let count = |member: &str| stock[member].as_i64().unwrap_or(i64::MIN);
+        let count = |field: &str| stock[field].as_i64().unwrap_or(i64::MIN);
         shown.stock.insert(sku.clone(), (count("on_hand"), count("reserved"), count("available")));
     }
     Ok(shown)

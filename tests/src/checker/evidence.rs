@@ -1,4 +1,4 @@
-//! What a run left behind, as plain rows.
+//! The evidence of a run, as plain rows.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{Reaction, Stored};
 
-/// Everything that the checks look at.
+/// The input of all checks.
 #[derive(Debug, Clone, Default)]
 pub struct Evidence {
     /// `orders` with the stage of `flow_state`.
@@ -19,15 +19,15 @@ pub struct Evidence {
     pub stock: BTreeMap<String, StockRow>,
     /// `reservation`.
     pub reservations: BTreeMap<Uuid, ReservationRow>,
-    /// What the services answer over HTTP.
+    /// The responses of the services' HTTP APIs.
     pub shown: Shown,
     /// The tables of the runtime, by service.
     pub mesh: BTreeMap<String, MeshTables>,
     /// The stream, in its order.
     pub stream: Vec<Stored>,
-    /// What is declared to react to what.
+    /// The subscriptions that the catalogue declares.
     pub reactions: Vec<Reaction>,
-    /// What the mail server has taken, in a shop that writes to its customers.
+    /// The mails that the mail server accepted, if the shop runs the notifications service.
     pub mails: Option<Vec<Mail>>,
 }
 
@@ -47,21 +47,21 @@ pub struct OrderRow {
 /// One entry of an account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LedgerEntry {
-    /// Whose account.
+    /// The owner of the account.
     pub customer_id: Uuid,
-    /// Its place in the account, from 1.
+    /// The entry's position in the account, from 1.
     pub version: i64,
     /// `opened`, `deposited`, `charged` or `refunded`.
     pub kind: String,
-    /// The order that it is about.
+    /// The order that the entry belongs to.
     pub order_id: Option<Uuid>,
-    /// The debit that it names.
+    /// The debit that the entry refers to.
     pub payment_id: Option<Uuid>,
     /// Minor units, never negative.
     pub minor: i64,
 }
 
-/// What payments decided about an order.
+/// The payment state of an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PaymentRow {
     /// `charged`, `declined`, `refunded` or `blocked`.
@@ -73,22 +73,22 @@ pub struct PaymentRow {
 /// The stock of one SKU.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StockRow {
-    /// Pieces in the house.
+    /// Units in the warehouse.
     pub on_hand: i64,
-    /// Pieces set aside.
+    /// Units reserved for orders.
     pub reserved: i64,
 }
 
-/// What inventory did about an order.
+/// The reservation state of an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReservationRow {
     /// `noted`, `paid`, `reserved`, `failed`, `released`, `cancelled` or `cancelled_paid`.
     pub state: String,
-    /// Pieces per SKU.
+    /// Units per SKU.
     pub pieces: BTreeMap<String, i64>,
 }
 
-/// What the services say over HTTP.
+/// The state that the services report over HTTP.
 #[derive(Debug, Clone, Default)]
 pub struct Shown {
     /// Status and reason of each order.
@@ -106,13 +106,13 @@ pub struct MeshTables {
     pub unsent: Vec<Uuid>,
     /// `outbox_sent`.
     pub sent: Vec<SentRow>,
-    /// `inbox`: which subscriber settled which fact.
+    /// `inbox`: the event id and subscriber of each settled delivery.
     pub settled: Vec<(Uuid, String)>,
-    /// `inbox`: which subscriber has kept which fact as a dead letter.
+    /// `inbox`: the event id and subscriber of each delivery that is marked as dead-lettered.
     pub kept: Vec<(Uuid, String)>,
-    /// `dead_letter`, with the id of the fact.
+    /// `dead_letter`, with the event id.
     pub dead: Vec<(Uuid, DeadLetter)>,
-    /// `dead_letter`: how often which subscriber has failed at which fact before that was given up.
+    /// `dead_letter`: the event id, the subscriber, and the number of failed attempts.
     pub failures: Vec<(Uuid, String, i32)>,
     /// `delivery_attempt`: deliveries that failed and have not settled.
     pub unsettled: Vec<(Uuid, String)>,
@@ -120,20 +120,20 @@ pub struct MeshTables {
     pub versions: BTreeMap<String, i64>,
 }
 
-/// One acknowledged fact.
+/// One event that the broker has acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SentRow {
-    /// Id of the fact.
+    /// The event id.
     pub event_id: Uuid,
-    /// `<domain>.<fact>.v<major>`.
+    /// `<domain>.<event>.v<major>`.
     pub event_type: String,
-    /// What it is about.
+    /// The partition key.
     pub key: String,
     /// The version of the key.
     pub key_version: i64,
     /// The bytes of the body.
     pub payload: Vec<u8>,
-    /// Where the stream said that it stored it.
+    /// The stream sequence from the broker's acknowledgement.
     pub stream_sequence: i64,
 }
 
@@ -142,21 +142,21 @@ pub struct SentRow {
 pub struct Mail {
     /// `Message-ID`.
     pub message_id: String,
-    /// To whom.
+    /// The recipients.
     pub to: Vec<String>,
     /// Headers and text.
     pub content: String,
-    /// Whether the mail server said that it has taken it while its sender still listened.
+    /// Whether the mail server acknowledged the mail before the sender timed out.
     pub answered: bool,
 }
 
-/// A delivery that was given up.
+/// A dead-lettered delivery.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DeadLetter {
-    /// Who gave it up.
+    /// The service that dead-lettered it.
     pub service: String,
-    /// Which of its subscribers.
+    /// The subscriber within that service.
     pub subscriber: String,
-    /// The code of the reason.
+    /// The reason code.
     pub reason: String,
 }

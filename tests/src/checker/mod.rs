@@ -1,8 +1,8 @@
-//! Says whether what is left after a run keeps the promises, whatever the run did.
+//! Verifies that the state after a run satisfies every guarantee, whichever faults were injected.
 //!
-//! It shares no code with the services, the runtime or the contracts (a test holds that): it reads the databases with its
-//! own SQL, the stream with its own parsing, the catalogue as data, and compares them with what the clients asked and were
-//! told. A check that looked at nothing has failed.
+//! The checker shares no code with the services, the runtime or the contracts (a test enforces that). It reads the databases
+//! with its own SQL, the stream with its own parser and the catalogue as data, and compares them with the clients' requests and
+//! responses. A check that examined nothing fails.
 
 mod catalogue;
 mod causality;
@@ -32,17 +32,17 @@ pub use stream::Stored;
 /// Runs every check over what was collected.
 #[must_use]
 pub fn check(evidence: &Evidence, record: &Record, expected: &Expected) -> Report {
-    let facts = stream::Facts::of(&evidence.stream, expected);
+    let events = stream::Events::of(&evidence.stream, expected);
     let mut checks = vec![
-        money::check(evidence, record, &facts),
-        stock::check(evidence, record, &facts),
-        ends::check(evidence, record, &facts),
-        outbox::check(evidence, &facts),
-        sequence::check(evidence, &facts),
-        causality::check(&facts),
+        money::check(evidence, record, &events),
+        stock::check(evidence, record, &events),
+        ends::check(evidence, record, &events),
+        outbox::check(evidence, &events),
+        sequence::check(evidence, &events),
+        causality::check(&events),
         settlement::check(evidence, expected),
     ];
-    checks.extend(evidence.mails.as_ref().map(|taken| mails::check(taken, &facts, expected)));
+    checks.extend(evidence.mails.as_ref().map(|taken| mails::check(taken, &events, expected)));
     Report::new(checks)
 }
 

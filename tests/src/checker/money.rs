@@ -1,27 +1,27 @@
-//! Money is conserved: nobody pays twice, nobody pays for nothing, and the books agree with what was said.
+//! Checks that money is conserved: no double charge, no charge left on a cancelled order, and a ledger that matches the events.
 
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-use super::stream::Facts;
+use super::stream::Events;
 use super::{Asked, Check, Evidence, LedgerEntry, Record};
 
 const CHARGED: &str = "payments.payment_processed.v1";
 const REFUNDED: &str = "payments.refund_issued.v1";
 
-pub(super) fn check(evidence: &Evidence, record: &Record, facts: &Facts<'_>) -> Check {
+pub(super) fn check(evidence: &Evidence, record: &Record, events: &Events<'_>) -> Check {
     let mut check = Check::new("money");
     for (&customer_id, &paid_in) in &record.deposits {
-        account(&mut check, evidence, record, facts, customer_id, paid_in);
+        account(&mut check, evidence, record, events, customer_id, paid_in);
     }
     for entry in &evidence.ledger {
         check.ensure(record.deposits.contains_key(&entry.customer_id), || {
-            format!("customer {} has an account that nobody opened", entry.customer_id)
+            format!("customer {} has an account that no client opened", entry.customer_id)
         });
     }
     for (&order_id, asked) in &record.orders {
-        order(&mut check, evidence, facts, order_id, asked);
+        order(&mut check, evidence, events, order_id, asked);
     }
     for entry in evidence.ledger.iter().filter(|entry| matches!(&*entry.kind, "charged" | "refunded")) {
         check.ensure(entry.order_id.is_some_and(|order_id| record.orders.contains_key(&order_id)), || {
@@ -31,12 +31,12 @@ pub(super) fn check(evidence: &Evidence, record: &Record, facts: &Facts<'_>) -> 
     check
 }
 
-/// What was paid in is what is left and what the orders kept.
+/// Checks that a customer's deposits equal the balance plus the net charges for orders.
 fn account(
     check: &mut Check,
     evidence: &Evidence,
     record: &Record,
-    facts: &Facts<'_>,
+    events: &Events<'_>,
     customer_id: Uuid,
     paid_in: i64,
 ) {
@@ -58,18 +58,18 @@ fn account(
     });
     let own: Vec<Uuid> =
         record.orders.iter().filter(|(_, asked)| asked.customer_id == customer_id).map(|(id, _)| *id).collect();
-    let said = |kind: &str| {
-        let amounts = own.iter().flat_map(|id| facts.of_kind(*id, kind));
-        amounts.filter_map(|fact| fact.json()["amount"]["minor"].as_i64()).sum::<i64>()
+    let published = |kind: &str| {
+        let amounts = own.iter().flat_map(|id| events.of_kind(*id, kind));
+        amounts.filter_map(|event| event.json()["amount"]["minor"].as_i64()).sum::<i64>()
     };
-    let kept = said(CHARGED) - said(REFUNDED);
-    check.ensure(paid_in == balance + kept, || {
-        format!("customer {customer_id} paid in {paid_in}, has {balance} left, and by the facts {kept} were kept")
+    let net_charged = published(CHARGED) - published(REFUNDED);
+    check.ensure(paid_in == balance + net_charged, || {
+        format!("customer {customer_id} paid in {paid_in}, has {balance} left, and the events show net charges of {net_charged}")
     });
 }
 
-/// At most one charge and one refund; a refund undoes its charge; how the order ended decides which there are.
-fn order(check: &mut Check, evidence: &Evidence, facts: &Facts<'_>, order_id: Uuid, asked: &Asked) {
+/// Checks that an order has at most one charge and one matching refund, as its outcome requires.
+fn order(check: &mut Check, evidence: &Evidence, events: &Events<'_>, order_id: Uuid, asked: &Asked) {
     check.item();
     let booked = |kind: &str| -> Vec<&LedgerEntry> {
         let of_order = evidence.ledger.iter().filter(|entry| entry.order_id == Some(order_id));
@@ -86,18 +86,25 @@ fn order(check: &mut Check, evidence: &Evidence, facts: &Facts<'_>, order_id: Uu
                 && charge.minor == refund.minor
                 && charge.customer_id == refund.customer_id
         });
-        check.ensure(undone, || format!("the refund of order {order_id} undoes no charge of it"));
+        check.ensure(undone, || format!("the refund of order {order_id} matches none of its charges"));
     }
     for charge in &charges {
         check.ensure(charge.minor == asked.total && charge.customer_id == asked.customer_id, || {
-            format!("order {order_id} costs customer {} {}, charged was {charge:?}", asked.customer_id, asked.total)
+            format!(
+                "order {order_id} costs customer {} {}, but the charge is {charge:?}",
+                asked.customer_id, asked.total
+            )
         });
     }
-    let said = (facts.of_kind(order_id, CHARGED).len(), facts.of_kind(order_id, REFUNDED).len());
-    check.ensure(said == counts, || format!("order {order_id}: booked {counts:?}, said {said:?} (charges, refunds)"));
+    let published = (events.of_kind(order_id, CHARGED).len(), events.of_kind(order_id, REFUNDED).len());
+    check.ensure(published == counts, || {
+        format!("order {order_id}: booked {counts:?}, published {published:?} (charges, refunds)")
+    });
     let state = evidence.payments.get(&order_id).map_or("nothing", |payment| payment.state.as_str());
     let by_state = BTreeMap::from([("charged", (1, 0)), ("refunded", (1, 1))]).get(state).copied().unwrap_or((0, 0));
-    check.ensure(by_state == counts, || format!("order {order_id} is {state} at payments, booked is {counts:?}"));
+    check.ensure(by_state == counts, || {
+        format!("order {order_id} is {state} at payments, but the ledger has {counts:?}")
+    });
     let status = evidence.orders.get(&order_id).map_or("unknown", |order| order.status.as_str());
     let allowed = match status {
         "confirmed" => counts == (1, 0),

@@ -1,50 +1,50 @@
-//! What was committed is in the stream, and nothing else is.
+//! Checks that the stream holds every committed event, and no other.
 
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-use super::stream::Facts;
+use super::stream::Events;
 use super::{Check, Evidence, MeshTables, SentRow, Stored};
 
-pub(super) fn check(evidence: &Evidence, facts: &Facts<'_>) -> Check {
+pub(super) fn check(evidence: &Evidence, events: &Events<'_>) -> Check {
     let mut check = Check::new("outbox");
     let mut contents: BTreeMap<Uuid, &Stored> = BTreeMap::new();
-    for stored in &facts.all {
+    for stored in &events.all {
         let Some(id) = stored.id() else {
             check.violated(format!("message {} has no id", stored.sequence));
             continue;
         };
         let first = contents.entry(id).or_insert(stored);
         check.ensure(first.content() == stored.content(), || {
-            format!("fact {id} says one thing in message {} and another in {}", first.sequence, stored.sequence)
+            format!("event {id} has different contents in messages {} and {}", first.sequence, stored.sequence)
         });
     }
-    // What was lost is there again, and says the same.
-    for fact in &facts.first {
-        let now = fact.id().and_then(|id| contents.get(&id));
-        check.ensure(now.is_some_and(|now| now.content() == fact.content()), || {
-            format!("fact {:?} was in the stream and is not, or says something else now", fact.id())
+    // Events that the stream lost have been republished with the same content.
+    for event in &events.first {
+        let now = event.id().and_then(|id| contents.get(&id));
+        check.ensure(now.is_some_and(|now| now.content() == event.content()), || {
+            format!("event {:?} was in the stream and is now missing or changed", event.id())
         });
     }
     for (service, tables) in &evidence.mesh {
         sent(&mut check, service, tables, &evidence.stream, &contents);
-        let own = facts.first.iter().filter(|fact| fact.service() == service.as_str());
+        let own = events.first.iter().filter(|event| event.service() == service.as_str());
         let uncommitted =
-            own.filter_map(|fact| fact.id()).filter(|id| !tables.sent.iter().any(|row| row.event_id == *id));
+            own.filter_map(|event| event.id()).filter(|id| !tables.sent.iter().any(|row| row.event_id == *id));
         for id in uncommitted {
-            check.violated(format!("fact {id} is in the stream and {service} does not know that it was sent"));
+            check.violated(format!("event {id} is in the stream but {service} has not recorded it as sent"));
         }
     }
     check
 }
 
-/// Every acknowledged row is in the stream, where the stream said, with the content that was committed.
+/// Checks that every acknowledged row is in the stream, at the acknowledged sequence, with the committed content.
 fn sent(check: &mut Check, service: &str, tables: &MeshTables, stream: &[Stored], contents: &BTreeMap<Uuid, &Stored>) {
     for id in &tables.unsent {
         check.violated(format!("{service} has not sent {id}"));
     }
-    let places: BTreeMap<u64, &Stored> = stream.iter().map(|stored| (stored.sequence, stored)).collect();
+    let by_sequence: BTreeMap<u64, &Stored> = stream.iter().map(|stored| (stored.sequence, stored)).collect();
     let mut known: BTreeMap<Uuid, &SentRow> = BTreeMap::new();
     for row in &tables.sent {
         check.item();
@@ -61,9 +61,9 @@ fn sent(check: &mut Check, service: &str, tables: &MeshTables, stream: &[Stored]
             format!("the stream holds another content for {id} than {service} committed")
         });
         check.ensure(stored.service() == service, || format!("{id} was sent by {service} as {}", stored.service()));
-        let place = u64::try_from(row.stream_sequence).ok().and_then(|place| places.get(&place));
+        let place = u64::try_from(row.stream_sequence).ok().and_then(|place| by_sequence.get(&place));
         check.ensure(place.is_some_and(|stored| stored.id() == Some(id)), || {
-            format!("{id} was acknowledged as message {} and that is another one", row.stream_sequence)
+            format!("{id} was acknowledged as message {} but that sequence holds another message", row.stream_sequence)
         });
     }
 }

@@ -1,4 +1,4 @@
-//! What the clients of a run asked for and were told, and what the run did on purpose.
+//! The reference for the checks: the requests that were acknowledged to clients, and the expected effects of injected faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,37 +10,39 @@ use super::{DeadLetter, Stored};
 /// Everything that was acknowledged to a client of the run.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Record {
-    /// What was paid into each account, in minor units.
+    /// The total deposited into each account, in minor units.
     pub deposits: BTreeMap<Uuid, i64>,
-    /// How many pieces of each SKU there are.
+    /// The units in stock for each SKU.
     pub stocked: BTreeMap<String, i64>,
     /// The accepted orders.
     pub orders: BTreeMap<Uuid, Asked>,
 }
 
-/// What was ordered.
+/// An order as the client requested it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Asked {
-    /// Who ordered.
+    /// The customer.
     pub customer_id: Uuid,
-    /// What it costs, in minor units.
+    /// The total price, in minor units.
     pub total: i64,
-    /// Pieces per SKU.
+    /// Units per SKU.
     pub pieces: BTreeMap<String, i64>,
 }
 
-/// What a run did on purpose, and what has to follow from it.
+/// The expected effects of the faults that a run injected.
 #[derive(Debug, Clone, Default)]
 pub struct Expected {
     /// Stream sequences of messages that no service has committed.
     pub forged: BTreeSet<u64>,
-    /// Those of them whose headers and subject make no fact: they have no id, whatever their `ce-id` says.
+    /// The forged messages whose headers and subject do not identify an event. They count as having no id, whatever their
+    /// `ce-id`.
     pub nameless: BTreeSet<u64>,
-    /// The dead letters that these have to end as, and no others.
+    /// The exact set of dead letters that the forged messages must cause.
     pub dead_letters: Vec<DeadLetter>,
-    /// What the stream held, in its order, before it came back without some of it. What happened in which order is to be
-    /// seen here: what comes back comes back when its service has noticed.
+    /// The stream's contents, in order, before it lost messages. Ordering is checked against this, because each service
+    /// republishes its lost events whenever it detects the loss.
     pub before_loss: Vec<Stored>,
-    /// How often a mail may have been sent again: a process or the mail server was killed at it, or its record was lost.
+    /// How often a mail may be repeated, because a process or the mail server was killed while sending, or the record of it was
+    /// lost.
     pub mail_repeats: usize,
 }

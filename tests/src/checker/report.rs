@@ -1,11 +1,11 @@
-//! What the checks found.
+//! The results of the checks.
 
 use std::fmt;
 
 /// How many violations of one check are printed.
 const SHOWN_MAX: usize = 12;
 
-/// One check: how much it looked at and what was wrong.
+/// The result of one check: how many items it examined, and the violations that it found.
 #[derive(Debug, Clone)]
 pub struct Check {
     name: &'static str,
@@ -18,7 +18,7 @@ impl Check {
         Check { name, items: 0, violations: Vec::new() }
     }
 
-    /// Counts one thing that is looked at.
+    /// Counts one examined item.
     pub(super) fn item(&mut self) {
         self.items += 1;
     }
@@ -35,19 +35,19 @@ impl Check {
         self.violations.push(violation);
     }
 
-    /// The promise that it is about.
+    /// The name of the checked guarantee.
     #[must_use]
     pub fn name(&self) -> &'static str {
         self.name
     }
 
-    /// How many things it looked at.
+    /// How many items the check examined.
     #[must_use]
     pub fn items(&self) -> usize {
         self.items
     }
 
-    /// What was wrong, or that there was nothing to look at.
+    /// The violations found. Examining no items counts as a violation.
     #[must_use]
     pub fn violations(&self) -> Vec<String> {
         if self.items == 0 { vec!["the check looked at nothing".to_owned()] } else { self.violations.clone() }
@@ -65,19 +65,19 @@ impl Report {
         Report { checks }
     }
 
-    /// The checks, one by one.
+    /// The result of each check.
     #[must_use]
     pub fn checks(&self) -> &[Check] {
         &self.checks
     }
 
-    /// Whether every check looked at something and found nothing.
+    /// Whether every check examined something and found no violation.
     #[must_use]
     pub fn is_clean(&self) -> bool {
         self.checks.iter().all(|check| check.violations().is_empty())
     }
 
-    /// The names of the checks that found something.
+    /// The names of the checks that failed.
     #[must_use]
     pub fn broken(&self) -> Vec<&'static str> {
         self.checks.iter().filter(|check| !check.violations().is_empty()).map(Check::name).collect()

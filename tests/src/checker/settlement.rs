@@ -1,4 +1,4 @@
-//! Every declared subscriber has settled every fact that it hears exactly once; what was given up is what the run provoked.
+//! Checks that every subscriber settled each of its events exactly once, and that the only dead letters are the expected ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,29 +6,30 @@ use uuid::Uuid;
 
 use super::{Check, DeadLetter, Evidence, Expected, MeshTables};
 
-/// How often every subscriber of the shop tries.
+/// The attempt limit of every subscriber in the shop.
 const TRIES_MAX: i32 = 10;
 
 pub(super) fn check(evidence: &Evidence, expected: &Expected) -> Check {
     let mut check = Check::new("settlement");
-    // What says one thing on the subject of another is no fact of either.
+    // A message whose type does not match its subject counts as an event of neither type.
     let named = evidence.stream.iter().filter(|stored| !expected.nameless.contains(&stored.sequence));
     let sound = named.filter(|stored| stored.subject.starts_with(&format!("evt.{}.", stored.kind())));
-    // A fact that is told in two versions is settled once, as what happened.
-    let facts: BTreeSet<(Uuid, &str)> =
+    // A dual-published event is settled once, under its occurrence id.
+    let events: BTreeSet<(Uuid, &str)> =
         sound.filter_map(|stored| Some((stored.occurrence()?, stored.kind()))).collect();
     let mut due: BTreeMap<&str, BTreeSet<(Uuid, &str)>> = BTreeMap::new();
     for reaction in &evidence.reactions {
-        let heard = facts.iter().filter(|(_, kind)| reaction.hears.iter().any(|hears| hears == kind));
-        due.entry(&reaction.service).or_default().extend(heard.map(|(id, _)| (*id, reaction.subscriber.as_str())));
+        let consumed =
+            events.iter().filter(|(_, kind)| reaction.event_types.iter().any(|subscribed| subscribed == kind));
+        due.entry(&reaction.service).or_default().extend(consumed.map(|(id, _)| (*id, reaction.subscriber.as_str())));
     }
     for (service, tables) in &evidence.mesh {
         settled(&mut check, service, tables, due.remove(service.as_str()).unwrap_or_default());
     }
     for service in due.keys() {
-        check.violated(format!("{service} is in the catalogue and was not looked at"));
+        check.violated(format!("{service} is in the catalogue but was not checked"));
     }
-    given_up(&mut check, evidence, expected);
+    check_dead_letters(&mut check, evidence, expected);
     check
 }
 
@@ -39,8 +40,11 @@ fn settled(check: &mut Check, service: &str, tables: &MeshTables, due: BTreeSet<
     for (id, subscriber, is_dead) in settled.chain(dead) {
         match outcomes.get_mut(&(id, subscriber)) {
             Some(count) => *count += 1,
-            // What cannot be read has no id of its own; the list of dead letters covers it.
-            None => check.ensure(is_dead, || format!("{service}/{subscriber} settled {id}, which it does not hear")),
+            // An unreadable message has no id of its own; the comparison of dead letters covers it.
+            None => {
+                check
+                    .ensure(is_dead, || format!("{service}/{subscriber} settled {id}, to which it does not subscribe"));
+            }
         }
     }
     for ((id, subscriber), count) in outcomes {
@@ -50,7 +54,9 @@ fn settled(check: &mut Check, service: &str, tables: &MeshTables, due: BTreeSet<
     let kept: BTreeSet<(Uuid, &str)> = tables.kept.iter().map(|(id, subscriber)| (*id, subscriber.as_str())).collect();
     let dead: BTreeSet<(Uuid, &str)> =
         tables.dead.iter().map(|(id, letter)| (*id, letter.subscriber.as_str())).collect();
-    check.ensure(kept == dead, || format!("{service} has kept {kept:?} by its inbox and {dead:?} as dead letters"));
+    check.ensure(kept == dead, || {
+        format!("{service} marks {kept:?} as dead-lettered in its inbox, but its dead letters are {dead:?}")
+    });
     for (id, subscriber, failures) in &tables.failures {
         check.ensure(*failures <= TRIES_MAX, || format!("{service}/{subscriber} has failed {failures} times at {id}"));
     }
@@ -59,11 +65,11 @@ fn settled(check: &mut Check, service: &str, tables: &MeshTables, due: BTreeSet<
     }
 }
 
-fn given_up(check: &mut Check, evidence: &Evidence, expected: &Expected) {
+fn check_dead_letters(check: &mut Check, evidence: &Evidence, expected: &Expected) {
     let mut found: Vec<&DeadLetter> =
         evidence.mesh.values().flat_map(|tables| tables.dead.iter().map(|(_, letter)| letter)).collect();
     let mut wanted: Vec<&DeadLetter> = expected.dead_letters.iter().collect();
     found.sort();
     wanted.sort();
-    check.ensure(found == wanted, || format!("dead letters are {found:?}, expected were {wanted:?}"));
+    check.ensure(found == wanted, || format!("dead letters are {found:?}, expected {wanted:?}"));
 }

@@ -1,4 +1,4 @@
-//! The stream as it is stored, and the facts in it.
+//! Stored messages, and an index of the events among them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use super::Expected;
 /// One stored message.
 #[derive(Debug, Clone, Default)]
 pub struct Stored {
-    /// Its place in the stream.
+    /// Its stream sequence.
     pub sequence: u64,
     /// Its subject.
     pub subject: String,
@@ -38,7 +38,7 @@ impl Stored {
         self.id_in("ce-id")
     }
 
-    /// What happened, in whatever version it is told: `ce-occurrenceid`, or `ce-id` where there is none.
+    /// The id that all major versions of an event share: `ce-occurrenceid`, or `ce-id` if that is absent.
     #[must_use]
     pub fn occurrence(&self) -> Option<Uuid> {
         self.id_in("ce-occurrenceid").or_else(|| self.id())
@@ -56,13 +56,13 @@ impl Stored {
         self.id_in("ce-correlationid")
     }
 
-    /// `ce-type`: `<domain>.<fact>.v<major>`.
+    /// `ce-type`: `<domain>.<event>.v<major>`.
     #[must_use]
     pub fn kind(&self) -> &str {
         self.header("ce-type").unwrap_or_default()
     }
 
-    /// The service that says it.
+    /// The service that published it.
     #[must_use]
     pub fn service(&self) -> &str {
         let source = self.header("ce-source").unwrap_or_default();
@@ -93,44 +93,44 @@ impl Stored {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
-    /// What makes two messages of one id the same fact.
+    /// The type, key and body, which must be equal in all messages with the same id.
     #[must_use]
     pub fn content(&self) -> (&str, &str, &[u8]) {
         (self.kind(), self.key(), &self.body)
     }
 }
 
-/// The facts that services committed: the first occurrence of each id, in stream order. What the stream has lost was there
-/// before all that it holds now.
+/// The events that services committed: the first message with each id, in stream order. Messages from before a loss precede
+/// those that the stream holds now.
 #[derive(Debug)]
-pub(super) struct Facts<'a> {
-    /// First occurrences, wherever they are now.
+pub(super) struct Events<'a> {
+    /// The first message with each id, even if the stream has since lost it.
     pub(super) first: Vec<&'a Stored>,
-    /// Every message in the stream that the run did not forge, repeats included.
+    /// Every message in the stream that the run did not forge, including duplicates.
     pub(super) all: Vec<&'a Stored>,
     of_order: BTreeMap<Uuid, Vec<&'a Stored>>,
 }
 
-impl<'a> Facts<'a> {
-    pub(super) fn of(stream: &'a [Stored], expected: &'a Expected) -> Facts<'a> {
+impl<'a> Events<'a> {
+    pub(super) fn of(stream: &'a [Stored], expected: &'a Expected) -> Events<'a> {
         let all: Vec<&Stored> = stream.iter().filter(|stored| !expected.forged.contains(&stored.sequence)).collect();
         let mut seen = BTreeSet::new();
         let ever = expected.before_loss.iter().chain(all.iter().copied());
         let first: Vec<&Stored> = ever.filter(|stored| seen.insert(stored.id())).collect();
         let mut of_order: BTreeMap<Uuid, Vec<&Stored>> = BTreeMap::new();
-        for fact in &first {
-            of_order.entry(fact.flow().unwrap_or_default()).or_default().push(fact);
+        for event in &first {
+            of_order.entry(event.flow().unwrap_or_default()).or_default().push(event);
         }
-        Facts { first, all, of_order }
+        Events { first, all, of_order }
     }
 
-    /// The facts of one order, in stream order.
+    /// The events of one order, in stream order.
     pub(super) fn of_order(&self, order_id: Uuid) -> &[&'a Stored] {
         self.of_order.get(&order_id).map_or(&[], Vec::as_slice)
     }
 
-    /// The facts of one order that are of this kind.
+    /// The events of one order that have this type.
     pub(super) fn of_kind(&self, order_id: Uuid, kind: &str) -> Vec<&'a Stored> {
-        self.of_order(order_id).iter().copied().filter(|fact| fact.kind() == kind).collect()
+        self.of_order(order_id).iter().copied().filter(|event| event.kind() == kind).collect()
     }
 }

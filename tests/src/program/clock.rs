@@ -1,5 +1,5 @@
-//! A clock that can be put wrong while its process runs. Everything in a service that asks for the time, or draws an id with the
-//! time in it, asks this one: `clippy.toml` bans the machine's clock.
+//! A clock that tests can skew while its process runs. Services take every timestamp and time-based id from it, because
+//! `clippy.toml` bans the system clock.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,12 +9,12 @@ use envelope::Timestamp;
 use mesh::clock::{Clock, SharedClock, System};
 use uuid::Uuid;
 
-/// The variable that names the file with how far the clock is ahead, in seconds.
+/// The variable that names the file with the clock's offset, in seconds.
 pub(crate) const VARIABLE: &str = "SHOP_CLOCK";
-/// The upper bits of an id of version 7 are its milliseconds since 1970.
+/// The bits of a UUIDv7 below its timestamp, which is in milliseconds since 1970.
 const RANDOM_BITS: u32 = 80;
 
-/// The clock of the machine, as far ahead of it or behind as the file says now. Without a file it is right.
+/// The system clock plus the offset that the file currently holds. Without the file, the offset is zero.
 #[derive(Debug)]
 struct Adjustable {
     file: PathBuf,
@@ -28,9 +28,9 @@ pub(super) fn clock() -> SharedClock {
     }
 }
 
-/// Puts the clock of every process that looks into this file wrong by so many seconds.
+/// Sets the clock offset of every process that reads this file.
 pub(crate) fn adjust(file: &Path, seconds_ahead: i64) -> std::io::Result<()> {
-    // Nobody reads half of a number.
+    // Write and rename, so that a reader never sees a partly written number.
     let next = file.with_extension("next");
     std::fs::write(&next, seconds_ahead.to_string())?;
     std::fs::rename(next, file)
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_and_ids_are_as_wrong_as_the_file_says_now() {
+    fn time_and_ids_follow_the_offset_in_the_file() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("clock");
         let clock = Adjustable { file: file.clone() };

@@ -1,6 +1,6 @@
-//! The release of orders after this one, as a rollout meets it: one migration more, and one fact in one revision more.
+//! A simulated next release of orders, for rollout tests. It adds one migration and a new revision of one event.
 //!
-//! Everything else is what orders is made of. `shop-under-test orders-next` runs it.
+//! Everything else is the real orders service. `shop-under-test orders-next` runs it.
 
 use std::time::Duration;
 
@@ -18,11 +18,11 @@ use uuid::Uuid;
 /// How often timers tick.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Far above what orders will ever count to.
+/// A migration version far above any that orders will use.
 const VERSION: i64 = 9_000;
 const MIGRATION: &str = "alter table orders add column cancelled_by text;";
 
-/// `orders.order_cancelled` in its second revision: it also says who cancelled.
+/// Revision 2 of `orders.order_cancelled`, which adds `cancelled_by`.
 #[derive(Debug, Serialize, Deserialize)]
 struct OrderCancelled {
     order_id: Uuid,
@@ -57,7 +57,7 @@ pub(super) fn service(settings: Settings) -> Service {
         .openapi(http::openapi())
 }
 
-/// As in the release before, and it notes in the new column and in the new member who cancelled.
+/// Behaves as in the previous release, and also fills the new `cancelled_by` column and event field.
 struct CancelDeclinedOrder;
 
 impl Subscriber for CancelDeclinedOrder {

@@ -1,4 +1,4 @@
-//! The nats-server under a shop, or the three of them.
+//! The shop's broker: one nats-server, or a cluster of three.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,18 +9,18 @@ use futures_util::future::{join_all, try_join_all};
 use testkit::{Nats, NatsCluster, NatsOptions, wait};
 
 const STREAM: &str = "EVT";
-/// Nodes of a cluster.
+/// The number of nodes in a cluster.
 const NODES: usize = 3;
 /// How long an election may take, with other shops on the same two cores.
 const LEADER_LIMIT: Duration = Duration::from_secs(60);
 
-/// What carries the facts of a shop.
+/// The NATS deployment that carries a shop's events.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "a shop has one")]
 pub enum Broker {
     /// One server.
     Alone(Nats),
-    /// Three that replicate to each other.
+    /// A cluster of three servers.
     Cluster(NatsCluster),
 }
 
@@ -42,7 +42,7 @@ impl Broker {
         }
     }
 
-    /// A server that runs, or the first one when none does.
+    /// A running server, or the first server if none is running.
     #[must_use]
     pub fn entry(&self) -> &Nats {
         let nodes = self.nodes();
@@ -69,12 +69,12 @@ impl Broker {
     /// Stops every server at once.
     ///
     /// # Errors
-    /// When one does not end.
+    /// When a server does not exit.
     pub async fn term(&self) -> Result<()> {
         Ok(try_join_all(self.nodes().iter().map(Nats::term)).await.map(drop)?)
     }
 
-    /// Starts every server again, at once, and waits until they work together.
+    /// Restarts all servers at once, and waits until the cluster has formed.
     ///
     /// # Errors
     /// When one does not start.
@@ -83,16 +83,16 @@ impl Broker {
         self.ready().await
     }
 
-    /// Waits until the servers that run work together, and answer for the stream.
+    /// Waits until the running servers have formed a cluster and the stream has a leader.
     ///
     /// # Errors
-    /// When they do not in time.
+    /// When that takes too long.
     pub async fn ready(&self) -> Result<()> {
         match self {
             Broker::Alone(_) => Ok(()),
             Broker::Cluster(cluster) => {
                 cluster.ready().await?;
-                // The copies of the stream elect a leader of their own.
+                // The stream's replicas elect their own leader.
                 let jetstream = jetstream::new(self.entry().admin().await?);
                 let leads =
                     || async { jetstream.get_stream(STREAM).await.map(drop).map_err(|error| error.to_string()) };
@@ -101,7 +101,7 @@ impl Broker {
         }
     }
 
-    /// The URLs of all servers, as clients take them.
+    /// The URLs of all servers, separated by commas.
     pub(super) fn url(&self) -> String {
         self.nodes().iter().map(Nats::url).collect::<Vec<_>>().join(",")
     }

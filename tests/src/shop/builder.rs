@@ -1,4 +1,4 @@
-//! How a shop is to be.
+//! Configures and starts a shop.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -18,10 +18,10 @@ use super::{Bed, Mails, Replica, Servers, Service, Shop};
 
 /// How long one request of a client may take.
 const REQUEST_LIMIT: Duration = Duration::from_secs(30);
-/// Longer than any fault of a test: no order is to be cancelled because a test is slow.
+/// Longer than any injected fault, so that a slow test never cancels an order.
 const FLOW_DEADLINE_SECONDS: &str = "3600";
 
-/// A shop to be started.
+/// The configuration of a shop that has not been started.
 #[derive(Debug)]
 pub struct ShopBuilder {
     bed: Bed,
@@ -48,7 +48,7 @@ impl ShopBuilder {
         }
     }
 
-    /// Runs so many processes of each service.
+    /// Sets the number of processes of each service.
     #[must_use]
     pub fn replicas(mut self, replicas: usize) -> ShopBuilder {
         self.replicas = replicas;
@@ -69,14 +69,14 @@ impl ShopBuilder {
         self
     }
 
-    /// Speaks TLS with certificates on both sides everywhere, and mounts each service its files as Kubernetes does.
+    /// Uses mutual TLS on every connection, and mounts each service's credentials as Kubernetes does.
     #[must_use]
     pub fn secured(mut self) -> ShopBuilder {
         self.layout.secured = true;
         self
     }
 
-    /// Runs a cluster of three nats-servers, each with a copy of everything.
+    /// Runs a cluster of three nats-servers, with everything replicated to each.
     #[must_use]
     pub fn clustered(mut self) -> ShopBuilder {
         self.layout.clustered = true;
@@ -97,23 +97,22 @@ impl ShopBuilder {
         self
     }
 
-    /// Has PostgreSQL wait for its disk at every commit. What dies with the shop does not need it, unless the disk is what
-    /// goes wrong.
+    /// Makes PostgreSQL flush to disk at every commit. A throwaway database needs this only for tests of disk faults.
     #[must_use]
     pub fn durable(mut self) -> ShopBuilder {
         self.layout.durable = true;
         self
     }
 
-    /// Has [`Replica::put_clock`] put wrong what the whole process takes for the time, its libraries too, and not only the clock
-    /// that the service is given. It takes libfaketime.
+    /// Makes [`Replica::put_clock`] skew the time of the whole process, including its libraries, instead of only the service's
+    /// injected clock. Requires libfaketime.
     #[must_use]
     pub fn machine_clocks(mut self) -> ShopBuilder {
         self.machine_clocks = true;
         self
     }
 
-    /// Writes to customers, from so many processes.
+    /// Runs this many processes of the notifications service, which sends mails to customers.
     #[must_use]
     pub fn mailing(mut self, replicas: usize) -> ShopBuilder {
         self.mailing = replicas;
@@ -121,17 +120,17 @@ impl ShopBuilder {
         self
     }
 
-    /// Has the server deliver again what was not acknowledged for this long. Ten seconds is the least that services accept.
+    /// Sets how long the server waits for an acknowledgement before it redelivers. Services accept no less than ten seconds.
     #[must_use]
     pub fn ack_wait(mut self, ack_wait: Duration) -> ShopBuilder {
         self.declarations.ack_wait = Some(ack_wait);
         self
     }
 
-    /// Has every service's durable hear these subjects as well.
+    /// Adds these subjects to the filter of every service's durable consumer.
     #[must_use]
-    pub fn also_hear(mut self, subjects: impl IntoIterator<Item = &'static str>) -> ShopBuilder {
-        self.declarations.also_hear.extend(subjects);
+    pub fn extra_subjects(mut self, subjects: impl IntoIterator<Item = &'static str>) -> ShopBuilder {
+        self.declarations.extra_subjects.extend(subjects);
         self
     }
 
@@ -157,7 +156,7 @@ impl ShopBuilder {
         self
     }
 
-    /// Sets a variable of every service.
+    /// Sets an environment variable for every service.
     #[must_use]
     pub fn env(mut self, name: &str, value: &str) -> ShopBuilder {
         self.environment.push((name.to_owned(), value.to_owned()));
@@ -191,7 +190,7 @@ impl ShopBuilder {
             record,
             expected,
             answers,
-            unheard: Mutex::default(),
+            drop_replies_from: Mutex::default(),
             names,
             turns,
             logs,

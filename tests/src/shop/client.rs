@@ -1,4 +1,4 @@
-//! The client of the shop: one request, or one request until there is an answer that stays.
+//! The shop's HTTP client: sends a request once, or retries it until the response is final.
 
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
@@ -11,12 +11,12 @@ use testkit::wait;
 
 use super::{Replica, Service, Shop};
 
-/// How long a client repeats a request that has no answer yet. Longer than any fault of a test.
-const PATIENCE: Duration = Duration::from_secs(90);
+/// How long a client retries a request. Longer than any injected fault.
+const RETRY_LIMIT: Duration = Duration::from_secs(90);
 
 pub use reqwest::Method;
 
-/// One request, which may be sent as often as it takes.
+/// An HTTP request that can be sent repeatedly.
 #[derive(Debug, Clone)]
 pub struct Request {
     service: Service,
@@ -26,16 +26,16 @@ pub struct Request {
     body: Vec<u8>,
 }
 
-/// One answer.
+/// An HTTP response.
 #[derive(Debug, Clone)]
 pub struct Reply {
     /// The status code.
     pub status: u16,
     /// The headers.
     pub headers: HeaderMap,
-    /// The body, when it is JSON; else null.
+    /// The body as JSON, or null if it is not JSON.
     pub body: Value,
-    /// The body as it came.
+    /// The body as text.
     pub text: String,
 }
 
@@ -80,29 +80,29 @@ impl Reply {
         self.headers.get(name)?.to_str().ok()
     }
 
-    /// Whether the work was done, now or earlier.
+    /// Whether the status is 2xx, which includes a replayed response.
     #[must_use]
     pub fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
 
-    /// Whether repeating the request may bring another answer: a server error, or the first request still runs.
+    /// Whether a retry may get another response: after a server error, or while the first request is still running.
     #[must_use]
     pub fn may_change(&self) -> bool {
         self.status >= 500 || self.headers.contains_key("retry-after")
     }
 
-    /// The JSON body of a success.
+    /// The JSON body of a successful response.
     ///
     /// # Errors
-    /// When it is none.
+    /// When the status is not 2xx.
     pub fn success(self) -> Result<Value> {
         if self.is_success() { Ok(self.body) } else { Err(anyhow!("the answer was {}: {}", self.status, self.text)) }
     }
 }
 
 impl Shop {
-    /// Sends a request once, to one of the replicas in turn.
+    /// Sends a request once, choosing the replica by round robin.
     ///
     /// # Errors
     /// When there is no answer.
@@ -122,18 +122,17 @@ impl Shop {
     }
 
     fn in_turn(&self, service: Service, turn: usize) -> &Replica {
-        let moving: Vec<&Replica> = self.replicas(service).iter().filter(|replica| !replica.is_frozen()).collect();
-        moving.get(turn % moving.len().max(1)).copied().unwrap_or(self.replica(service))
+        let running: Vec<&Replica> = self.replicas(service).iter().filter(|replica| !replica.is_frozen()).collect();
+        running.get(turn % running.len().max(1)).copied().unwrap_or(self.replica(service))
     }
 
-    /// Sends a request until there is an answer that stays: what a careful client does. A request that changes something
-    /// must have a key.
+    /// Retries a request until the response is final, as a careful client does. A mutating request must have an idempotency key.
     ///
     /// # Errors
-    /// When there is none for longer than any fault of a test lasts.
+    /// When there is no final response within a time that exceeds any injected fault.
     pub async fn settle(&self, request: &Request) -> Result<Reply> {
         let awaited = format!("an answer to {} {} of {}", request.method, request.path, request.service);
-        let reply = wait::until(&awaited, PATIENCE, || async {
+        let reply = wait::until(&awaited, RETRY_LIMIT, || async {
             match self.send(request).await {
                 Ok(reply) if reply.may_change() => Err(format!("{}: {}", reply.status, reply.text)),
                 Ok(_) if self.is_answer_lost(request) => Err("the answer was lost".to_owned()),
@@ -145,12 +144,12 @@ impl Shop {
     }
 
     pub(super) fn lose_answers(&self, of: &[Service]) {
-        *self.unheard.lock().unwrap_or_else(PoisonError::into_inner) = of.to_vec();
+        *self.drop_replies_from.lock().unwrap_or_else(PoisonError::into_inner) = of.to_vec();
     }
 
     fn is_answer_lost(&self, request: &Request) -> bool {
         request.method != Method::GET
-            && self.unheard.lock().unwrap_or_else(PoisonError::into_inner).contains(&request.service)
+            && self.drop_replies_from.lock().unwrap_or_else(PoisonError::into_inner).contains(&request.service)
     }
 
     /// A metric of the first replica of a service, summed over its labels.
@@ -164,7 +163,7 @@ impl Shop {
         Ok(own.filter_map(|(_, value)| value.parse::<u64>().ok()).sum())
     }
 
-    /// A key that no other request of this shop has.
+    /// Returns an idempotency key that is unique within this shop.
     #[must_use]
     pub fn next_key(&self) -> String {
         format!("e2e-{}", self.next_number())

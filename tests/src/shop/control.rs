@@ -1,4 +1,4 @@
-//! What an operator asks a service, and has it do: the endpoint that the command line talks to.
+//! Sends operator requests to a service's control endpoints, as `meshctl` does.
 
 use std::time::Duration;
 
@@ -9,30 +9,30 @@ use uuid::Uuid;
 
 use super::{Service, Shop};
 
-/// How long a service may take to answer, or to be done with what it was asked to do.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Operations are numbered so.
+/// How long a service may take to reply, or to finish an operation.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The base of operation ids.
 const OPERATIONS: u128 = 0x0900_0000_0000_7000_8000_0000_0000_0000;
-/// Letters of one page of a list.
+/// The page size for listing dead letters.
 const PAGE: u16 = 20;
 
 impl Shop {
-    /// Asks one replica of a service.
+    /// Sends a control request to one replica of a service.
     ///
     /// # Errors
     /// When it does not answer in time, or refuses.
-    pub async fn ask(&self, service: Service, verb: &str, question: &Value) -> Result<Value> {
+    pub async fn ask(&self, service: Service, endpoint: &str, request: &Value) -> Result<Value> {
         let client = self.nats().admin().await?;
-        let subject = format!("mesh.ctl.{service}.{verb}");
-        let reply = wait::until(&subject, PATIENCE, || async {
-            client.request(subject.clone(), question.to_string().into()).await.map_err(|error| error.to_string())
+        let subject = format!("mesh.ctl.{service}.{endpoint}");
+        let reply = wait::until(&subject, TIMEOUT, || async {
+            client.request(subject.clone(), request.to_string().into()).await.map_err(|error| error.to_string())
         })
         .await?;
-        ensure!(reply.headers.is_none(), "{verb} is refused: {:?}", reply.headers);
+        ensure!(reply.headers.is_none(), "{endpoint} is refused: {:?}", reply.headers);
         serde_json::from_slice(&reply.payload).with_context(|| format!("an answer of {service}"))
     }
 
-    /// Every dead letter that agrees with a filter, page by page.
+    /// Lists every dead letter that matches a filter, page by page.
     ///
     /// # Errors
     /// When the service does not answer.
@@ -40,9 +40,9 @@ impl Shop {
         let mut letters = Vec::new();
         let mut cursor = Value::Null;
         loop {
-            let question = json!({ "filter": filter, "limit": PAGE, "cursor": cursor });
-            let mut page = self.ask(service, "dead.list", &question).await?;
-            let found = page["letters"].as_array_mut().ok_or_else(|| anyhow!("a page without letters"))?;
+            let request = json!({ "filter": filter, "limit": PAGE, "cursor": cursor });
+            let mut page = self.ask(service, "dead.list", &request).await?;
+            let found = page["letters"].as_array_mut().ok_or_else(|| anyhow!("a page without `letters`"))?;
             letters.append(found);
             cursor = page["next_cursor"].take();
             if cursor.is_null() {
@@ -51,7 +51,7 @@ impl Shop {
         }
     }
 
-    /// What an action, `redrive` or `discard`, would do to the letters that agree with a filter.
+    /// Previews an action, `redrive` or `discard`, on the dead letters that match a filter.
     ///
     /// # Errors
     /// When the service does not answer.
@@ -59,13 +59,13 @@ impl Shop {
         self.ask(service, "dead.preview", &json!({ "action": action, "filter": filter })).await
     }
 
-    /// Has a service do what it has shown; the operation.
+    /// Starts a previewed action, and returns the operation's id.
     ///
     /// # Errors
     /// When the service refuses.
     pub async fn carry_out(&self, service: Service, preview: &Value) -> Result<Uuid> {
         let operation_id = Uuid::from_u128(OPERATIONS + u128::from(self.next_number()));
-        let action = preview["action"].as_str().ok_or_else(|| anyhow!("a preview of nothing: {preview}"))?;
+        let action = preview["action"].as_str().ok_or_else(|| anyhow!("a preview without an action: {preview}"))?;
         let order = json!({
             "token": preview["token"], "operation_id": operation_id, "reason": "it can be read now", "who": "kim",
         });
@@ -73,15 +73,14 @@ impl Shop {
         Ok(operation_id)
     }
 
-    /// Waits until an operation is done; how it stands then.
+    /// Waits until an operation has finished, and returns its final progress.
     ///
     /// # Errors
     /// When it is not done in time.
     pub async fn done(&self, service: Service, operation_id: Uuid) -> Result<Value> {
-        let finished = wait::until("the end of an operation", PATIENCE, || async {
-            let question = json!({ "operation_id": operation_id });
-            let progress =
-                self.ask(service, "operation.show", &question).await.map_err(|error| format!("{error:#}"))?;
+        let finished = wait::until("the end of an operation", TIMEOUT, || async {
+            let request = json!({ "operation_id": operation_id });
+            let progress = self.ask(service, "operation.show", &request).await.map_err(|error| format!("{error:#}"))?;
             if progress["state"] == "finished" { Ok(progress) } else { Err(progress.to_string()) }
         });
         Ok(finished.await?)

@@ -1,4 +1,4 @@
-//! A PostgreSQL server is lost, and an asynchronous replica that lags behind takes its place.
+//! Simulates a PostgreSQL failover to an asynchronous replica that lags behind.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ const UNTIL_PUBLISHED: &str = "do $$ declare last bigint := (select max(seq) fro
 impl Shop {
     /// Fails over to a replica that lacks all that was committed during `lag`.
     ///
-    /// A request whose events never reached the stream is lost for good, and no check could tell that from a fault of the mesh. So
-    /// clients do not get the answers to those, and repeat them with their keys afterwards: deposits and restocks during the whole
-    /// lag, and the last orders.
+    /// A request whose events never reached the stream is lost for good, and no check could distinguish that from a bug in the
+    /// mesh. So the responses to such requests are dropped, and clients retry them afterwards with the same idempotency keys.
+    /// This applies to deposits and restocks during the whole lag, and to the last orders.
     ///
     /// # Errors
-    /// When a server does not do as told.
+    /// When a server operation fails.
     pub async fn fail_over(&self, service: Service, lag: impl Future<Output = ()>) -> Result<()> {
         let postgres = self.servers.postgres(service)?;
         let replica = postgres.replica().await?;
@@ -33,10 +33,10 @@ impl Shop {
         Ok(())
     }
 
-    /// How many events and deliveries the database of a service was last found to have lost.
+    /// The number of events and deliveries that a service's last recovery found missing from its database.
     ///
     /// # Errors
-    /// When it cannot be asked.
+    /// When the query fails.
     pub async fn lost_by(&self, service: Service) -> Result<i64> {
         self.servers.count(service, "select lost_events + lost_deliveries from mesh.history").await
     }

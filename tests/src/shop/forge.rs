@@ -1,4 +1,4 @@
-//! Messages that the test puts into the stream itself.
+//! Forges messages and stores them directly in the stream.
 
 use anyhow::{Context, Result};
 use async_nats::HeaderMap;
@@ -9,13 +9,13 @@ use uuid::Uuid;
 use super::Shop;
 use crate::checker::{DeadLetter, Stored};
 
-/// The reasons of what cannot say which fact it is, or says it on the subject of another.
+/// The dead-letter reasons of messages that identify no event, or whose type does not match their subject.
 const NAMELESS: [&str; 3] = ["malformed_headers", "subject_mismatch", "unroutable"];
 
-/// Copies that are on their way to the server at the same time.
+/// The number of copies that are published concurrently.
 const COPIES_AT_ONCE: usize = 100;
 
-/// A message in the form of a fact, to be spoiled.
+/// A message in the format of an event, which a test can corrupt.
 #[derive(Debug, Clone)]
 pub struct Forged {
     subject: String,
@@ -24,11 +24,11 @@ pub struct Forged {
 }
 
 impl Forged {
-    /// A well-formed message of a type about an order, caused by nothing.
+    /// A well-formed event about an order, with no cause.
     #[must_use]
-    pub fn fact(id: Uuid, domain: &str, fact: &str, major: u16, order_id: Uuid, body: &str) -> Forged {
+    pub fn event(id: Uuid, domain: &str, event: &str, major: u16, order_id: Uuid, body: &str) -> Forged {
         let order = order_id.to_string();
-        let kind = format!("{domain}.{fact}.v{major}");
+        let kind = format!("{domain}.{event}.v{major}");
         let headers = [
             ("ce-specversion", "1.0".to_owned()),
             ("ce-id", id.to_string()),
@@ -38,7 +38,7 @@ impl Forged {
             ("ce-subject", order.clone()),
             ("ce-datacontenttype", "application/json".to_owned()),
             ("content-type", "application/json".to_owned()),
-            ("ce-dataschema", format!("urn:mesh:schema:{domain}.{fact}:{major}:1")),
+            ("ce-dataschema", format!("urn:mesh:schema:{domain}.{event}:{major}:1")),
             ("ce-correlationid", order.clone()),
             ("ce-partitionkey", order.clone()),
             ("ce-emitter", format!("{domain}/forger@0.0.0")),
@@ -51,13 +51,13 @@ impl Forged {
         }
     }
 
-    /// A message as it is given.
+    /// A message with exactly this subject, headers and body.
     #[must_use]
     pub fn raw(subject: String, headers: Vec<(String, String)>, body: Vec<u8>) -> Forged {
         Forged { subject, headers, body }
     }
 
-    /// What is stored already, once more.
+    /// A duplicate of a stored message, without its `Nats-` headers.
     #[must_use]
     pub fn again(stored: &Stored) -> Forged {
         let own = |(name, _): &&(String, String)| !name.to_ascii_lowercase().starts_with("nats-");
@@ -68,14 +68,14 @@ impl Forged {
         }
     }
 
-    /// Without a header.
+    /// Removes a header.
     #[must_use]
     pub fn without(mut self, name: &str) -> Forged {
         self.headers.retain(|(given, _)| given != name);
         self
     }
 
-    /// With a header in place of what it said.
+    /// Sets a header, replacing any previous value.
     #[must_use]
     pub fn header(self, name: &str, value: &str) -> Forged {
         let mut forged = self.without(name);
@@ -91,7 +91,7 @@ impl Forged {
         headers
     }
 
-    /// With another body.
+    /// Replaces the body.
     #[must_use]
     pub fn body(mut self, body: impl Into<Vec<u8>>) -> Forged {
         self.body = body.into();
@@ -106,7 +106,7 @@ pub fn bucket(key: &str) -> u32 {
 }
 
 impl Shop {
-    /// Stores a message in the stream, as one who may do everything; its place there.
+    /// Stores a message in the stream as the admin user, and returns its stream sequence.
     ///
     /// # Errors
     /// When the server does not store it.
@@ -122,8 +122,8 @@ impl Shop {
         Ok(stored.sequence)
     }
 
-    /// Stores a message so many times, as fast as the server takes it, and under no message id by which the server would know
-    /// it again.
+    /// Stores `copies` copies of a message as fast as the server accepts them. They have no message id, so they are not
+    /// deduplicated.
     ///
     /// # Errors
     /// When the server does not store one of them.
@@ -137,7 +137,7 @@ impl Shop {
         stream::iter(0..copies).map(copy).buffer_unordered(COPIES_AT_ONCE).try_collect::<()>().await
     }
 
-    /// Stores a message that no service has committed, and expects these dead letters of it: service, subscriber, reason.
+    /// Stores a message that no service committed, and records the dead letters that it must cause: service, subscriber, reason.
     ///
     /// # Errors
     /// When the server does not store it.

@@ -1,4 +1,4 @@
-//! Many orders of every kind, each with the end that it must come to.
+//! Generates orders of every kind, each with its expected outcome.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,10 +14,10 @@ const CURRENCY: &str = "EUR";
 const PRICE: i64 = 1_999;
 /// Enough for every test.
 const PLENTY: i64 = 900_000_000;
-/// Customers that share the load: fewer than orders at once, so that accounts are contended.
+/// The number of customers that share the load. Fewer than the concurrent orders, so that accounts are contended.
 const CUSTOMERS: usize = 6;
 
-/// The four ways of an order through the shop.
+/// The four paths that an order can take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flow {
     /// Paid and reserved.
@@ -35,16 +35,16 @@ impl Flow {
     pub const ALL: [Flow; 4] = [Flow::Confirmed, Flow::Declined, Flow::OutOfStock, Flow::Cancelled];
 }
 
-/// An order and how it must end.
+/// A placed order and its expected outcome.
 #[derive(Debug, Clone, Copy)]
 pub struct Placed {
     /// The order.
     pub order_id: Uuid,
-    /// Its end.
+    /// The expected outcome.
     pub end: End,
 }
 
-/// Customers and shelves for orders of every kind.
+/// The accounts and stock needed for orders of every kind.
 #[derive(Debug, Clone)]
 pub struct Workload {
     rich: Vec<Uuid>,
@@ -54,7 +54,7 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Opens accounts and fills shelves.
+    /// Opens the accounts and creates the stock.
     ///
     /// # Errors
     /// When a service refuses.
@@ -67,7 +67,7 @@ impl Workload {
         Ok(Workload { rich, poor, plenty: shop.stocked(PLENTY).await?, empty: shop.stocked(0).await? })
     }
 
-    /// Sends one order on its way.
+    /// Places one order.
     ///
     /// # Errors
     /// When the service refuses.
@@ -82,7 +82,7 @@ impl Workload {
         if flow != Flow::Cancelled {
             return Ok(Placed { order_id, end });
         }
-        // The cancellation races with the confirmation, and the answer says who has won.
+        // The cancellation races with the confirmation; the response shows which one won.
         let answer = shop.cancel(order_id).await?;
         match answer.status {
             200 => Ok(Placed { order_id, end: End::Cancelled("customer") }),
@@ -91,7 +91,7 @@ impl Workload {
         }
     }
 
-    /// Pays a little into one of the accounts.
+    /// Makes a small deposit into one of the accounts.
     ///
     /// # Errors
     /// When the service refuses.
@@ -99,7 +99,7 @@ impl Workload {
         shop.pay_in(self.rich[0], 1).await
     }
 
-    /// Adds a piece to the full shelf.
+    /// Adds one unit to the well-stocked SKU.
     ///
     /// # Errors
     /// When the service refuses.
@@ -107,7 +107,7 @@ impl Workload {
         shop.restock(&self.plenty, 1).await
     }
 
-    /// Sends one order of each flow on its way, all at once.
+    /// Places one order of each flow, concurrently.
     ///
     /// # Errors
     /// When the service refuses.
@@ -115,7 +115,7 @@ impl Workload {
         self.place_many(shop, Flow::ALL.len(), Flow::ALL.len()).await
     }
 
-    /// Sends `count` orders on their way, the flows in turn, `at_once` of them at the same time.
+    /// Places `count` orders, `at_once` of them concurrently, cycling through the flows.
     ///
     /// # Errors
     /// When the service refuses.
@@ -125,18 +125,17 @@ impl Workload {
     }
 }
 
-/// Orders that are placed under load at least.
+/// The minimum number of orders placed under load.
 const UNDER_LOAD_MIN: usize = 200;
-/// Orders that are placed between two looks at whether the faults are over.
+/// The number of orders placed between two checks of whether the faults are over.
 const WAVE: usize = 20;
-/// A load that leaves room for recovery on two cores shared with another test.
+/// The interval between waves. Leaves room for recovery on two cores that are shared with another test.
 const WAVE_EVERY: Duration = Duration::from_millis(400);
-/// Clients at the same time.
+/// The number of concurrent clients.
 const CLIENTS: usize = 6;
 
 impl Shop {
-    /// Places orders of every kind for as long as `faults` go on, and 200 at least; then waits until they have all ended as
-    /// they must.
+    /// Places orders of every kind while `faults` runs, and at least 200. Then waits until each has its expected outcome.
     ///
     /// # Errors
     /// When a service refuses, a fault fails, or an order ends otherwise.
@@ -161,7 +160,7 @@ impl Shop {
         self.end(&placed).await
     }
 
-    /// Waits until these orders have ended, and holds them to how they must.
+    /// Waits until these orders have ended, and checks their outcomes.
     ///
     /// # Errors
     /// When one ends otherwise, or not in time.

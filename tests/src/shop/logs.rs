@@ -8,8 +8,8 @@ use tempfile::TempDir;
 
 use super::Bed;
 
-/// The directory with one file per replica. It vanishes with the shop, and with the process of the tests at the latest; a
-/// shop that was not found in order leaves a copy.
+/// A temporary directory with one log file per replica. It is removed with the shop, or at the latest when the test process
+/// exits. A shop that did not pass its checks leaves a copy.
 #[derive(Debug)]
 pub(super) struct Logs {
     name: String,
@@ -32,12 +32,12 @@ impl Logs {
         self.directory.path().join(format!("{process}.log"))
     }
 
-    /// Leaves no copy.
+    /// Prevents the logs from being copied on drop.
     pub(super) fn forget_on_drop(&self) {
         self.forget.store(true, Ordering::Relaxed);
     }
 
-    /// Copies the logs to where they outlive the tests.
+    /// Copies the logs to a directory that outlives the tests.
     fn keep(&self) -> std::io::Result<PathBuf> {
         let kept = tempfile::Builder::new().prefix(&format!("{}-", self.name)).tempdir_in(self.bed.directory)?.keep();
         self.copy_to(&kept)?;

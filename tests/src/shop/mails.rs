@@ -1,4 +1,4 @@
-//! The service that writes to customers, and the mail server behind it.
+//! Runs the notifications service and its mail server.
 
 use std::time::Duration;
 
@@ -12,16 +12,16 @@ use super::replica::Environment;
 use super::{Replica, Shop};
 use crate::checker::{CUSTOMER_DOMAIN, Mail, SHOP_DOMAIN};
 
-/// The name of the service: its first argument, its durable, its NATS user.
+/// The name of the service, which is also its first argument, its durable consumer and its NATS user.
 pub(super) const SERVICE: &str = "notifications";
 
-/// How long a step of the conversation with the mail server may take. Nine such steps and the answer to a mail are how long a
-/// delivery waits for a process that was killed in the middle of it.
+/// The timeout of one SMTP step. After a process is killed while sending, the delivery waits for nine such steps plus the
+/// timeout for the reply to the mail.
 const STEP_SECONDS: &str = "1";
-/// How long the mail server may take to answer to a mail: with less, a slow machine sends one twice.
+/// How long the mail server may take to acknowledge a mail. With less, a slow machine sends a mail twice.
 const ANSWER: Duration = Duration::from_secs(9);
 
-/// The processes that write, and the mail server that takes what they write.
+/// The processes of the notifications service, and their mail server.
 #[derive(Debug)]
 pub struct Mails {
     // Dropped in this order.
@@ -46,7 +46,7 @@ impl Mails {
         &self.smtp
     }
 
-    /// Everything that the mail server has taken so far, in order.
+    /// Every mail that the mail server has accepted so far, in order.
     ///
     /// # Errors
     /// When it cannot be read.
@@ -60,17 +60,17 @@ impl Mails {
         Ok(self.smtp.mails()?.into_iter().map(read).collect())
     }
 
-    /// Has the mail server refuse every recipient with these words; takes them again with `None`.
+    /// Makes the mail server refuse every recipient with this reply. `None` makes it accept them again.
     ///
     /// # Errors
-    /// When it cannot be told.
+    /// When the mail server cannot be reconfigured.
     pub fn refuse(&self, words: Option<&str>) -> Result<()> {
         Ok(self.smtp.answer_recipients(words)?)
     }
 }
 
 impl Shop {
-    /// The dead letters of the service that writes mails, as far as they wait.
+    /// The notifications service's dead letters that are parked or dead.
     ///
     /// # Errors
     /// When they cannot be read.
@@ -86,7 +86,7 @@ impl Shop {
     }
 }
 
-/// What the service is told about mails.
+/// The mail settings of the service, as environment variables.
 pub(super) fn environment(smtp: &Smtp) -> Environment {
     let variables = [
         ("NOTIFICATIONS_SMTP_URL", smtp.url()),

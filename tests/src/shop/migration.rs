@@ -1,4 +1,4 @@
-//! What comes before the processes of a release: its migrations.
+//! Runs a release's migrations before its processes start.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use testkit::{ChildProcess, Program};
 /// How long migrations may take.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Brings the tables up to date as a release wants them. It is told of the database, and of nothing else.
+/// Runs the release's `migrate` subcommand, with only the database variables in its environment.
 pub(super) async fn run(program: &Path, release: &str, environment: &[(String, String)], log: &Path) -> Result<()> {
     let migrate = Program::new(format!("{release}-migrate"), program).args([release, "migrate"]).clear_env();
     let database = environment.iter().filter(|(name, _)| name == "MESH_DATABASE_URL" || name.starts_with("PGSSL"));

@@ -1,4 +1,4 @@
-//! The shop as a whole: its servers, its service processes, and a client that remembers what it was told.
+//! A running shop: its servers, its service processes, and a client that records every acknowledged request.
 //!
 //! ```no_run
 //! # async fn example(bed: acceptance::shop::Bed) -> anyhow::Result<()> {
@@ -9,7 +9,7 @@
 //! let mug = shop.stocked(5).await?;
 //! let order = shop.place(customer, "EUR", &[(&mug, 1, 1_999)]).await?;
 //! shop.ends(order, End::Confirmed).await?;
-//! shop.finish().await // waits until nothing moves any more, and checks every promise
+//! shop.finish().await // waits until the shop is idle, and checks every guarantee
 //! # }
 //! ```
 
@@ -57,12 +57,12 @@ pub use trade::{End, Line, order_request};
 use crate::checker::{self, Evidence, Expected, Record, Report, Sources, Stored};
 use logs::Logs;
 
-/// What only the test binary knows: where Cargo has put things.
+/// Paths that Cargo provides only to the test binary.
 #[derive(Debug, Clone, Copy)]
 pub struct Bed {
     /// The program `shop-under-test`.
     pub program: &'static str,
-    /// A directory for what failed tests leave behind.
+    /// The directory for the logs of failed tests.
     pub directory: &'static str,
 }
 
@@ -98,39 +98,39 @@ impl fmt::Display for Service {
     }
 }
 
-/// A running shop. Dropping it ends everything.
+/// A running shop. Dropping it stops all its processes.
 #[derive(Debug)]
 pub struct Shop {
-    // Fields are dropped in this order: processes first, then what they run on.
+    // Fields are dropped in this order: the services first, then their servers.
     replicas: BTreeMap<Service, Vec<Replica>>,
     mails: Option<Mails>,
     servers: Servers,
     http: reqwest::Client,
     record: Mutex<Record>,
     expected: Mutex<Expected>,
-    /// How many replies had which status.
+    /// The number of responses with each status.
     answers: Mutex<BTreeMap<u16, usize>>,
-    /// The services whose answers to changes are lost on their way.
-    unheard: Mutex<Vec<Service>>,
+    /// The services whose responses to mutating requests are dropped, as if lost in transit.
+    drop_replies_from: Mutex<Vec<Service>>,
     names: AtomicU64,
-    /// Requests to each service. Counted together, those that come in a fixed rhythm would all meet one replica.
+    /// A round-robin counter per service. With one shared counter, requests in a fixed pattern would all reach the same replica.
     turns: [AtomicUsize; Service::ALL.len()],
     logs: Logs,
 }
 
 impl Shop {
-    /// A shop to be started; `name` names the directory of its logs.
+    /// Returns a builder. `name` names the directory of the shop's logs.
     #[must_use]
     pub fn builder(bed: Bed, name: impl Into<String>) -> ShopBuilder {
         ShopBuilder::new(bed, name)
     }
 
-    /// The servers under the services.
+    /// The shop's PostgreSQL and NATS servers.
     pub fn servers(&self) -> &Servers {
         &self.servers
     }
 
-    /// The nats-server; of several, one that runs.
+    /// The nats-server, or a running node of the cluster.
     pub fn nats(&self) -> &Nats {
         self.servers.broker().entry()
     }
@@ -152,10 +152,10 @@ impl Shop {
         self.replicas.values().flatten().chain(mailing)
     }
 
-    /// What customers are written, when the shop was built to write.
+    /// The notifications service and its mail server.
     ///
     /// # Errors
-    /// When it was not.
+    /// When the shop was built without them.
     pub fn mails(&self) -> Result<&Mails> {
         self.mails.as_ref().ok_or_else(|| anyhow!("the shop of this test was built without mails"))
     }
@@ -163,7 +163,7 @@ impl Shop {
     /// Waits until every replica of every service is ready.
     ///
     /// # Errors
-    /// When one is not in time.
+    /// When a replica is not ready in time.
     pub async fn ready(&self) -> Result<()> {
         for replica in self.all_replicas() {
             replica.ready().await?;
@@ -171,7 +171,7 @@ impl Shop {
         Ok(())
     }
 
-    /// The numbers of all processes: the same as before when nobody had to restart one.
+    /// The ids of all service processes. They are unchanged if no process was restarted.
     ///
     /// # Errors
     /// When one does not run.
@@ -183,12 +183,12 @@ impl Shop {
         Ok(pids)
     }
 
-    /// What clients were told so far.
+    /// The requests that were acknowledged to clients so far.
     pub fn record(&self) -> MutexGuard<'_, Record> {
         self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What the run does to the stream on purpose.
+    /// The expected effects of the faults injected so far.
     pub fn expected(&self) -> MutexGuard<'_, Expected> {
         self.expected.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -198,12 +198,12 @@ impl Shop {
         self.answers.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// A number that this shop has not given out yet: names of customers, SKUs and keys are made of it.
+    /// Returns a number that is unique within this shop, for customer ids, SKUs and idempotency keys.
     pub fn next_number(&self) -> u64 {
         self.names.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Waits until nothing moves any more, and collects what is there.
+    /// Waits until the shop is idle, and collects the evidence.
     ///
     /// # Errors
     /// When it does not become quiet in time, or something cannot be read.
@@ -213,7 +213,7 @@ impl Shop {
         self.evidence_now().await
     }
 
-    /// Collects what is there, whatever still moves.
+    /// Collects the evidence without waiting for the shop to be idle.
     ///
     /// # Errors
     /// When something cannot be read.
@@ -224,7 +224,7 @@ impl Shop {
         Ok(evidence)
     }
 
-    /// What the stream holds now, in its order.
+    /// The stream's current messages, in order.
     ///
     /// # Errors
     /// When it cannot be read.
@@ -232,18 +232,18 @@ impl Shop {
         checker::stream(&self.nats().admin().await?).await
     }
 
-    /// Waits until nothing moves any more and checks every promise. The end of every test.
+    /// Waits until the shop is idle, and checks every guarantee. Every test ends with this.
     ///
     /// # Errors
-    /// When a promise is broken, with all that is wrong.
+    /// When a guarantee is violated. The error lists the violations.
     pub async fn check(&self) -> Result<Report> {
         let evidence = self.evidence().await?;
         let (record, expected) = (self.record().clone(), self.expected().clone());
         let report = checker::check(&evidence, &record, &expected);
-        if report.is_clean() { Ok(report) } else { bail!("promises are broken:\n{report}") }
+        if report.is_clean() { Ok(report) } else { bail!("guarantees are violated:\n{report}") }
     }
 
-    /// [`check`](Shop::check), and forgets the logs when all is well.
+    /// Runs [`check`](Shop::check), and discards the logs if it passes.
     ///
     /// # Errors
     /// Those of [`check`](Shop::check).
@@ -265,7 +265,7 @@ impl Shop {
         Ok(())
     }
 
-    /// Leaves no copy of the logs.
+    /// Discards the logs when the shop is dropped.
     pub fn forget_logs(&self) {
         self.logs.forget_on_drop();
     }

@@ -1,4 +1,4 @@
-//! What the services tell outsiders: operational events, as the stream `OPS` keeps them.
+//! Reads the services' operational events from the stream `OPS`.
 
 use anyhow::Result;
 use async_nats::jetstream;
@@ -9,21 +9,21 @@ use super::Shop;
 const STREAM: &str = "OPS";
 
 impl Shop {
-    /// The events of this name that were told so far.
+    /// The operational events with this name that were published so far.
     ///
     /// # Errors
     /// When they cannot be read.
-    pub async fn told(&self, name: &str) -> Result<Vec<Value>> {
-        let mut kept = jetstream::new(self.nats().admin().await?).get_stream(STREAM).await?;
-        let last = kept.info().await?.state.last_sequence;
-        let mut told = Vec::new();
+    pub async fn ops_events(&self, name: &str) -> Result<Vec<Value>> {
+        let mut stream = jetstream::new(self.nats().admin().await?).get_stream(STREAM).await?;
+        let last = stream.info().await?.state.last_sequence;
+        let mut found = Vec::new();
         for sequence in 1..=last {
-            let message = kept.get_raw_message(sequence).await?;
+            let message = stream.get_raw_message(sequence).await?;
             let event: Value = serde_json::from_slice(&message.payload)?;
             if event["event"] == name {
-                told.push(event);
+                found.push(event);
             }
         }
-        Ok(told)
+        Ok(found)
     }
 }

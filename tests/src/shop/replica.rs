@@ -1,4 +1,4 @@
-//! One process of a service under a supervisor that starts it again whenever it ends.
+//! A replica of a service: one process, with a supervisor that restarts it whenever it exits.
 
 mod supervisor;
 
@@ -20,34 +20,34 @@ use supervisor::{State, Supervisor};
 
 /// How long a process may take until it is ready, with another test on the same two cores.
 const READY_LIMIT: Duration = Duration::from_secs(60);
-/// How long a process may take to end after SIGTERM: its drain time, and room.
+/// How long a process may take to exit after SIGTERM: its drain time plus a margin.
 const END_LIMIT: Duration = Duration::from_secs(40);
 
-/// Variables of one process, beside those of its servers.
+/// Environment variables of one process, as names and values.
 pub(super) type Environment = Vec<(String, String)>;
 
 /// How one process of a replica ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ended {
-    /// Its number.
+    /// The process id.
     pub pid: u32,
-    /// How.
+    /// The exit status.
     pub status: ExitStatus,
-    /// Whether the test ended it, or asked it to end.
+    /// Whether the test killed it or asked it to stop.
     pub asked: bool,
     /// The fail-point that it was armed to fail at.
     pub armed_at: Option<String>,
 }
 
 impl Ended {
-    /// Whether this fail-point killed it: it was armed there and died by SIGKILL, and the test has sent none.
+    /// Whether this fail-point killed the process: it was armed there and died of a SIGKILL that the test did not send.
     #[must_use]
     pub fn by_failpoint(&self, point: &str) -> bool {
         self.armed_at.as_deref() == Some(point) && !self.asked && self.status.signal() == Some(9)
     }
 }
 
-/// One replica of a service. As under any supervisor, another process takes the place of one that ends.
+/// One replica of a service. Its supervisor starts a new process whenever the current one exits.
 #[derive(Debug)]
 pub struct Replica {
     supervisor: Arc<Supervisor>,
@@ -76,7 +76,7 @@ impl Replica {
         Replica { supervisor, task }
     }
 
-    /// `orders-0` for instance.
+    /// The replica's name, such as `orders-0`.
     pub fn name(&self) -> &str {
         &self.supervisor.name
     }
@@ -90,7 +90,7 @@ impl Replica {
             .await?)
     }
 
-    /// Where the running process listens.
+    /// The address on which the running process listens.
     ///
     /// # Errors
     /// When it does not in time.
@@ -99,10 +99,10 @@ impl Replica {
         Ok(wait::until(&awaited, READY_LIMIT, || async { self.supervisor.address() }).await?)
     }
 
-    /// Waits until the process says that it may receive traffic.
+    /// Waits until `/readyz` succeeds.
     ///
     /// # Errors
-    /// When it does not in time, with what it said last.
+    /// When it does not in time. The error includes the last response and the end of the log.
     pub async fn ready(&self) -> Result<()> {
         let client = reqwest::Client::new();
         let poll = || async {
@@ -127,7 +127,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Asks the process to finish and waits for its end; the supervisor starts another.
+    /// Sends SIGTERM and waits for the process to exit; the supervisor starts another.
     ///
     /// # Errors
     /// When it does not end within its drain time.
@@ -141,14 +141,13 @@ impl Replica {
         Ok(process.wait_exit(END_LIMIT).await?)
     }
 
-    /// Gives these additional variables to the process that is started next, and the next set each to the ones after it.
-    /// A process without a set of its own is a plain one.
+    /// Queues one additional environment variable for each of the next processes, in order. Later processes start without any.
     pub fn arm(&self, sets: impl IntoIterator<Item = (&'static str, String)>) {
         let sets = sets.into_iter().map(|(name, value)| vec![(name.to_owned(), value)]);
         self.supervisor.state().next = sets.collect();
     }
 
-    /// [`arm`](Replica::arm)s, and replaces the process by the first that is armed.
+    /// Calls [`arm`](Replica::arm), and replaces the running process with the first armed one.
     ///
     /// # Errors
     /// Those of [`term`](Replica::term) and [`ready`](Replica::ready).
@@ -157,14 +156,15 @@ impl Replica {
     }
 
     async fn replace_after(&self, prepare: impl FnOnce()) -> Result<()> {
-        // First: in place of one that has just died, the prepared one would be started, and then be the one to go.
+        // Wait for a process first. If one has just died, its successor would take the prepared variables and then be stopped.
         let process = self.process().await?;
         prepare();
         self.end(&process).await?;
         self.ready().await
     }
 
-    /// Replaces the process by one with an additional variable. What is [armed](Replica::arm) for later ones stays theirs.
+    /// Replaces the process with one that has an additional variable. Variables [queued](Replica::arm) for later processes stay
+    /// queued.
     ///
     /// # Errors
     /// Those of [`term`](Replica::term) and [`ready`](Replica::ready).
@@ -172,8 +172,8 @@ impl Replica {
         self.replace_after(|| self.supervisor.state().next.push_front(vec![(name.to_owned(), value.to_owned())])).await
     }
 
-    /// Replaces the process by one of another release of the service, as a rollout does: by its first argument, after its
-    /// migrations.
+    /// Runs the migrations of another release and replaces the process with that release, as a rollout does. `release` is the
+    /// program's first argument.
     ///
     /// # Errors
     /// Those of [`term`](Replica::term) and [`ready`](Replica::ready), and when a migration fails.
@@ -186,8 +186,8 @@ impl Replica {
         self.ready().await
     }
 
-    /// Lets the process get no more memory, so that it dies when it needs some; or as much as before. The supervisor starts another
-    /// in place of one that has died.
+    /// Denies the process any more memory, so that it dies when it needs some, or removes that limit. The supervisor replaces a
+    /// process that has died.
     ///
     /// # Errors
     /// When there is no process in time, or it cannot be limited.
@@ -197,7 +197,7 @@ impl Replica {
         Ok(process.limit_memory(limited)?)
     }
 
-    /// Lets no new process take the place of the one that is asked to finish.
+    /// Stops the process with SIGTERM and starts no other.
     ///
     /// # Errors
     /// Those of [`term`](Replica::term).
@@ -217,7 +217,7 @@ impl Replica {
         self.supervisor.wanted.send_replace(true);
     }
 
-    /// Stops the process with SIGSTOP. Clients are sent elsewhere, if there is an elsewhere.
+    /// Pauses the process with SIGSTOP. Clients use another replica, if there is one.
     ///
     /// # Errors
     /// When there is none in time.
@@ -227,7 +227,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Waits until the process stands still that was [armed](Replica::arm) to stop itself.
+    /// Waits until a process that was [armed](Replica::arm) to pause itself has done so.
     ///
     /// # Errors
     /// When it has not done so in time.
@@ -237,7 +237,7 @@ impl Replica {
         Ok(wait::until(&format!("{} to stop itself", self.name()), READY_LIMIT, stopped).await?)
     }
 
-    /// Lets the process go on.
+    /// Resumes the process with SIGCONT.
     ///
     /// # Errors
     /// When there is none in time.
@@ -251,10 +251,10 @@ impl Replica {
         self.supervisor.state().frozen
     }
 
-    /// Puts the clock of the process wrong by so many seconds, and of those after it: ahead, or behind when it is negative.
+    /// Sets the clock offset of this process and its successors. A negative offset puts the clock behind.
     ///
     /// # Errors
-    /// When the process cannot be told.
+    /// When the offset cannot be written.
     pub fn put_clock(&self, seconds_ahead: i64) -> Result<()> {
         match &self.supervisor.machine_clock {
             Some(clock) => Ok(clock.put(seconds_ahead)?),

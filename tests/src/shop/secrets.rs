@@ -1,4 +1,4 @@
-//! Who a service is, as files: laid out and replaced as Kubernetes does it with the volume of a Secret.
+//! A service's credentials as files, laid out and replaced as in a Kubernetes Secret volume.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -11,7 +11,7 @@ use testkit::{Signed, TlsFiles};
 
 use super::replica::Environment;
 
-/// The link to the files of today; every key is a link through it, so that all of them change at once.
+/// The symlink to the current version of the files. Every key links through it, so that all keys change atomically.
 const CURRENT: &str = "..data";
 
 /// A mounted Secret.
@@ -24,11 +24,11 @@ pub struct Secret {
 /// The Secrets of one service, under the keys that the charts mount.
 #[derive(Debug)]
 pub struct Secrets {
-    /// `nats.creds`: a seed.
+    /// `nats.creds`: an NKey seed.
     pub nats: Secret,
-    /// `tls.crt` and `tls.key`, shown to NATS.
+    /// `tls.crt` and `tls.key`: the client certificate for NATS.
     pub nats_client: Secret,
-    /// `tls.crt` and `tls.key`, shown to the database.
+    /// `tls.crt` and `tls.key`: the client certificate for the database.
     pub database_client: Secret,
     nats_authority: Secret,
     database_authority: Secret,
@@ -44,12 +44,12 @@ impl Secret {
         Ok(secret)
     }
 
-    /// The path of a key, which stays the same.
+    /// The path of a key. It does not change when the files are replaced.
     pub fn file(&self, key: &str) -> PathBuf {
         self.directory.path().join(key)
     }
 
-    /// Puts other files in place of all that there are.
+    /// Replaces all files atomically.
     ///
     /// # Errors
     /// When they cannot be written.
@@ -65,7 +65,7 @@ impl Secret {
         Ok(fs::rename(next, self.file(CURRENT))?)
     }
 
-    /// Puts another certificate in place of the one that there is.
+    /// Replaces the certificate and its key.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -100,7 +100,7 @@ impl Secrets {
         })
     }
 
-    /// The variables that the charts set beside the addresses.
+    /// The environment variables for these files, as the Helm charts set them.
     pub(super) fn environment(&self) -> Environment {
         let files = [
             ("MESH_NATS_CREDS", self.nats.file("nats.creds")),

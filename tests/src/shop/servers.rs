@@ -1,4 +1,4 @@
-//! PostgreSQL and NATS under a shop, and the links to them.
+//! Starts a shop's PostgreSQL and NATS servers, and the proxies in front of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -25,28 +25,28 @@ pub(super) struct Layout {
     pub(super) clustered: bool,
     /// Proxies between each service and its servers.
     pub(super) linked: bool,
-    /// TLS with certificates on both sides, everywhere.
+    /// Mutual TLS on every connection.
     pub(super) secured: bool,
-    /// PostgreSQL that waits for its disk.
+    /// PostgreSQL flushes to disk at every commit.
     pub(super) durable: bool,
-    /// What the servers hold at their start.
+    /// An archive from which the servers are restored at start.
     pub(super) archive: Option<PathBuf>,
     pub(super) nats: NatsOptions,
     pub(super) postgres: PostgresOptions,
 }
 
-/// What is changed in the declarations of `nats/` before they are applied.
+/// Changes to the declarations in `nats/`, made before they are applied.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Declarations {
-    /// Instead of the declared `ack_wait` of every durable.
+    /// Overrides the `ack_wait` of every durable consumer.
     pub(super) ack_wait: Option<Duration>,
-    /// More subjects that every durable hears.
-    pub(super) also_hear: Vec<&'static str>,
-    /// Declares what the service that writes mails needs as well.
+    /// Additional filter subjects for every durable consumer.
+    pub(super) extra_subjects: Vec<&'static str>,
+    /// Also declares the consumer and buckets of the notifications service.
     pub(super) mailing: bool,
     /// No stream or bucket has a `max_age`.
     pub(super) without_max_age: bool,
-    /// Instead of `nats/`.
+    /// The folder to read instead of `nats/`.
     pub(super) folder: Option<PathBuf>,
 }
 
@@ -76,7 +76,8 @@ pub struct Links {
 }
 
 impl Servers {
-    /// Starts one PostgreSQL for all services or one for each, and NATS; makes databases, roles, stream and durables.
+    /// Starts NATS, and one PostgreSQL for all services or one for each. Creates the databases, roles, stream and durable
+    /// consumers.
     pub(super) async fn start(layout: &Layout, declarations: &Declarations) -> Result<Servers> {
         let declared = testkit::scratch::dir("nats-declarations")?;
         declare(declared.path(), declarations)?;
@@ -102,7 +103,7 @@ impl Servers {
         Ok(servers)
     }
 
-    /// What carries the facts, with one user for each service as `nats/users.json` declares them.
+    /// The broker, with one user for each service as `nats/users.json` declares them.
     #[must_use]
     pub fn broker(&self) -> &Broker {
         &self.broker
@@ -114,10 +115,10 @@ impl Servers {
         self.declared.path()
     }
 
-    /// What a service is mounted, when the shop was built with TLS.
+    /// The Secrets that are mounted for a service.
     ///
     /// # Errors
-    /// When it was not.
+    /// When the shop was built without TLS.
     pub fn secrets(&self, service: Service) -> Result<&Secrets> {
         self.secrets.get(&service).ok_or_else(|| anyhow!("the shop of this test was built without TLS"))
     }
@@ -130,21 +131,21 @@ impl Servers {
         self.postgres.get(&service).map(|postgres| &**postgres).ok_or_else(|| anyhow!("{service} has no database"))
     }
 
-    /// The links of a service, when the shop was built with them.
+    /// The proxies between a service and its servers.
     ///
     /// # Errors
-    /// When it was not.
+    /// When the shop was built without them.
     pub fn links(&self, service: Service) -> Result<&Links> {
         self.links.get(&service).ok_or_else(|| anyhow!("the shop of this test was built without links"))
     }
 
-    /// The database of a service for a role that may do everything.
+    /// The superuser URL of a service's database.
     #[must_use]
     pub fn superuser_url(&self, service: Service) -> String {
         self.postgres.get(&service).map(|postgres| postgres.url(service.name())).unwrap_or_default()
     }
 
-    /// Asks the database of a service for one value.
+    /// Runs a query that returns one integer in a service's database.
     ///
     /// # Errors
     /// When it does not answer.
@@ -155,10 +156,10 @@ impl Servers {
         Ok(count)
     }
 
-    /// Waits until a statement [counts](Self::count) nothing; `what` names what it counts.
+    /// Waits until a query [counts](Self::count) zero. `what` names the counted things for the error.
     ///
     /// # Errors
-    /// When there is still something after `limit`, or no answer.
+    /// When the count is not zero after `limit`, or the query keeps failing.
     pub async fn until_none(&self, service: Service, what: &str, sql: &'static str, limit: Duration) -> Result<()> {
         let awaited = format!("no more {what} at {service}");
         let none = wait::until(&awaited, limit, || async {
@@ -168,10 +169,10 @@ impl Servers {
         Ok(none.await?)
     }
 
-    /// Gives a service `count` replies that are `days` old, to the operation `of-the-past`.
+    /// Inserts `count` idempotency records that are `days` old, under the operation `of-the-past`.
     ///
     /// # Errors
-    /// When its database does not take them.
+    /// When the insert fails.
     pub async fn add_old_replies(&self, service: Service, count: i64, days: u32) -> Result<()> {
         let old = format!(
             "insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body, created_at)
@@ -181,7 +182,7 @@ impl Servers {
         self.execute(service, old).await
     }
 
-    /// The relays that hold leases of a service now: owner, label, and how many bucket groups.
+    /// The relays of a service that currently hold leases: owner, label, and number of bucket groups.
     ///
     /// # Errors
     /// When its database does not answer.
@@ -198,7 +199,7 @@ impl Servers {
         Ok(held)
     }
 
-    /// Changes the database of a service behind its back.
+    /// Runs SQL in a service's database as the superuser.
     ///
     /// # Errors
     /// When it does not answer.
@@ -208,7 +209,7 @@ impl Servers {
         Ok(database.close().await?)
     }
 
-    /// How long the database of a service takes to commit a change: to its log, and to no table.
+    /// Measures how long a commit takes in a service's database. The commit writes to the WAL but to no table.
     ///
     /// # Errors
     /// When it does not answer.
@@ -222,7 +223,7 @@ impl Servers {
         Ok(took)
     }
 
-    /// The facts that a service has committed and not sent.
+    /// The ids of the events that a service has committed and not yet published.
     ///
     /// # Errors
     /// When its database does not answer.
@@ -230,7 +231,7 @@ impl Servers {
         self.ids(service, "select event_id from mesh.outbox").await
     }
 
-    /// The facts that a subscriber of a service has settled.
+    /// The ids of the events that a subscriber of a service has settled.
     ///
     /// # Errors
     /// When its database does not answer.
@@ -245,7 +246,7 @@ impl Servers {
         Ok(ids.into_iter().collect())
     }
 
-    /// What a service is told about its servers.
+    /// The environment variables with which a service reaches its servers.
     pub(super) fn environment(&self, service: Service) -> Result<Environment> {
         let name = service.name();
         let mut database_url = self.postgres(service)?.url_for(name, name);
@@ -260,14 +261,15 @@ impl Servers {
             environment.retain(|(name, _)| name != "MESH_NATS_CREDS");
             environment.extend(secrets.environment());
             if service == Service::Payments {
-                // One relay with an address of its own, as behind a pooler: it has to take new certificates too.
+                // One relay gets its own database URL, as it would behind a pooler, to test that it picks up new certificates
+                // too.
                 environment.push(("MESH_RELAY_DATABASE_URL".to_owned(), database_url));
             }
         }
         Ok(environment)
     }
 
-    /// What a service is told about NATS.
+    /// The environment variables with which a service reaches NATS.
     pub(super) fn nats_environment(&self, user: &str, url: String) -> Result<Environment> {
         let creds = self.broker.entry().creds_file(user)?.display().to_string();
         let variables = [("MESH_NATS_URL", url), ("MESH_NATS_CREDS", creds)];
@@ -306,7 +308,7 @@ async fn broker(layout: &Layout, users: Vec<NatsUser>, declared: &Path) -> Resul
     Ok(broker)
 }
 
-/// The users of `nats/users.json`, with what each may do.
+/// Reads the users in `nats/users.json`, with their permissions.
 fn users(file: &Path) -> Result<Vec<NatsUser>> {
     let declared = read(file)?;
     let subjects = |value: &Value| -> Vec<String> {
@@ -330,7 +332,7 @@ fn users(file: &Path) -> Result<Vec<NatsUser>> {
         .collect()
 }
 
-/// Copies the declarations of `nats/`, changed as the test wants them.
+/// Copies the declarations in `nats/`, with the test's changes.
 fn declare(directory: &Path, declarations: &Declarations) -> Result<()> {
     copy_stream(&declarations.source("stream.json"), &directory.join("stream.json"), declarations)?;
     std::fs::copy(declarations.source("users.json"), directory.join("users.json"))?;
@@ -348,9 +350,9 @@ fn declare(directory: &Path, declarations: &Declarations) -> Result<()> {
         if let Some(ack_wait) = declarations.ack_wait {
             consumer["ack_wait"] = json!(u64::try_from(ack_wait.as_nanos())?);
         }
-        let heard = consumer["filter_subjects"].as_array_mut();
-        let heard = heard.ok_or_else(|| anyhow!("the durable of {service} has no filters"))?;
-        heard.extend(declarations.also_hear.iter().map(|subject| json!(subject)));
+        let filters = consumer["filter_subjects"].as_array_mut();
+        let filters = filters.ok_or_else(|| anyhow!("the consumer of {service} has no filters"))?;
+        filters.extend(declarations.extra_subjects.iter().map(|subject| json!(subject)));
         std::fs::write(consumers.join(file), consumer.to_string())?;
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Somebody else at the databases of the shop.
+//! Simulates another client that exhausts a database server's connections.
 
 use std::borrow::Cow;
 
@@ -9,19 +9,21 @@ use sqlx::{ConnectOptions, Connection, PgConnection};
 
 use super::{Servers, Service};
 
-/// What the sessions of somebody else are called.
+/// The `application_name` of that client's sessions.
 const STRANGER: &str = "somebody else";
 /// PostgreSQL's code for "too many clients already".
 const TOO_MANY: &str = "53300";
-/// Far more than any server of a shop takes.
+/// Far more sessions than any server of a shop allows.
 const SESSIONS_MAX: usize = 1_000;
 
-/// Every session that a server had left. Dropping it ends them some time; [`end`](Sessions::end) when it returns.
+/// All the remaining sessions of a server. Dropping this closes them eventually; [`end`](Sessions::end) waits until they are
+/// closed.
 #[derive(Debug)]
 pub struct Sessions(Vec<PgConnection>);
 
 impl Servers {
-    /// Takes every session that the server of a service has, also from the service: it is left none, or what it is faster to take.
+    /// Occupies every session on a service's server, and terminates the service's own. The service keeps only those that it
+    /// reopens first.
     ///
     /// # Errors
     /// When the server does not answer.
@@ -53,10 +55,10 @@ impl Sessions {
         Ok(())
     }
 
-    /// Gives them all back.
+    /// Closes all sessions.
     pub async fn end(self) {
         for session in self.0 {
-            // One that its server has ended is ended.
+            // An error means that the server has already closed the session.
             let _ = session.close().await;
         }
     }

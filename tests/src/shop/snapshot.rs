@@ -1,4 +1,4 @@
-//! The databases and the JetStream store of a shop as one archive, and a new shop on top of such an archive.
+//! Saves a shop's databases and JetStream store as one archive, and restores a new shop from it.
 
 use std::fs;
 use std::path::Path;
@@ -18,7 +18,7 @@ use super::{Servers, Service, Shop, repository};
 pub const OWNER: &str = "shop";
 /// The folder that nats-server makes in its store directory.
 const JETSTREAM: &str = "jetstream";
-/// An order's deadline is an hour after it was placed, which was long ago.
+/// Postpones the deadlines of open orders, which have passed since the archive was recorded.
 const PUT_OFF_DEADLINES: &str = "update flow_state set deadline_at = now() + interval '1 hour' where stage = 'open'";
 
 impl Shop {
@@ -77,7 +77,7 @@ pub fn pack(archive: &Path, folder: &Path) -> Command {
 pub fn dump(postgres: &Postgres, database: &str) -> Result<String> {
     let mut pg_dump = Command::new(postgres.programs().join("pg_dump"));
     let sql = output(pg_dump.args(["--no-owner", "--inserts", &postgres.url(database)]))?;
-    // Without psql's own commands, and without a setting that older servers do not have.
+    // Omit psql's meta-commands, and a setting that older servers do not have.
     let omitted = ["\\restrict ", "\\unrestrict ", "SET transaction_timeout"];
     Ok(sql.split_inclusive('\n').filter(|line| !omitted.iter().any(|start| line.starts_with(start))).collect())
 }

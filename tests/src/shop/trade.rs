@@ -1,4 +1,4 @@
-//! What people do in the shop: open accounts, fill shelves, order, cancel, wait.
+//! The shop's business operations: open accounts, add stock, place and cancel orders, and wait for their outcomes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,7 +13,7 @@ use super::client::{Method, Reply, Request};
 use super::{Service, Shop};
 use crate::checker::Asked;
 
-/// How long an order may take to end: longer than a lost lease and a lost acknowledgement together, several times over.
+/// How long an order may take to end: several times a lease expiry plus an acknowledgement timeout.
 const END_LIMIT: Duration = Duration::from_secs(120);
 
 /// How an order ends.
@@ -34,7 +34,7 @@ impl fmt::Display for End {
     }
 }
 
-/// One line of an order: SKU, pieces, price of one in minor units.
+/// One line of an order: SKU, quantity, and unit price in minor units.
 pub type Line<'a> = (&'a str, i64, i64);
 
 impl Shop {
@@ -54,7 +54,7 @@ impl Shop {
         Ok(customer_id)
     }
 
-    /// A customer without an account.
+    /// Returns a new customer id that has no account.
     #[must_use]
     pub fn stranger(&self) -> Uuid {
         const CUSTOMERS: u128 = 0xc000_0000_0000_7000_8000_0000_0000_0000;
@@ -73,7 +73,7 @@ impl Shop {
         Ok(())
     }
 
-    /// Puts `on_hand` pieces of a new SKU on the shelf.
+    /// Creates a SKU with `on_hand` units in stock.
     ///
     /// # Errors
     /// When the service refuses.
@@ -85,7 +85,7 @@ impl Shop {
         Ok(sku)
     }
 
-    /// Adds pieces of a SKU.
+    /// Adds units to the stock of a SKU.
     ///
     /// # Errors
     /// When the service refuses.
@@ -97,7 +97,7 @@ impl Shop {
         Ok(())
     }
 
-    /// Orders, and repeats the request until it is answered.
+    /// Places an order, and retries until the response is final.
     ///
     /// # Errors
     /// When the service refuses.
@@ -107,15 +107,15 @@ impl Shop {
         self.accepted(&reply)
     }
 
-    /// Notes that a reply has accepted an order.
+    /// Records the order that a response has accepted, and returns its id.
     ///
     /// # Errors
-    /// When it has not.
+    /// When the response does not accept an order.
     pub fn accepted(&self, reply: &Reply) -> Result<Uuid> {
         ensure!(reply.status == 201, "an order was answered {}: {}", reply.status, reply.text);
         let order = &reply.body;
-        let id = |member: &str| -> Result<Uuid> {
-            let text = order[member].as_str().ok_or_else(|| anyhow!("no {member} in {order}"))?;
+        let id = |field: &str| -> Result<Uuid> {
+            let text = order[field].as_str().ok_or_else(|| anyhow!("no {field} in {order}"))?;
             Ok(text.parse()?)
         };
         let order_id = id("order_id")?;
@@ -124,7 +124,7 @@ impl Shop {
         Ok(order_id)
     }
 
-    /// Asks to cancel an order; the answer says whether that came in time.
+    /// Requests the cancellation of an order. The response shows whether it came in time.
     ///
     /// # Errors
     /// When there is no answer.
@@ -133,26 +133,26 @@ impl Shop {
         self.settle(&Request::new(Service::Orders, Method::POST, path).key(self.next_key())).await
     }
 
-    /// The order as the service shows it.
+    /// Fetches an order over HTTP.
     ///
     /// # Errors
-    /// When it is not shown.
+    /// When the request fails.
     pub async fn order(&self, order_id: Uuid) -> Result<Value> {
         let path = format!("/orders/{order_id}");
         self.settle(&Request::new(Service::Orders, Method::GET, path)).await?.success()
     }
 
-    /// The balance of an account in minor units, as the service shows it.
+    /// Fetches the balance of an account over HTTP, in minor units.
     ///
     /// # Errors
-    /// When it is not shown.
+    /// When the request fails.
     pub async fn balance(&self, customer_id: Uuid) -> Result<i64> {
         let path = format!("/accounts/{customer_id}");
         let account = self.settle(&Request::new(Service::Payments, Method::GET, path)).await?.success()?;
         account["balance"].as_i64().ok_or_else(|| anyhow!("no balance in {account}"))
     }
 
-    /// Waits until an order has ended, and holds it to how it should.
+    /// Waits until an order has ended, and checks its outcome.
     ///
     /// # Errors
     /// When it ends otherwise, or not in time.
@@ -175,7 +175,7 @@ impl Shop {
     }
 }
 
-/// The request that places an order, without a key.
+/// Builds the request that places an order, without an idempotency key.
 #[must_use]
 pub fn order_request(customer_id: Uuid, currency: &str, lines: &[Line<'_>]) -> Request {
     let line =
@@ -185,7 +185,7 @@ pub fn order_request(customer_id: Uuid, currency: &str, lines: &[Line<'_>]) -> R
     Request::new(Service::Orders, Method::POST, "/orders").json(&body)
 }
 
-/// What an order costs by its lines.
+/// Sums the prices of an order's lines.
 fn total(order: &Value) -> i64 {
     let price = |line: &Value| Some(line["quantity"].as_i64()? * line["unit_price"].as_i64()?);
     lines(order).iter().filter_map(price).sum()

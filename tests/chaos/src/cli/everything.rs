@@ -1,4 +1,4 @@
-//! All sets, or some, in one run of the suite.
+//! The `everything` subcommand: runs all sets, or a selection, as one suite.
 
 use std::ops::Range;
 
@@ -18,7 +18,7 @@ pub(super) struct Everything {
     /// Only these sets
     #[arg(long, value_enum, value_name = "SET")]
     only: Vec<Set>,
-    /// Only so many schedules of each set; which ones, the first of the seeds decides
+    /// Run only this many schedules of each set, chosen by the first seed
     #[arg(long, value_name = "N")]
     sample: Option<usize>,
     /// Seeds of the random schedules, as A..B
@@ -27,17 +27,17 @@ pub(super) struct Everything {
 }
 
 impl Everything {
-    /// The fail-points that have to be passed.
+    /// The fail-points that the runs must reach.
     pub(super) fn required(&self) -> Required {
         if self.sample.is_none() && self.has(Set::Sweep) { Required::All } else { Required::Nothing }
     }
 
-    /// Whether builds that break a promise have to be caught. They are not there unless somebody asks for them.
+    /// Whether to run the mutation tests. They run only on request.
     pub(super) fn has_teeth(&self) -> bool {
         self.only.contains(&Set::Teeth)
     }
 
-    /// The same, and nothing else.
+    /// Whether to run only the mutation tests.
     pub(super) fn has_only_teeth(&self) -> bool {
         self.has_teeth() && self.only.iter().all(|set| *set == Set::Teeth)
     }
@@ -46,7 +46,7 @@ impl Everything {
         self.only.is_empty() || self.only.contains(&set)
     }
 
-    /// Runs one set after the other, and says how each went.
+    /// Runs the sets in sequence, and prints a summary of each.
     pub(super) async fn run(&self, bench: &Bench, plan: &Plan, profile: Profile) -> Vec<Outcome> {
         let mut outcomes = Vec::new();
         for set in Set::ALL.into_iter().filter(|set| self.has(*set)) {

@@ -1,14 +1,14 @@
-//! A look at the books again and again, while everything goes on.
+//! Checks accounts and stock periodically during a run.
 
 use acceptance::shop::Shop;
 
 use super::run::hold;
 use crate::invariants::{self, Own};
 
-/// How long after one look the next one comes.
+/// The pause between two checks.
 const PAUSE_MILLIS: u64 = 1_000;
 
-/// Looks until something else is over; what came of that, and what the looks have seen.
+/// Checks periodically until `until` completes. Returns its output and the result of the checks.
 pub(super) async fn watched<T>(shop: &Shop, until: impl Future<Output = T>) -> (T, Own) {
     let mut books = invariants::books();
     let looks = async {

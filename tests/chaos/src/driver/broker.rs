@@ -1,4 +1,4 @@
-//! Faults of the broker, and of what it stores.
+//! Injects faults into the broker and its store.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,20 +15,20 @@ use futures_util::future::try_join_all;
 use testkit::{StoreCopy, wait};
 
 use super::run::{Run, hold};
-use crate::dice::Dice;
+use crate::dice::SeededRng;
 use crate::schedule::Service;
 
 pub(super) const STREAM: &str = "EVT";
-/// The lock of whatever is done to a nats-server, or to what it stores.
+/// The name of the lock that every fault of a nats-server or its store holds.
 pub(super) const BROKER: &str = "nats-server";
-/// How long after the last fault the services may take to publish again what the stream has lost, with other shops on the same
-/// two cores. How long they did take is reported.
+/// How long after the last fault the services may take to republish lost events, with other shops on the same two cores. The
+/// actual time is reported.
 const RESTORED_LIMIT: Duration = Duration::from_secs(120);
 /// How long an election may take, with other shops on the same two cores.
 const READABLE_LIMIT: Duration = Duration::from_secs(60);
-/// Facts that a broker forgets at least: a loss of nothing shows nothing.
+/// The fewest events that a rollback must lose, because losing none would prove nothing.
 const LOST_MIN: u64 = 10;
-/// What keeps the choice of repeats of a seed apart from its faults.
+/// Mixed into the seed, so that the choice of duplicates is independent of the choice of faults.
 const REPEATS: u64 = 0x4e9e_0000_0000_0000;
 
 impl Run<'_> {
@@ -56,19 +56,18 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Stores facts again that are stored already, in any order, in turn under message ids that the server does not know and
-    /// under none.
+    /// Stores duplicates of random events, alternately with a new message id and with none.
     pub(super) async fn store_again(&self, copies: u32) -> Result<()> {
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
-        let stored = self.facts().await?;
-        let facts: Vec<&Stored> = stored.iter().collect();
-        let mut dice = Dice::new(self.schedule.seed ^ REPEATS);
+        let stored = self.published_events().await?;
+        let events: Vec<&Stored> = stored.iter().collect();
+        let mut dice = SeededRng::new(self.schedule.seed ^ REPEATS);
         for turn in 0..copies {
-            if facts.is_empty() {
+            if events.is_empty() {
                 break;
             }
-            let again = Forged::again(dice.pick(&facts));
+            let again = Forged::again(dice.pick(&events));
             if turn % 2 == 0 {
                 self.shop.store(&again, &self.shop.next_key()).await?;
             } else {
@@ -78,19 +77,19 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Stores one fact again and again, as fast as the server takes it.
-    pub(super) async fn store_in_masses(&self, copies: usize) -> Result<()> {
+    /// Stores many duplicates of one event, as fast as the server accepts them.
+    pub(super) async fn store_burst(&self, copies: usize) -> Result<()> {
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
-        let stored = self.facts().await?;
-        let facts: Vec<&Stored> = stored.iter().collect();
-        ensure!(!facts.is_empty(), "there is no fact yet that could be stored again");
-        let fact = Dice::new(self.schedule.seed ^ REPEATS).pick(&facts);
-        self.shop.store_copies(&Forged::again(fact), copies).await
+        let stored = self.published_events().await?;
+        let events: Vec<&Stored> = stored.iter().collect();
+        ensure!(!events.is_empty(), "there is no event to duplicate yet");
+        let event = SeededRng::new(self.schedule.seed ^ REPEATS).pick(&events);
+        self.shop.store_copies(&Forged::again(event), copies).await
     }
 
-    /// What services have said so far.
-    async fn facts(&self) -> Result<Vec<Stored>> {
+    /// The events that services have published so far.
+    async fn published_events(&self) -> Result<Vec<Stored>> {
         let mut stored = self.shop.stream().await?;
         let expected = self.shop.expected();
         stored.retain(|stored| !expected.forged.contains(&stored.sequence));
@@ -102,17 +101,17 @@ impl Run<'_> {
         let _held = lock.lock().await;
         let stream = jetstream::new(self.shop.nats().admin().await?).get_stream(STREAM).await?;
         let name = service.of_shop().name();
-        let config = stream.consumer_info(name).await.context("read the durable")?.config;
+        let config = stream.consumer_info(name).await.context("read the durable consumer")?.config;
         stream.delete_consumer(name).await?;
         declare(&stream, config).await
     }
 
-    /// Puts back what the store held a while ago.
+    /// Rolls the store back to a copy from `millis` earlier.
     pub(super) async fn roll_back(&self, millis: u64) -> Result<()> {
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
         let broker = self.shop.servers().broker();
-        // All at once: what a cluster holds is one history only when no node was ahead of the others.
+        // Stop all nodes at once: the copies form one history only if no node was ahead of the others.
         broker.term().await?;
         let copies = try_join_all(broker.nodes().iter().map(StoreCopy::take)).await?;
         broker.restart().await?;
@@ -129,11 +128,11 @@ impl Run<'_> {
         .await
     }
 
-    /// Waits until services store facts again, after a restart that they need a moment to get over.
+    /// Waits until services publish events again, which takes a moment after a broker restart.
     pub(super) async fn something_to_lose(&self) -> Result<()> {
         let stream = jetstream::new(self.shop.nats().admin().await?).get_stream(STREAM).await?;
         let before = stream.cached_info().state.messages;
-        wait::until("services to store facts again", READABLE_LIMIT, || async {
+        wait::until("services to publish events again", READABLE_LIMIT, || async {
             let now = stream.get_info().await.map_err(|error| error.to_string())?.state.messages;
             if now >= before + LOST_MIN { Ok(()) } else { Err(format!("{before} messages became {now}")) }
         })
@@ -147,16 +146,16 @@ impl Run<'_> {
         self.without_broker(async {
             self.remember().await?;
             let jetstream = jetstream::new(self.shop.nats().admin().await?);
-            let (config, durables) = answered("what the stream is", || declared(&jetstream)).await?;
-            answered("the end of the stream", || async {
+            let (config, durables) = retry("the stream's configuration", || declared(&jetstream)).await?;
+            retry("the stream to be deleted", || async {
                 match jetstream.delete_stream(STREAM).await {
-                    // An answer was lost, and the stream with it.
+                    // An earlier attempt deleted the stream, and its response was lost.
                     Err(error) if is_missing(&error) => Ok(()),
                     deleted => Ok(deleted.map(drop)?),
                 }
             })
             .await?;
-            answered("the stream made anew", || async {
+            retry("the stream to be recreated", || async {
                 let stream = jetstream.create_stream(&config).await?;
                 for durable in &durables {
                     declare(&stream, durable.clone()).await?;
@@ -168,17 +167,18 @@ impl Run<'_> {
         .await
     }
 
-    /// Deletes single facts, heard or not, as a person can, and asks for them as a person has to: nothing else shows a gap.
-    pub(super) async fn delete_facts(&self, facts: u32) -> Result<()> {
+    /// Deletes random events, consumed or not, as an operator could. Then requests a reconcile, because nothing else detects
+    /// such a gap.
+    pub(super) async fn delete_events(&self, events: u32) -> Result<()> {
         const ASK: &str = "update mesh.reconcile_state set requested_at = clock_timestamp()";
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
         let (stored, forged) = (self.readable().await?, self.shop.expected().forged.clone());
-        let mut there: Vec<_> = stored.iter().map(|fact| fact.sequence).filter(|at| !forged.contains(at)).collect();
+        let mut there: Vec<_> = stored.iter().map(|event| event.sequence).filter(|at| !forged.contains(at)).collect();
         self.shop.expected().before_loss.extend(stored);
         let stream = jetstream::new(self.shop.nats().admin().await?).get_stream(STREAM).await?;
-        let mut dice = Dice::new(self.schedule.seed ^ REPEATS);
-        for _ in 0..facts {
+        let mut dice = SeededRng::new(self.schedule.seed ^ REPEATS);
+        for _ in 0..events {
             if there.is_empty() {
                 break;
             }
@@ -186,7 +186,8 @@ impl Run<'_> {
             there.retain(|at| *at != one);
             stream.delete_message(one).await.context("delete a message")?;
         }
-        // For two minutes it would take them for repeats of what it had. What it remembers after a start is what it still has.
+        // Restart to clear the deduplication window, which would drop the republished events for two minutes. After a restart
+        // the server remembers only the messages that it still has.
         self.restart_nodes().await?;
         for service in Service::ALL {
             self.shop.servers().execute(service.of_shop(), ASK.to_owned()).await?;
@@ -194,7 +195,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits until everything that the stream has lost is there again.
+    /// Waits until every lost event is back in the stream.
     pub(super) async fn restored(&self) -> Result<()> {
         let lost: BTreeSet<_> = self.shop.expected().before_loss.iter().filter_map(Stored::id).collect();
         if lost.is_empty() {
@@ -204,23 +205,23 @@ impl Run<'_> {
             let now = self.shop.stream().await.map_err(|error| format!("{error:#}"))?;
             let there: BTreeSet<_> = now.iter().filter_map(Stored::id).collect();
             let missing = lost.difference(&there).count();
-            if missing == 0 { Ok(()) } else { Err(format!("{missing} of {} facts are missing", lost.len())) }
+            if missing == 0 { Ok(()) } else { Err(format!("{missing} of {} events are missing", lost.len())) }
         };
-        Ok(wait::until("what the stream has lost", RESTORED_LIMIT, poll).await?)
+        Ok(wait::until("the lost events to be republished", RESTORED_LIMIT, poll).await?)
     }
 
-    /// Notes what the stream holds before it is lost. Nobody may be able to store anything more.
+    /// Records the stream's contents before they are lost. No service may be able to publish at this point.
     pub(super) async fn remember(&self) -> Result<()> {
         let stream = self.readable().await?;
         self.shop.expected().before_loss.extend(stream);
-        // What the service that writes mails remembers is in the same store. A mail that had waited for its recipient is sent again
-        // twice: with what waited, and for its own fact.
+        // The notifications service keeps its state in the same store. A mail that had waited for its recipient is repeated
+        // twice: once with the waiting mails, and once for its own event.
         self.mails_may_repeat();
         self.mails_may_repeat();
         Ok(())
     }
 
-    /// What the stream holds. After the fault before this one, a cluster may not have a leader of the stream yet.
+    /// Reads the stream, with retries: after the previous fault, a cluster may not have a stream leader yet.
     async fn readable(&self) -> Result<Vec<Stored>> {
         let stream = wait::until("the stream to be readable", READABLE_LIMIT, || async {
             self.shop.stream().await.map_err(|error| format!("{error:#}"))
@@ -229,13 +230,13 @@ impl Run<'_> {
     }
 }
 
-/// Asks until the servers answer: those that elect a leader at the moment do not.
-pub(super) async fn answered<T>(what: &str, ask: impl AsyncFn() -> Result<T>) -> Result<T> {
+/// Retries a request until it succeeds, because servers do not respond during a leader election.
+pub(super) async fn retry<T>(what: &str, ask: impl AsyncFn() -> Result<T>) -> Result<T> {
     let asked = wait::until(what, READABLE_LIMIT, || async { ask().await.map_err(|error| format!("{error:#}")) });
     Ok(asked.await?)
 }
 
-/// The stream and its durables as they are declared.
+/// Reads the configuration of the stream and of its durable consumers.
 async fn declared(jetstream: &jetstream::Context) -> Result<(stream::Config, Vec<Config>)> {
     let stream = jetstream.get_stream(STREAM).await?;
     let mut durables = Vec::new();
@@ -250,9 +251,9 @@ fn is_missing(error: &DeleteStreamError) -> bool {
     matches!(error.kind(), DeleteStreamErrorKind::JetStream(error) if error.error_code() == ErrorCode::STREAM_NOT_FOUND)
 }
 
-/// Makes a durable, or changes it to this.
+/// Creates or updates a durable consumer.
 pub(super) async fn declare(stream: &Stream, durable: Config) -> Result<()> {
     let durable = pull::Config::try_from_consumer_config(durable).map_err(|error| anyhow!(error))?;
-    stream.create_consumer(durable).await.context("declare the durable")?;
+    stream.create_consumer(durable).await.context("create the durable consumer")?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Faults of one nats-server among three.
+//! Injects faults into single nodes of a three-node NATS cluster.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -13,19 +13,19 @@ use futures_util::future::try_join_all;
 use testkit::{Nats, NatsCluster, StoreCopy, wait};
 use tokio::time::timeout;
 
-use super::broker::{BROKER, STREAM, answered};
+use super::broker::{BROKER, STREAM, retry};
 use super::run::{Run, hold};
 use crate::schedule::Cut;
 
 /// How long an election may take, with other shops on the same two cores.
 const LEADER_LIMIT: Duration = Duration::from_secs(60);
-/// How long a flapping link lasts, and is gone: long enough for the nodes to find each other, and for an election.
+/// How long a flapping link stays up, and down: long enough for the nodes to reconnect, and for an election.
 const FLAP_MILLIS: u64 = 1_500;
-/// How long a node may take to catch up before its operator takes its store away.
+/// How long a node may take to catch up before its store is wiped.
 const CATCH_UP: Duration = Duration::from_secs(15);
-/// Where the service that writes mails remembers what it has settled.
+/// The stream behind the notifications service's inbox bucket.
 const MAILED: &str = "KV_inbox_notifications";
-/// What a damaged store lacks: about one fact, and half of another.
+/// How much a damaged store is truncated: about one and a half events.
 const CUT_BYTES: u64 = 1_500;
 
 impl Run<'_> {
@@ -45,7 +45,7 @@ impl Run<'_> {
         let _held = lock.lock().await;
         let cluster = self.shop.servers().broker().cluster()?;
         let node = which(cluster, leads).await?;
-        let (times, apart, together) = match how {
+        let (times, apart, connected) = match how {
             Cut::BothWays | Cut::OneWay => (1, millis, 0),
             Cut::Flapping => ((millis / (2 * FLAP_MILLIS)).max(1), FLAP_MILLIS, FLAP_MILLIS),
         };
@@ -56,7 +56,7 @@ impl Run<'_> {
             }
             hold(apart).await;
             if self.schedule.aimed && how == Cut::BothWays {
-                // Nodes that had found a way round the proxies would still agree, and the run would show nothing.
+                // Verify the isolation: nodes that bypassed the proxies would still agree, and the run would prove nothing.
                 let differ = || async {
                     let held = held(cluster).await?;
                     if is_the_same(&held) { Err(format!("all hold {:?}", held.first())) } else { Ok(()) }
@@ -64,25 +64,25 @@ impl Run<'_> {
                 wait::until("the two others to go on without it", LEADER_LIMIT, differ).await?;
             }
             cluster.rejoin(node).await?;
-            hold(together).await;
+            hold(connected).await;
         }
         self.shop.servers().broker().ready().await
     }
 
-    /// Kills a node that follows, and cuts the end off what it stored.
+    /// Kills a follower, and truncates its store.
     pub(super) async fn damage_node(&self, millis: u64) -> Result<()> {
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
         let cluster = self.shop.servers().broker().cluster()?;
         let node = cluster.node(which(cluster, false).await?);
         node.kill9().await;
-        cut_off(&node.store_dir())?;
+        truncate_store(&node.store_dir())?;
         hold(millis).await;
         node.restart().await?;
-        mend(self.shop.servers().broker(), node).await
+        repair(self.shop.servers().broker(), node).await
     }
 
-    /// Puts back what the first `count` nodes held a while ago, and starts them before the others.
+    /// Rolls the first `count` nodes back to an earlier copy of their stores, and starts them before the others.
     pub(super) async fn roll_back_nodes(&self, count: usize, millis: u64) -> Result<()> {
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
@@ -101,7 +101,7 @@ impl Run<'_> {
                 copy.put_back(node).await?;
             }
             try_join_all(old.iter().map(Nats::restart)).await?;
-            // Two of three are enough to lead, and what they agree on is the history from now on.
+            // Two of three nodes are a quorum, so their state becomes the cluster's history.
             if count > 1 {
                 which(cluster, true).await?;
             }
@@ -111,26 +111,27 @@ impl Run<'_> {
         try_join_all(new.iter().map(Nats::restart)).await?;
         let broker = self.shop.servers().broker();
         if count == 1 {
-            return mend(broker, &old[0]).await;
+            return repair(broker, &old[0]).await;
         }
-        // It may follow the others from where they reach its own end: all numbers agree then, and what is before does not.
-        renew(broker, &new[0]).await?;
+        // A node with the longer history may resume following once the others reach its last sequence. All counts then agree,
+        // but the earlier messages differ.
+        wipe_store(broker, &new[0]).await?;
         self.rewind().await
     }
 
-    /// Has every service hear everything again, as an operator has to. The node with the longer history may have led a durable:
-    /// that remembers facts as settled whose places others have taken since, and would pass over those. A service without a
-    /// database remembers in several streams, which may now be of different moments: it forgets what it has settled.
+    /// Rewinds every durable consumer to the start, as an operator must. The node with the longer history may have led a
+    /// consumer, which then counts reused sequences as acknowledged and would skip their new events. A service without a
+    /// database keeps its state in several streams, which may now date from different moments, so its inbox is purged.
     async fn rewind(&self) -> Result<()> {
         let jetstream = jetstream::new(self.shop.nats().admin().await?);
-        // After so much the leaders of streams and durables may change more than once.
+        // After such a fault, the leaders of streams and consumers may change more than once.
         let find = async || Ok((jetstream.get_stream(STREAM).await?, jetstream.get_stream(MAILED).await?));
-        let (stream, mailed) = answered("the streams to be found", find).await?;
-        wait::until("the mailing service to forget", LEADER_LIMIT, || async { mailed.purge().await }).await?;
-        // What was sent before is sent again, and so is what was waiting for its recipient.
+        let (stream, mailed) = retry("the streams to be found", find).await?;
+        wait::until("the notifications inbox to be purged", LEADER_LIMIT, || async { mailed.purge().await }).await?;
+        // Mails that were already sent are sent again, as are those that were waiting for their recipient.
         self.mails_may_repeat();
         let durables =
-            answered("the names of the durables", async || Ok(stream.consumer_names().try_collect().await?));
+            retry("the names of the durable consumers", async || Ok(stream.consumer_names().try_collect().await?));
         let durables: Vec<String> = durables.await?;
         for durable in durables {
             let back = || async { stream.reset_consumer(&durable, Some(1)).await };
@@ -140,18 +141,18 @@ impl Run<'_> {
     }
 }
 
-/// The number of the node that leads the stream, or of one that follows.
+/// The index of the node that leads the stream, or of a follower.
 pub(super) async fn which(cluster: &NatsCluster, leads: bool) -> Result<usize> {
     let leader = wait::until("a leader of the stream", LEADER_LIMIT, || async {
         let leader = cluster.stream_leader(STREAM).await.map_err(|error| format!("{error:?}"))?;
-        leader.ok_or_else(|| "nobody leads".to_owned())
+        leader.ok_or_else(|| "there is no leader".to_owned())
     })
     .await?;
     Ok(if leads { leader } else { (leader + 1) % cluster.nodes().len() })
 }
 
-/// Cuts the end off the newest file of messages in a store.
-fn cut_off(store: &Path) -> Result<()> {
+/// Truncates the newest message block in a store.
+fn truncate_store(store: &Path) -> Result<()> {
     let messages = store.join("jetstream/$G/streams").join(STREAM).join("msgs");
     let entries = std::fs::read_dir(&messages).with_context(|| format!("list {}", messages.display()))?;
     let files = entries.flatten().map(|entry| entry.path()).filter(|file| file.extension() == Some(OsStr::new("blk")));
@@ -161,30 +162,30 @@ fn cut_off(store: &Path) -> Result<()> {
     Ok(file.set_len(file.metadata()?.len().saturating_sub(CUT_BYTES))?)
 }
 
-/// Waits until a node follows the others and holds what they hold. One that has a history of its own never does: as its operator
-/// has to, this takes the store of such a node away, and it copies that of the others.
-async fn mend(broker: &Broker, node: &Nats) -> Result<()> {
-    if timeout(CATCH_UP, together(broker)).await.is_ok_and(|joined| joined.is_ok()) {
+/// Waits until a node has caught up with the others. A node whose history has diverged never does, so its store is wiped, as an
+/// operator must, and it copies the others' data.
+async fn repair(broker: &Broker, node: &Nats) -> Result<()> {
+    if timeout(CATCH_UP, wait_until_in_sync(broker)).await.is_ok_and(|joined| joined.is_ok()) {
         return Ok(());
     }
-    renew(broker, node).await
+    wipe_store(broker, node).await
 }
 
-/// Takes the store of a node away, so that it copies that of the others.
-async fn renew(broker: &Broker, node: &Nats) -> Result<()> {
+/// Wipes a node's store, so that it copies the others' data.
+async fn wipe_store(broker: &Broker, node: &Nats) -> Result<()> {
     node.term().await?;
     std::fs::remove_dir_all(node.store_dir())?;
     node.restart().await?;
-    together(broker).await.context("after a node was given an empty store")
+    wait_until_in_sync(broker).await.context("after a node was given an empty store")
 }
 
-async fn together(broker: &Broker) -> Result<()> {
+async fn wait_until_in_sync(broker: &Broker) -> Result<()> {
     broker.ready().await?;
     let cluster = broker.cluster()?;
     Ok(wait::until("the nodes to agree", LEADER_LIMIT, || agree(cluster)).await.map(drop)?)
 }
 
-/// Whether every node holds the same messages of the stream, as each of them says itself.
+/// Succeeds if every node reports the same message count, first sequence and last sequence.
 pub(crate) async fn agree(cluster: &NatsCluster) -> Result<usize, String> {
     let held = held(cluster).await?;
     if is_the_same(&held) {
@@ -198,7 +199,7 @@ fn is_the_same(held: &[[u64; 3]]) -> bool {
     held.windows(2).all(|pair| pair[0] == pair[1])
 }
 
-/// Number of messages, first and last sequence of each node.
+/// The message count, first sequence and last sequence of each node.
 async fn held(cluster: &NatsCluster) -> Result<Vec<[u64; 3]>, String> {
     let mut held = Vec::new();
     for node in cluster.nodes() {

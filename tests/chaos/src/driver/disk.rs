@@ -1,4 +1,4 @@
-//! Faults of disks.
+//! Injects disk faults.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::run::{Run, hold};
 /// How long it may take until a server under load flushes.
 const FLUSH_WITHIN: Duration = Duration::from_secs(30);
 
-/// Has the flushes of a server fail, for so long after the first that did.
+/// Makes a server's flushes fail, until `millis` after the first failure.
 pub(super) async fn fail_flushes_of(server: &ChildProcess, millis: u64) -> Result<()> {
     let failing = BadFlushes::failing(server).await?;
     let failed = || async { if failing.has_failed() { Ok(()) } else { Err("there was none") } };
@@ -33,7 +33,7 @@ impl Run<'_> {
         Ok(slow.detach().await?)
     }
 
-    /// Leaves a nats-server no room. It stores nothing more until it is restarted, however much room there is by then.
+    /// Fills a nats-server's disk. The server stores nothing more until it is restarted, even after space is freed.
     pub(super) async fn fill_disk(&self, millis: u64) -> Result<()> {
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
@@ -45,7 +45,7 @@ impl Run<'_> {
         self.shop.servers().broker().ready().await
     }
 
-    /// Has the disk of a nats-server refuse every write. That, too, ends for the server only with a restart.
+    /// Makes every write of a nats-server fail. The server recovers from this only with a restart, too.
     pub(super) async fn fail_writes(&self, millis: u64) -> Result<()> {
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
@@ -57,7 +57,7 @@ impl Run<'_> {
         self.shop.servers().broker().ready().await
     }
 
-    /// Has the disk of a nats-server take every write, and report an error when it is to keep it.
+    /// Makes a nats-server's flushes fail, while its writes succeed.
     pub(super) async fn fail_flushes(&self, millis: u64) -> Result<()> {
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
@@ -67,7 +67,7 @@ impl Run<'_> {
         self.shop.servers().broker().ready().await
     }
 
-    /// The nats-server whose disk decides: of three, the one that leads the stream.
+    /// The nats-server whose disk is faulted: in a cluster, the stream's leader.
     async fn writer(&self) -> Result<&Nats> {
         match self.shop.servers().broker() {
             shop::Broker::Alone(nats) => Ok(nats),

@@ -1,4 +1,4 @@
-//! What a failed run leaves behind: databases, store, logs, and the schedule to run again.
+//! Saves a failed run's databases, store, logs and schedule, so that the failure can be examined and reproduced.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,12 +9,12 @@ use anyhow::{Context, Result, ensure};
 use super::run::{Bench, kept_directory};
 use crate::schedule::{Profile, Schedule};
 
-/// Copies everything that a run has written. What cannot be copied is said and does not hide why the run failed.
+/// Copies everything that a run has written. An error is only printed, so that it does not hide why the run failed.
 pub(super) async fn everything(bench: &Bench, shop: &Shop, schedule: &Schedule) -> Option<PathBuf> {
     match copy(bench, shop, schedule).await {
         Ok(kept) => Some(kept),
         Err(error) => {
-            eprintln!("what the run has left behind could not be kept: {error:#}");
+            eprintln!("the data of the failed run could not be saved: {error:#}");
             None
         }
     }
@@ -28,7 +28,7 @@ async fn copy(bench: &Bench, shop: &Shop, schedule: &Schedule) -> Result<PathBuf
     std::fs::create_dir(&kept)?;
     std::fs::write(kept.join("repro.json"), serde_json::to_string_pretty(schedule)?)?;
     shop.keep_logs(&kept.join("logs"))?;
-    // Files are whole when their servers have stopped.
+    // Stop the servers first, so that their files are consistent.
     let broker = shop.servers().broker();
     broker.term().await?;
     for (number, node) in broker.nodes().iter().enumerate() {
@@ -47,7 +47,7 @@ async fn copy(bench: &Bench, shop: &Shop, schedule: &Schedule) -> Result<PathBuf
     Ok(kept)
 }
 
-/// With owners and modes: PostgreSQL refuses data that others may read.
+/// Copies with owners and modes, because PostgreSQL refuses a data directory that others can read.
 fn copy_directory(from: &Path, to: &Path) -> Result<()> {
     let status = Command::new("cp").arg("-a").arg(from).arg(to).status().context("run cp")?;
     ensure!(status.success(), "cp of {} ended with {status}", from.display());

@@ -1,4 +1,4 @@
-//! Faults of what a process may have.
+//! Injects resource limits into processes: open files and memory.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use testkit::wait;
 use super::run::{Run, hold};
 use crate::schedule::{Process, Service};
 
-/// As large as the body of a request may be, and more than a process has at hand.
+/// As large as a request body may be, and more than a process has already allocated.
 const LARGE_BYTES: usize = 250 * 1024;
-/// How long it may take until it is asked for that.
+/// How long it may take until such a request makes the process run out of memory.
 const DIES_WITHIN: Duration = Duration::from_secs(30);
 
 impl Run<'_> {
-    /// Lets a process open nothing more: it serves with what it has, or somebody starts it again.
+    /// Prevents a process from opening more files. It either continues with those that it has, or exits and is restarted.
     pub(super) async fn limit_files(&self, process: Process, millis: u64) -> Result<()> {
         let lock = self.lock(&process.to_string());
         let _held = lock.lock().await;
@@ -22,13 +22,13 @@ impl Run<'_> {
         limited.limit_files(true)?;
         hold(millis).await;
         match limited.limit_files(false) {
-            // Whoever takes the place of one that has died begins without a limit.
+            // The process has died, and its successor starts without the limit.
             Err(_) if !limited.is_running() => Ok(()),
-            lifted => Ok(lifted?),
+            removed => Ok(removed?),
         }
     }
 
-    /// Lets a process get no more memory, and has it need some: it dies.
+    /// Denies a process any more memory, and sends it large requests until it dies.
     pub(super) async fn limit_memory(&self, process: Process, millis: u64) -> Result<()> {
         let lock = self.lock(&process.to_string());
         let _held = lock.lock().await;

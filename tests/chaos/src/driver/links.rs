@@ -1,4 +1,4 @@
-//! Faults of the links between a service and its servers.
+//! Injects network faults between a service and its servers.
 
 use anyhow::Result;
 use testkit::{Direction, Proxy};
@@ -18,7 +18,7 @@ impl Run<'_> {
         hold(millis).await;
         for link in broken {
             if matches!(how, Break::HalfOpen | Break::Silent) {
-                // What was held back is lost, as on a network that drops packets for long.
+                // Discard the data that was held back, as a network does that drops packets for long.
                 link.reset();
             }
             link.heal().await?;
@@ -26,12 +26,12 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Lets no service reach NATS while something is done to it.
+    /// Disconnects every service from NATS while `done` runs.
     pub(super) async fn without_broker(&self, done: impl Future<Output = Result<()>>) -> Result<()> {
         self.without(&Service::ALL.map(|service| (service, End::Nats)), done).await
     }
 
-    /// Ends the connections over these links, and allows none while something is done.
+    /// Resets the connections over these links, and refuses new ones while `done` runs.
     pub(super) async fn without(&self, ends: &[(Service, End)], done: impl Future<Output = Result<()>>) -> Result<()> {
         let (mut locks, mut broken) = (Vec::new(), Vec::new());
         for &(service, end) in ends {

@@ -1,4 +1,4 @@
-//! The customers of a run.
+//! Generates the order load of a run.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -9,15 +9,15 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::run::Run;
-use crate::dice::Dice;
+use crate::dice::SeededRng;
 
-/// Orders of a run at most, as a multiple of what its schedule asks for: faults that take long do not make it endless.
+/// Caps a run's orders at this multiple of the scheduled number, so that long faults do not make the load endless.
 const MOST: u32 = 5;
-/// With one order in so many, somebody pays in and somebody fills a shelf: every service has requests to answer.
+/// Every n-th order comes with a deposit and a restock, so that every service has requests to answer.
 const OTHERS_EVERY: u32 = 4;
-/// What keeps the kinds of orders of a seed apart from its faults.
+/// Mixed into the seed, so that the sequence of order kinds is independent of the faults.
 const FLOWS: u64 = 0x0f10_0000_0000_0000;
-/// Kinds of orders in their shares.
+/// The kinds of orders, each repeated according to its weight.
 const SHARES: [Flow; 10] = [
     Flow::Confirmed,
     Flow::Confirmed,
@@ -31,12 +31,12 @@ const SHARES: [Flow; 10] = [
     Flow::Cancelled,
 ];
 
-/// Places orders for as long as the schedule says, and while a fault is not over.
+/// Places the scheduled orders, and more while a fault is active.
 pub(super) async fn place(run: &Run<'_>) -> Result<Vec<Placed>> {
     let load = run.schedule.load;
     let mut pace = interval(Duration::from_secs(1) / load.per_second.max(1));
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let start = (0_u32, Dice::new(run.schedule.seed ^ FLOWS), pace);
+    let start = (0_u32, SeededRng::new(run.schedule.seed ^ FLOWS), pace);
     let flows = stream::unfold(start, |(sent, dice, pace)| next(run, sent, dice, pace));
     let orders = flows.map(|(turn, flow)| async move {
         let placed = run.workload.place(run.shop, flow).await?;
@@ -48,7 +48,7 @@ pub(super) async fn place(run: &Run<'_>) -> Result<Vec<Placed>> {
         Ok(placed)
     });
     let placed = orders.buffer_unordered(load.clients).try_collect().await;
-    // Nothing waits for orders that do not come any more.
+    // Release any trigger that still waits for more orders.
     run.accepted.send_replace(u32::MAX);
     placed
 }
@@ -56,9 +56,9 @@ pub(super) async fn place(run: &Run<'_>) -> Result<Vec<Placed>> {
 async fn next(
     run: &Run<'_>,
     sent: u32,
-    mut dice: Dice,
+    mut dice: SeededRng,
     mut pace: Interval,
-) -> Option<((u32, Flow), (u32, Dice, Interval))> {
+) -> Option<((u32, Flow), (u32, SeededRng, Interval))> {
     let load = run.schedule.load;
     let enough = sent >= load.orders && run.calm.load(Relaxed);
     if enough || sent >= load.orders.saturating_mul(MOST) {

@@ -1,4 +1,4 @@
-//! Faults of the mail server, and of the processes that write to it.
+//! Injects faults into the mail server and the notifications service.
 
 use std::time::Duration;
 
@@ -8,31 +8,31 @@ use testkit::smtp::Conduct;
 use testkit::wait;
 
 use super::run::{Run, hold};
-use crate::schedule::Mishap;
+use crate::schedule::SmtpFailure;
 
-/// Within the nine seconds that the shop waits for the answer to a mail.
+/// Within the shop's nine-second timeout for the reply to a mail.
 const IN_TIME: Duration = Duration::from_secs(2);
-/// Beyond them, and beyond what it waits for any step before.
+/// Beyond that timeout, and beyond the timeout of every earlier SMTP step.
 const TOO_LATE: Duration = Duration::from_secs(11);
 /// How long it may take until there is a mail to send, with other shops on the same two cores.
 const MAIL_WITHIN: Duration = Duration::from_secs(60);
 
-/// What the server is told to do.
-fn conduct(how: Mishap) -> Conduct {
+/// The mail server's behaviour for a failure.
+fn conduct(how: SmtpFailure) -> Conduct {
     match how {
-        Mishap::Slow => Conduct::AnswersAfter(IN_TIME),
-        // So that it dies with a mail in hand.
-        Mishap::LateAnswer | Mishap::Death => Conduct::AnswersAfter(TOO_LATE),
-        Mishap::HangUp => Conduct::HangsUp,
-        Mishap::Stall => Conduct::Stalls(TOO_LATE),
-        Mishap::LateRefusal => Conduct::RefusesAfter(IN_TIME, "452 no room for it"),
-        Mishap::Errors => Conduct::RefusesAfter(Duration::ZERO, "451 local error"),
+        SmtpFailure::Slow => Conduct::AnswersAfter(IN_TIME),
+        // Delay the reply, so that the server is killed with a mail in flight.
+        SmtpFailure::LateAnswer | SmtpFailure::Death => Conduct::AnswersAfter(TOO_LATE),
+        SmtpFailure::HangUp => Conduct::HangsUp,
+        SmtpFailure::Stall => Conduct::Stalls(TOO_LATE),
+        SmtpFailure::LateRefusal => Conduct::RefusesAfter(IN_TIME, "452 no room for it"),
+        SmtpFailure::Errors => Conduct::RefusesAfter(Duration::ZERO, "451 local error"),
     }
 }
 
 impl Run<'_> {
-    /// Has the mail server go wrong for a while; in a run that is there for it, from the first mail that meets it.
-    pub(super) async fn spoil_mail_server(&self, how: Mishap, millis: u64) -> Result<()> {
+    /// Makes the mail server misbehave for `millis`. In a targeted run, that time starts with the first affected mail.
+    pub(super) async fn spoil_mail_server(&self, how: SmtpFailure, millis: u64) -> Result<()> {
         let lock = self.lock("mail server");
         let _held = lock.lock().await;
         let server = self.shop.mails()?.server();
@@ -42,14 +42,14 @@ impl Run<'_> {
             let met = || async { if server.mishandled() > before { Ok(()) } else { Err("none has come") } };
             wait::until("a mail", MAIL_WITHIN, met).await?;
         }
-        if how == Mishap::Death {
-            // It may have been about to answer an earlier one.
+        if how == SmtpFailure::Death {
+            // The server may have been about to acknowledge an earlier mail.
             self.mails_may_repeat();
             server.kill9().await;
         }
         hold(millis).await;
         server.behave(None)?;
-        if how == Mishap::Death {
+        if how == SmtpFailure::Death {
             server.restart().await?;
         }
         Ok(())
@@ -62,7 +62,7 @@ impl Run<'_> {
         self.shop.mails()?.replicas()[replica].kill9().await
     }
 
-    /// Starts the processes that write mails anew, to die at the n-th hit of a fail-point.
+    /// Restarts the notifications processes, armed to die at the n-th hit of a fail-point.
     pub(super) async fn arm_mailers(&self, point: &str, hit: u32) -> Result<()> {
         let restarts = self.shop.mails()?.replicas().iter().map(|replica| {
             self.mails_may_repeat();
@@ -71,7 +71,7 @@ impl Run<'_> {
         try_join_all(restarts).await.map(drop)
     }
 
-    /// Notes that the record of a mail may be gone while the mail is not.
+    /// Allows one more repeat, because a mail may have been sent while its record is lost.
     pub(super) fn mails_may_repeat(&self) {
         self.shop.expected().mail_repeats += 1;
     }

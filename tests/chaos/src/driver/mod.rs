@@ -1,4 +1,4 @@
-//! Runs a schedule: starts a shop, loads it, breaks it, heals it, and looks at what is left.
+//! Runs a schedule: starts a shop, applies load, injects and heals faults, and checks the result.
 
 mod books;
 mod broker;

@@ -1,4 +1,4 @@
-//! Faults that put a later fact before an earlier one: at the commit, at the publish, at the delivery.
+//! Injects faults that let a later event overtake an earlier one: at the commit, the publish or the delivery.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,25 +16,25 @@ use super::broker::{BROKER, STREAM};
 use super::run::{Run, hold};
 use crate::schedule::{End, Service};
 
-/// Of so many facts the commit of one is late; the others pass it.
+/// The commit of every n-th event is delayed, so that the others overtake it.
 const LATE_EVERY: u32 = 5;
-/// How long a step of a fault may take beyond its own time, with other shops on the same two cores.
-const PATIENCE: Duration = Duration::from_secs(90);
+/// How much longer than its own duration a step may take, with other shops on the same two cores.
+const STEP_LIMIT: Duration = Duration::from_secs(90);
 /// Every subject but that of `OrderCreated`.
 const LATER_SUBJECTS: [&str; 4] =
     ["evt.orders.order_cancelled.>", "evt.orders.order_confirmed.>", "evt.payments.>", "evt.inventory.>"];
-/// Keys of which more than one fact is taken, before they go back.
+/// How many keys must have several messages pulled before the messages are returned.
 const KEYS_MIN: usize = 5;
-/// How long one request for deliveries lasts.
+/// The expiry of one pull request.
 const PULL: Duration = Duration::from_millis(200);
-/// After which the server delivers again what is given back.
+/// The redelivery delay of a returned message.
 const AGAIN_AFTER: Duration = Duration::from_millis(10);
 
-/// Deliveries that are not answered yet: those of each key in the order of the stream, with the ids that an inbox knows them by.
+/// Unacknowledged messages by key, in stream order, each with the id under which an inbox records it.
 type Taken = BTreeMap<String, Vec<(Uuid, Message)>>;
 
 impl Run<'_> {
-    /// Holds the commits of so many facts that have their place in the outbox already, and waits until all are through.
+    /// Delays `commits` commits after their outbox rows have been numbered, and waits until all have finished.
     pub(super) async fn delay_commits(&self, service: Service, commits: u32, delay_millis: u64) -> Result<()> {
         let (delay, last) = (Duration::from_millis(delay_millis), commits * LATE_EVERY);
         let seconds = delay.as_secs_f64();
@@ -56,12 +56,12 @@ impl Run<'_> {
         let lingering = "select count(*) from lingering";
         self.shop
             .servers()
-            .until_none(service.of_shop(), "commits that are to be late", lingering, delay + PATIENCE)
+            .until_none(service.of_shop(), "commits that are to be late", lingering, delay + STEP_LIMIT)
             .await
     }
 
-    /// Has the stream take no `OrderCreated` for a while, and everything that follows one.
-    pub(super) async fn refuse_first_facts(&self, millis: u64) -> Result<()> {
+    /// Makes the stream reject `OrderCreated` for a while, but still accept every later event type.
+    pub(super) async fn refuse_first_events(&self, millis: u64) -> Result<()> {
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
         let jetstream = jetstream::new(self.shop.nats().admin().await?);
@@ -72,8 +72,8 @@ impl Run<'_> {
         jetstream.update_stream(declared).await.map(drop).context("give the stream its subjects back")
     }
 
-    /// Pulls what a service is to hear, as one more of its processes, and gives it back so that the facts of each key are settled
-    /// from the last to the first.
+    /// Pulls a service's messages as an additional replica would, and returns them so that each key's events are settled in
+    /// reverse order.
     pub(super) async fn reverse(&self, service: Service) -> Result<()> {
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
@@ -85,19 +85,19 @@ impl Run<'_> {
         while !taken.is_empty() {
             let last: Vec<_> = taken.values_mut().filter_map(Vec::pop).collect();
             taken.retain(|_, earlier| !earlier.is_empty());
-            overtaken += self.give_back(service, &last, &taken).await?;
+            overtaken += self.nak_and_wait(service, &last, &taken).await?;
         }
-        ensure!(overtaken > 0, "no fact was settled before an earlier one of its key");
+        ensure!(overtaken > 0, "no event was settled before an earlier one of its key");
         Ok(())
     }
 
-    /// Gives deliveries back and waits until they are settled; how many of the earlier ones are not by then.
-    async fn give_back(&self, service: Service, last: &[(Uuid, Message)], earlier: &Taken) -> Result<usize> {
+    /// Returns messages with a NAK and waits until they are settled. Counts the earlier messages that are then still unsettled.
+    async fn nak_and_wait(&self, service: Service, last: &[(Uuid, Message)], earlier: &Taken) -> Result<usize> {
         for (_, message) in last {
             message.ack_with(AckKind::Nak(Some(AGAIN_AFTER))).await.map_err(|error| anyhow!(error))?;
         }
-        let overtaken = wait::until("later facts to be settled", PATIENCE, || async {
-            keep_in_hand(earlier).await.map_err(|error| format!("{error:#}"))?;
+        let overtaken = wait::until("later events to be settled", STEP_LIMIT, || async {
+            report_in_progress(earlier).await.map_err(|error| format!("{error:#}"))?;
             let settled = self.shop.servers().settled(service.of_shop()).await.map_err(|error| format!("{error:#}"))?;
             match last.iter().filter(|(id, _)| !settled.contains(id)).count() {
                 0 => Ok(earlier.values().flatten().filter(|(id, _)| !settled.contains(id)).count()),
@@ -108,26 +108,27 @@ impl Run<'_> {
     }
 }
 
-/// Takes deliveries until there are several of some keys.
+/// Pulls messages until enough keys have more than one.
 async fn take(durable: &PullConsumer, taken: &mut Taken) -> Result<()> {
     let begun = Instant::now();
-    while taken.values().filter(|facts| facts.len() > 1).count() < KEYS_MIN {
-        ensure!(begun.elapsed() < PATIENCE, "fewer than {KEYS_MIN} keys have two facts on their way");
+    while taken.values().filter(|events| events.len() > 1).count() < KEYS_MIN {
+        ensure!(begun.elapsed() < STEP_LIMIT, "fewer than {KEYS_MIN} keys have two events in flight");
         let mut messages = durable.batch().expires(PULL).messages().await?;
         while let Some(message) = messages.next().await {
             let message = message.map_err(|error| anyhow!(error))?;
             let header = |name: &str| message.headers.as_ref()?.get(name).map(|value| value.as_str().to_owned());
-            let id = header("ce-occurrenceid").or_else(|| header("ce-id")).context("a fact without an id")?.parse()?;
-            let key = header("ce-partitionkey").context("a fact without a key")?;
+            let id =
+                header("ce-occurrenceid").or_else(|| header("ce-id")).context("an event without an id")?.parse()?;
+            let key = header("ce-partitionkey").context("an event without a key")?;
             taken.entry(key).or_default().push((id, message));
         }
-        keep_in_hand(taken).await?;
+        report_in_progress(taken).await?;
     }
     Ok(())
 }
 
-/// Tells the server that these are still being worked on, so that it gives them to nobody else.
-async fn keep_in_hand(taken: &Taken) -> Result<()> {
+/// Reports these messages as in progress, so that the server does not redeliver them.
+async fn report_in_progress(taken: &Taken) -> Result<()> {
     for (_, message) in taken.values().flatten() {
         message.ack_with(AckKind::Progress).await.map_err(|error| anyhow!(error))?;
     }

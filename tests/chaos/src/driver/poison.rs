@@ -1,4 +1,4 @@
-//! Messages that nobody can read, and facts that nobody can handle.
+//! Injects unreadable messages, and events whose handlers fail, hang or crash.
 
 use std::time::Duration;
 
@@ -10,86 +10,86 @@ use uuid::Uuid;
 
 use super::broker::BROKER;
 use super::run::Run;
-use crate::schedule::{Hearer, Service, Spoilt};
+use crate::schedule::{Corruption, PoisonTarget, Service};
 
-/// Who hears `OrderCancelled` and `PaymentDeclined`, and keeps letters in a database.
+/// The subscribers of `OrderCancelled` and `PaymentDeclined` that store dead letters in a database.
 const CANCELLED: [(&str, &str); 2] = [("payments", "refund-cancelled-order"), ("inventory", "release-stock")];
 const DECLINED: [(&str, &str); 1] = [("orders", "cancel-declined-order")];
-/// Who hears `OrderConfirmed` without one.
+/// The subscriber of `OrderConfirmed`, which has no database.
 const MAILS_CONFIRMATION: &str = "mail-confirmation";
-/// A little less than a nats-server takes, headers included.
+/// Slightly less than nats-server's maximum message size, which includes the headers.
 const LARGE_BYTES: usize = 1_040_000;
-/// How long a service without a database may take to keep what it cannot read, with other shops on the same two cores.
-const KEPT_WITHIN: Duration = Duration::from_secs(60);
-/// The sessions in which somebody has a fact in hand that ends it, and their end.
+/// How long a service without a database may take to park an unreadable message, with other shops on the same two cores.
+const PARKED_WITHIN: Duration = Duration::from_secs(60);
+/// Statements that count, and that terminate, the sessions that are handling the deadly event.
 const DOOMED: &str = "select count(*) from pg_stat_activity
     where datname = current_database() and usename <> current_user and wait_event = 'PgSleep'";
 const LET_GO: &str = "select pg_terminate_backend(pid) from pg_stat_activity
     where datname = current_database() and usename <> current_user and wait_event = 'PgSleep'";
-/// Ids that no service can draw: their time lies decades back.
+/// The base of ids that no service can generate, because their timestamp is decades old.
 const IDS: u128 = 0x0061_0000_0000_7000_8000_0000_0000_0000;
-/// How long ten tries may take, with the processes that make them killed in between.
-const GIVEN_UP_WITHIN: Duration = Duration::from_secs(300);
-/// How long it may take until a letter has gone that nothing is in the way of, with whoever runs it killed.
+/// How long ten attempts may take, if the processes are killed between them.
+const DEAD_LETTERED_WITHIN: Duration = Duration::from_secs(300);
+/// How long redriving a dead letter whose cause is fixed may take, if the process that runs the redrive is killed.
 const REDRIVEN_WITHIN: Duration = Duration::from_secs(120);
 
-/// A cancelled order that nobody placed.
+/// The cancellation of an order that was never placed.
 fn cancelled(order: Uuid) -> Forged {
     let body = format!(r#"{{"order_id":"{order}","reason":"customer"}}"#);
-    Forged::fact(order, "orders", "order_cancelled", 1, order, &body)
+    Forged::event(order, "orders", "order_cancelled", 1, order, &body)
 }
 
-/// A fact in which this is wrong, and the reason for which it is kept.
-fn spoilt(fact: Forged, how: Spoilt) -> (Forged, &'static str) {
+/// Corrupts an event, and returns it with the expected dead-letter reason.
+fn corrupt(event: Forged, how: Corruption) -> (Forged, &'static str) {
     match how {
-        Spoilt::NoJson => (fact.body(r#"{"order_id": mug}"#), "malformed_json"),
-        Spoilt::Encoding => (fact.body([0xff, 0xfe, 0x00]), "bom"),
-        Spoilt::Nesting => (fact.body(vec![b'['; 50_000]), "not_an_object"),
-        Spoilt::Members => (fact.body("{}"), "bad_body"),
-        Spoilt::MemberType => (fact.body(r#"{"order_id":7}"#), "bad_body"),
-        Spoilt::Nul => (fact.body(r#"{"reason":"nul \u0000"}"#), "nul"),
-        Spoilt::Size => (fact.body(vec![b' '; LARGE_BYTES]), "too_large"),
-        Spoilt::NoId => (fact.without("ce-id"), "malformed_headers"),
-        Spoilt::UnknownType => {
-            (fact.header("ce-type", "orders.order_vanished.v1").without("ce-dataschema"), "subject_mismatch")
+        Corruption::NoJson => (event.body(r#"{"order_id": mug}"#), "malformed_json"),
+        Corruption::Encoding => (event.body([0xff, 0xfe, 0x00]), "bom"),
+        Corruption::Nesting => (event.body(vec![b'['; 50_000]), "not_an_object"),
+        Corruption::Members => (event.body("{}"), "bad_body"),
+        Corruption::MemberType => (event.body(r#"{"order_id":7}"#), "bad_body"),
+        Corruption::Nul => (event.body(r#"{"reason":"nul \u0000"}"#), "nul"),
+        Corruption::Size => (event.body(vec![b' '; LARGE_BYTES]), "too_large"),
+        Corruption::NoId => (event.without("ce-id"), "malformed_headers"),
+        Corruption::UnknownType => {
+            (event.header("ce-type", "orders.order_vanished.v1").without("ce-dataschema"), "subject_mismatch")
         }
-        Spoilt::UnknownVersion => (fact.header("ce-specversion", "2.0"), "malformed_headers"),
+        Corruption::UnknownVersion => (event.header("ce-specversion", "2.0"), "malformed_headers"),
     }
 }
 
 impl Run<'_> {
-    /// Stores a message that nobody can read, and expects who hears it to keep it for this reason.
-    pub(super) async fn poison(&self, heard_by: Hearer, how: Spoilt) -> Result<()> {
+    /// Stores an unreadable message, and expects its subscribers to park it with the matching reason.
+    pub(super) async fn poison(&self, heard_by: PoisonTarget, how: Corruption) -> Result<()> {
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
         let id = Uuid::from_u128(IDS + u128::from(self.shop.next_number()));
-        let (domain, fact, keepers) = match heard_by {
-            Hearer::PaymentsAndInventory => ("orders", "order_cancelled", &CANCELLED[..]),
-            Hearer::Orders => ("payments", "payment_declined", &DECLINED[..]),
-            Hearer::Notifications => ("orders", "order_confirmed", &[][..]),
+        let (domain, event, subscribers) = match heard_by {
+            PoisonTarget::PaymentsAndInventory => ("orders", "order_cancelled", &CANCELLED[..]),
+            PoisonTarget::Orders => ("payments", "payment_declined", &DECLINED[..]),
+            PoisonTarget::Notifications => ("orders", "order_confirmed", &[][..]),
         };
-        let (forged, reason) = spoilt(Forged::fact(id, domain, fact, 1, id, "{}"), how);
-        let letters: Vec<_> = keepers.iter().map(|(service, subscriber)| (*service, *subscriber, reason)).collect();
+        let (forged, reason) = corrupt(Forged::event(id, domain, event, 1, id, "{}"), how);
+        let letters: Vec<_> = subscribers.iter().map(|(service, subscriber)| (*service, *subscriber, reason)).collect();
         self.shop.poison(&forged, &letters).await?;
-        if heard_by == Hearer::Notifications {
-            self.until_kept_without_a_database(reason).await?;
+        if heard_by == PoisonTarget::Notifications {
+            self.until_parked_by_notifications(reason).await?;
         }
         Ok(())
     }
 
-    /// Waits until the service that writes mails has kept what it cannot read: its letters are in no database.
-    async fn until_kept_without_a_database(&self, reason: &str) -> Result<()> {
-        wait::until("notifications to keep what it cannot read", KEPT_WITHIN, || async {
+    /// Waits until the notifications service has parked the message. Its dead letters are in a bucket, not in a database.
+    async fn until_parked_by_notifications(&self, reason: &str) -> Result<()> {
+        wait::until("notifications to park the unreadable message", PARKED_WITHIN, || async {
             let letters = self.shop.mail_letters().await.map_err(|error| format!("{error:#}"))?;
             let is_kept = |letter: &Value| letter["subscriber"] == MAILS_CONFIRMATION && letter["reason"] == reason;
-            if letters.iter().any(is_kept) { Ok(()) } else { Err(format!("it keeps {} letters", letters.len())) }
+            if letters.iter().any(is_kept) { Ok(()) } else { Err(format!("it has {} dead letters", letters.len())) }
         })
         .await?;
         Ok(())
     }
 
-    /// Stores a fact that ends every process that tries to handle it, and waits until it is given up. The database holds the
-    /// handler; nobody can tell in whose hand it is, so that both processes die of it.
+    /// Stores an event that kills every process that handles it, and waits until it is dead-lettered. A trigger blocks the
+    /// handler. Which replica is running the handler is unknown, so both are killed.
     pub(super) async fn deadly(&self) -> Result<()> {
         let payments = Service::Payments;
         let id = Uuid::from_u128(IDS + u128::from(self.shop.next_number()));
@@ -101,17 +101,21 @@ impl Run<'_> {
         self.shop.servers().execute(payments.of_shop(), hold).await?;
         let letter = ("payments", "refund-cancelled-order", "attempts_exhausted");
         self.shop.poison(&cancelled(id), &[letter]).await?;
-        wait::until("payments to give up what ends it", GIVEN_UP_WITHIN, || async {
+        wait::until("payments to dead-letter the event that kills it", DEAD_LETTERED_WITHIN, || async {
             if self.end_doomed(payments).await.map_err(|error| format!("{error:#}"))? {
-                return Err("it has ended who had it in hand".to_owned());
+                return Err("the processes were just killed".to_owned());
             }
-            if self.kept(payments, id).await? == 0 { Err("nobody has it in hand".to_owned()) } else { Ok(()) }
+            if self.count_dead_letters(payments, id).await? == 0 {
+                Err("no process is handling it".to_owned())
+            } else {
+                Ok(())
+            }
         })
         .await?;
         Ok(())
     }
 
-    /// Kills both processes of a service if one of them handles a fact that ends it, and lets their database know.
+    /// If a process of the service is handling the deadly event, kills both replicas and terminates the blocked session.
     async fn end_doomed(&self, service: Service) -> Result<bool> {
         let doomed = self.shop.servers().count(service.of_shop(), DOOMED).await? > 0;
         if doomed {
@@ -121,11 +125,12 @@ impl Run<'_> {
         Ok(doomed)
     }
 
-    /// Stores a fact whose first execution stays in a statement for an hour, and waits until a later one has handled it. Nobody helps.
+    /// Stores an event whose first attempt hangs in a statement for an hour, and waits until a retry has handled it, without
+    /// intervention.
     pub(super) async fn stuck(&self) -> Result<()> {
         let payments = Service::Payments.of_shop();
         let id = Uuid::from_u128(IDS + u128::from(self.shop.next_number()));
-        // A sequence counts also what is rolled back.
+        // A sequence also counts attempts that are rolled back.
         let stick = format!(
             "create sequence entered;
              create function stick() returns trigger language plpgsql security definer as $$
@@ -136,9 +141,9 @@ impl Run<'_> {
         );
         self.shop.servers().execute(payments, stick).await?;
         self.shop.poison(&cancelled(id), &[]).await?;
-        wait::until("payments to get over a handler that does not return", GIVEN_UP_WITHIN, || async {
+        wait::until("payments to recover from a handler that does not return", DEAD_LETTERED_WITHIN, || async {
             match self.shop.servers().count(payments, "select count(*) from unstuck").await {
-                Ok(0) => Err("the fact has had no effect".to_owned()),
+                Ok(0) => Err("the event has had no effect".to_owned()),
                 counted => counted.map(drop).map_err(|error| format!("{error:#}")),
             }
         })
@@ -146,7 +151,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Stores a fact whose every handler fails, and waits until all have given it up.
+    /// Stores an event that fails in every handler, and waits until each has exhausted its retries.
     pub(super) async fn hopeless(&self) -> Result<()> {
         let id = Uuid::from_u128(IDS + u128::from(self.shop.next_number()));
         let tables = [(Service::Payments, "payment"), (Service::Inventory, "reservation")];
@@ -156,22 +161,22 @@ impl Run<'_> {
         let letters = CANCELLED.map(|(service, subscriber)| (service, subscriber, "attempts_exhausted"));
         self.shop.poison(&cancelled(id), &letters).await?;
         for (service, _) in tables {
-            self.until_given_up(service, id).await?;
+            self.until_dead_lettered(service, id).await?;
         }
         Ok(())
     }
 
-    /// Stores a fact that payments cannot handle, mends that when it is given up, and has it redriven.
+    /// Stores an event that payments cannot handle. Once it is dead-lettered, fixes the cause and redrives it.
     pub(super) async fn redriven(&self) -> Result<()> {
         let payments = Service::Payments;
         let id = Uuid::from_u128(IDS + u128::from(self.shop.next_number()));
         self.refuse(payments, "payment", id).await?;
         self.shop.poison(&cancelled(id), &[]).await?;
-        self.until_given_up(payments, id).await?;
-        let mend = format!("alter table payment drop constraint \"{id}\"");
-        self.shop.servers().execute(payments.of_shop(), mend).await?;
-        wait::until("an operator to be done with it", REDRIVEN_WITHIN, || async {
-            if self.kept(payments, id).await? == 0 {
+        self.until_dead_lettered(payments, id).await?;
+        let fix = format!("alter table payment drop constraint \"{id}\"");
+        self.shop.servers().execute(payments.of_shop(), fix).await?;
+        wait::until("the redrive to succeed", REDRIVEN_WITHIN, || async {
+            if self.count_dead_letters(payments, id).await? == 0 {
                 return Ok(());
             }
             let redrive = async {
@@ -185,24 +190,28 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Has the database of a service refuse every row about an order.
+    /// Adds a constraint that makes a service's table reject every row of this order.
     async fn refuse(&self, service: Service, table: &str, order: Uuid) -> Result<()> {
         let refuse = format!("alter table {table} add constraint \"{order}\" check (order_id <> '{order}') not valid");
         self.shop.servers().execute(service.of_shop(), refuse).await
     }
 
-    /// Waits until a service has given up a fact.
-    async fn until_given_up(&self, service: Service, fact: Uuid) -> Result<()> {
-        wait::until(&format!("{} to give it up", service.of_shop()), GIVEN_UP_WITHIN, || async {
-            if self.kept(service, fact).await? == 0 { Err("it is still tried".to_owned()) } else { Ok(()) }
+    /// Waits until a service has dead-lettered an event.
+    async fn until_dead_lettered(&self, service: Service, event: Uuid) -> Result<()> {
+        wait::until(&format!("{} to dead-letter the event", service.of_shop()), DEAD_LETTERED_WITHIN, || async {
+            if self.count_dead_letters(service, event).await? == 0 {
+                Err("it is still being retried".to_owned())
+            } else {
+                Ok(())
+            }
         })
         .await?;
         Ok(())
     }
 
-    /// How many letters of a fact a service keeps for a person.
-    async fn kept(&self, service: Service, fact: Uuid) -> Result<usize, String> {
-        let filter = json!({ "event_id": fact, "state": "dead" });
+    /// Counts a service's dead letters of an event that wait for an operator.
+    async fn count_dead_letters(&self, service: Service, event: Uuid) -> Result<usize, String> {
+        let filter = json!({ "event_id": event, "state": "dead" });
         let letters = self.shop.dead_letters(service.of_shop(), &filter).await;
         letters.map(|letters| letters.len()).map_err(|error| format!("{error:#}"))
     }

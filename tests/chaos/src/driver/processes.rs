@@ -1,4 +1,4 @@
-//! Faults of processes, and the way of every fault to where it strikes.
+//! Dispatches every fault to its implementation, and injects the faults of processes.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use super::run::{Run, hold};
 use crate::schedule::{Action, End, Fault, Process, Service};
 
 impl Run<'_> {
-    /// Lets a fault happen, and heals what it broke.
-    pub(super) async fn strike(&self, fault: &Fault) -> Result<()> {
+    /// Injects a fault, and then heals it.
+    pub(super) async fn inject(&self, fault: &Fault) -> Result<()> {
         match fault {
             Fault::FailPoint { process, action, .. } => self.attend(*process, *action).await,
             Fault::Kill { process } => {
@@ -21,7 +21,7 @@ impl Run<'_> {
             }
             Fault::KillBoth { service } => self.kill_both(*service).await,
             Fault::MailerKill { replica } => self.kill_mailer(*replica).await,
-            // They do it to themselves.
+            // The armed processes kill themselves.
             Fault::MailersDie { .. } => Ok(()),
             Fault::MailServer { how, millis } => self.spoil_mail_server(*how, *millis).await,
             Fault::Terminate { process } => {
@@ -65,10 +65,10 @@ impl Run<'_> {
             Fault::DiskFull { millis } => self.fill_disk(*millis).await,
             Fault::WritesFail { millis } => self.fail_writes(*millis).await,
             Fault::FlushesFail { millis } => self.fail_flushes(*millis).await,
-            Fault::FirstFactsRefused { millis } => self.refuse_first_facts(*millis).await,
+            Fault::FirstFactsRefused { millis } => self.refuse_first_events(*millis).await,
             Fault::Reversed { service } => self.reverse(*service).await,
             Fault::Duplicates { copies } => self.store_again(*copies).await,
-            Fault::Burst { copies } => self.store_in_masses(*copies).await,
+            Fault::Burst { copies } => self.store_burst(*copies).await,
             Fault::Poison { heard_by, how } => self.poison(*heard_by, *how).await,
             Fault::Hopeless => self.hopeless().await,
             Fault::Deadly => self.deadly().await,
@@ -76,7 +76,7 @@ impl Run<'_> {
             Fault::Redriven => self.redriven().await,
             Fault::DurableRecreated { service } => self.recreate_durable(*service).await,
             Fault::StoreRolledBack { millis } => self.roll_back(*millis).await,
-            Fault::FactsDeleted { facts } => self.delete_facts(*facts).await,
+            Fault::FactsDeleted { facts: events } => self.delete_events(*events).await,
             Fault::StreamRecreated => self.recreate_stream().await,
         }
     }
@@ -93,7 +93,7 @@ impl Run<'_> {
         &self.shop.replicas(process.service.of_shop())[process.replica]
     }
 
-    /// Starts processes anew that are to fail at fail-points: one after the other at the same place when there are several.
+    /// Restarts processes with their fail-points armed. Several faults for one replica go to its successive processes.
     pub(super) async fn arm(&self) -> Result<()> {
         let mut armed: BTreeMap<(Service, usize), Vec<String>> = BTreeMap::new();
         for event in &self.schedule.events {
@@ -105,11 +105,11 @@ impl Run<'_> {
                         Action::Sleep { millis } => format!("sleep:{millis}"),
                         Action::Stop { .. } | Action::CutOff { .. } => "stop".to_owned(),
                     };
-                    let place = (process.service, process.replica);
-                    armed.entry(place).or_default().push(format!("{point}={hit}:{action}"));
+                    let slot = (process.service, process.replica);
+                    armed.entry(slot).or_default().push(format!("{point}={hit}:{action}"));
                 }
                 Fault::MailersDie { point, hit } => self.arm_mailers(point, *hit).await?,
-                // A process removes what is old when it starts.
+                // Insert the rows before the restart, because a process deletes expired rows when it starts.
                 Fault::Expired { service } => self.expire(*service).await?,
                 _ => {}
             }
@@ -121,12 +121,12 @@ impl Run<'_> {
         try_join_all(restarts).await.map(drop)
     }
 
-    /// Does what an armed process cannot do to itself, when it has stopped at its point.
+    /// Waits until an armed process has paused at its fail-point, and performs the part of the action that needs outside help.
     async fn attend(&self, process: Process, action: Action) -> Result<()> {
         let replica = self.replica(process);
         match action {
             Action::Kill | Action::Panic | Action::Sleep { .. } => Ok(()),
-            // The verdict says that it was not struck.
+            // The point never fired, which the verdict reports.
             _ if replica.stopped().await.is_err() => Ok(()),
             Action::Stop { millis } => self.pause(process, millis).await,
             Action::CutOff { millis } => {
@@ -147,20 +147,20 @@ impl Run<'_> {
         let paused = replica.process().await?;
         replica.freeze().await?;
         hold(millis).await;
-        // The one that was stopped, not one that took its place.
+        // Resume the process that was paused, even if another has replaced it.
         paused.cont();
         replica.thaw().await
     }
 
     async fn wrong_clock(&self, process: Process, seconds: i64, millis: u64) -> Result<()> {
-        // Whoever dies meanwhile leaves the next process the same clock: it is that of the machine.
+        // The skew belongs to the machine, so a restarted process inherits it.
         let lock = self.lock(&format!("clock of {process}"));
         let _held = lock.lock().await;
         if self.schedule.machine_clocks {
-            // A library that cannot be loaded costs a process only a warning, and leaves it the right time.
+            // If libfaketime cannot be loaded, the process only prints a warning and keeps the correct time.
             let loaded =
                 std::fs::read_to_string(format!("/proc/{}/maps", self.replica(process).process().await?.pid()))?;
-            ensure!(loaded.contains("libfaketime"), "{process} does not go by the clock that it was given");
+            ensure!(loaded.contains("libfaketime"), "{process} has not loaded libfaketime");
         }
         self.replica(process).put_clock(seconds)?;
         hold(millis).await;

@@ -1,4 +1,4 @@
-//! One run, from an empty machine to a verdict.
+//! Runs one schedule, from starting the shop to the verdict.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,23 +20,23 @@ use crate::invariants::{self, Own};
 use crate::outcome::{Fired, Outcome, Tally, Verdict};
 use crate::schedule::{Event, Schedule};
 
-/// No run may hang: a load with faults and a recovery, each several times over.
+/// The timeout of a run: several times the duration of its load, faults and recovery.
 const RUN_LIMIT: Duration = Duration::from_secs(420);
 
-/// Where things are.
+/// The programs and settings that a run uses.
 #[derive(Debug, Clone)]
 pub(crate) struct Bench {
-    /// The shop's program, and the directory for what failed runs leave behind.
+    /// The shop's binary, and the directory for the data of failed runs.
     pub(crate) bed: Bed,
-    /// Variables of every service, beside those of the shop.
+    /// Additional environment variables for every service.
     pub(crate) environment: Vec<(String, String)>,
-    /// The servers under the services.
+    /// The versions of NATS and PostgreSQL.
     pub(crate) versions: Versions,
-    /// What is done to the database of a service before its first request.
+    /// A mutation: SQL to run in a service's database before its first request.
     pub(crate) sabotage: Option<(crate::schedule::Service, &'static str)>,
 }
 
-/// Which versions of the servers to run; without a choice, what the machine has.
+/// The server versions to run. `None` selects the installed version.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Versions {
     pub(crate) nats: Option<String>,
@@ -44,27 +44,27 @@ pub(crate) struct Versions {
     pub(crate) postgres: Option<u32>,
 }
 
-/// What the parts of a run share.
+/// The state that a run's load and faults share.
 pub(super) struct Run<'a> {
     pub(super) shop: &'a Shop,
     pub(super) workload: &'a Workload,
     pub(super) schedule: &'a Schedule,
-    /// Orders that were accepted so far.
+    /// The number of orders accepted so far.
     pub(super) accepted: watch::Sender<u32>,
-    /// Faults that are over.
+    /// The number of faults that have ended.
     healed: watch::Sender<usize>,
     /// Whether every fault is over.
     pub(super) calm: AtomicBool,
     begun: Instant,
     fired: Mutex<Vec<Fired>>,
-    /// One fault at a time for each thing that can break.
+    /// One lock per component, so that each has one fault at a time.
     locks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
-/// What is known of a run that went to its end.
+/// The results of a completed run.
 struct Seen {
     verdict: Verdict,
-    looked: Vec<crate::outcome::Looked>,
+    looked: Vec<crate::outcome::CheckStats>,
     tally: Tally,
     recovery: Option<Duration>,
 }
@@ -84,7 +84,7 @@ pub(crate) async fn run(bench: &Bench, schedule: &Schedule) -> Outcome {
         kept: None,
         smallest: None,
     };
-    // The run has its own limit, after which what it leaves is kept. This one is for its start, and for the keeping.
+    // The run has its own timeout, after which its data is saved. This outer one covers the start-up and that saving.
     if let Err(error) = within(2 * RUN_LIMIT, start(bench, schedule, &mut outcome)).await {
         outcome.verdict = Verdict::Harness(format!("{error:#}"));
     }
@@ -101,9 +101,9 @@ async fn start(bench: &Bench, schedule: &Schedule, outcome: &mut Outcome) -> Res
     let postgres = shop.servers().postgres(Service::Orders)?.version();
     outcome.servers = format!("nats-server {}, PostgreSQL {postgres}", shop.nats().version());
     if let Some((service, sql)) = bench.sabotage {
-        shop.servers().execute(service.of_shop(), sql.to_owned()).await.context("break a promise of a service")?;
+        shop.servers().execute(service.of_shop(), sql.to_owned()).await.context("apply the mutation to a service")?;
     }
-    let workload = Workload::prepare(&shop).await.context("open accounts and fill shelves")?;
+    let workload = Workload::prepare(&shop).await.context("open accounts and create stock")?;
     let run = Run {
         shop: &shop,
         workload: &workload,
@@ -140,7 +140,7 @@ impl Run<'_> {
     async fn through(&self) -> Result<Seen> {
         self.arm().await.context("arm the fail-points")?;
         let faults = async {
-            let done = try_join_all(self.schedule.events.iter().map(|event| self.happen(event))).await;
+            let done = try_join_all(self.schedule.events.iter().map(|event| self.trigger(event))).await;
             self.calm.store(true, Relaxed);
             done.map(drop)
         };
@@ -173,22 +173,22 @@ impl Run<'_> {
         Ok(seen)
     }
 
-    /// Looks at everything that is left.
+    /// Runs all checks, and sets the verdict.
     async fn judge(&self, placed: &[Placed], mut books: Own, seen: &mut Seen) -> Result<()> {
-        let evidence = self.shop.evidence().await.context("collect what is left")?;
+        let evidence = self.shop.evidence().await.context("collect the evidence")?;
         let (record, expected) = (self.shop.record().clone(), self.shop.expected().clone());
         let report = checker::check(&evidence, &record, &expected);
         let ends = invariants::ends(placed, &evidence);
-        let bounded = invariants::bounded(self.shop).await.context("look at what services hold on to")?;
+        let bounded = invariants::bounded(self.shop).await.context("check for leaked resources")?;
         let panics = self.schedule.events.iter().any(|event| event.what.panics());
         books.look(self.shop).await;
         let mut own = vec![ends, bounded, books, invariants::answers(&self.shop.answers(), panics)];
         own.push(invariants::processes(self.shop.all_replicas().count(), &seen.tally.crashes, panics));
-        own.push(invariants::handled_once(self.logs_of_those_that_remember()));
+        own.push(invariants::handled_once(self.logs_with_intact_inbox()));
         tally::of_evidence(&mut seen.tally, &evidence);
         tally::of_durables(&mut seen.tally, self.shop, &evidence).await?;
         tally::of_metrics(&mut seen.tally, self.shop).await?;
-        // Last, since the stream changes its leader for it.
+        // These checks run last, because they change the stream's leader.
         if let Broker::Cluster(cluster) = self.shop.servers().broker() {
             own.push(invariants::replicas(cluster).await);
             own.push(invariants::histories(histories::of_each_node(cluster).await));
@@ -199,41 +199,41 @@ impl Run<'_> {
         if !report.is_clean() || !broken.is_empty() {
             seen.verdict = Verdict::Broken(format!("{report}{}", broken.concat()));
         } else if !not_struck.is_empty() {
-            seen.verdict = Verdict::NotStruck(format!("armed, and never struck: {}", not_struck.join(", ")));
+            seen.verdict = Verdict::NotStruck(format!("armed, but never fired: {}", not_struck.join(", ")));
         }
         Ok(())
     }
 
-    /// All but those that write mails where the broker has lost something: what they have settled is in the same store.
-    fn logs_of_those_that_remember(&self) -> impl Iterator<Item = String> {
+    /// The logs of all processes, except those of notifications if the broker lost data: its inbox is in the same store.
+    fn logs_with_intact_inbox(&self) -> impl Iterator<Item = String> {
         let has_lost = !self.shop.expected().before_loss.is_empty();
         let remembers = move |replica: &&Replica| !(has_lost && replica.name().starts_with("notifications"));
         self.shop.all_replicas().filter(remembers).map(|replica| replica.log_tail(usize::MAX))
     }
 
-    /// What is wrong while something still moves: among what is only late, it names what is lost.
+    /// Runs the checks on a shop that is not idle. The report shows what is lost, among work that is only late.
     async fn unfinished(&self) -> String {
         match self.shop.evidence_now().await {
             Ok(evidence) => {
                 let (record, expected) = (self.shop.record().clone(), self.shop.expected().clone());
                 checker::check(&evidence, &record, &expected).to_string()
             }
-            Err(error) => format!("what is there cannot be read: {error:#}"),
+            Err(error) => format!("the evidence cannot be read: {error:#}"),
         }
     }
 
-    /// Waits for the time of a fault, and lets it happen to its end.
-    async fn happen(&self, event: &Event) -> Result<()> {
+    /// Waits for a fault's trigger, injects the fault, and returns when it has ended.
+    async fn trigger(&self, event: &Event) -> Result<()> {
         let mut accepted = self.accepted.subscribe();
         let wanted = event.when.accepted;
         accepted.wait_for(|accepted| *accepted >= wanted).await?;
-        // Of a schedule that was made smaller, there may not be so many others.
+        // A minimised schedule may have fewer other faults than the trigger waits for.
         let others = event.when.healed.min(self.schedule.events.len() - 1);
         self.healed.subscribe().wait_for(|healed| *healed >= others).await?;
         hold(event.when.then_millis).await;
         let begun = self.begun.elapsed();
-        self.strike(&event.what).await.with_context(|| event.to_string())?;
-        // What is armed has not happened yet.
+        self.inject(&event.what).await.with_context(|| event.to_string())?;
+        // An armed fail-point has not necessarily fired yet.
         if event.what.armed().is_none() {
             let fired = Fired {
                 begun_millis: millis(begun),
@@ -246,14 +246,14 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The lock of one thing that can break.
+    /// The lock of one component.
     pub(super) fn lock(&self, of: &str) -> Arc<tokio::sync::Mutex<()>> {
         let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(locks.entry(of.to_owned()).or_default())
     }
 }
 
-/// How long a fault lasts is a part of the schedule, not a wait for something.
+/// Sleeps for the duration of a fault. This is part of the schedule, not a wait for a condition.
 pub(super) async fn hold(millis: u64) {
     sleep_until(Instant::now() + Duration::from_millis(millis)).await;
 }
@@ -262,7 +262,7 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A directory for what a failed run leaves behind.
+/// The directory for the data of a failed run.
 pub(super) fn kept_directory(bench: &Bench, schedule: &Schedule) -> PathBuf {
     PathBuf::from(bench.bed.directory).join(format!("seed-{}", schedule.seed))
 }

@@ -1,4 +1,4 @@
-//! Deliveries that come again in masses.
+//! Provokes a storm of redeliveries.
 
 use std::time::Duration;
 
@@ -14,16 +14,16 @@ use crate::schedule::{Process, Service};
 
 /// The fail-point that makes every handler slow, inside its transaction.
 const SLOW_HANDLERS: &str = "consume.before_commit=*:sleep:3000";
-/// A third of what a handler takes, and of how often services report that they are still at work.
+/// A third of a slow handler's duration, and of the interval at which services report progress.
 const ACK_WAIT: Duration = Duration::from_secs(1);
-/// Less than what comes within a handler's time.
-const IN_HAND_MAX: i64 = 20;
-/// How long that may take with other shops on the same two cores.
+/// Fewer messages than arrive while one slow handler runs.
+const MAX_ACK_PENDING: i64 = 20;
+/// How long the first redelivery may take, with other shops on the same two cores.
 const AGAIN_LIMIT: Duration = Duration::from_secs(60);
 
 impl Run<'_> {
-    /// Makes both processes of a service slow, and has the server wait for their acknowledgements much shorter than that. No
-    /// service starts to listen under such a declaration; these listen already.
+    /// Slows the handlers of both replicas, and sets the consumer's `ack_wait` far below their duration. A service would not
+    /// start consuming with that setting, but these processes are already running.
     pub(super) async fn redelivery_storm(&self, service: Service, millis: u64) -> Result<()> {
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
@@ -34,12 +34,13 @@ impl Run<'_> {
         try_join_all(replicas.map(|replica| replica.replace_with("MESH_FAILPOINT", SLOW_HANDLERS))).await?;
 
         let stream = jetstream::new(self.shop.nats().admin().await?).get_stream(STREAM).await?;
-        let declared = stream.consumer_info(service.of_shop().name()).await.context("read the durable")?.config;
-        let hasty = Config { ack_wait: ACK_WAIT, max_ack_pending: IN_HAND_MAX, ..declared.clone() };
+        let declared =
+            stream.consumer_info(service.of_shop().name()).await.context("read the durable consumer")?.config;
+        let hasty = Config { ack_wait: ACK_WAIT, max_ack_pending: MAX_ACK_PENDING, ..declared.clone() };
         declare(&stream, hasty).await?;
-        wait::until("deliveries to come again", AGAIN_LIMIT, || async {
+        wait::until("a redelivery", AGAIN_LIMIT, || async {
             let durable = stream.consumer_info(service.of_shop().name()).await.map_err(|error| error.to_string())?;
-            // Without customers there is nothing to deliver.
+            // Once the load has ended, there may be nothing to redeliver.
             let over = *self.accepted.borrow() == u32::MAX;
             if durable.num_redelivered > 0 || over { Ok(()) } else { Err(format!("{durable:?}")) }
         })

@@ -1,4 +1,4 @@
-//! What a run did, in numbers.
+//! Collects the statistics of a run.
 
 use std::collections::BTreeSet;
 use std::future::ready;
@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::broker::STREAM;
 use crate::outcome::Tally;
 
-/// How the processes ended, and which fail-points they passed, by their logs.
+/// Counts process exits, and reads from the logs which fail-points were reached and which fired.
 pub(super) fn of_processes(shop: &Shop) -> Tally {
     let mut tally = Tally { answers: shop.answers(), ..Tally::default() };
     for replica in shop.all_replicas() {
@@ -32,14 +32,14 @@ pub(super) fn of_processes(shop: &Shop) -> Tally {
     tally
 }
 
-/// The fail-points of which a log says this, as often as it does.
-fn points(log: &str, said: &str) -> Vec<String> {
-    let lines = log.lines().filter(|line| line.contains(said));
+/// The fail-point of each log line that contains this message.
+fn points(log: &str, message: &str) -> Vec<String> {
+    let lines = log.lines().filter(|line| line.contains(message));
     let lines = lines.filter_map(|line| serde_json::from_str::<Value>(line).ok());
     lines.filter_map(|line| line["point"].as_str().map(str::to_owned)).collect()
 }
 
-/// What is in the databases and in the stream.
+/// Counts the orders, messages and dead letters in the evidence.
 pub(super) fn of_evidence(tally: &mut Tally, evidence: &Evidence) {
     for order in evidence.orders.values() {
         let end = order.cancel_reason.as_ref().map_or(order.status.clone(), |why| format!("{}: {why}", order.status));
@@ -51,20 +51,21 @@ pub(super) fn of_evidence(tally: &mut Tally, evidence: &Evidence) {
     tally.dead_letters = evidence.mesh.values().map(|tables| tables.dead.len()).sum();
 }
 
-/// How much more the durables have delivered than the stream holds for them.
+/// Counts redeliveries: how many more messages the durable consumers delivered than the stream holds for them.
 pub(super) async fn of_durables(tally: &mut Tally, shop: &Shop, evidence: &Evidence) -> Result<()> {
     let stream = jetstream::new(shop.nats().admin().await?).get_stream(STREAM).await?;
     let mut durables = stream.consumers().try_filter(|durable| ready(durable.config.durable_name.is_some()));
     while let Some(durable) = durables.try_next().await? {
         let filters = &durable.config.filter_subjects;
-        let hears = |subject: &str| filters.iter().any(|filter| subject.starts_with(filter.trim_end_matches('*')));
-        let once = evidence.stream.iter().filter(|stored| hears(&stored.subject)).count();
+        let is_subscribed =
+            |subject: &str| filters.iter().any(|filter| subject.starts_with(filter.trim_end_matches('*')));
+        let once = evidence.stream.iter().filter(|stored| is_subscribed(&stored.subject)).count();
         tally.redeliveries += durable.delivered.consumer_sequence.saturating_sub(once as u64);
     }
     Ok(())
 }
 
-/// What the processes of the end have counted.
+/// Adds up the counters of the processes that are running at the end.
 pub(super) async fn of_metrics(tally: &mut Tally, shop: &Shop) -> Result<()> {
     for replica in shop.all_replicas() {
         let text = reqwest::get(format!("http://{}/metrics", replica.address().await?)).await?.text().await?;

@@ -1,4 +1,4 @@
-//! Which servers and processes a run has, and how they are set up.
+//! Configures the servers and processes that a schedule needs.
 
 use std::time::Duration;
 
@@ -8,15 +8,15 @@ use testkit::{NatsOptions, PostgresOptions};
 use super::run::Bench;
 use crate::schedule::{Fault, Profile, Schedule};
 
-/// The least that services accept: what a killed process had in hand comes back after it.
+/// The minimum that services accept. A killed process's in-flight messages are redelivered after this time.
 const ACK_WAIT: Duration = Duration::from_secs(10);
 const REPLICAS: usize = 2;
-/// Room for the streams of a run, where that is to run out: enough for what `nats/` reserves.
+/// The size of the broker's disk in a run that fills it: enough for what `nats/` reserves.
 const DISK_BYTES: u64 = 128 << 20;
-/// The same for the databases of a run, their log, and what a server is created with.
+/// The size of PostgreSQL's disk in a run that fills it: enough for the databases, the WAL and a new server's files.
 const DATABASE_DISK_BYTES: u64 = 256 << 20;
 
-/// The shop that a schedule asks for.
+/// Configures the shop for a schedule.
 pub(super) fn builder(bench: &Bench, schedule: &Schedule) -> ShopBuilder {
     let (mut nats, mut postgres) = (NatsOptions::new(), PostgresOptions::new());
     if let Some(version) = &bench.versions.nats {

@@ -1,4 +1,4 @@
-//! The report as one page that needs nothing else.
+//! Renders the report as one self-contained HTML page.
 
 use super::Report;
 use crate::outcome::Outcome;
@@ -7,7 +7,7 @@ const STYLE: &str = "body{font:14px/1.5 system-ui,sans-serif;margin:2rem;color:#
 td,th{padding:.25rem .6rem;border-bottom:1px solid #ddd;text-align:left;vertical-align:top}\
 td.n{text-align:right;font-variant-numeric:tabular-nums}.bad{color:#a40000;font-weight:600}pre{white-space:pre-wrap}";
 
-/// The page.
+/// Renders the page.
 pub(super) fn render(report: &Report<'_>) -> String {
     let mut html = format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>Chaos report</title><style>{STYLE}</style>\
@@ -17,7 +17,7 @@ pub(super) fn render(report: &Report<'_>) -> String {
         report.failed,
         report.exit_code
     );
-    html += "<h2>Promises</h2><table><tr><th>invariant<th>looked at";
+    html += "<h2>Guarantees</h2><table><tr><th>invariant<th>looked at";
     for (invariant, items) in &report.invariants {
         html += &format!("<tr><td>{invariant}<td class=n>{items}");
     }
@@ -26,7 +26,7 @@ pub(super) fn render(report: &Report<'_>) -> String {
     }
     html += "</table><h2>Fail-points</h2>";
     let missed = if report.points_missed.is_empty() { "none".to_owned() } else { report.points_missed.join(", ") };
-    html += &format!("<p>Never passed: {missed}</p>");
+    html += &format!("<p>Never reached: {missed}</p>");
     html += "<h2>Runs</h2><table><tr><th>run<th>seed<th>verdict<th>orders<th>messages<th>repeats<th>redelivered\
              <th>absorbed<th>republished<th>dead letters<th>recovery<th>servers<th>faults";
     report.outcomes.iter().for_each(|outcome| html += &row(outcome));

@@ -1,6 +1,6 @@
 use super::*;
 use crate::generate;
-use crate::outcome::{Looked, Tally};
+use crate::outcome::{CheckStats, Tally};
 use crate::schedule::Profile;
 
 fn outcome(seed: u64, verdict: Verdict) -> Outcome {
@@ -9,7 +9,7 @@ fn outcome(seed: u64, verdict: Verdict) -> Outcome {
         verdict,
         servers: String::new(),
         fired: Vec::new(),
-        looked: vec![Looked { check: "money".to_owned(), invariants: vec!["I1", "I4"], items: 7, violations: 0 }],
+        looked: vec![CheckStats { check: "money".to_owned(), invariants: vec!["I1", "I4"], items: 7, violations: 0 }],
         tally: Tally { points: coverage::all().map(str::to_owned).collect(), ..Tally::default() },
         recovery_millis: Some(seed * 100),
         took_millis: 1,
@@ -37,7 +37,7 @@ fn the_worst_run_decides_the_exit_code() {
 }
 
 #[test]
-fn a_point_that_was_never_passed_fails_a_whole_suite_and_is_only_named_by_a_part() {
+fn a_missed_fail_point_fails_a_full_suite_but_not_a_partial_one() {
     let mut one = outcome(1, Verdict::Passed);
     one.tally.points.remove("relay.mid_batch");
     let outcomes = [one];
@@ -47,7 +47,7 @@ fn a_point_that_was_never_passed_fails_a_whole_suite_and_is_only_named_by_a_part
 }
 
 #[test]
-fn random_schedules_need_not_pass_what_takes_an_operator() {
+fn random_schedules_need_not_reach_the_redrive_fail_point() {
     let without = |point| {
         let mut one = outcome(1, Verdict::Passed);
         one.tally.points.remove(point);
@@ -58,7 +58,7 @@ fn random_schedules_need_not_pass_what_takes_an_operator() {
 }
 
 #[test]
-fn what_was_looked_at_is_added_up_by_invariant() {
+fn checked_items_are_summed_by_invariant() {
     let outcomes = [1, 2].map(|seed| outcome(seed, Verdict::Passed));
     let report = Report::of("random".to_owned(), &outcomes, Required::All);
     assert_eq!((report.invariants["I1"], report.invariants["I4"]), (14, 14));
@@ -66,12 +66,12 @@ fn what_was_looked_at_is_added_up_by_invariant() {
 }
 
 #[test]
-fn the_page_and_the_summary_say_what_failed_and_carry_no_markup_of_others() {
+fn reports_name_the_failure_and_the_page_escapes_html() {
     let outcomes = [outcome(1, Verdict::Broken("<b>lost</b>".to_owned()))];
     let report = Report::of("random --seeds 1..2".to_owned(), &outcomes, Required::Nothing);
     let page = page::render(&report);
     assert!(page.contains("&lt;b&gt;lost&lt;/b&gt;") && !page.contains("<b>lost"), "{page}");
-    let told = failure(&outcomes[0]);
-    assert!(told.contains("(seed 1): BROKEN\n    <b>lost</b>"), "{told}");
+    let details = failure(&outcomes[0]);
+    assert!(details.contains("(seed 1): BROKEN\n    <b>lost</b>"), "{details}");
     assert!(report.summary().contains("BROKEN random 1"), "{}", report.summary());
 }

@@ -1,32 +1,32 @@
-//! What can go wrong.
+//! The faults that a schedule can inject.
 
 use serde::{Deserialize, Serialize};
 
-use super::{Hearer, Mishap, Process, Profile, Service, Spoilt};
+use super::{Corruption, PoisonTarget, Process, Profile, Service, SmtpFailure};
 
 mod words;
 
-/// What happens to a process at a fail-point.
+/// The action that a process performs at a fail-point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Action {
     Kill,
     Panic,
-    /// One task waits, and the others go on.
+    /// The current task sleeps, and the others continue.
     Sleep {
         millis: u64,
     },
-    /// The whole process stands still.
+    /// The whole process is paused.
     Stop {
         millis: u64,
     },
-    /// Its service loses every connection, and gets none for so long.
+    /// The service loses every connection, and cannot reconnect for `millis`.
     CutOff {
         millis: u64,
     },
 }
 
-/// What a link leads to.
+/// The server at the other end of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum End {
@@ -38,143 +38,143 @@ pub(crate) enum End {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Break {
-    /// The connection that carries the last of so many bytes of answers is reset.
+    /// The connection is reset after `bytes` more bytes of responses.
     CutAnswers { bytes: u64 },
-    /// The same with requests.
+    /// The connection is reset after `bytes` more bytes of requests.
     CutRequests { bytes: u64 },
-    /// Everything arrives so much later.
+    /// All traffic is delayed.
     Slow { delay_millis: u64 },
-    /// So many bytes of answers per second arrive.
+    /// The bandwidth of responses is limited.
     Throttled { bytes_per_second: u64 },
-    /// Requests arrive, answers do not, and nobody is told.
+    /// Requests arrive, and responses are silently dropped.
     HalfOpen,
-    /// Nothing arrives and nobody is told.
+    /// All traffic is silently dropped.
     Silent,
     /// Every connection is reset and none is accepted.
     Refused,
 }
 
-/// How a nats-server is cut off from the others.
+/// How a nats-server is partitioned from the others.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Cut {
-    /// Nothing passes.
+    /// No traffic passes in either direction.
     #[default]
     BothWays,
-    /// It hears the others, and they do not hear it.
+    /// The node receives from the others, but they do not receive from it.
     OneWay,
-    /// Nothing passes for a moment, again and again.
+    /// The partition repeatedly comes and goes.
     Flapping,
 }
 
-/// What goes wrong.
+/// A fault that the suite can inject.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "fault")]
 pub(crate) enum Fault {
-    /// The process that is at this place when the fault is armed acts on the n-th hit of a fail-point.
+    /// The process performs `action` at the n-th hit of a fail-point.
     FailPoint { process: Process, point: String, hit: u32, action: Action },
     /// SIGKILL.
     Kill { process: Process },
     /// SIGKILL for both processes of a service at once.
     KillBoth { service: Service },
-    /// SIGKILL for a process that writes mails.
+    /// SIGKILL for one notifications process.
     MailerKill { replica: usize },
-    /// Both processes that write mails die at their n-th hit of a fail-point.
+    /// Both notifications processes die at their n-th hit of a fail-point.
     MailersDie { point: String, hit: u32 },
-    /// The mail server goes wrong for a while.
-    MailServer { how: Mishap, millis: u64 },
+    /// The mail server misbehaves for a while.
+    MailServer { how: SmtpFailure, millis: u64 },
     /// SIGTERM, as in a deployment.
     Terminate { process: Process },
     /// SIGSTOP, and SIGCONT later.
     Pause { process: Process, millis: u64 },
-    /// A broken link of both processes of a service.
+    /// A network fault between both processes of a service and one of their servers.
     Link { service: Service, end: End, how: Break, millis: u64 },
-    /// The clock of a process jumps by so many seconds, ahead or back, and is right again later.
+    /// A process's clock jumps ahead or back, and is corrected later.
     Clock { process: Process, seconds: i64, millis: u64 },
     /// A process can open no more files and connections than it has, for a while.
     FilesLimited { process: Process, millis: u64 },
     /// A process gets no more memory, for a while: it dies when it needs some.
     MemoryLimited { process: Process, millis: u64 },
-    /// What a service hears comes again much sooner than its slow handlers are done, and fills all that it may have in hand.
+    /// Messages are redelivered much faster than the slowed handlers finish, and fill the service's acknowledgement window.
     RedeliveryStorm { service: Service, millis: u64 },
     /// SIGKILL of every nats-server at once, and a start later.
     BrokerKill { millis: u64 },
-    /// A restart in order, one nats-server after the other.
+    /// A graceful rolling restart of the nats-servers.
     BrokerRestart,
-    /// SIGKILL of one nats-server of three: the one that leads the stream, or one that follows.
+    /// SIGKILL of one node of the cluster: the stream's leader, or a follower.
     NodeKill { leads: bool, millis: u64 },
-    /// One nats-server of three is cut off from the others. Services still reach it.
+    /// One node of the cluster is partitioned from the others. Services still reach it.
     NodeIsolated {
         leads: bool,
         #[serde(default)]
         how: Cut,
         millis: u64,
     },
-    /// A nats-server of three that follows is killed, and has lost the end of what it stored when it comes back.
+    /// A follower is killed, and restarts with a truncated store.
     NodeDamaged { millis: u64 },
-    /// So many nats-servers of three come back with what they held a while ago, and before the others.
+    /// Some nodes of the cluster restart from an older copy of their stores, before the others.
     NodesRolledBack { nodes: usize, millis: u64 },
     /// SIGKILL of every process of a PostgreSQL server, and a start later.
     DatabaseCrash { service: Service, millis: u64 },
-    /// A restart of a PostgreSQL server in order.
+    /// A graceful restart of a PostgreSQL server.
     DatabaseRestart { service: Service },
-    /// A PostgreSQL server is lost, and a replica is promoted that has got nothing for so long.
+    /// A PostgreSQL server is lost, and a replica that lags by `millis` is promoted.
     DatabaseFailover { service: Service, millis: u64 },
-    /// The clock of a PostgreSQL server jumps by so many seconds, ahead or back, and is right again later.
+    /// A PostgreSQL server's clock jumps ahead or back, and is corrected later.
     DatabaseClock { service: Service, seconds: i64, millis: u64 },
-    /// Every session of a service at its database is ended.
+    /// Every database session of a service is terminated.
     SessionsEnded { service: Service },
-    /// Nobody can write to the outbox of a service for a while: somebody else has its lock.
+    /// Another session locks a service's outbox against writes for a while.
     OutboxLocked { service: Service, millis: u64 },
-    /// Somebody else holds the rows that every order needs: those of the goods.
+    /// Another session locks the stock rows, which every order needs.
     StockLocked { millis: u64 },
-    /// Somebody else takes every session that a PostgreSQL server has.
+    /// Another client occupies every session of a PostgreSQL server.
     SessionsUsedUp { service: Service, millis: u64 },
-    /// Somebody else at the database of a service is in the middle of a transaction all the time.
+    /// Another session holds a long transaction open in a service's database.
     TransactionOpen { service: Service, millis: u64 },
-    /// So many commits of a service take so much longer, after their facts have got their places in the outbox.
+    /// Some of a service's commits are delayed after their outbox rows have been numbered.
     LateCommits { service: Service, commits: u32, delay_millis: u64 },
-    /// A service has more rows that are past their retention than one statement removes, from before its processes are armed.
+    /// A service has more expired rows than one statement deletes. They are inserted before its processes are armed.
     Expired { service: Service },
-    /// The flushes of a PostgreSQL server fail, until it dies of it.
+    /// The flushes of a PostgreSQL server fail, until it crashes.
     DatabaseFlushesFail { service: Service, millis: u64 },
-    /// The disk of a PostgreSQL server is full; `log` has it write to its log until it dies of it.
+    /// The disk of a PostgreSQL server is full. With `log`, the server writes WAL until it crashes.
     DatabaseDiskFull { service: Service, log: bool, millis: u64 },
-    /// Every flush of a PostgreSQL server to its disk takes so much longer, for a while.
+    /// Every flush of a PostgreSQL server is delayed, for a while.
     DatabaseDiskSlow { service: Service, delay_millis: u64, millis: u64 },
-    /// Every flush of the nats-server to its disk takes so much longer, for a while.
+    /// Every flush of the nats-server is delayed, for a while.
     SlowDisk { delay_millis: u64, millis: u64 },
-    /// The disk of a nats-server is full; it is given room, and restarted.
+    /// The disk of a nats-server is full. Afterwards space is freed and the server is restarted.
     DiskFull { millis: u64 },
     /// Every write of a nats-server to its disk fails; it is restarted.
     WritesFail { millis: u64 },
     /// Every flush of a nats-server fails, and its writes do not; it is restarted.
     FlushesFail { millis: u64 },
-    /// The stream takes no `OrderCreated` for a while, and every fact that follows one.
+    /// The stream rejects `OrderCreated` for a while, but accepts every later event type.
     FirstFactsRefused { millis: u64 },
-    /// A service hears the facts of some orders from the last to the first.
+    /// A service receives the events of some orders in reverse.
     Reversed { service: Service },
-    /// Stored facts are stored again, under their ids, in the order of this seed.
+    /// Events that the seed selects are stored again under their ids.
     Duplicates { copies: u32 },
-    /// One stored fact is stored again so many times, as fast as the server takes it.
+    /// One event is stored again many times, as fast as the server accepts it.
     Burst { copies: usize },
-    /// A message that nobody can read.
-    Poison { heard_by: Hearer, how: Spoilt },
-    /// A fact that everybody can read and nobody can handle: each try fails, until it is given up.
+    /// An unreadable message.
+    Poison { heard_by: PoisonTarget, how: Corruption },
+    /// A readable event that fails at every attempt, until its retries are exhausted.
     Hopeless,
-    /// A fact that ends every process that tries to handle it, until it is given up.
+    /// An event that kills every process that handles it, until its retries are exhausted.
     Deadly,
-    /// A fact whose handler does not return from a statement, the first time.
+    /// An event whose handler hangs in a statement at the first attempt.
     Stuck,
-    /// A fact that a service gives up, and that an operator has redriven when the cause is mended.
+    /// An event that is dead-lettered, and redriven by an operator once the cause is fixed.
     Redriven,
-    /// The durable of a service is deleted and made anew.
+    /// A service's durable consumer is deleted and recreated.
     DurableRecreated { service: Service },
-    /// The store of the nats-server is copied, and put back so much later: what was acknowledged in between is gone.
+    /// The broker's store is copied and restored `millis` later, which loses everything acknowledged in between.
     StoreRolledBack { millis: u64 },
-    /// So many single facts are deleted from the middle of the stream, nats-servers are restarted, and services are asked to compare.
+    /// Random events are deleted from the stream, the nats-servers are restarted, and the services are asked to reconcile.
     FactsDeleted { facts: u32 },
-    /// The stream is deleted and made anew, empty, with its durables.
+    /// The stream and its durable consumers are deleted and recreated empty.
     StreamRecreated,
 }
 
@@ -184,7 +184,7 @@ impl Fault {
         matches!(self, Fault::FailPoint { action: Action::Panic, .. })
     }
 
-    /// The service whose processes it arms, and at which fail-point.
+    /// The service and the fail-point that this fault arms, if any.
     pub(crate) fn armed(&self) -> Option<(&'static str, &str)> {
         match self {
             Fault::FailPoint { process, point, .. } => Some((process.service.of_shop().name(), point)),
@@ -193,7 +193,7 @@ impl Fault {
         }
     }
 
-    /// The least shop that has what it breaks: only the larger one has nodes of a cluster, and writes mails.
+    /// The smallest profile that supports this fault. Only the full one has a cluster and the notifications service.
     pub(crate) fn needs(&self) -> Profile {
         match self {
             Fault::NodeKill { .. }

@@ -1,51 +1,51 @@
-//! What the one provider outside the shop does wrong: the mail server.
+//! The failures of the mail server, the shop's only external provider.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What it does with every mail for a while.
+/// How the mail server treats every mail while the fault lasts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Mishap {
-    /// It takes the mail, and says so slowly and in time.
+pub(crate) enum SmtpFailure {
+    /// It accepts the mail, and replies slowly but in time.
     Slow,
-    /// It takes the mail, and says so when nobody listens any more.
+    /// It accepts the mail, and replies after the sender has timed out.
     LateAnswer,
-    /// It takes the mail, and hangs up.
+    /// It accepts the mail, and closes the connection without a reply.
     HangUp,
-    /// It stops answering before it has the text.
+    /// It stops responding before it has received the body.
     Stall,
-    /// It has the text, thinks about it, and refuses it for now.
+    /// It receives the body, waits, and replies with a temporary error.
     LateRefusal,
-    /// It fails at once, at every try.
+    /// It replies to every attempt with an immediate error.
     Errors,
     /// It is killed.
     Death,
 }
 
-impl Mishap {
-    pub(crate) const ALL: [Mishap; 7] = [
-        Mishap::Slow,
-        Mishap::LateAnswer,
-        Mishap::HangUp,
-        Mishap::Stall,
-        Mishap::LateRefusal,
-        Mishap::Errors,
-        Mishap::Death,
+impl SmtpFailure {
+    pub(crate) const ALL: [SmtpFailure; 7] = [
+        SmtpFailure::Slow,
+        SmtpFailure::LateAnswer,
+        SmtpFailure::HangUp,
+        SmtpFailure::Stall,
+        SmtpFailure::LateRefusal,
+        SmtpFailure::Errors,
+        SmtpFailure::Death,
     ];
 }
 
-impl fmt::Display for Mishap {
+impl fmt::Display for SmtpFailure {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
-            Mishap::Slow => "is slow",
-            Mishap::LateAnswer => "takes mails and answers too late",
-            Mishap::HangUp => "takes mails and hangs up",
-            Mishap::Stall => "stalls before the text",
-            Mishap::LateRefusal => "refuses late",
-            Mishap::Errors => "fails at every try",
-            Mishap::Death => "is killed",
+            SmtpFailure::Slow => "is slow",
+            SmtpFailure::LateAnswer => "takes mails and answers too late",
+            SmtpFailure::HangUp => "takes mails and hangs up",
+            SmtpFailure::Stall => "stalls before the text",
+            SmtpFailure::LateRefusal => "refuses late",
+            SmtpFailure::Errors => "fails at every try",
+            SmtpFailure::Death => "is killed",
         })
     }
 }

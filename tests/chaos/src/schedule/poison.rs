@@ -1,4 +1,4 @@
-//! Messages that nobody can read.
+//! The kinds of unreadable messages, and the services that receive them.
 
 use std::fmt;
 
@@ -6,88 +6,89 @@ use serde::{Deserialize, Serialize};
 
 use super::Profile;
 
-/// Who hears such a message. To payments and inventory, an order that was cancelled is one fact.
+/// The services that receive the message. Payments and inventory receive the same one, an order's cancellation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Hearer {
+pub(crate) enum PoisonTarget {
     PaymentsAndInventory,
     Orders,
     Notifications,
 }
 
-/// What is wrong with it.
+/// How the message is corrupted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Spoilt {
-    /// Text that is no JSON.
+pub(crate) enum Corruption {
+    /// Text that is not JSON.
     NoJson,
     /// Bytes of another encoding.
     Encoding,
-    /// Nested deep enough to hurt a parser that calls itself.
+    /// Nested deeply enough to overflow a recursive parser.
     Nesting,
-    /// An object without the members of the fact.
+    /// An object without the event's fields.
     Members,
-    /// A member of another type.
+    /// A field of the wrong type.
     MemberType,
     /// A character that PostgreSQL cannot store.
     Nul,
-    /// Almost as large as the broker takes, and far larger than a fact may be.
+    /// Almost the broker's maximum size, and far larger than an event may be.
     Size,
     /// No id.
     NoId,
-    /// A type that nobody knows, where another is heard.
+    /// An unknown type, on the subject of a subscribed type.
     UnknownType,
-    /// A value that a closed set does not have: the version of CloudEvents. The sets in bodies are open.
+    /// An unknown CloudEvents version. Unlike the enums in event bodies, that set of values is closed.
     UnknownVersion,
 }
 
-impl Hearer {
-    pub(crate) const ALL: [Hearer; 3] = [Hearer::PaymentsAndInventory, Hearer::Orders, Hearer::Notifications];
+impl PoisonTarget {
+    pub(crate) const ALL: [PoisonTarget; 3] =
+        [PoisonTarget::PaymentsAndInventory, PoisonTarget::Orders, PoisonTarget::Notifications];
 
-    /// The least shop in which it runs.
+    /// The smallest profile that runs these services.
     pub(crate) fn needs(self) -> Profile {
-        if self == Hearer::Notifications { Profile::Full } else { Profile::Small }
+        if self == PoisonTarget::Notifications { Profile::Full } else { Profile::Small }
     }
 }
 
-impl Spoilt {
-    pub(crate) const ALL: [Spoilt; 10] = [
-        Spoilt::NoJson,
-        Spoilt::Encoding,
-        Spoilt::Nesting,
-        Spoilt::Members,
-        Spoilt::MemberType,
-        Spoilt::Nul,
-        Spoilt::Size,
-        Spoilt::NoId,
-        Spoilt::UnknownType,
-        Spoilt::UnknownVersion,
+impl Corruption {
+    pub(crate) const ALL: [Corruption; 10] = [
+        Corruption::NoJson,
+        Corruption::Encoding,
+        Corruption::Nesting,
+        Corruption::Members,
+        Corruption::MemberType,
+        Corruption::Nul,
+        Corruption::Size,
+        Corruption::NoId,
+        Corruption::UnknownType,
+        Corruption::UnknownVersion,
     ];
 }
 
-impl fmt::Display for Hearer {
+impl fmt::Display for PoisonTarget {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
-            Hearer::PaymentsAndInventory => "payments and inventory",
-            Hearer::Orders => "orders",
-            Hearer::Notifications => "notifications",
+            PoisonTarget::PaymentsAndInventory => "payments and inventory",
+            PoisonTarget::Orders => "orders",
+            PoisonTarget::Notifications => "notifications",
         })
     }
 }
 
-impl fmt::Display for Spoilt {
+impl fmt::Display for Corruption {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
-            Spoilt::NoJson => "no JSON",
-            Spoilt::Encoding => "another encoding",
-            Spoilt::Nesting => "deep nesting",
-            Spoilt::Members => "no members",
-            Spoilt::MemberType => "a wrong member",
-            Spoilt::Nul => "a NUL",
-            Spoilt::Size => "a megabyte",
-            Spoilt::NoId => "no id",
-            Spoilt::UnknownType => "an unknown type",
-            Spoilt::UnknownVersion => "an unknown version",
+            Corruption::NoJson => "no JSON",
+            Corruption::Encoding => "another encoding",
+            Corruption::Nesting => "deep nesting",
+            Corruption::Members => "no members",
+            Corruption::MemberType => "a wrong member",
+            Corruption::Nul => "a NUL",
+            Corruption::Size => "a megabyte",
+            Corruption::NoId => "no id",
+            Corruption::UnknownType => "an unknown type",
+            Corruption::UnknownVersion => "an unknown version",
         })
     }
 }

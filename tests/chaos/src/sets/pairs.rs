@@ -1,11 +1,11 @@
-//! Two faults of one flow, the second in the recovery from the first.
+//! Pairs of faults, in which the second hits the recovery from the first.
 
 use super::Lists;
-use crate::dice::Dice;
+use crate::dice::SeededRng;
 use crate::schedule::{Action, Break, End, Event, Fault, Process, Service, Trigger};
 use crate::sweep::armed;
 
-/// Where a process dies with work half done.
+/// The fail-points at which a process dies with its work half done.
 const DIES_AT: [&str; 5] = [
     "relay.after_publish_before_ack",
     "relay.after_ack_before_mark",
@@ -13,19 +13,19 @@ const DIES_AT: [&str; 5] = [
     "consume.before_commit",
     "consume.after_commit_before_ack",
 ];
-/// Where the process after it dies: at the first step of taking that work up.
+/// The fail-points at which its successor dies, as it resumes that work.
 const DIES_AGAIN_AT: [&str; 4] =
     ["relay.after_claim", "relay.after_ack_before_mark", "consume.after_receive", "consume.after_commit_before_ack"];
-/// How many orders are on their way when the first fault comes.
+/// The number of accepted orders after which the first fault begins.
 const ACCEPTED: u32 = 12;
-/// How far into the recovery the second fault comes, in milliseconds.
+/// The range of delays between the end of the first fault and the second, in milliseconds.
 const LATER: (u64, u64) = (20, 1_500);
-/// What decides how far.
+/// The seed for those delays.
 const SEED: u64 = 0x9a12;
 
 /// Every pair, for every service.
 pub(super) fn all() -> Lists {
-    let mut dice = Dice::new(SEED);
+    let mut dice = SeededRng::new(SEED);
     let mut lists = Vec::new();
     for service in Service::ALL {
         let name = service.of_shop();
@@ -47,7 +47,7 @@ pub(super) fn all() -> Lists {
     lists
 }
 
-/// Both replicas: whichever gets the work dies, and so does the process that takes its place.
+/// Arms both replicas: the one that gets the work dies, and so does its successor.
 fn twice(service: Service, first: &str, then: &str) -> Vec<Event> {
     let of_one = |replica| {
         let process = Process::new(service, replica);

@@ -1,22 +1,22 @@
-//! What is lost, what is late, and what has no room: the sets about servers and clocks.
+//! The sets for data loss in the broker, clock skew and disk faults.
 
 use super::Lists;
-use crate::dice::Dice;
+use crate::dice::SeededRng;
 use crate::schedule::{Break, End, Event, Fault, Process, Profile, Service, Trigger};
 use crate::sweep::at;
 
-/// What decides lengths and times of faults.
+/// The seed for the durations and start times of faults.
 const SEED: u64 = 0x5e73;
-/// Clocks in seconds: a little, more than any lease, more than a deadline, more than what is kept for a day.
+/// Clock skews in seconds: small, beyond any lease, beyond an order's deadline, and beyond a one-day retention.
 const WRONG_BY: [i64; 5] = [-86_400, -3_600, 30, 7_200, 172_800];
 
-/// Five ways to lose facts or what was heard of them, each alone and with five faults while they are put back.
+/// Five ways to lose events or consumer positions, each alone and with each of five faults during the recovery.
 pub(super) fn losses(profile: Profile) -> Lists {
-    let mut dice = Dice::new(SEED);
+    let mut dice = SeededRng::new(SEED);
     let mut lists = Vec::new();
     for (number, service) in (0..30).zip(Service::ALL.into_iter().cycle()) {
         let (loss, lost) = match number % 5 {
-            // Of the larger shop, one node with an older history that comes back first.
+            // In the full profile, one node with an older history restarts first.
             0 if profile == Profile::Full => {
                 ("one node forgets", Fault::NodesRolledBack { nodes: 1, millis: dice.between(300, 3_000) })
             }
@@ -43,9 +43,9 @@ pub(super) fn losses(profile: Profile) -> Lists {
     lists
 }
 
-/// Five clocks, each with four fates of the process that goes by it.
+/// Five clock skews, each combined with four other faults.
 pub(super) fn clocks() -> Lists {
-    // When the process has noticed the jump, which takes up to two seconds.
+    // Wait until the process has noticed the jump, which takes up to two seconds.
     let later = |what| Event { when: Trigger { then_millis: 2_500, ..Trigger::after(15) }, what };
     let mut lists = Vec::new();
     let services = Service::ALL.into_iter().cycle();
@@ -78,7 +78,7 @@ pub(super) fn clocks() -> Lists {
     lists
 }
 
-/// Five disks, each alone, with a killed service, and with a link that breaks.
+/// Five disk faults, each alone, with a killed service, and with a broken link.
 pub(super) fn disks() -> Lists {
     let mut lists = Vec::new();
     for (number, service) in (0..15).zip(Service::ALL.into_iter().cycle()) {

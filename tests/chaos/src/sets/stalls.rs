@@ -1,17 +1,17 @@
-//! Processes that survive a fail-point: they go on from it much later, or without their connections.
+//! Schedules in which a process survives a fail-point, and continues much later or without its connections.
 
 use super::Lists;
 use crate::schedule::{Action, Load, Process, Service};
 use crate::sweep::{armed, ordinary_points};
 
-/// Slow, so that orders still come when the armed process has its share of the work, and when it goes on.
+/// A slow load, so that orders still arrive when the armed process gets its share of the work, and when it resumes.
 pub(super) const LOAD: Load = Load { orders: 30, clients: 6, per_second: 3 };
 
-/// More than three times as long as a delivery may stay unacknowledged, and longer than PostgreSQL keeps the transaction of a
-/// silent process: by then the other process has taken everything over.
+/// More than three acknowledgement timeouts, and longer than PostgreSQL keeps an idle transaction open. By then the other
+/// replica has taken over all the work.
 const STALL_MILLIS: u64 = 35_000;
 
-/// Both, at every point that each service passes in its ordinary work.
+/// A pause and a loss of connections, at every fail-point that each service reaches in normal operation.
 pub(super) fn all() -> Lists {
     let fates =
         [("stands still", Action::Stop { millis: STALL_MILLIS }), ("is cut off", Action::CutOff { millis: 3_000 })];

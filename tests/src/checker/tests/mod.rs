@@ -1,11 +1,11 @@
-//! The checker has teeth: in a world in which one promise is broken, it says which.
+//! Tests the checker itself: when one guarantee is violated, the responsible check reports it.
 
 mod world;
 
 use super::{Evidence, Mail, Record, check};
 use world::{CANCELLED, CONFIRMED, CUSTOMER, World};
 
-/// What is broken, the check that must say so, and the breaking.
+/// A description of a violation, the check that must report it, and a function that introduces it.
 type Break = (&'static str, &'static str, fn(&mut Evidence, &mut Record));
 
 const BREAKS: &[Break] = &[
@@ -53,19 +53,19 @@ const BREAKS: &[Break] = &[
     ("two orders for one request", "orders", |_, record| {
         record.orders.remove(&CANCELLED);
     }),
-    ("a second last word", "orders", |evidence, _| {
+    ("a second terminal event", "orders", |evidence, _| {
         let last = evidence.stream.iter().position(|stored| stored.kind() == "orders.order_confirmed.v1");
         let mut again = evidence.stream[last.unwrap_or_default()].clone();
         World::rename(&mut again, 99);
         evidence.stream.push(again);
     }),
-    ("an unsent fact", "outbox", |evidence, _| {
+    ("an unsent event", "outbox", |evidence, _| {
         evidence.mesh.entry("orders".to_owned()).and_modify(|tables| tables.unsent.push(CONFIRMED));
     }),
-    ("a fact that the stream lost", "outbox", |evidence, _| {
+    ("an event that the stream lost", "outbox", |evidence, _| {
         evidence.stream.pop();
     }),
-    ("a fact that nobody committed", "outbox", |evidence, _| {
+    ("an event that was never committed", "outbox", |evidence, _| {
         evidence.mesh.entry("orders".to_owned()).and_modify(|tables| tables.sent.truncate(1));
     }),
     ("one id with two contents", "outbox", |evidence, _| {
@@ -76,24 +76,24 @@ const BREAKS: &[Break] = &[
     ("a sequence that another message has", "outbox", |evidence, _| {
         evidence.mesh.entry("payments".to_owned()).and_modify(|tables| tables.sent[0].stream_sequence = 1);
     }),
-    ("two facts of a key in the wrong order", "sequence", |evidence, _| {
+    ("two events of a key in the wrong order", "sequence", |evidence, _| {
         let last = evidence.stream.len() - 1;
         let of = |kind: &str| evidence.stream.iter().position(|stored| stored.kind() == kind).unwrap_or(last);
         let (created, confirmed) = (of("orders.order_created.v1"), of("orders.order_confirmed.v1"));
         evidence.stream.swap(created, confirmed);
     }),
-    ("a version that was given out and never sent", "sequence", |evidence, _| {
+    ("a version that was assigned and never sent", "sequence", |evidence, _| {
         let versions = &mut evidence.mesh.entry("orders".to_owned()).or_default().versions;
         versions.values_mut().for_each(|version| *version += 1);
     }),
-    ("a version that has no twin", "sequence", |evidence, _| {
+    ("a dual-published event with one version missing", "sequence", |evidence, _| {
         evidence.stream.retain(|stored| stored.kind() != "inventory.inventory_failed.v1");
     }),
-    ("a twin of another cause", "sequence", |evidence, _| {
+    ("dual-published versions with different causes", "sequence", |evidence, _| {
         let newer = |stored: &&mut super::Stored| stored.kind() == "inventory.inventory_failed.v2";
         evidence.stream.iter_mut().find(newer).into_iter().for_each(World::orphan);
     }),
-    ("an effect of each twin", "settlement", |evidence, _| {
+    ("both dual-published versions handled", "settlement", |evidence, _| {
         let newer = evidence.stream.iter().find(|stored| stored.kind() == "inventory.inventory_failed.v2");
         let settled = (newer.and_then(super::Stored::id).unwrap_or_default(), "refund-failed-order".to_owned());
         evidence.mesh.entry("payments".to_owned()).or_default().settled.push(settled);
@@ -103,10 +103,10 @@ const BREAKS: &[Break] = &[
         evidence.stream.swap(1, last);
     }),
     ("a cause that does not exist", "causality", |evidence, _| World::orphan(&mut evidence.stream[1])),
-    ("a fact that a subscriber never settled", "settlement", |evidence, _| {
+    ("an event that a subscriber never settled", "settlement", |evidence, _| {
         evidence.mesh.entry("inventory".to_owned()).and_modify(|tables| drop(tables.settled.pop()));
     }),
-    ("a fact that a subscriber settled and gave up", "settlement", |evidence, _| {
+    ("an event both settled and dead-lettered", "settlement", |evidence, _| {
         let tables = evidence.mesh.entry("payments".to_owned()).or_default();
         let (id, subscriber) = tables.settled[0].clone();
         tables.dead.push((id, World::letter("payments", &subscriber)));
@@ -124,7 +124,7 @@ const BREAKS: &[Break] = &[
         mails(evidence)[0].to = vec!["kim@customers.example".to_owned()];
     }),
     ("a mail that says something else", "mails", |evidence, _| mails(evidence)[0].content = "Hello".to_owned()),
-    ("a mail about nothing that happened", "mails", |evidence, _| {
+    ("a mail without an event", "mails", |evidence, _| {
         let mut mail = mails(evidence)[0].clone();
         mail.message_id = mail.message_id.replace('@', "0@");
         mails(evidence).push(mail);
@@ -145,14 +145,14 @@ fn mails(evidence: &mut Evidence) -> &mut Vec<Mail> {
 }
 
 #[test]
-fn a_whole_world_is_clean() {
+fn consistent_evidence_passes_every_check() {
     let World { evidence, record, expected } = World::whole();
     let report = check(&evidence, &record, &expected);
     assert!(report.is_clean(), "{report}");
 }
 
 #[test]
-fn whatever_is_broken_is_found_by_the_check_that_is_there_for_it() {
+fn each_violation_is_reported_by_the_responsible_check() {
     for (what, name, spoil) in BREAKS {
         let World { mut evidence, mut record, expected } = World::whole();
         spoil(&mut evidence, &mut record);
@@ -162,19 +162,19 @@ fn whatever_is_broken_is_found_by_the_check_that_is_there_for_it() {
 }
 
 #[test]
-fn a_check_that_looked_at_nothing_has_failed() {
+fn a_check_that_examined_nothing_fails() {
     let report = check(&Evidence::default(), &Record::default(), &World::whole().expected);
     let all = ["money", "stock", "orders", "outbox", "sequence", "causality", "settlement"];
     assert_eq!(report.broken(), all, "{report}");
 }
 
 #[test]
-fn forged_messages_count_only_as_what_was_expected_of_them() {
+fn forged_messages_pass_only_with_their_expected_dead_letters() {
     let World { mut evidence, record, mut expected } = World::whole();
     let mut forged = evidence.stream[0].clone();
     World::rename(&mut forged, 99);
     evidence.stream.push(forged.clone());
-    assert!(!check(&evidence, &record, &expected).is_clean(), "nobody was told about it");
+    assert!(!check(&evidence, &record, &expected).is_clean(), "the forged message was not expected");
 
     expected.forged.insert(99);
     for (service, subscriber) in [("payments", "charge-customer"), ("inventory", "note-order")] {
@@ -192,7 +192,7 @@ fn forged_messages_count_only_as_what_was_expected_of_them() {
 }
 
 #[test]
-fn a_mail_may_be_there_again_once_for_each_process_that_was_killed_and_says_the_same() {
+fn one_identical_repeat_of_a_mail_is_allowed_per_kill() {
     let World { mut evidence, record, mut expected } = World::whole();
     let again = mails(&mut evidence)[0].clone();
     mails(&mut evidence).push(again.clone());
@@ -207,7 +207,7 @@ fn a_mail_may_be_there_again_once_for_each_process_that_was_killed_and_says_the_
 }
 
 #[test]
-fn a_mail_that_the_server_did_not_answer_has_to_be_there_again_and_no_other() {
+fn only_an_unacknowledged_mail_must_be_sent_again() {
     let World { mut evidence, record, expected } = World::whole();
     let [first, second] = [0, 1].map(|place| mails(&mut evidence)[place].clone());
     mails(&mut evidence)[0].answered = false;
@@ -220,7 +220,7 @@ fn a_mail_that_the_server_did_not_answer_has_to_be_there_again_and_no_other() {
 }
 
 #[test]
-fn what_came_back_after_a_loss_is_in_the_order_in_which_it_was_before() {
+fn republished_events_are_checked_in_their_original_order() {
     let World { mut evidence, record, mut expected } = World::whole();
     let before = evidence.stream.clone();
     evidence.stream.reverse();
@@ -229,7 +229,7 @@ fn what_came_back_after_a_loss_is_in_the_order_in_which_it_was_before() {
     let report = check(&evidence, &record, &expected);
     assert!(report.is_clean(), "{report}");
     evidence.stream[0].body = b"[]".to_vec();
-    assert_eq!(check(&evidence, &record, &expected).broken(), ["outbox"], "it says something else now");
+    assert_eq!(check(&evidence, &record, &expected).broken(), ["outbox"], "the content has changed");
     evidence.stream.remove(0);
-    assert_eq!(check(&evidence, &record, &expected).broken(), ["outbox"], "it never came back");
+    assert_eq!(check(&evidence, &record, &expected).broken(), ["outbox"], "the event was never republished");
 }

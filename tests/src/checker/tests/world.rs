@@ -1,4 +1,4 @@
-//! A small world in which every promise was kept: one order confirmed, one refunded because there was no second mug.
+//! A fixture in which every guarantee holds: one order is confirmed, and one is refunded because the second mug is out of stock.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +16,14 @@ pub(super) const CANCELLED: Uuid = Uuid::from_u128(0xa2);
 const PAID_IN: i64 = 10_000;
 const PRICE: i64 = 1_999;
 
-/// All that the checker is given.
+/// The complete input of the checker.
 pub(super) struct World {
     pub(super) evidence: Evidence,
     pub(super) record: Record,
     pub(super) expected: Expected,
 }
 
-/// Who hears what.
+/// The subscriptions: service, subscriber, event type.
 const REACTIONS: [(&str, &str, &str); 6] = [
     ("payments", "charge-customer", "orders.order_created"),
     ("payments", "refund-failed-order", "inventory.inventory_failed"),
@@ -37,20 +37,20 @@ impl World {
     pub(super) fn whole() -> World {
         let mut world =
             World { evidence: Evidence::default(), record: Record::default(), expected: Expected::default() };
-        world.people();
+        world.add_account_and_orders();
         world.confirmed();
         world.cancelled();
         let reaction = |(service, subscriber, on): (&str, &str, &str)| Reaction {
             service: service.to_owned(),
             subscriber: subscriber.to_owned(),
-            hears: vec![format!("{on}.v1"), format!("{on}.v2")],
+            event_types: vec![format!("{on}.v1"), format!("{on}.v2")],
         };
         world.evidence.reactions = REACTIONS.map(reaction).into();
         world.post();
         world
     }
 
-    /// A mail for each fact that customers are written about.
+    /// Adds a mail for each event that causes one.
     fn post(&mut self) {
         let mail = |stored: &Stored| {
             let words = match stored.kind() {
@@ -66,7 +66,7 @@ impl World {
         self.evidence.mails = Some(self.evidence.stream.iter().filter_map(mail).collect());
     }
 
-    /// Gives a message another id and place.
+    /// Gives a message another id and stream sequence.
     pub(super) fn rename(stored: &mut Stored, sequence: u64) {
         stored.sequence = sequence;
         stored
@@ -76,7 +76,7 @@ impl World {
             .for_each(|(_, value)| *value = id(sequence).to_string());
     }
 
-    /// Names a cause that does not exist.
+    /// Sets a message's cause to an id that does not exist.
     pub(super) fn orphan(stored: &mut Stored) {
         let causes = stored.headers.iter_mut().filter(|(name, _)| name == "ce-causationid");
         causes.for_each(|(_, value)| *value = id(98).to_string());
@@ -86,7 +86,7 @@ impl World {
         DeadLetter { service: service.to_owned(), subscriber: subscriber.to_owned(), reason: "bad_body".to_owned() }
     }
 
-    fn people(&mut self) {
+    fn add_account_and_orders(&mut self) {
         self.record.deposits.insert(CUSTOMER, PAID_IN);
         self.record.stocked.insert("mug".to_owned(), 1);
         for order_id in [CONFIRMED, CANCELLED] {
@@ -103,10 +103,10 @@ impl World {
     fn confirmed(&mut self) {
         let amount = json!({ "amount": { "minor": PRICE } });
         let lines = json!({ "lines": [{ "sku": "mug", "quantity": 1 }] });
-        let created = self.say("orders.order_created", CONFIRMED, None, &customer());
-        let paid = self.say("payments.payment_processed", CONFIRMED, Some(created), &amount);
-        let reserved = self.say("inventory.inventory_reserved", CONFIRMED, Some(paid), &lines);
-        self.say("orders.order_confirmed", CONFIRMED, Some(reserved), &json!({}));
+        let created = self.publish("orders.order_created", CONFIRMED, None, &customer());
+        let paid = self.publish("payments.payment_processed", CONFIRMED, Some(created), &amount);
+        let reserved = self.publish("inventory.inventory_reserved", CONFIRMED, Some(paid), &lines);
+        self.publish("orders.order_confirmed", CONFIRMED, Some(reserved), &json!({}));
         self.book("charged", Some(CONFIRMED), PRICE);
         self.row(CONFIRMED, "confirmed", None, "charged");
         let reservation = ReservationRow { state: "reserved".to_owned(), pieces: mug() };
@@ -115,12 +115,12 @@ impl World {
 
     fn cancelled(&mut self) {
         let amount = json!({ "amount": { "minor": PRICE } });
-        let created = self.say("orders.order_created", CANCELLED, None, &customer());
-        let paid = self.say("payments.payment_processed", CANCELLED, Some(created), &amount);
-        let failed = self.say("inventory.inventory_failed", CANCELLED, Some(paid), &json!({}));
-        self.say_again_as_v2(failed);
-        let refunded = self.say("payments.refund_issued", CANCELLED, Some(failed), &amount);
-        self.say("orders.order_cancelled", CANCELLED, Some(refunded), &json!({ "reason": "out_of_stock" }));
+        let created = self.publish("orders.order_created", CANCELLED, None, &customer());
+        let paid = self.publish("payments.payment_processed", CANCELLED, Some(created), &amount);
+        let failed = self.publish("inventory.inventory_failed", CANCELLED, Some(paid), &json!({}));
+        self.dual_publish_as_v2(failed);
+        let refunded = self.publish("payments.refund_issued", CANCELLED, Some(failed), &amount);
+        self.publish("orders.order_cancelled", CANCELLED, Some(refunded), &json!({ "reason": "out_of_stock" }));
         self.book("charged", Some(CANCELLED), PRICE);
         self.book("refunded", Some(CANCELLED), PRICE);
         self.row(CANCELLED, "cancelled", Some("out_of_stock"), "refunded");
@@ -149,8 +149,8 @@ impl World {
         self.evidence.payments.insert(order_id, PaymentRow { state: payment.to_owned(), amount: Some(PRICE) });
     }
 
-    /// Commits and publishes the last fact in its next version. Who hears it has settled what happened.
-    fn say_again_as_v2(&mut self, older: u64) {
+    /// Commits and publishes the last event in its next major version. Its subscribers have already settled the occurrence.
+    fn dual_publish_as_v2(&mut self, older: u64) {
         let mut newer = self.evidence.stream[usize::try_from(older).unwrap() - 1].clone();
         let occurrence = ("ce-occurrenceid".to_owned(), id(older).to_string());
         self.evidence.stream[usize::try_from(older).unwrap() - 1].headers.push(occurrence.clone());
@@ -174,10 +174,11 @@ impl World {
         self.evidence.stream.push(newer);
     }
 
-    /// Commits, publishes and settles a fact; its place in the stream.
-    fn say(&mut self, fact: &str, order_id: Uuid, cause: Option<u64>, body: &Value) -> u64 {
+    /// Commits, publishes and settles an event. Returns its stream sequence.
+    fn publish(&mut self, event: &str, order_id: Uuid, cause: Option<u64>, body: &Value) -> u64 {
         let sequence = u64::try_from(self.evidence.stream.len()).unwrap() + 1;
-        let (service, key, event_type) = (fact.split('.').next().unwrap(), order_id.to_string(), format!("{fact}.v1"));
+        let (service, key, event_type) =
+            (event.split('.').next().unwrap(), order_id.to_string(), format!("{event}.v1"));
         for known in ["orders", "payments", "inventory"] {
             self.evidence.mesh.entry(known.to_owned()).or_default();
         }
@@ -206,8 +207,8 @@ impl World {
             stream_sequence: i64::try_from(sequence).unwrap(),
         };
         tables.sent.push(sent);
-        for (hearer, subscriber, _) in REACTIONS.iter().filter(|(_, _, on)| *on == fact) {
-            let settled = &mut self.evidence.mesh.get_mut(*hearer).unwrap().settled;
+        for (consumer, subscriber, _) in REACTIONS.iter().filter(|(_, _, on)| *on == event) {
+            let settled = &mut self.evidence.mesh.get_mut(*consumer).unwrap().settled;
             settled.push((id(sequence), (*subscriber).to_owned()));
         }
         self.evidence.stream.push(Stored { sequence, subject: format!("evt.{event_type}.0"), headers, body: payload });
@@ -219,7 +220,7 @@ fn id(sequence: u64) -> Uuid {
     Uuid::from_u128(0xf000 + u128::from(sequence))
 }
 
-/// Who ordered.
+/// An event body that names the customer.
 fn customer() -> Value {
     json!({ "customer_id": CUSTOMER })
 }

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::{Ended, Environment, READY_LIMIT};
 use crate::program::clock;
 
-/// Lines of the log that say where it listens are among the first.
+/// How many log lines are searched for the listen address, which is logged near the start.
 const LOG_LINES: usize = 100_000;
 
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(super) struct Supervisor {
     pub(super) program: PathBuf,
     pub(super) log: PathBuf,
     pub(super) environment: Environment,
-    /// The clock of its machine, where that can be put wrong. Else only the one that the service is given can.
+    /// A clock that skews the whole process. Without it, only the service's injected clock can be skewed.
     pub(super) machine_clock: Option<AdjustableClock>,
     pub(super) wanted: watch::Sender<bool>,
     pub(super) state: Mutex<State>,
@@ -30,14 +30,14 @@ pub(super) struct Supervisor {
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    /// What the program is to run as: its first argument.
+    /// The service or release to run: the program's first argument.
     pub(super) release: &'static str,
     pub(super) process: Option<Arc<ChildProcess>>,
-    /// Additional variables of the processes to come, one set each.
+    /// Additional environment variables for the next processes, one set each.
     pub(super) next: VecDeque<Environment>,
     /// Whether the test has signalled the process.
     pub(super) asked: bool,
-    /// Whether the process stands still.
+    /// Whether the process is paused.
     pub(super) frozen: bool,
     pub(super) ended: Vec<Ended>,
     pub(super) failed: Option<String>,
@@ -53,7 +53,7 @@ async fn end_of(process: &ChildProcess) -> ExitStatus {
     }
 }
 
-/// The point of `MESH_FAILPOINT=point=hit:action`.
+/// Extracts the point from `MESH_FAILPOINT=point=hit:action`.
 fn armed_at(variables: &Environment) -> Option<String> {
     let (_, fault) = variables.iter().find(|(name, _)| name == "MESH_FAILPOINT")?;
     fault.split_once('=').map(|(point, _)| point.to_owned())
@@ -108,7 +108,7 @@ impl Supervisor {
         running.cloned().ok_or_else(|| state.failed.clone().unwrap_or_else(last))
     }
 
-    /// Where the process has said that it listens.
+    /// Reads the listen address from the process's log.
     pub(super) fn address(&self) -> Result<SocketAddr, String> {
         let log = self.running()?.log_tail(LOG_LINES);
         let started = log
@@ -116,6 +116,6 @@ impl Supervisor {
             .filter_map(|line| serde_json::from_str::<Value>(line).ok())
             .find(|line| line["message"] == "starting");
         let address = started.and_then(|line| line["address"].as_str()?.parse().ok());
-        address.ok_or_else(|| log.lines().last().unwrap_or("it says nothing").to_owned())
+        address.ok_or_else(|| log.lines().last().unwrap_or("the log is empty").to_owned())
     }
 }

@@ -1,4 +1,4 @@
-//! A fault as reports call it.
+//! Describes each fault for reports.
 
 use std::fmt;
 
@@ -26,7 +26,7 @@ impl fmt::Display for Fault {
             Fault::FilesLimited { process, millis } => write!(out, "no more files for {process} for {millis} ms"),
             Fault::MemoryLimited { process, millis } => write!(out, "no more memory for {process} for {millis} ms"),
             Fault::RedeliveryStorm { service, millis } => {
-                write!(out, "everything comes to {} again and again for {millis} ms", service.of_shop())
+                write!(out, "redelivery storm at {} for {millis} ms", service.of_shop())
             }
             Fault::BrokerKill { millis } => write!(out, "SIGKILL nats-server, down for {millis} ms"),
             Fault::BrokerRestart => write!(out, "restart nats-server"),
@@ -64,7 +64,7 @@ impl fmt::Display for Fault {
             Fault::LateCommits { service, commits, delay_millis } => {
                 write!(out, "{commits} commits of {} take {delay_millis} ms longer", service.of_shop())
             }
-            Fault::Expired { service } => write!(out, "{} has much to remove", service.of_shop()),
+            Fault::Expired { service } => write!(out, "{} has many expired rows", service.of_shop()),
             Fault::DatabaseFlushesFail { service, millis } => {
                 write!(out, "flushes of PostgreSQL of {} fail for {millis} ms", service.of_shop())
             }
@@ -83,18 +83,18 @@ impl fmt::Display for Fault {
             Fault::WritesFail { millis } => write!(out, "writes of nats-server fail for {millis} ms"),
             Fault::FlushesFail { millis } => write!(out, "flushes of nats-server fail for {millis} ms"),
             Fault::FirstFactsRefused { millis } => write!(out, "the stream takes no OrderCreated for {millis} ms"),
-            Fault::Reversed { service } => write!(out, "{} hears facts in reverse", service.of_shop()),
-            Fault::Duplicates { copies } => write!(out, "{copies} stored facts stored again"),
-            Fault::Burst { copies } => write!(out, "a stored fact stored {copies} times more"),
-            Fault::Poison { heard_by, how } => write!(out, "{heard_by} hear {how}"),
-            Fault::Hopeless => write!(out, "a fact that fails at every try"),
-            Fault::Deadly => write!(out, "a fact that ends every process that tries it"),
-            Fault::Stuck => write!(out, "a fact whose handler does not return"),
-            Fault::Redriven => write!(out, "a fact that is given up, and redriven"),
-            Fault::DurableRecreated { service } => write!(out, "durable of {} made anew", service.of_shop()),
+            Fault::Reversed { service } => write!(out, "{} receives events in reverse", service.of_shop()),
+            Fault::Duplicates { copies } => write!(out, "{copies} duplicate events"),
+            Fault::Burst { copies } => write!(out, "{copies} duplicates of one event"),
+            Fault::Poison { heard_by, how } => write!(out, "poison message for {heard_by}: {how}"),
+            Fault::Hopeless => write!(out, "an event that fails at every attempt"),
+            Fault::Deadly => write!(out, "an event that kills every process that handles it"),
+            Fault::Stuck => write!(out, "an event whose handler does not return"),
+            Fault::Redriven => write!(out, "an event that is dead-lettered and redriven"),
+            Fault::DurableRecreated { service } => write!(out, "durable consumer of {} recreated", service.of_shop()),
             Fault::StoreRolledBack { millis } => write!(out, "the broker forgets what it acknowledged in {millis} ms"),
-            Fault::FactsDeleted { facts } => write!(out, "{facts} stored facts deleted"),
-            Fault::StreamRecreated => write!(out, "the stream is made anew"),
+            Fault::FactsDeleted { facts: events } => write!(out, "{events} stored events deleted"),
+            Fault::StreamRecreated => write!(out, "the stream is recreated"),
         }
     }
 }
