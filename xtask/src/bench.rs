@@ -1,10 +1,10 @@
-//! The benchmarks, built with all optimisations and run: `cargo xtask bench p1`.
+//! Builds the benchmarks in release mode and runs them: `cargo xtask bench p1`.
 
 use clap::Args;
 
 use crate::tree;
 
-/// What is handed to the benchmarks as it is.
+/// Arguments passed unchanged to the benchmark program.
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Bench {

@@ -1,4 +1,4 @@
-//! The chaos suite, built and run: `cargo xtask chaos random --seeds 1..11`.
+//! Builds and runs the chaos suite: `cargo xtask chaos random --seeds 1..11`.
 
 mod mutations;
 
@@ -9,7 +9,7 @@ use clap::Args;
 
 use crate::tree;
 
-/// What is handed to the suite as it is.
+/// Arguments passed unchanged to the chaos suite.
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Chaos {
@@ -19,7 +19,7 @@ pub(crate) struct Chaos {
 }
 
 impl Chaos {
-    /// The exit code is the suite's own: each means something else.
+    /// Passes on the suite's exit code, because each code has its own meaning.
     pub(crate) fn run(&self) -> anyhow::Result<ExitCode> {
         tree::run(&mut tree::cargo(&[
             "build",
@@ -33,11 +33,11 @@ impl Chaos {
         if self.arguments.iter().any(|argument| argument == "teeth") {
             mutations::build()?;
         }
-        // Where Cargo has put this very program.
+        // Cargo puts `chaos` next to this executable.
         let own = std::env::current_exe().context("cannot find this program's own file")?;
         let mut chaos = Command::new(own.with_file_name("chaos"));
         let status = chaos.args(&self.arguments).current_dir(tree::root()).status().context("cannot run the suite")?;
-        // A suite that a signal ended has not done its work.
+        // A suite killed by a signal has no exit code and has not finished.
         let code = status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(8);
         Ok(ExitCode::from(code))
     }

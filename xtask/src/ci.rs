@@ -1,4 +1,4 @@
-//! What continuous integration checks. The summary of the tests is the last line.
+//! Runs the CI checks. The last line of output is the test summary.
 
 use std::io::Write;
 use std::process::{Command, Output};
@@ -16,16 +16,16 @@ mod summary;
 use failures::Failures;
 use summary::Summary;
 
-/// What one step does.
+/// The function that runs one step.
 type Work = fn() -> anyhow::Result<()>;
 
-/// What a build with `.ci/rustc-linted` does as well.
+/// Redundant after a build with `.ci/rustc-linted`, which runs clippy itself.
 const CLIPPY: (&str, Work) = ("lints", || clippy("--workspace --all-targets"));
 
 /// The other steps that only analyse the source. Each selects the third-party features of the whole workspace, so that no dependency is
 /// checked twice.
 const LINTS: &[(&str, Work)] = &[
-    // This is also the runtime as a team's service has it: without `testing` and `failpoints`.
+    // Also lints `mesh` as a user's service builds it: without `testing` and `failpoints`.
     ("lints without the shop", || {
         clippy("-p meshctl -p mesh -p released-api --no-default-features --features shared-features")
     }),
@@ -70,7 +70,7 @@ fn run_steps(steps: &[(&str, Work)]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The tests mostly wait for servers, so the lints run at the lowest priority in the time that is left. They have their own target
+/// The tests mostly wait for servers, so the lints run alongside them at the lowest priority. The lints have their own target
 /// directory, because some tests call Cargo and would wait for its lock.
 fn lints_in_the_background(build_lints: bool) -> anyhow::Result<Output> {
     let program = std::env::current_exe().context("cannot find this program's own file")?;
@@ -85,14 +85,15 @@ fn clippy(selection: &str) -> anyhow::Result<()> {
     tree::run(clippy.args(selection.split(' ')).args(["--", "-D", "warnings"]))
 }
 
-/// `meshctl sync --check`. With all targets the programs get the features of the tests' build, and what that left out is linted.
+/// Runs `meshctl sync --check`. `--all-targets` gives the programs the features of the test build, and lints the targets that
+/// build skipped.
 fn sync() -> anyhow::Result<()> {
     tree::run(&mut tree::cargo(&["build", "--workspace", "--all-targets", "--locked", "--quiet"]))?;
     let meshctl = std::env::current_exe().context("cannot find this program's own file")?.with_file_name("meshctl");
     tree::run(Command::new(meshctl).args(["sync", "--check", "--no-build"]).current_dir(tree::root()))
 }
 
-/// One of our own verbs, as its own process: what it starts ends with it.
+/// Runs an xtask subcommand in a child process, so that any servers it starts end with it.
 fn own(arguments: &[&str]) -> anyhow::Result<()> {
     let program = std::env::current_exe().context("cannot find this program's own file")?;
     tree::run(Command::new(program).args(arguments).current_dir(tree::root()))

@@ -1,7 +1,7 @@
-//! `docs/install.md` on a real Kubernetes of one node.
+//! Runs the commands of `docs/install.md` on a real single-node Kubernetes cluster.
 //!
-//! This process prepares programs and images, then starts itself again in new namespaces for processes, mounts and the network.
-//! No interface leads out of them, and everything in them ends with that second process.
+//! This process prepares programs and images, then re-executes itself in new PID, mount and network namespaces. No network
+//! interface leads out of the namespaces, and everything in them ends with the inner process.
 
 mod evidence;
 mod given;
@@ -27,21 +27,21 @@ use crate::tree;
 use host::{Cgroups, Settings};
 use stages::Stage;
 
-/// What to run, and with which programs.
+/// Arguments of `cargo xtask cluster`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Cluster {
-    /// Take the programs from this folder instead of building them: meshctl, the shop's four, loyalty, trips and flights
+    /// Take the programs from this folder instead of building them: meshctl, the four shop services, loyalty, trips and flights
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
-    /// The parts of the page to run; all unless named
+    /// The stages to run [default: all]
     #[arg(value_enum, value_name = "STAGE")]
     stages: Vec<Stage>,
-    /// Marks the second process
+    /// Marks the inner process
     #[arg(long, hide = true)]
     inside: bool,
 }
 
-/// The programs of others.
+/// Third-party programs.
 struct Tools {
     kubernetes: KubernetesPrograms,
     helm: PathBuf,
@@ -72,7 +72,7 @@ impl Cluster {
     async fn run_outside(&self, state: &Path) -> anyhow::Result<()> {
         let tools = Tools::install().await?;
         images::build(&tools, self.programs.as_deref(), state)?;
-        // Its libraries are installed at the first start, and there is no network inside.
+        // The SMTP server installs its libraries on first start, and the namespaces have no network access.
         drop(testkit::Smtp::start().await?);
         let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
         let settings = Settings::read();
@@ -97,7 +97,7 @@ impl Cluster {
     }
 
     async fn run_inside(&self, state: &Path, logs: &Path) -> anyhow::Result<()> {
-        // A kubelet on the host itself would rearrange it.
+        // Outside the namespaces, kubelet would reconfigure the host.
         ensure!(host::is_isolated(), "--inside is not for use by hand");
         let shell = shell::Shell::new(Tools::install().await?.path(state)?, state, logs)?;
         let _daemons = node::start(&shell, &install::kubernetes().await?.debian).await?;
@@ -124,7 +124,7 @@ impl Tools {
         })
     }
 
-    /// The search path inside: our `meshctl`, the wrappers of iptables, these programs, and the machine's.
+    /// The `PATH` inside the namespaces: our `meshctl`, the iptables wrappers, these tools, then the system's folders.
     fn path(&self, state: &Path) -> anyhow::Result<OsString> {
         let mut folders = vec![state.join("bin"), "/run/bin".into()];
         folders.extend([&self.helm, &self.kubectl].into_iter().filter_map(|program| Some(program.parent()?.into())));
@@ -135,7 +135,7 @@ impl Tools {
     }
 }
 
-/// Never follows a mount, should one have got out of its namespace.
+/// Removes a folder without crossing into a mount, in case one has leaked from its namespace.
 fn remove(folder: &Path) -> anyhow::Result<()> {
     tree::run(std::process::Command::new("rm").args(["--recursive", "--force", "--one-file-system"]).arg(folder))
 }

@@ -1,5 +1,5 @@
-//! The release archive: the programs, the packaged charts, completions, the licence, and the sources that `meshctl init`
-//! points a new project at.
+//! Builds the release archive: the programs, packaged charts, completions, licence, and the sources that projects created by
+//! `meshctl init` depend on.
 
 mod programs;
 
@@ -12,7 +12,7 @@ use testkit::install::{self, HelmMajor};
 
 use crate::tree;
 
-/// Those that are installed; `mesh-common` is a library within them.
+/// The installable charts; `mesh-common` is a library chart that they include.
 const CHARTS: [&str; 3] = ["helm/mesh", "helm/service", "helm/shop"];
 /// Each shell with the file that it looks for, under a prefix such as `/usr/local`.
 const COMPLETIONS: [(&str, &str); 3] = [
@@ -21,13 +21,13 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "share/fish/vendor_completions.d/meshctl.fish"),
 ];
 
-/// What to pack, and where to.
+/// Arguments of `cargo xtask dist`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Dist {
     /// Pack the programs of `cargo build`, to try the archive without waiting for a release build
     #[arg(long)]
     debug: bool,
-    /// The folder for the archive and its checksum; target/dist unless said
+    /// The folder for the archive and its checksum [default: target/dist]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }
@@ -40,7 +40,7 @@ impl Dist {
         let staging = testkit::scratch::dir("dist")?;
         let prefix = staging.path().join(&name);
 
-        // What is quick and may fail comes before the build.
+        // Run the quick steps first, so that they fail before the long build.
         copy_sources(&prefix.join("share/event-mesh/source"))?;
         fs::copy(tree::root().join("LICENSE"), prefix.join("LICENSE")).context("cannot copy LICENSE")?;
         package_charts(&prefix.join("share/event-mesh/charts"))?;
@@ -56,8 +56,8 @@ impl Dist {
     }
 }
 
-/// The whole workspace, since Cargo reads every member's manifest to use one. Only files that git tracks are taken: keys and
-/// whatever else lies around in a checkout stay out.
+/// Copies the whole workspace, since Cargo needs every member's manifest to use any of them. Copies only files that git tracks,
+/// so that keys and other stray files stay out.
 fn copy_sources(into: &Path) -> anyhow::Result<()> {
     let root = tree::root();
     let tracked = tree::output(Command::new("git").args(["ls-files", "-z"]).current_dir(&root))?;
@@ -90,7 +90,7 @@ fn pack(staging: &Path, name: &str, out: &Path) -> anyhow::Result<PathBuf> {
     Ok(archive)
 }
 
-/// The path, once its folder exists.
+/// Creates the parent folder of `path`, and returns `path`.
 fn with_folder(path: PathBuf) -> anyhow::Result<PathBuf> {
     let folder = path.parent().unwrap_or(&path);
     fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;

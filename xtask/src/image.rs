@@ -1,4 +1,4 @@
-//! The images of the programs, as the `Dockerfile` says and the charts expect them.
+//! Builds the container images that the charts expect, from the `Dockerfile`.
 
 mod builder;
 mod container;
@@ -17,35 +17,35 @@ use crate::tree;
 use builder::{Builder, Known};
 use platform::Platform;
 
-/// What the charts run by default.
+/// The programs that the charts run by default.
 pub(crate) const PROGRAMS: [&str; 5] = ["orders", "payments", "inventory", "notifications", "meshctl"];
-/// The authorities of this machine, where distributions have them.
-const AUTHORITIES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
-/// A program that is larger carries something that no service needs.
+/// The locations of the system CA bundle on common distributions.
+const CA_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
+/// Size limit of a program. A larger one has linked something that no service needs.
 const MIB_MAX: u64 = 64;
 
-/// What to build, and for whom.
+/// Arguments of `cargo xtask image`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Image {
-    /// Registry of the images, as the charts have it in `global.imageRegistry`
+    /// Registry of the images; the charts' `global.imageRegistry`
     #[arg(long, value_name = "HOST")]
     registry: Option<String>,
-    /// Tag of the images; the charts take this version unless `image.tag` says another
+    /// Tag of the images; the charts use this version unless `image.tag` is set
     #[arg(long, default_value = env!("CARGO_PKG_VERSION"))]
     tag: String,
-    /// Push them as well
+    /// Also push the images
     #[arg(long, requires = "registry")]
     push: bool,
-    /// For whose processors; several come under one name. That of this machine unless said
+    /// Target platform; repeat it for a multi-platform image [default: this machine's]
     #[arg(long = "platform", value_enum, value_name = "PLATFORM")]
     platforms: Vec<Platform>,
-    /// What builds them; the first of these on the PATH unless said
+    /// The image builder [default: the first of these on the PATH]
     #[arg(long, value_enum)]
     builder: Option<Known>,
-    /// Build one without optimisations and without a daemon, hold it to what the charts rely on, and run it
+    /// Build one unoptimised image without a daemon, check it against what the charts rely on, and run it
     #[arg(long, conflicts_with_all = ["registry", "push", "platforms", "builder", "programs"])]
     trial: bool,
-    /// Packages of the workspace with a program of the same name; all that the charts run unless said
+    /// Workspace packages with a program of the same name; by default, all that the charts run
     #[arg(value_name = "PROGRAM", default_values = PROGRAMS)]
     programs: Vec<String>,
 }
@@ -73,32 +73,32 @@ impl Image {
         Ok(())
     }
 
-    /// As the charts put it together.
+    /// The image name, composed as the charts compose it.
     fn name(&self, program: &str) -> String {
         let registry = self.registry.as_ref().map(|registry| format!("{registry}/")).unwrap_or_default();
         format!("{registry}event-mesh/{program}:{}", self.tag)
     }
 }
 
-/// From this version on the C library of Linux has what resolves names within itself. A static program of an older one loads
-/// that from libraries, which an image does not have.
+/// The first glibc with name resolution built in. A static program linked against an older one loads the resolver from shared
+/// libraries, which the images do not contain.
 const GLIBC_OLDEST: Version = Version::new(2, 34, 0);
 
-/// What a program is built for.
+/// The kind of build.
 #[derive(Debug, Clone, Copy)]
 enum Build {
     Release,
-    /// Of the libraries that `cargo test --workspace` has compiled.
+    /// A debug build that reuses the libraries compiled by `cargo test --workspace`.
     Trial,
 }
 
-/// The program of an image for this machine.
+/// Builds a static release program for this machine, and returns its path.
 pub(crate) fn program(name: &str) -> anyhow::Result<PathBuf> {
     link(name, Platform::host(), Build::Release)
 }
 
-/// Builds a program that needs nothing beside itself. Only its last step is another than usual: the packages that it is made of
-/// are those of any other build. What it prints of a panic names functions and not lines, which are five times the program.
+/// Builds a statically linked program. Only the final compiler invocation gets special flags, so dependencies are shared with
+/// other builds. Backtraces name functions but not lines, because line tables are five times the size of the program.
 fn link(program: &str, platform: Platform, purpose: Build) -> anyhow::Result<PathBuf> {
     let (flags, profile): (&[&str], _) = match purpose {
         Build::Release => (&tree::RELEASE, "release"),
@@ -115,7 +115,7 @@ fn link(program: &str, platform: Platform, purpose: Build) -> anyhow::Result<Pat
     build.args(flags).args(["--", "-C", "target-feature=+crt-static", "-C", "strip=debuginfo"]);
     tree::run(&mut build)?;
     let built = tree::target().join(folder).join(profile).join(program);
-    // Unlike `ldd`, it reads the programs of other processors as well.
+    // Unlike `ldd`, `readelf` also reads programs built for other architectures.
     let sections = tree::output(Command::new("readelf").arg("--dynamic").arg(&built))?;
     let needs: Vec<&str> = sections.lines().filter(|line| line.contains("(NEEDED)")).collect();
     ensure!(needs.is_empty(), "{program} is not static, it needs:\n{}", needs.join("\n"));
@@ -124,11 +124,11 @@ fn link(program: &str, platform: Platform, purpose: Build) -> anyhow::Result<Pat
     Ok(built)
 }
 
-/// Puts a program where the `Dockerfile` looks for it, and beside it whom it may trust: everybody's authorities and `more`.
+/// Copies a program to where the `Dockerfile` expects it, with a CA bundle: the system's certificates plus `more`.
 fn lay_out(context: &Path, program: &str, platform: Platform, built: &Path, more: &str) -> anyhow::Result<()> {
     let image = context.join("target/image");
-    let known = AUTHORITIES.into_iter().find_map(|file| fs::read_to_string(file).ok());
-    let known = known.context("this machine trusts nobody: run `sudo apt-get install -y ca-certificates`")?;
+    let known = CA_BUNDLES.into_iter().find_map(|file| fs::read_to_string(file).ok());
+    let known = known.context("this machine has no CA bundle: run `sudo apt-get install -y ca-certificates`")?;
     let programs = image.join(platform.processor());
     fs::create_dir_all(&programs)?;
     fs::write(image.join("ca-certificates.crt"), known + more)?;

@@ -1,4 +1,4 @@
-//! Housekeeping that needs an `if`: what the repository promises about itself, and what is generated in it.
+//! Repository tooling: checks, generated files, images and releases.
 
 mod bench;
 mod chaos;
@@ -17,25 +17,25 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use shared_features as _;
 
-/// Housekeeping of the repository
+/// Repository tooling
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 struct Cli {
     #[command(subcommand)]
-    verb: Verb,
+    task: Task,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum Task {
     /// Check dependencies, module layers, sizes, words, SQL and documents; a test does the same
     Tidy(tidy::Tidy),
-    /// Write the query metadata that builds without a database rely on, from the migrations
+    /// Generate the sqlx metadata for offline builds from the migrations
     SqlxPrepare(sqlx_prepare::SqlxPrepare),
-    /// Write what is generated from the contracts and from the runtime's definitions, and release new contracts
+    /// Regenerate the files derived from the contracts and the runtime's definitions, and release new contracts
     Schemas(schemas::Schemas),
     /// Inject seeded faults into the running shop, and check every guarantee
     Chaos(chaos::Chaos),
-    /// Measure the mesh against its limits, the textbook and others
+    /// Benchmark the mesh against hardware limits, textbook implementations and other projects
     Bench(bench::Bench),
     /// Build the images of the services and of `meshctl`, as the charts expect them
     Image(image::Image),
@@ -47,17 +47,17 @@ enum Verb {
     Released(released::Released),
     /// Lint and type-check the observer's JavaScript
     Scripts,
-    /// Run clippy, the checks of the JavaScript and that of the query metadata
+    /// Run clippy, the script checks and the query metadata check
     Lint {
         /// Leave out clippy for the whole workspace, because the build runs it
         #[arg(long)]
         build_lints: bool,
     },
-    /// Run the tests of `cargo test --workspace`, with test programs side by side, and print each program's time
+    /// Run the tests of `cargo test --workspace` with test programs in parallel, and print each program's time
     Test,
-    /// Everything that continuous integration checks, in its order
+    /// Run all CI checks, in order
     Ci {
-        /// As for `lint`
+        /// Leave out clippy for the whole workspace, because the build runs it
         #[arg(long)]
         build_lints: bool,
     },
@@ -68,20 +68,20 @@ mod tests;
 
 fn main() -> ExitCode {
     let exit_code = |passed| if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE };
-    let ended = match Cli::parse().verb {
-        Verb::Tidy(tidy) => tidy.run().map(|()| ExitCode::SUCCESS),
-        Verb::SqlxPrepare(prepare) => prepare.run().map(|()| ExitCode::SUCCESS),
-        Verb::Schemas(schemas) => schemas.run().map(|()| ExitCode::SUCCESS),
-        Verb::Chaos(chaos) => chaos.run(),
-        Verb::Bench(bench) => bench.run().map(|()| ExitCode::SUCCESS),
-        Verb::Image(image) => image.run().map(|()| ExitCode::SUCCESS),
-        Verb::Cluster(cluster) => cluster.run().map(|()| ExitCode::SUCCESS),
-        Verb::Dist(dist) => dist.run().map(|()| ExitCode::SUCCESS),
-        Verb::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
-        Verb::Scripts => ci::scripts::check().map(|()| ExitCode::SUCCESS),
-        Verb::Lint { build_lints } => ci::lint(build_lints).map(|()| ExitCode::SUCCESS),
-        Verb::Test => ci::tests(|| Ok(None)).map(exit_code),
-        Verb::Ci { build_lints } => ci::run(build_lints).map(exit_code),
+    let ended = match Cli::parse().task {
+        Task::Tidy(tidy) => tidy.run().map(|()| ExitCode::SUCCESS),
+        Task::SqlxPrepare(prepare) => prepare.run().map(|()| ExitCode::SUCCESS),
+        Task::Schemas(schemas) => schemas.run().map(|()| ExitCode::SUCCESS),
+        Task::Chaos(chaos) => chaos.run(),
+        Task::Bench(bench) => bench.run().map(|()| ExitCode::SUCCESS),
+        Task::Image(image) => image.run().map(|()| ExitCode::SUCCESS),
+        Task::Cluster(cluster) => cluster.run().map(|()| ExitCode::SUCCESS),
+        Task::Dist(dist) => dist.run().map(|()| ExitCode::SUCCESS),
+        Task::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
+        Task::Scripts => ci::scripts::check().map(|()| ExitCode::SUCCESS),
+        Task::Lint { build_lints } => ci::lint(build_lints).map(|()| ExitCode::SUCCESS),
+        Task::Test => ci::tests(|| Ok(None)).map(exit_code),
+        Task::Ci { build_lints } => ci::run(build_lints).map(exit_code),
     };
     ended.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");

@@ -1,4 +1,4 @@
-//! Records what a release offered and stored, so that later commits can be checked against it.
+//! Records a release's public API and stored data, so that later commits can be checked against them.
 
 mod api;
 mod names;
@@ -11,7 +11,7 @@ use anyhow::Context;
 
 use crate::tree;
 
-/// What to record.
+/// Arguments of `cargo xtask released`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Released {
     what: Record,
@@ -41,7 +41,7 @@ impl Released {
                     "--bin",
                     "meshctl",
                 ]))?;
-                // The upgrade test has the load and the servers, and tries the new folder at once.
+                // The upgrade test provides the load and the servers, and tests the new recording at once.
                 let mut test = tree::cargo(&["test", "--workspace", "--test", "e2e", "upgrade::"]);
                 tree::run(test.env("RECORD_RELEASE", &release.folder))
             }
@@ -51,7 +51,7 @@ impl Released {
 
 /// The sources of a release.
 struct Release {
-    /// Abbreviated.
+    /// The abbreviated commit hash.
     commit: String,
     folder: PathBuf,
 }
@@ -71,7 +71,7 @@ impl Release {
         Ok(Self { commit, folder })
     }
 
-    /// Cargo in the release's workspace. What it builds is in [`Self::target`].
+    /// A Cargo command in the release's workspace that builds into [`Self::target`].
     fn cargo(&self, arguments: &[&str]) -> Command {
         let mut cargo = tree::cargo(arguments);
         cargo.current_dir(&self.folder).env("CARGO_TARGET_DIR", self.target());

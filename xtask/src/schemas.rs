@@ -1,20 +1,20 @@
-//! What is generated from the contracts and from the runtime's definitions, and committed.
+//! Regenerates or checks the committed files derived from the contracts and the runtime's definitions.
 
 use std::process::Command;
 
 use crate::tree;
 
-/// The tests that compare the committed files with what generates them.
+/// The test programs that generate the files and compare them with the committed ones.
 const WRITERS: [&str; 2] = ["contracts", "documents"];
 
-/// What has them write the files, and enter new contracts into the lock. Only we set the second, so that nobody releases a
-/// contract by having expected files written anew.
+/// The variables that make those tests write the files and add new contracts to the lock file. Only this command sets the
+/// second, so that blessing expected files never releases a contract by accident.
 const WRITE: [&str; 2] = ["BLESS", "RELEASE_CONTRACTS"];
 
-/// Whether to write.
+/// Arguments of `cargo xtask schemas`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Schemas {
-    /// Only compare; end with 1 when something is not as generated
+    /// Only compare; exit with 1 if a generated file is out of date
     #[arg(long)]
     check: bool,
 }
@@ -25,7 +25,7 @@ impl Schemas {
     }
 
     fn command(&self) -> Command {
-        // Of the whole workspace, so that it is the build that `cargo test --workspace` makes.
+        // Select the whole workspace to reuse the build of `cargo test --workspace`.
         let mut cargo = tree::cargo(&["test", "--workspace", "--quiet"]);
         cargo.args(WRITERS.iter().flat_map(|writer| ["--test", writer]));
         for variable in WRITE {
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_check_writes_nothing_whatever_is_exported() {
+    fn check_mode_clears_the_variables_that_write_files() {
         let given = |check| {
             let command = Schemas { check }.command();
             WRITE.map(|name| command.get_envs().any(|(variable, value)| variable == name && value.is_some()))

@@ -1,9 +1,8 @@
-//! The query metadata in each crate's `.sqlx`, from a throwaway database with the migrations.
+//! Generates the query metadata in each crate's `.sqlx` from a throwaway, migrated database.
 //!
-//! The macros of sqlx describe every query to a live server when they may, and write what they learn into
-//! `SQLX_OFFLINE_DIR`. So a crate is compiled against a fresh database, and what was written is its metadata. One database
-//! and one compilation for each crate: the runtime's queries and a service's are about different schemas, and only the
-//! variable of the crate in hand is set.
+//! When online, the sqlx macros have a live server describe every query, and write the results into `SQLX_OFFLINE_DIR`. So
+//! compiling a crate against a fresh database yields its metadata. Each crate gets its own database and compilation, because
+//! the runtime and the services query different schemas; only the current crate's URL variable is set.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,13 +18,13 @@ mod touch;
 
 use touch::Touched;
 
-/// What to write.
+/// Arguments of `cargo xtask sqlx-prepare`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SqlxPrepare {
-    /// Only compare; end with 1 when metadata is missing, different or left over
+    /// Only compare; exit with 1 if metadata is missing, different or left over
     #[arg(long)]
     check: bool,
-    /// The packages to do; all of them when none is named
+    /// The packages to prepare [default: all]
     #[arg(value_name = "PACKAGE", value_parser = PACKAGES.map(|package| package.name))]
     packages: Vec<String>,
 }
@@ -35,10 +34,10 @@ pub(crate) struct SqlxPrepare {
 struct Package {
     name: &'static str,
     folder: &'static str,
-    /// Its migrations, which run behind the runtime's.
+    /// The package's migrations, which run after the runtime's.
     migrations: Option<&'static str>,
-    /// A program that is made of it and of no later package. Selecting by target in the whole workspace shares the
-    /// dependencies with the lints, and has the runtime's feature `testing`, which more queries are behind.
+    /// A program that depends on this package and on no later one. Selecting it by target in the whole workspace shares
+    /// dependencies with the lints, and enables the runtime's feature `testing`, which gates more queries.
     program: &'static str,
 }
 
@@ -69,13 +68,13 @@ impl SqlxPrepare {
         let outdated = runtime.block_on(self.prepare())?;
         anyhow::ensure!(
             outdated.is_empty(),
-            "{}\nthe query metadata is not what the sources and migrations say: run `cargo xtask sqlx-prepare`",
+            "{}\nthe query metadata is out of date: run `cargo xtask sqlx-prepare`",
             outdated.join("\n")
         );
         Ok(())
     }
 
-    /// Returns what is wrong, if it was only to be looked at.
+    /// With `--check`, returns the differences; otherwise writes the metadata.
     async fn prepare(&self) -> anyhow::Result<Vec<String>> {
         let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await?;
         let mut outdated = Vec::new();
@@ -98,7 +97,7 @@ impl SqlxPrepare {
     }
 }
 
-/// Makes a database with the tables that the package's queries are about, and returns its URL.
+/// Creates a database with the tables that the package queries, and returns its URL.
 async fn migrated(postgres: &Postgres, package: Package) -> anyhow::Result<String> {
     postgres.execute(&format!("create database {}", package.name)).await?;
     let url = postgres.url(package.name);
@@ -120,11 +119,11 @@ async fn migrations(folder: &str) -> anyhow::Result<Migrator> {
     Migrator::new(path.as_path()).await.with_context(|| format!("cannot read {folder}"))
 }
 
-/// Compiles the package against the database, and returns what its macros wrote.
+/// Compiles the package against the database, and returns the metadata that its macros wrote.
 fn described(package: Package, database: &str) -> anyhow::Result<Metadata> {
     let written = testkit::scratch::dir("sqlx")?;
     let variable = format!("SCHEMA_{}_DATABASE_URL", package.name.to_uppercase());
-    // Macros run again only for sources that look new.
+    // Cargo reruns the macros only if a source file looks modified.
     let touched = Touched::new(&tree::root().join(package.folder).join("src/lib.rs"))?;
     let mut check = tree::cargo(&["check", "--quiet", "--workspace", "--bin", package.program]);
     check.env("SQLX_OFFLINE", "false").env("SQLX_OFFLINE_DIR", written.path()).env(variable, database);
@@ -163,7 +162,7 @@ fn write(folder: &Path, committed: &Metadata, fresh: &Metadata) -> anyhow::Resul
     write().with_context(|| format!("cannot write {}", folder.display()))
 }
 
-/// What would have to change in the committed metadata, one line each.
+/// The differences between committed and fresh metadata, one line each.
 fn differences(package: &str, committed: &Metadata, fresh: &Metadata) -> Vec<String> {
     let mut found = Vec::new();
     for (name, text) in fresh {
@@ -178,7 +177,7 @@ fn differences(package: &str, committed: &Metadata, fresh: &Metadata) -> Vec<Str
     found
 }
 
-/// The beginning of a query, to be recognised by.
+/// The start of a query, to identify it in a message.
 fn statement(metadata: &str) -> String {
     let metadata: serde_json::Value = serde_json::from_str(metadata).unwrap_or_default();
     let words: Vec<&str> = metadata["query"].as_str().unwrap_or_default().split_whitespace().collect();

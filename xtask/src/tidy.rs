@@ -1,4 +1,4 @@
-//! The rules of the repository that a compiler does not know. Each is a function from the tree to what breaks it.
+//! Checks the repository rules that the compiler cannot. Each rule is a function from the tree to a list of violations.
 
 mod arrows;
 mod budget;
@@ -11,6 +11,7 @@ mod rust;
 mod sql;
 mod transactions;
 mod variables;
+mod vocabulary;
 mod words;
 
 use std::fmt;
@@ -19,19 +20,19 @@ use crate::tree::Tree;
 use budget::Ratchet;
 use metadata::Graph;
 
-/// What to check.
+/// Arguments of `cargo xtask tidy`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Tidy {
-    /// Lower the limits in xtask/ratchet.json to what is there now; none is ever raised or added
+    /// Lower the limits in xtask/ratchet.json to the current sizes; never raises or adds one
     #[arg(long)]
     tighten: bool,
 }
 
-/// One place that breaks a rule.
+/// One violation of a rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Finding {
     path: String,
-    /// 0 where the whole file is meant.
+    /// 0 if the finding applies to the whole file.
     line: usize,
     problem: String,
 }
@@ -59,7 +60,7 @@ impl Tidy {
         }
         let findings = check(&Tree::read()?, &Graph::read()?)?;
         findings.iter().for_each(|finding| println!("{finding}"));
-        anyhow::ensure!(findings.is_empty(), "{} places are not tidy", findings.len());
+        anyhow::ensure!(findings.is_empty(), "{} violations of the tidy rules", findings.len());
         println!("tidy: {} files", tree.files.len());
         Ok(())
     }
@@ -73,6 +74,7 @@ fn check(tree: &Tree, graph: &Graph) -> anyhow::Result<Vec<Finding>> {
     findings.extend(guarded::check(tree));
     findings.extend(budget::check(tree, &Ratchet::read(tree)?));
     findings.extend(words::check(tree));
+    findings.extend(vocabulary::check(tree));
     findings.extend(sql::check(tree));
     findings.extend(transactions::check(tree));
     findings.extend(documents::check(tree));
@@ -84,7 +86,7 @@ fn check(tree: &Tree, graph: &Graph) -> anyhow::Result<Vec<Finding>> {
 mod tests {
     use super::*;
 
-    /// `cargo test` holds the repository to its rules.
+    /// Makes `cargo test` enforce the tidy rules.
     #[test]
     fn the_repository_is_tidy() {
         let findings = check(&Tree::read().unwrap(), &Graph::read().unwrap()).unwrap();

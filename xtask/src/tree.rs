@@ -1,4 +1,4 @@
-//! The files of the repository as text, and the cargo that works on them.
+//! Reads the repository's files as text, and runs Cargo and other commands on them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,17 +15,17 @@ pub(crate) fn root() -> PathBuf {
     own.parent().unwrap_or(own).to_owned()
 }
 
-/// Where Cargo puts what it builds.
+/// Cargo's target directory.
 pub(crate) fn target() -> PathBuf {
     root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
-/// A call of the cargo that runs us, in the root.
+/// A command for the Cargo that launched this program, run in the repository root.
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(arguments).current_dir(root());
-    // What `cargo run` tells us about our own package. Build scripts that look at these variables, ring's among them, would
-    // take them for a change, and nearly everything would be built anew.
+    // Remove the variables that `cargo run` sets for our own package. Build scripts that watch them, such as ring's, would see
+    // a change, and nearly everything would be rebuilt.
     let ours = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(ours)) {
         command.env_remove(name);
@@ -39,10 +39,10 @@ pub(crate) fn output(command: &mut Command) -> anyhow::Result<String> {
     let output = command.output().with_context(|| format!("cannot run {shown}"))?;
     let errors = String::from_utf8_lossy(&output.stderr);
     anyhow::ensure!(output.status.success(), "{shown} ended with {}:\n{errors}", output.status);
-    String::from_utf8(output.stdout).with_context(|| format!("{shown} printed something that is no text"))
+    String::from_utf8(output.stdout).with_context(|| format!("{shown} printed invalid UTF-8"))
 }
 
-/// Runs a command with our output as its own.
+/// Runs a command that has to succeed, with inherited output.
 pub(crate) fn run(command: &mut Command) -> anyhow::Result<()> {
     let shown = format!("{command:?}");
     let status = command.status().with_context(|| format!("cannot run {shown}"))?;
@@ -58,14 +58,14 @@ pub(crate) fn paths() -> anyhow::Result<Vec<String>> {
     Ok(list.split_terminator('\0').map(str::to_owned).collect())
 }
 
-/// Text files by their path from the root, with `/` between the parts.
+/// Text files, keyed by their `/`-separated path from the root.
 #[derive(Debug, Default)]
 pub(crate) struct Tree {
     pub(crate) files: BTreeMap<String, String>,
 }
 
 impl Tree {
-    /// What git tracks, and what is new and not ignored.
+    /// Reads the tracked files, and the untracked ones that are not ignored.
     pub(crate) fn read() -> anyhow::Result<Self> {
         let root = root();
         // A file that was removed and not committed yet is left out. A binary one counts as empty, so that links find it.
@@ -74,7 +74,7 @@ impl Tree {
         Ok(Self { files })
     }
 
-    /// The files whose name ends so.
+    /// The files whose path ends with `ending`.
     pub(crate) fn ending<'a>(&'a self, ending: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         let all = self.files.iter().map(|(path, text)| (path.as_str(), text.as_str()));
         all.filter(move |(path, _)| path.ends_with(ending))
@@ -91,7 +91,7 @@ impl Tree {
     }
 }
 
-/// Whether a source holds tests and nothing else.
+/// Whether a source file contains only tests.
 pub(crate) fn is_test(path: &str) -> bool {
     path.ends_with("tests.rs") || path.split('/').any(|part| part == "tests")
 }

@@ -1,5 +1,5 @@
-//! What Cargo would compile for the commands of the README and of CI, read from `cargo tree` without building it.
-#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
+//! Uses `cargo tree` to check, without building, which packages and features the README's and CI's commands compile.
+#![expect(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -24,7 +24,7 @@ fn packages(selection: &str, edges: &str) -> BTreeSet<String> {
 
 #[test]
 fn every_build_for_development_shares_its_dependencies() {
-    // Cargo resolves the features of what is linked apart from those of macros and build scripts.
+    // Cargo resolves the features of linked crates separately from those of macros and build scripts.
     for edges in ["normal,no-proc-macro", "normal,build"] {
         let tested = packages("--workspace", &format!("{edges},dev"));
         for build in BUILDS {

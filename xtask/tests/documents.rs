@@ -1,7 +1,7 @@
-//! Documents that are generated from definitions in the code: the test compares, and writes when `BLESS` is set
-//! (`cargo xtask schemas`).
+//! Compares the generated parts of the docs with the definitions in the code, and rewrites them when `BLESS` is set (`cargo
+//! xtask schemas`).
 
-#![expect(clippy::expect_used, clippy::panic, reason = "a test says what is missing by failing")]
+#![expect(clippy::expect_used, clippy::panic, reason = "a panic in a test helper fails the test")]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,22 +10,22 @@ use std::sync::{Mutex, PoisonError};
 use clap::{Args, Command, CommandFactory};
 use mesh::telemetry::metrics::{Kind, definitions};
 
-/// Read by builds with fail-points only, which the document tells of in its own words.
+/// Only builds with fail-points read this variable; the page describes it by hand.
 const FAILPOINTS: &str = "MESH_FAILPOINT";
 
 #[test]
-fn the_variables_of_a_service_are_those_of_its_command_line() {
+fn documented_service_variables_match_the_command_line() {
     let service = mesh::config::Arguments::augment_args(Command::new("service"));
     assert_block("docs/configuration.md", "service", &variables(&service));
 }
 
 #[test]
-fn the_variables_of_meshctl_are_those_of_its_command_line() {
+fn documented_meshctl_variables_match_the_command_line() {
     assert_block("docs/configuration.md", "meshctl", &variables(&meshctl::cli::Cli::command()));
 }
 
 #[test]
-fn the_metrics_are_those_of_the_enum() {
+fn documented_metrics_match_their_definitions() {
     let mut table = "| metric | kind | labels | meaning |\n|---|---|---|---|\n".to_owned();
     for metric in definitions() {
         let kind = match metric.kind {
@@ -40,15 +40,16 @@ fn the_metrics_are_those_of_the_enum() {
 }
 
 #[test]
-fn the_exit_codes_are_those_that_help_tells() {
+fn documented_exit_codes_match_the_help() {
     assert_block("docs/exit-codes.md", "meshctl", &format!("```text\n{}\n```\n", meshctl::outcome::EXIT_CODES));
     let document = read(&root().join("docs/exit-codes.md"));
     let source = read(&root().join("crates/mesh/src/runtime/cli.rs"));
-    let told = source.lines().find(|line| line.starts_with("Exit codes: ")).expect("what --help of a service says");
-    assert!(document.contains(told), "docs/exit-codes.md does not quote {told:?}");
+    let help_line =
+        source.lines().find(|line| line.starts_with("Exit codes: ")).expect("the exit codes in a service's --help");
+    assert!(document.contains(help_line), "docs/exit-codes.md does not quote {help_line:?}");
 }
 
-/// A row for each flag of a command and its verbs that is also a variable.
+/// A table row for each flag of a command or its subcommands that is also an environment variable.
 fn variables(command: &Command) -> String {
     let mut rows = Vec::new();
     collect_variables(command, &mut rows);
@@ -70,7 +71,7 @@ fn collect_variables(command: &Command, rows: &mut Vec<String>) {
             rows.push(row);
         }
     }
-    command.get_subcommands().for_each(|verb| collect_variables(verb, rows));
+    command.get_subcommands().for_each(|subcommand| collect_variables(subcommand, rows));
 }
 
 fn cell(text: &str) -> String {
@@ -79,9 +80,9 @@ fn cell(text: &str) -> String {
 
 /// Compares the part of a document between `<!-- generated: name -->` and `<!-- end -->` with what it should be.
 fn assert_block(document: &str, name: &str, generated: &str) {
-    // Two blocks may stand in one document.
+    // Two tests may rewrite blocks of the same document.
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let _guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let path = root().join(document);
     let text = read(&path);
     let begin = format!("<!-- generated: {name} -->\n");

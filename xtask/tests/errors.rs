@@ -1,7 +1,7 @@
-//! `docs/errors.md` has a place for everything that the code may answer with, and for nothing else; so has the page of
+//! Checks that `docs/errors.md` lists exactly the errors that the code can report, and `docs/operations-events.md` exactly the
 //! operational events.
 
-#![expect(clippy::expect_used, clippy::panic, reason = "a test says what is missing by failing")]
+#![expect(clippy::expect_used, clippy::panic, reason = "a panic in a test helper fails the test")]
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,13 +12,13 @@ use syn::visit::{self, Visit};
 
 const PAGE: &str = "docs/errors.md";
 
-/// Errors whose text an operator meets.
+/// Errors whose messages operators see.
 const SHOWN: [(&str, &str); 11] = [
     ("crates/mesh/src/nats/credentials.rs", "CredentialsError"),
     ("crates/mesh/src/nats/mod.rs", "BrokerError"),
     ("crates/mesh/src/consumer/durable.rs", "DurableError"),
     ("crates/mesh/src/store/kv/declared.rs", "DeclaredError"),
-    ("crates/mesh/src/outbox/reconcile/stored.rs", "LookError"),
+    ("crates/mesh/src/outbox/reconcile/stored.rs", "StreamReadError"),
     ("crates/mesh/src/outbox/relay/row.rs", "RowError"),
     ("crates/mesh/src/postgres/schema/mod.rs", "SchemaError"),
     ("crates/mesh/src/runtime/startup.rs", "DefinitionError"),
@@ -27,41 +27,37 @@ const SHOWN: [(&str, &str); 11] = [
     ("crates/mesh/src/base/telemetry/otlp.rs", "OtlpError"),
 ];
 
-/// Errors that are told elsewhere, and where.
+/// Errors that are not on the page, each with where or why it is reported instead.
 const ELSEWHERE: [(&str, &str, &str); 26] = [
     ("crates/mesh/src/outbox/held.rs", "Diverged", "the detail of a dead letter `diverged`"),
     ("crates/mesh/src/recovery/redo.rs", "Unrepeatable", "part of the detail of a dead letter `diverged`"),
-    ("crates/mesh/src/recovery/mod.rs", "RecoveryError", "passes by itself"),
-    ("crates/mesh/src/recovery/stream.rs", "StreamError", "passes by itself, or names its remedy"),
-    (
-        "crates/mesh/src/nats/acks.rs",
-        "AckConnectionError",
-        "a cause, on the page with the pull that it keeps from beginning",
-    ),
+    ("crates/mesh/src/recovery/mod.rs", "RecoveryError", "transient"),
+    ("crates/mesh/src/recovery/stream.rs", "StreamError", "transient, or names its remedy"),
+    ("crates/mesh/src/nats/acks.rs", "AckConnectionError", "a cause, documented with the pull that it prevents"),
     ("crates/mesh/src/base/errors.rs", "Refused", "carries the text of another error"),
     ("crates/mesh/src/base/config/check.rs", "ConfigErrors", "its problems are rows of the page"),
-    ("crates/mesh/src/consumer/message.rs", "NoMetadata", "kept as `unroutable`, with this as detail"),
+    ("crates/mesh/src/consumer/message.rs", "NoMetadata", "the detail of a dead letter `unroutable`"),
     ("crates/mesh/src/admin/control/request.rs", "Refused", "the answer to a tool, which prints it"),
     ("crates/mesh/src/store/operation.rs", "OperationError", "the answer to a tool, which prints it"),
-    ("crates/mesh/src/store/postgres/batch/mod.rs", "Broken", "told at debug: the deliveries run alone"),
+    ("crates/mesh/src/store/postgres/batch/mod.rs", "Broken", "logged at debug level: the deliveries run alone"),
     ("crates/mesh/src/delivery/verdict.rs", "Outage", "carries the text of another error"),
     ("crates/mesh/src/base/failpoints/armed.rs", "FaultError", "of builds for tests"),
-    ("crates/mesh/src/maintenance/janitor/mod.rs", "RoundError", "passes by itself, counted in `janitor_failed_total`"),
+    ("crates/mesh/src/maintenance/janitor/mod.rs", "RoundError", "transient, counted in `janitor_failed_total`"),
     ("crates/mesh/src/nats/bucket/mod.rs", "KvError", "the error of a handler: an attempt, or an outage"),
-    ("crates/mesh/src/store/kv/dead_letters/message.rs", "Spoilt", "told beside the letter that it is about"),
-    ("crates/mesh/src/base/lifecycle/mod.rs", "Unfinished", "a drain that was cut off, which names the tasks"),
+    ("crates/mesh/src/store/kv/dead_letters/message.rs", "Spoilt", "reported with the affected dead letter"),
+    ("crates/mesh/src/base/lifecycle/mod.rs", "Unfinished", "an interrupted drain, which names the tasks"),
     ("crates/mesh/src/outbox/staged.rs", "PublishError", "for programmers: the error of a handler"),
     ("crates/mesh/src/handler/tx/scheduling.rs", "OutboxError", "for programmers: the error of a handler"),
-    ("crates/mesh/src/outbox/reconcile/comparison.rs", "ComparisonError", "passes by itself"),
-    ("crates/mesh/src/outbox/reconcile/mod.rs", "TickError", "passes by itself"),
-    ("crates/mesh/src/outbox/relay/mod.rs", "TurnError", "passes by itself"),
+    ("crates/mesh/src/outbox/reconcile/comparison.rs", "ComparisonError", "transient"),
+    ("crates/mesh/src/outbox/reconcile/mod.rs", "TickError", "transient"),
+    ("crates/mesh/src/outbox/relay/mod.rs", "TurnError", "transient"),
     ("crates/mesh/src/testing/conformance/mod.rs", "Rule", "of tests"),
     ("crates/mesh/src/testing/conformance/mod.rs", "ConformanceError", "of tests"),
-    ("crates/meshctl/src/client/broker.rs", "RequestError", "a cause, in the words of who answered"),
+    ("crates/meshctl/src/client/broker.rs", "RequestError", "a cause, with the responder's own message"),
     ("crates/meshctl/src/base/outcome.rs", "Failure", "carries the texts of `meshctl`, which are on the page"),
 ];
 
-/// Texts that are not in the attribute of an error.
+/// Messages that are not in an `#[error]` attribute.
 const LINES: [(&str, &str); 10] = [
     ("crates/mesh/src/nats/events.rs", "the NATS server refused an operation"),
     ("crates/mesh/src/base/config/check.rs", "the configuration cannot be used:"),
@@ -71,7 +67,7 @@ const LINES: [(&str, &str); 10] = [
     ),
     ("crates/mesh/src/runtime/startup.rs", "NATS cannot be reached yet; going on without it"),
     ("crates/mesh/src/runtime/startup.rs", "listen on …"),
-    ("crates/mesh/src/runtime/startup.rs", "`…` ended by itself"),
+    ("crates/mesh/src/runtime/startup.rs", "`…` ended unexpectedly"),
     ("crates/mesh/src/postgres/pools.rs", "reach the database …"),
     (
         "crates/mesh/src/postgres/pools.rs",
@@ -86,21 +82,21 @@ const LINES: [(&str, &str); 10] = [
 ];
 
 #[test]
-fn the_texts_of_the_page_are_those_of_the_code() {
-    let mut told: BTreeSet<String> = SHOWN.iter().flat_map(|(file, name)| messages(file, name)).collect();
+fn documented_messages_match_the_code() {
+    let mut expected: BTreeSet<String> = SHOWN.iter().flat_map(|(file, name)| messages(file, name)).collect();
     for (file, line) in LINES {
         let literals: Vec<String> = literals(&source(file)).iter().map(|text| shown(text)).collect();
-        assert!(literals.iter().any(|text| text == line), "`{line}` is not what `{file}` says");
-        told.insert(line.to_owned());
+        assert!(literals.iter().any(|text| text == line), "`{line}` is not a string in `{file}`");
+        expected.insert(line.to_owned());
     }
     for file in sources("crates/meshctl/src") {
-        told.extend(refusals(&file));
+        expected.extend(refusals(&file));
     }
-    same("text", &told, &blocks(&page()));
+    same("text", &expected, &blocks(&page()));
 }
 
 #[test]
-fn every_error_of_the_code_is_told_somewhere() {
+fn every_error_type_is_documented_or_exempt() {
     let shown = SHOWN.iter().copied();
     let listed: BTreeSet<(String, String)> = shown
         .chain(ELSEWHERE.iter().map(|(file, name, _)| (*file, *name)))
@@ -110,18 +106,18 @@ fn every_error_of_the_code_is_told_somewhere() {
         ["crates/mesh/src", "crates/meshctl/src"].into_iter().flat_map(sources).flat_map(|file| errors(&file));
     let defined: BTreeSet<(String, String)> = defined.collect();
     let without: Vec<_> = defined.difference(&listed).collect();
-    assert!(without.is_empty(), "describe them in {PAGE}, or say here where they are told: {without:?}");
+    assert!(without.is_empty(), "describe them in {PAGE}, or list them in ELSEWHERE: {without:?}");
     let gone: Vec<_> = listed.difference(&defined).collect();
-    assert!(gone.is_empty(), "these are no errors any more: {gone:?}");
+    assert!(gone.is_empty(), "these error types no longer exist: {gone:?}");
 }
 
 #[test]
-fn the_tables_of_the_page_are_those_of_the_code() {
+fn documented_tables_match_the_code() {
     let verdict = "crates/mesh/src/delivery/verdict.rs";
     let mut dead = arms(verdict, "DeadReason", "code");
     // A stored reason that the public enum has no variant for.
     dead.insert("diverged".to_owned());
-    same("reason for giving up", &dead, &rows("### Dead"));
+    same("dead-letter reason", &dead, &rows("### Dead"));
     same("reason for parking", &arms(verdict, "ParkReason", "code"), &rows("### Parked"));
 
     let mut unreadable = arms("crates/envelope/src/decode.rs", "DecodeError", "reason");
@@ -139,7 +135,7 @@ fn the_tables_of_the_page_are_those_of_the_code() {
     same("problem type", &kinds, &rows("## HTTP errors"));
 }
 
-/// Their members are compared in `crates/mesh/src/admin/heartbeat/tests.rs`.
+/// The events' fields are compared in `crates/mesh/src/admin/heartbeat/tests.rs`.
 #[test]
 fn every_operational_event_has_its_row() {
     let events = variants("crates/mesh/src/base/ops/event.rs", "OpsEvent");
@@ -148,7 +144,7 @@ fn every_operational_event_has_its_row() {
 }
 
 #[test]
-fn the_problems_of_a_configuration_are_told() {
+fn configuration_problems_are_documented() {
     let mut problems: BTreeSet<String> = ["check", "findings", "environment"]
         .into_iter()
         .flat_map(|module| literals(&source(&format!("crates/mesh/src/base/config/{module}.rs"))))
@@ -166,12 +162,12 @@ fn the_problems_of_a_configuration_are_told() {
 
 fn same(what: &str, code: &BTreeSet<String>, page: &BTreeSet<String>) {
     let missing: Vec<_> = code.difference(page).collect();
-    assert!(missing.is_empty(), "{PAGE} has no place for a {what} of the code: {missing:#?}");
+    assert!(missing.is_empty(), "{PAGE} does not list a {what} of the code: {missing:#?}");
     let stale: Vec<_> = page.difference(code).collect();
-    assert!(stale.is_empty(), "{PAGE} tells of a {what} that the code does not know: {stale:#?}");
+    assert!(stale.is_empty(), "{PAGE} lists a {what} that the code does not have: {stale:#?}");
 }
 
-/// A format string as it looks when it is printed: `…` for what differs.
+/// A format string as the page shows it, with `…` for each placeholder.
 fn shown(format: &str) -> String {
     let (mut text, mut rest) = (String::new(), format);
     while let Some(start) = rest.find('{') {
@@ -185,7 +181,7 @@ fn shown(format: &str) -> String {
     text.lines().next().unwrap_or_default().trim().to_owned()
 }
 
-/// What the variants of an error say for themselves.
+/// The `#[error]` messages of an error type.
 fn messages(file: &str, name: &str) -> Vec<String> {
     let attributes: Vec<syn::Attribute> = parsed(file)
         .items
@@ -201,7 +197,7 @@ fn messages(file: &str, name: &str) -> Vec<String> {
     let errors = attributes.iter().filter(|attribute| attribute.path().is_ident("error"));
     let texts = errors.filter_map(|error| tokens(error.meta.require_list().ok()?.tokens.clone()).into_iter().next());
     let found: Vec<String> = texts.map(|text| shown(&text)).filter(|text| text != "…").collect();
-    assert!(!found.is_empty(), "`{name}` of `{file}` says nothing");
+    assert!(!found.is_empty(), "`{name}` of `{file}` has no message");
     found
 }
 
@@ -221,7 +217,7 @@ fn errors(file: &str) -> Vec<(String, String)> {
     items.map(|name| (file.to_owned(), name)).collect()
 }
 
-/// The strings that a method answers with.
+/// The string literals that a method returns.
 fn arms(file: &str, owner: &str, method: &str) -> BTreeSet<String> {
     let blocks = parsed(file).items.into_iter().filter_map(|item| match item {
         syn::Item::Impl(block) if block.trait_.is_none() => Some(block),
@@ -236,7 +232,7 @@ fn arms(file: &str, owner: &str, method: &str) -> BTreeSet<String> {
             found.visit_block(&function.block);
         }
     }
-    assert!(!found.0.is_empty(), "`{owner}::{method}` of `{file}` answers with nothing");
+    assert!(!found.0.is_empty(), "`{owner}::{method}` of `{file}` returns no string literal");
     found.0.into_iter().collect()
 }
 
@@ -259,13 +255,13 @@ fn snake_case(name: &str) -> String {
     snake
 }
 
-/// The reasons that stand where a message is parked.
+/// The reasons passed to `ParkReason::Undecodable` in a source.
 fn undecodable(source: &str) -> Vec<String> {
     let places = source.split("ParkReason::Undecodable(\"").skip(1);
     places.filter_map(|rest| Some(rest.split_once('"')?.0.to_owned())).collect()
 }
 
-/// What `meshctl` refuses with.
+/// The messages of `meshctl`'s `Failure::usage` and `Failure::unreachable` calls.
 fn refusals(file: &str) -> Vec<String> {
     #[derive(Default)]
     struct Refusals(Vec<String>);
@@ -285,7 +281,7 @@ fn refusals(file: &str) -> Vec<String> {
     }
     let mut found = Refusals::default();
     found.visit_file(&parsed(file));
-    // Whose words are all those of others has no text to look for.
+    // A message made only of placeholders has no text to look for.
     found.0.into_iter().filter(|text| text.chars().any(char::is_alphabetic)).collect()
 }
 
@@ -319,7 +315,7 @@ fn tokens(stream: TokenStream) -> Vec<String> {
     texts.flatten().collect()
 }
 
-/// The lines of all blocks of the page that show what is printed.
+/// The lines of the page's `text` blocks, which show printed output.
 fn blocks(page: &str) -> BTreeSet<String> {
     let shown = page.split("```text\n").skip(1).filter_map(|rest| rest.split("\n```").next());
     shown.flat_map(str::lines).map(|line| line.trim().to_owned()).collect()

@@ -22,7 +22,8 @@ pub(super) fn build() -> anyhow::Result<()> {
     tree::run(&mut apply(&copy)).with_context(|| format!("{PATCH} no longer applies: update it to the runtime"))?;
     let mut cargo =
         tree::cargo(&["build", "--quiet", "--workspace", "--bin", "broken-shop", "--features", "chaos/broken"]);
-    // A wrapper is part of the hash of our own packages. So the copy shares the dependencies and overwrites nothing of the tree's.
+    // Cargo hashes the wrapper into workspace packages only, so the copy shares dependencies but overwrites none of the
+    // checkout's artifacts.
     tree::run(cargo.current_dir(&copy).env("CARGO_TARGET_DIR", tree::target()).env("RUSTC_WORKSPACE_WRAPPER", "env"))
 }
 

@@ -1,24 +1,24 @@
-//! What the tests that failed have said, for the end of a long output.
+//! Collects the output of failed tests, to repeat it at the end of a long log.
 
-/// Lines of one test that are shown again; the whole is where it was printed first.
+/// The most lines repeated per test; the full output appears earlier in the log.
 const LINES_MAX: usize = 30;
 
-/// What failed tests printed, gathered from the output of the test runner.
+/// The output of failed tests, extracted from the test runner's output.
 #[derive(Debug, Default)]
 pub(super) struct Failures {
     tests: Vec<Vec<String>>,
-    /// Inside the part in which a test program repeats what its failed tests printed.
+    /// Whether the current line is in the section where a test program prints the output of failed tests.
     is_reading: bool,
 }
 
 impl Failures {
-    /// Takes in a line of output.
+    /// Processes one line of output.
     pub(super) fn read(&mut self, line: &str) {
         if line.starts_with("---- ") && line.ends_with(" stdout ----") {
             self.is_reading = true;
             self.tests.push(Vec::new());
         } else if line == "failures:" || line.starts_with("test result: ") {
-            // The names come once more, as a list.
+            // Only a list of the failed tests' names follows.
             self.is_reading = false;
         }
         let Some(test) = self.tests.last_mut().filter(|test| self.is_reading && test.len() <= LINES_MAX) else {
@@ -27,7 +27,7 @@ impl Failures {
         test.push(if test.len() < LINES_MAX { line.to_owned() } else { "[..]".to_owned() });
     }
 
-    /// All of it, a test after the other.
+    /// The collected lines, test by test.
     pub(super) fn lines(&self) -> impl Iterator<Item = &str> {
         self.tests.iter().flatten().map(String::as_str)
     }
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_failed_tests_said_is_kept_and_nothing_else() {
+    fn only_the_output_of_failed_tests_is_collected() {
         let mut failures = Failures::default();
         let output = "test a ... ok\ntest b ... FAILED\n\nfailures:\n\n---- b stdout ----\nError: no stream\n\nfailures:\n    b\n\n\
                       test result: FAILED. 1 passed; 1 failed\nrunning 1 test";
@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn much_of_one_test_leaves_room_for_the_next() {
+    fn long_output_is_truncated_per_test() {
         let mut failures = Failures::default();
         failures.read("---- a stdout ----");
         (0..100).for_each(|number| failures.read(&number.to_string()));

@@ -14,10 +14,10 @@ use serde_json::Value;
 
 use crate::tree;
 
-/// Programs that run at once. With more, two cores are too slow for the tests that hold the product to a time limit.
+/// How many programs run at once. With more, tests with time limits fail on two cores.
 const SIDE_BY_SIDE: usize = 2;
 
-/// The programs that take longest, which start first so that none runs alone at the end, and the tests that each runs at once.
+/// The slowest programs, each with its number of test threads. They start first, so that none runs alone at the end.
 const LONGEST: [(&str, u8); 8] = [
     ("acceptance e2e", 4),
     ("mesh runtime", 4),
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn every_test_program_is_found_and_no_other() {
+    fn only_test_programs_are_found_in_cargo_messages() {
         assert_eq!(name("path+file:///shop/crates/mesh#0.1.0", "test", true).as_deref(), Some("mesh runtime"));
         assert_eq!(name("path+file:///shop/crates/mesh#other@0.1.0", "lib", true).as_deref(), Some("other lib"));
         assert_eq!(name("path+file:///shop/crates/mesh#0.1.0", "bin", false), None);

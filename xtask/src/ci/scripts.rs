@@ -1,5 +1,5 @@
-//! eslint and tsc over the observer's script and browser tests, and over the benchmark's orchestrator applications; ruff and mypy
-//! over the example in Python.
+//! Runs eslint and tsc on the observer's script and browser tests and on the benchmark's orchestrator applications, and ruff
+//! and mypy on the Python example.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 
 use crate::tree::{self, Tree};
 
-/// The package that pins eslint and tsc for all.
+/// The package that pins the eslint and tsc versions for all JavaScript packages.
 const TOOLS: &str = "crates/observer";
 const PACKAGES: [&str; 2] = [TOOLS, "bench/orchestrators"];
 const CHECKS: [(&str, &[&str]); 2] = [("eslint/bin/eslint.js", &["--max-warnings", "0"]), ("typescript/bin/tsc", &[])];
@@ -42,8 +42,8 @@ fn python() -> anyhow::Result<()> {
 }
 
 fn javascript() -> anyhow::Result<()> {
-    // Both tools look for `node_modules` beside and above the files. A copy gets links to the cache, and the checkout stays
-    // as it is.
+    // Both tools look for `node_modules` beside and above the files. Work on a copy with links to the cache, so that the
+    // checkout stays unchanged.
     let copies = tree::target().join("scripts");
     if copies.exists() {
         fs::remove_dir_all(&copies).with_context(|| format!("cannot remove {}", copies.display()))?;

@@ -1,4 +1,4 @@
-//! The results of many test programs as one.
+//! Sums the results of many test programs into one line.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ pub(super) struct Summary {
 }
 
 impl Summary {
-    /// Takes in a line of output; any line but a result is passed over.
+    /// Processes one line of output, ignoring all but result lines.
     pub(super) fn read(&mut self, line: &str) {
         let Some(result) = line.strip_prefix("test result: ") else { return };
         self.programs += 1;
-        // `ok. 3 passed; 0 failed; ..`: each number stands in front of its word.
+        // `ok. 3 passed; 0 failed; ..`: each count precedes its label.
         let counts = result.split(';').filter_map(|part| {
             let part = part.trim();
             let part = part.split_once(". ").map_or(part, |(_, rest)| rest);
@@ -38,12 +38,12 @@ impl Summary {
         }
     }
 
-    /// Whether every test of every program was run and passed, as far as their reports go.
+    /// Whether the result lines show that every test ran and passed.
     pub(super) fn is_complete(&self) -> bool {
         self.passed > 0 && self.failed == 0 && self.ignored == 0
     }
 
-    /// One line for all, in the form of the test runner.
+    /// The totals, in the format of the test runner's result line.
     pub(super) fn line(&self, passed: bool, took: Duration) -> String {
         let word = if passed { "ok" } else { "FAILED" };
         format!(
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_test_that_was_not_run_is_not_passed() {
+    fn an_ignored_test_makes_the_run_incomplete() {
         assert!(summary(&[ONE]).is_complete());
         assert!(!summary(&[ONE, TWO]).is_complete());
         assert!(!summary(&[&ONE.replace("0 ignored", "1 ignored")]).is_complete());

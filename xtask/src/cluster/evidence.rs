@@ -1,4 +1,4 @@
-//! What several stages ask of an installation.
+//! Checks of an installation that several stages share.
 
 use std::fs;
 
@@ -18,14 +18,14 @@ pub(super) async fn nothing_has_failed(shell: &Shell, namespace: &str) -> anyhow
     Ok(())
 }
 
-/// Holds the output of `doctor` to more than its exit code: it has no warning either.
+/// Checks that the output of `doctor` has no failure and, unlike its exit code, no warning either.
 pub(super) fn is_green(findings: &str) -> anyhow::Result<()> {
     let has_warning = findings.lines().any(|line| line.starts_with("warning"));
     ensure!(findings.contains("no check failed") && !has_warning, "doctor is not green:\n{findings}");
     Ok(())
 }
 
-/// Takes the file that the page's `capture` has written, which must hold this event.
+/// Reads and removes the file written by the documented `capture` command, which must contain this event.
 pub(super) fn has_captured(shell: &Shell, event: &str) -> anyhow::Result<String> {
     let file = shell.desk.join("flows.jsonl");
     let captured = fs::read_to_string(&file)?;

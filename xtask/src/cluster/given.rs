@@ -1,4 +1,4 @@
-//! What the page takes as given: namespaces, a PostgreSQL with TLS, the databases' Secrets, and a mail server.
+//! Sets up the prerequisites of `docs/install.md`: namespaces, PostgreSQL with TLS, database Secrets, and a mail server.
 
 use std::fs;
 
@@ -14,11 +14,11 @@ use super::{images, page};
 const HOST: &str = "postgres.databases.svc";
 /// The databases with an owner and a role for the service.
 const WITH_TWO_ROLES: [&str; 3] = ["orders", "payments", "inventory"];
-/// Those with one role, each with the namespace of its Secret.
+/// The databases with a single role, each with the namespace of its Secret.
 const WITH_ONE_ROLE: [(&str, &str); 4] =
     [("loyalty", "loyalty"), ("trips", "travel"), ("flights", "travel"), ("observer", "travel")];
 
-/// Creates the page's namespaces, which refuse a pod that does not meet the standard `restricted`.
+/// Creates namespaces that enforce the Pod Security Standard `restricted`.
 pub(super) async fn namespaces(shell: &Shell, names: &[&str]) -> anyhow::Result<()> {
     let labels = json!({ "pod-security.kubernetes.io/enforce": "restricted" });
     let namespace =
@@ -44,7 +44,7 @@ pub(super) async fn databases(shell: &Shell, namespaces: &[&str]) -> anyhow::Res
     shell.create(&secrets).await
 }
 
-/// A script that prints the answer to a query.
+/// A script that prints the result of a query.
 pub(super) fn query(database: &str, sql: &str) -> String {
     format!(
         r#"kubectl --namespace databases exec postgres -- psql --username postgres -At {database} --command "{sql}""#
@@ -74,7 +74,7 @@ async fn start_postgres(shell: &Shell) -> anyhow::Result<()> {
     let container = json!({
         "name": "postgres", "image": images::POSTGRES, "args": Vec::from_iter(settings.split(' ')),
         "env": [{ "name": "PGDATA", "value": "/data/pgdata" }],
-        // Without a request it gets almost no processor time on a busy node, and logins time out.
+        // Without a CPU request, PostgreSQL is starved on a busy node and logins time out.
         "resources": { "requests": { "cpu": "150m" } },
         "readinessProbe": { "tcpSocket": { "port": 5432 }, "periodSeconds": 2 },
         "volumeMounts": [
@@ -103,7 +103,7 @@ async fn start_postgres(shell: &Shell) -> anyhow::Result<()> {
 fn roles() -> anyhow::Result<String> {
     let grants =
         page::blocks("docs/security.md", "sql")?.remove("Databases").context("docs/security.md has no grants")?;
-    // A debug build needs so long for the default 4096 rounds that the logins of all pods together time out.
+    // In a debug build, the default 4096 SCRAM iterations are so slow that logins time out when all pods start together.
     let role = |name: &str| format!("set scram_iterations = 64;\ncreate role {name} login password '{name}';\n");
     let owned = |name: &str| format!("{}create database {name} owner {name};\n", role(name));
     let mut sql = WITH_ONE_ROLE.map(|(name, _)| owned(name)).concat();
@@ -114,7 +114,8 @@ fn roles() -> anyhow::Result<String> {
     Ok(sql)
 }
 
-/// Starts a mail server, and returns its address for pods. It listens on the node's loopback, so connections are passed on.
+/// Starts a mail server, and returns its address for pods. It listens on the node's loopback, so a proxy forwards connections
+/// to it.
 pub(super) async fn mail_server() -> anyhow::Result<(Smtp, String)> {
     let smtp = Smtp::start().await?;
     let address = smtp.url().trim_start_matches("smtp://").to_owned();

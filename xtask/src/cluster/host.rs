@@ -1,4 +1,4 @@
-//! What the cluster needs of the machine, and what keeps it from changing the machine.
+//! Checks the host's prerequisites, and isolates the cluster so that it cannot change the host.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +15,7 @@ pub(super) const PODS: &str = "10.244.0.0/24";
 pub(super) const SERVICES: &str = "10.96.0.0/16";
 pub(super) const SYSTEM_PATH: [&str; 4] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 
-/// Programs, each with the package of Debian that has it.
+/// The required programs, each with its Debian package.
 const PROGRAMS: [(&str, &str); 10] = [
     ("unshare", "util-linux"),
     ("setpriv", "util-linux"),
@@ -29,7 +29,7 @@ const PROGRAMS: [(&str, &str); 10] = [
     ("ldd", "libc-bin"),
 ];
 const CONTROLLERS: [&str; 7] = ["cpu", "cpuacct", "cpuset", "memory", "devices", "freezer", "pids"];
-/// The settings of the whole machine that kubelet insists on.
+/// The host-wide sysctls that kubelet requires.
 const KUBELET_WANTS: [(&str, &str); 6] = [
     ("vm/overcommit_memory", "1"),
     ("vm/panic_on_oom", "0"),
@@ -38,11 +38,11 @@ const KUBELET_WANTS: [(&str, &str); 6] = [
     ("kernel/keys/root_maxkeys", "1000000"),
     ("kernel/keys/root_maxbytes", "25000000"),
 ];
-/// Those that kube-proxy and the network would write.
-const OF_THE_NETWORK: [&str; 3] =
+/// The sysctls that kube-proxy and the pod network would write.
+const NETWORK_SYSCTLS: [&str; 3] =
     ["net/netfilter/nf_conntrack_max", "net/netfilter/nf_conntrack_buckets", "net/ipv4/ip_forward"];
 
-/// Names everything that the machine lacks.
+/// Fails with a list of all missing prerequisites.
 pub(super) fn check() -> anyhow::Result<()> {
     let has = |program: &str| SYSTEM_PATH.iter().any(|folder| Path::new(folder).join(program).is_file());
     let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
@@ -64,13 +64,13 @@ fn lacking(is_root: bool, cgroups: &str, has: impl Fn(&str) -> bool) -> Vec<Stri
     lacking
 }
 
-/// The controllers of each cgroup v1 hierarchy in `/proc/self/cgroup`, and our place in it.
+/// The controllers of each cgroup v1 hierarchy in `/proc/self/cgroup`, and this process's path in it.
 fn hierarchies(cgroups: &str) -> impl Iterator<Item = (&str, &str)> {
     let lines = cgroups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
     lines.filter(|(controllers, _)| !controllers.is_empty())
 }
 
-/// The cluster's own cgroups, by their controllers. They are below ours, so whatever limits us limits the cluster.
+/// The cluster's cgroups, by controller. They are nested in this process's cgroups, so the same limits apply.
 pub(super) struct Cgroups(BTreeMap<String, PathBuf>);
 
 impl Cgroups {
@@ -81,7 +81,7 @@ impl Cgroups {
             let folder = ours.join(format!("event-mesh-cluster-{}", std::process::id()));
             fs::create_dir(&folder).with_context(|| format!("cannot make the cgroup {}", folder.display()))?;
             created.0.insert(controllers.to_owned(), folder.clone());
-            // A new cpuset has no processors, and takes no process.
+            // A new cpuset has no CPUs and accepts no process until it gets some.
             for file in ["cpuset.cpus", "cpuset.mems"].into_iter().filter(|file| ours.join(file).exists()) {
                 fs::write(folder.join(file), fs::read(ours.join(file))?)?;
             }
@@ -98,7 +98,7 @@ impl Cgroups {
 
 impl Drop for Cgroups {
     fn drop(&mut self) {
-        // For those that `create` made before it failed. `remove` reports its own errors.
+        // Cleans up after a `create` that failed halfway. `remove` reports its own errors.
         self.0.values().for_each(|folder| drop(remove_cgroup(folder)));
     }
 }
@@ -137,12 +137,12 @@ pub(super) fn is_isolated() -> bool {
     first.trim() == "catatonit" && Path::new("/sys/class/net/cni0").exists() && Path::new("/run/bin/iptables").exists()
 }
 
-/// What a node would change on its machine.
+/// A snapshot of the host settings that a Kubernetes node would change.
 pub(super) struct Settings(BTreeMap<&'static str, String>);
 
 impl Settings {
     pub(super) fn read() -> Self {
-        let names = KUBELET_WANTS.into_iter().map(|(name, _)| name).chain(OF_THE_NETWORK);
+        let names = KUBELET_WANTS.into_iter().map(|(name, _)| name).chain(NETWORK_SYSCTLS);
         let read = |name| Some((name, fs::read_to_string(Path::new("/proc/sys").join(name)).ok()?));
         let mut settings: BTreeMap<_, _> = names.filter_map(read).collect();
         let interfaces = fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everything_that_a_machine_lacks_is_named_at_once() {
+    fn all_missing_prerequisites_are_reported_at_once() {
         let version_1 =
             "7:name=systemd:/\n6:pids:/\n5:freezer:/\n4:devices:/\n3:memory:/a\n2:cpuset:/\n1:cpu,cpuacct:/\n0::/\n";
         assert_eq!(lacking(true, version_1, |_| true), [""; 0]);

@@ -1,5 +1,5 @@
-//! The images, as archives for `ctr images import`. The cluster reaches no registry, so those of NATS and PostgreSQL are made
-//! here too, under the names that the charts default to.
+//! Builds the images as archives for `ctr images import`. The cluster reaches no registry, so the NATS and PostgreSQL images
+//! are built here too, under the charts' default names.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::Tools;
 use crate::{image, tree};
 
-/// The registry of the page's commands.
+/// The registry that the commands of `docs/install.md` use.
 const REGISTRY: &str = "registry.example.org";
 pub(super) const PAUSE: &str = "localhost/pause:1";
 pub(super) const POSTGRES: &str = "docker.io/library/postgres:18";
@@ -25,7 +25,7 @@ const TRAVEL: [&str; 2] = ["trips", "flights"];
 /// The files of one image.
 struct Image {
     work: PathBuf,
-    /// Folders of this machine that it has at the same path.
+    /// Host folders that the image contains at the same path.
     shared: Vec<PathBuf>,
 }
 
@@ -61,7 +61,7 @@ pub(super) fn build(tools: &Tools, built: Option<&Path>, state: &Path) -> anyhow
 fn of_project(state: &Path, name: &str) -> anyhow::Result<PathBuf> {
     let target = state.with_file_name("travel");
     let mut build = tree::cargo(&["build", "--quiet", "--bin", name]);
-    // It reuses the dependencies that the checkout has compiled with the same features.
+    // Reuse the dependencies that the checkout has compiled with the same features.
     build.env("CARGO_BUILD_BUILD_DIR", tree::target());
     tree::run(build.env("CARGO_TARGET_DIR", &target).current_dir(state.join("travel")))?;
     Ok(target.join("debug").join(name))
@@ -70,7 +70,7 @@ fn of_project(state: &Path, name: &str) -> anyhow::Result<PathBuf> {
 fn postgres(tools: &Tools, state: &Path) -> anyhow::Result<()> {
     let bin = tools.kubernetes.postgres.canonicalize()?;
     let mut image = Image::new(state, "postgres")?;
-    // Its programs hold the absolute path of their environment.
+    // PostgreSQL's programs have the absolute path of their installation built in.
     image.shared = ["bin", "lib", "share"].map(|folder| bin.with_file_name(folder)).into();
     for program in ["postgres", "initdb", "pg_ctl", "psql"] {
         image.add_libraries(&bin.join(program))?;
@@ -92,7 +92,7 @@ impl Image {
         Ok(Self { work, shared: Vec::new() })
     }
 
-    /// Where a file of the image is now, with its folder made.
+    /// The staging path of a file of the image. Creates its folder.
     fn place(&self, path: &str) -> anyhow::Result<PathBuf> {
         let place = self.work.join("root").join(path.trim_start_matches('/'));
         place.parent().map_or(Ok(()), fs::create_dir_all)?;
@@ -104,7 +104,7 @@ impl Image {
         self.add_libraries(program)
     }
 
-    /// Those of the system. For a static program `ldd` fails and lists none.
+    /// Copies the system libraries that a program links. For a static program `ldd` fails and lists none.
     fn add_libraries(&self, program: &Path) -> anyhow::Result<()> {
         let listed = String::from_utf8(Command::new("ldd").arg(program).output()?.stdout)?;
         ensure!(!listed.contains("not found"), "{} lacks a library:\n{listed}", program.display());
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_servers_have_the_names_that_the_chart_pulls() {
+    fn server_image_names_match_the_chart_defaults() {
         let values = fs::read_to_string(tree::root().join("helm/mesh/values.yaml")).unwrap();
         let pulled = values.lines().filter_map(|line| line.trim().strip_prefix("image: "));
         let pulled: Vec<String> = pulled.map(|image| format!("docker.io/library/{image}")).collect();

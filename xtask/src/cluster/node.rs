@@ -1,4 +1,5 @@
-//! The control plane and the node: etcd, the API server, controllers, scheduler, containerd, kubelet, kube-proxy and CoreDNS.
+//! Starts the control plane and the node: etcd, the API server, controllers, scheduler, containerd, kubelet, kube-proxy and
+//! CoreDNS.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -41,7 +42,7 @@ pub(super) async fn start(shell: &Shell, debian: &Path) -> anyhow::Result<Vec<Ch
     );
     daemons.extend(spawn(shell, &[controllers, scheduler, &kubelet])?);
     shell.until("kubectl get node node", |_| true).await?;
-    // With another size for its table of connections, kube-proxy would set that for the whole machine.
+    // With any other conntrack table size than 0, kube-proxy would resize the table of the whole host.
     let proxy = format!(
         "kube-proxy --kubeconfig kubeconfig --cluster-cidr {PODS} --conntrack-max-per-core 0 --oom-score-adj 0 \
          --iptables-localhost-nodeports=false"
@@ -54,7 +55,7 @@ pub(super) async fn start(shell: &Shell, debian: &Path) -> anyhow::Result<Vec<Ch
     Ok(daemons)
 }
 
-/// Starts command lines in the folder of the state, whose path `STATE` stands for.
+/// Starts command lines in the state folder, replacing `STATE` with its path.
 fn spawn(shell: &Shell, lines: &[&str]) -> anyhow::Result<Vec<Child>> {
     let one = |line: &&str| -> anyhow::Result<Child> {
         let mut words = line.split_whitespace();
@@ -68,7 +69,7 @@ fn spawn(shell: &Shell, lines: &[&str]) -> anyhow::Result<Vec<Child>> {
     lines.iter().map(one).collect()
 }
 
-/// One certificate and one administrator's token for everybody: only this process can reach the cluster.
+/// Creates one certificate and one admin token for all components, since only this process can reach the cluster.
 async fn credentials(shell: &Shell) -> anyhow::Result<()> {
     let generate = format!(
         r#"cd "$STATE"

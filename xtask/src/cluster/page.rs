@@ -1,4 +1,4 @@
-//! The command blocks of `docs/install.md`.
+//! Reads the command blocks of `docs/install.md`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,7 +12,7 @@ pub(super) const PAGE: &str = "docs/install.md";
 /// The sections whose commands need a registry or an operator.
 const NOT_RUN: [&str; 3] = ["Images", "Databases", "Other setups"];
 
-/// Every block of the other sections. Reading fails when the page has more or fewer, so none goes unrun.
+/// The blocks of all other sections. Reading fails if the page has more or fewer, so that no block is skipped unnoticed.
 pub(super) struct Page {
     pub(super) trial: [String; 4],
     pub(super) production: [String; 1],

@@ -1,4 +1,4 @@
-//! The life of a production installation, from the first command to the last.
+//! Tests a production installation from install to uninstall.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -70,7 +70,7 @@ async fn run_meshctl(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     let _forwarded = shell.forward(forward, &[4222, 8222]).await?;
     is_green(&shell.run(outside).await?)?;
     has_captured(shell, "orders.order_confirmed")?;
-    // The desk is the shop's project. The others are the team's, an unrelated one, and none.
+    // The working directory is the shop's project. Also run from the team's project, an unrelated one, and outside any project.
     let export = outside.lines().next().unwrap_or_default();
     for folder in ["examples/loyalty", "travel", "/"] {
         is_green(&shell.run(&format!("{export}\ncd {folder}\nmeshctl doctor")).await?)?;
@@ -79,7 +79,7 @@ async fn run_meshctl(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     runbooks::run(shell, export).await
 }
 
-/// Stands for checking out another version.
+/// Simulates checking out another version.
 pub(super) async fn set_version(shell: &Shell, version: &str) -> anyhow::Result<()> {
     shell.run(&format!("sed -i 's/^appVersion: .*/appVersion: {version}/' helm/*/Chart.yaml")).await.map(drop)
 }
@@ -100,7 +100,7 @@ async fn upgrade_and_roll_back(shell: &Shell, page: &Page) -> anyhow::Result<()>
     Ok(())
 }
 
-/// The page allows two minutes after each step. This waits for what must have happened by then.
+/// Rotates a service's key. The page says to wait two minutes after each step; this waits for the step's effect instead.
 async fn rotate(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     let [add, switch, finish] = &page.rotation;
     let pods = "kubectl --namespace shop get pods --selector app.kubernetes.io/name=orders --no-headers \
@@ -155,7 +155,7 @@ async fn reloading(shell: &Shell, script: &str) -> anyhow::Result<()> {
     shell.until(LOADED, |now| now.lines().zip(before.lines()).all(|(now, before)| now != before)).await.map(drop)
 }
 
-/// `load` judges by the stream. The databases and the mail server are asked as well, since they share no code with it.
+/// `load` checks outcomes on the stream. Also check the databases and the mail server, which share no code with it.
 async fn every_order_ends_once(shell: &Shell, load: Running, smtp: &Smtp) -> anyhow::Result<()> {
     load.interrupt();
     let ended = load.end().await?;
@@ -221,7 +221,7 @@ async fn a_refusal_fails_the_upgrade(shell: &Shell, page: &Page) -> anyhow::Resu
         "production: a refused declaration fails the upgrade after {} s, with the reason",
         took.as_secs()
     ));
-    // The refused value must not stick, and the next attempt removes the failed hook.
+    // The next upgrade must not reuse the refused value, and must remove the failed hook.
     set_version(shell, env!("CARGO_PKG_VERSION")).await?;
     shell.run(&page.upgrade[0]).await.map(drop)
 }

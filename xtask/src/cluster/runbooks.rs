@@ -1,4 +1,4 @@
-//! The commands of the runbooks, on the production installation.
+//! Runs the commands of the runbooks against the production installation.
 
 use std::collections::BTreeSet;
 
@@ -60,21 +60,22 @@ mod tests {
         [runbooks().unwrap(), vec!["helm/UPGRADING.md".to_owned()]].concat()
     }
 
-    /// The stages run the installation page, so a copy of its command elsewhere is run as well.
+    /// The stages run the commands of the installation page, so identical commands on other pages are covered too.
     #[test]
-    fn other_pages_install_upgrade_and_roll_back_with_the_commands_of_the_installation_page() {
+    fn helm_commands_on_other_pages_match_the_installation_page() {
         let run = commands(PAGE).unwrap();
         for page in other_pages() {
             for command in commands(&page).unwrap() {
-                let changes =
-                    ["install", "upgrade", "rollback"].iter().any(|verb| command.starts_with(&format!("helm {verb} ")));
+                let changes = ["install", "upgrade", "rollback"]
+                    .iter()
+                    .any(|subcommand| command.starts_with(&format!("helm {subcommand} ")));
                 assert!(!changes || run.contains(&command), "{page} has a command that {PAGE} has not: {command}");
             }
         }
     }
 
     #[test]
-    fn other_pages_use_the_namespace_and_the_names_of_the_production_installation() {
+    fn other_pages_use_the_production_namespace_and_names() {
         for page in other_pages() {
             for command in commands(&page).unwrap().iter().filter(|command| command.starts_with("kubectl ")) {
                 let is_placed = command.contains(" --namespace shop ") || command.contains(" --all-namespaces");

@@ -1,4 +1,4 @@
-//! Runs commands as a reader of the page does: in Bash, in a copy of the checkout, with nothing of this machine's environment.
+//! Runs commands as a reader of the docs would: in Bash, in a copy of the checkout, with a clean environment.
 
 use std::cell::Cell;
 use std::ffi::OsString;
@@ -14,11 +14,11 @@ use serde_json::Value;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
-/// Above the longest `--timeout` of the page.
+/// Longer than any `--timeout` in `docs/install.md`.
 const COMMAND_MAX: Duration = Duration::from_secs(660);
 const WAIT_MAX: Duration = Duration::from_secs(120);
-/// Each look starts a program, and the node needs the processors.
-const BETWEEN_LOOKS: Duration = Duration::from_secs(1);
+/// The polling interval. Each poll starts a process, and the node needs the CPU.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Shell {
     path: OsString,
@@ -101,7 +101,7 @@ impl Shell {
         serde_json::from_str(&self.run(script).await?).with_context(|| format!("no JSON from {script}"))
     }
 
-    /// Repeats a script until it succeeds with an output that `holds`.
+    /// Repeats a script until it succeeds and its output satisfies `holds`.
     pub(super) async fn until(&self, script: &str, holds: impl Fn(&str) -> bool) -> anyhow::Result<String> {
         let deadline = Instant::now() + WAIT_MAX;
         loop {
@@ -110,9 +110,9 @@ impl Shell {
                 return Ok(out);
             }
             if Instant::now() > deadline {
-                bail!("waited {} s in vain for:\n{}\n{out}{err}", WAIT_MAX.as_secs(), script.trim());
+                bail!("timed out after {} s waiting for:\n{}\n{out}{err}", WAIT_MAX.as_secs(), script.trim());
             }
-            sleep(BETWEEN_LOOKS).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -133,7 +133,7 @@ impl Shell {
 }
 
 impl Running {
-    /// As Ctrl-C does.
+    /// Sends SIGINT, as Ctrl-C does.
     pub(super) fn interrupt(&self) {
         self.signal(Signal::INT);
     }
@@ -148,8 +148,8 @@ impl Running {
         let [out, err] = [&self.out, &self.err].map(|file| fs::read_to_string(file).unwrap_or_default());
         let mut transcript = File::options().create(true).append(true).open(&self.transcript)?;
         writeln!(transcript, "$ {}\n{out}{err}", self.script)?;
-        let status = status.with_context(|| format!("this does not end:\n{}\n{out}{err}", self.script))??;
-        // Its number is free for others now.
+        let status = status.with_context(|| format!("this timed out:\n{}\n{out}{err}", self.script))??;
+        // The process group id may now be reused, so it must not be signalled on drop.
         self.group = None;
         Ok(Ended { succeeded: status.success(), out, err })
     }

@@ -1,4 +1,4 @@
-//! The parts of the page that start from an empty cluster, and what must hold after their commands.
+//! Runs the parts of `docs/install.md` that start from an empty cluster, and checks their results.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -13,7 +13,7 @@ use super::{given, production};
 use crate::tree;
 
 /// Words that an installation of another project must not contain.
-const OF_THE_SHOP: [&str; 5] = ["shop", "orders", "payments", "inventory", "notifications"];
+const SHOP_WORDS: [&str; 5] = ["shop", "orders", "payments", "inventory", "notifications"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Stage {
@@ -33,7 +33,7 @@ impl Stage {
             Self::Project => &["travel"],
         };
         let page = Page::read()?;
-        lay_out_desk(shell).await?;
+        prepare_working_directory(shell).await?;
         given::namespaces(shell, namespaces).await?;
         let ended = match self {
             Self::Trial => trial(shell, &page).await,
@@ -58,8 +58,9 @@ impl Stage {
     }
 }
 
-/// What the commands use of the checkout. The charts are copies, because an upgrade changes their version.
-async fn lay_out_desk(shell: &Shell) -> anyhow::Result<()> {
+/// Fills the working directory with the files that the commands need. The charts are copied, because an upgrade changes their
+/// version.
+async fn prepare_working_directory(shell: &Shell) -> anyhow::Result<()> {
     fs::remove_dir_all(&shell.desk)?;
     fs::create_dir(&shell.desk)?;
     for name in ["events", "examples", "mesh.toml"] {
@@ -120,7 +121,7 @@ async fn project(shell: &Shell, page: &Page) -> anyhow::Result<()> {
         .run("kubectl --namespace travel get secrets; kubectl --namespace travel logs deployment/mesh-observer")
         .await?;
     for line in seen.lines() {
-        ensure!(!OF_THE_SHOP.iter().any(|word| line.contains(word)), "a trace of the shop: {line}");
+        ensure!(!SHOP_WORDS.iter().any(|word| line.contains(word)), "a trace of the shop: {line}");
     }
     shell.passed("project: the observer shows the trip; doctor is green; there is no trace of the shop");
     upgrade_project(shell, page).await

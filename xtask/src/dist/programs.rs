@@ -1,4 +1,4 @@
-//! The programs of the release archive, with no path of this machine in them.
+//! Builds the programs of the release archive, and checks that they contain no local paths.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,7 +10,7 @@ use crate::tree;
 
 /// Builds the programs and puts them into `bin`, without debugging information.
 pub(super) fn install(bin: &Path, debug: bool) -> anyhow::Result<()> {
-    // A debug build shares its dependencies with every other, and those name their files in Cargo's home.
+    // A debug build shares its dependencies with other builds, so they still contain paths in Cargo's home.
     let hidden = if debug { vec![(tree::root(), "")] } else { local_folders()? };
     let built = if debug { build_debug()? } else { build_release(&hidden)? };
     std::fs::create_dir_all(bin)?;
@@ -33,7 +33,7 @@ fn build_debug() -> anyhow::Result<PathBuf> {
     Ok(tree::target().join("debug"))
 }
 
-/// In a folder of its own, so that these flags do not make the next `cargo build --release` start anew.
+/// Builds in a separate target directory, so that these flags do not invalidate the cache of `cargo build --release`.
 fn build_release(hidden: &[(PathBuf, &str)]) -> anyhow::Result<PathBuf> {
     let target = tree::target().join("dist-build");
     let flags = |flag: &str, separator: &str| {
@@ -48,7 +48,7 @@ fn build_release(hidden: &[(PathBuf, &str)]) -> anyhow::Result<PathBuf> {
     Ok(target.join("release"))
 }
 
-/// The folders whose files a panic would name, each with what it says in their place.
+/// The local folders that a panic message could name, each with its replacement.
 fn local_folders() -> anyhow::Result<Vec<(PathBuf, &'static str)>> {
     let cargo_home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let cargo_home = cargo_home.or_else(|| Some(std::env::home_dir()?.join(".cargo"))).context("there is no HOME")?;

@@ -1,4 +1,4 @@
-//! Docker, Podman and Buildah: three programs that take nearly the same words.
+//! Builds and pushes images with Docker, Podman or Buildah, which take nearly the same arguments.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,7 +9,7 @@ use clap::ValueEnum;
 use super::platform::Platform;
 use crate::tree;
 
-/// The programs.
+/// The supported image builders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Known {
     Docker,
@@ -17,29 +17,29 @@ pub(super) enum Known {
     Buildah,
 }
 
-/// One of them.
+/// An image builder and the command that runs it.
 pub(super) struct Builder {
     known: Known,
     command: Box<dyn Fn() -> Command>,
 }
 
 impl Builder {
-    /// The chosen one, or the first on the `PATH`.
+    /// The chosen builder, or else the first one on the `PATH`.
     pub(super) fn find(chosen: Option<Known>) -> anyhow::Result<Builder> {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let is_there =
             |program: &Known| std::env::split_paths(&path).any(|folder| folder.join(program.name()).is_file());
         let found = chosen.or_else(|| Known::value_variants().iter().copied().find(is_there));
-        let found = found.context("nothing here builds images: install Docker, Podman or Buildah")?;
+        let found = found.context("no image builder found: install Docker, Podman or Buildah")?;
         Ok(Builder::called(found, move || Command::new(found.name())))
     }
 
-    /// The one that this makes a call of.
+    /// A builder that is run through `command`.
     pub(super) fn called(known: Known, command: impl Fn() -> Command + 'static) -> Builder {
         Builder { known, command: Box::new(command) }
     }
 
-    /// Makes the images of a program that was laid out for these platforms, under one name.
+    /// Builds a program's images for these platforms under one name. The program must already be in the build context.
     pub(super) fn build(
         &self,
         platforms: &[Platform],
@@ -49,7 +49,8 @@ impl Builder {
     ) -> anyhow::Result<()> {
         let listed = self.is_listed(platforms);
         if listed {
-            // What an earlier build has left under the name, a list or an image, would stay there. Mostly there is neither.
+            // Remove any manifest list or image that an earlier build left under this name. Usually there is none, so ignore
+            // errors.
             let _ = self.run(&["manifest", "rm", name]);
             let _ = self.run(&["rmi", name]);
         }
@@ -60,7 +61,7 @@ impl Builder {
         tree::output(build.arg(tree::root().join("Dockerfile")).arg(context)).map(drop)
     }
 
-    /// Brings what was built for these platforms to its registry, or elsewhere.
+    /// Pushes the images for these platforms to their registry, or to `elsewhere`.
     pub(super) fn push(&self, platforms: &[Platform], name: &str, elsewhere: Option<&str>) -> anyhow::Result<()> {
         let registry = format!("docker://{name}");
         match (self.is_listed(platforms), elsewhere) {
@@ -70,8 +71,8 @@ impl Builder {
         }
     }
 
-    /// Whether several images under one name are a list that has to be asked for. Docker makes one by itself, where its store
-    /// of images is that of containerd.
+    /// Whether a manifest list must be requested explicitly. Docker creates one automatically when it uses the containerd image
+    /// store.
     fn is_listed(&self, platforms: &[Platform]) -> bool {
         platforms.len() > 1 && self.known != Known::Docker
     }

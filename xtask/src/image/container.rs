@@ -1,4 +1,4 @@
-//! The program of an image as a container runs it: alone in its file system, and the first of its processes.
+//! Runs an image's program as a container runtime would: as PID 1, with the image as its root file system.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -13,20 +13,21 @@ use tokio::net::TcpStream;
 
 use crate::tree;
 
-/// How long a start, or an end, may take on a machine that has much else to do.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// How soon a process that has nothing in hand is gone.
+/// How long start-up or shutdown may take on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// How quickly a process with no work in flight must exit.
 const END_MAX: Duration = Duration::from_secs(2);
-/// What work in hand would be given after SIGTERM. There is none: whoever waits for this has not understood the signal.
+/// The grace period for in-flight work after SIGTERM. There is no such work, so a program that waits this long mishandles the
+/// signal.
 const DRAIN_SECONDS: &str = "600";
-/// A process that is alone: the first of its kind, without a parent that it could see.
-const ALONE: [&str; 4] = ["--mount", "--pid", "--fork", "--kill-child"];
-/// Whoever runs containers writes them this file. There is no library beside the program that would look into it.
+/// The `unshare` flags that run the program as PID 1 in new mount and PID namespaces.
+const UNSHARE_FLAGS: [&str; 4] = ["--mount", "--pid", "--fork", "--kill-child"];
+/// Container runtimes provide `/etc/hosts`. The image has no resolver library, so the program must read it itself.
 const HOSTS: &str = "127.0.0.1 localhost\n";
-/// Whoever runs containers gives them devices, that of random numbers among them. The program takes the place of this shell.
+/// Mounts `/dev` (for random numbers, among others) as container runtimes do, then replaces the shell with the program.
 const ENTER: &str = r#"mount --rbind /dev "$0/dev" && exec chroot "$@""#;
 
-/// What the program needs to run: a nats-server that both sides show a certificate to.
+/// The program's only dependency: a nats-server with mutual TLS.
 pub(super) struct Broker(Nats);
 
 impl Broker {
@@ -36,8 +37,8 @@ impl Broker {
         Ok(Broker(nats))
     }
 
-    /// Who signed the certificate of the server. In the image it is one of those that everybody trusts, so that a program which
-    /// connects has looked there.
+    /// The CA that signed the server's certificate. It is added to the image's CA bundle, so a successful connection proves
+    /// that the program reads the bundle.
     pub(super) fn authority(&self) -> anyhow::Result<String> {
         Ok(fs::read_to_string(&self.files()?.authority)?)
     }
@@ -46,7 +47,7 @@ impl Broker {
         self.0.tls_files().context("a nats-server without TLS")
     }
 
-    /// Serves until it is ready, and is asked to end.
+    /// Starts the program, waits until it is ready, and checks that it exits promptly on SIGTERM.
     pub(super) async fn run(&self, root: &Path, program: &str) -> anyhow::Result<()> {
         let files = self.files()?;
         let (certificate, key) = (fs::read_to_string(&files.certificate)?, fs::read_to_string(&files.key)?);
@@ -55,7 +56,7 @@ impl Broker {
             fs::set_permissions(root.join(file), Permissions::from_mode(0o444))?;
         }
         let url = self.0.url().replace("nats://127.0.0.1", "tls://localhost");
-        ensure!(url.contains("localhost"), "the server is not where its name leads: {url}");
+        ensure!(url.contains("localhost"), "the server's URL does not use localhost: {url}");
         let serve = contained(root, program)?
             .env("MESH_LISTEN", "127.0.0.1:0")
             .env("MESH_LOG_FORMAT", "json")
@@ -67,7 +68,7 @@ impl Broker {
             .env("NOTIFICATIONS_FROM", "shop@example.org")
             .env("NOTIFICATIONS_CUSTOMER_DOMAIN", "example.org");
         let serving = ChildProcess::spawn(serve)?;
-        let ready = wait::until("the container to be ready", PATIENCE, || async {
+        let ready = wait::until("the container to be ready", TIMEOUT, || async {
             match serving.exit_status() {
                 Some(status) => Ok(Err(anyhow!("{program} ended with {status}"))),
                 None => ready(&serving).await.map(Ok),
@@ -75,34 +76,37 @@ impl Broker {
         });
         ready.await.map_err(Into::into).flatten().with_context(|| serving.log_tail(20))?;
         let asked = Instant::now();
-        // The first process of a container gets no signal that it does not listen for.
+        // PID 1 receives only the signals for which it has installed a handler.
         serving.term_children();
-        let status = serving.wait_exit(PATIENCE).await.context("SIGTERM does not end the program")?;
+        let status = serving.wait_exit(TIMEOUT).await.context("SIGTERM does not end the program")?;
         ensure!(status.success(), "{program} ended with {status}: {}", serving.log_tail(20));
         let took = asked.elapsed();
-        ensure!(took < END_MAX, "{program} had nothing in hand and took {took:?} to end: {}", serving.log_tail(20));
-        println!("{program}: static, resolves names, trusts by its image, ended {} ms after SIGTERM", took.as_millis());
+        ensure!(took < END_MAX, "{program} had no work in flight and took {took:?} to end: {}", serving.log_tail(20));
+        println!(
+            "{program}: static, resolves names, uses the image's CA bundle, ended {} ms after SIGTERM",
+            took.as_millis()
+        );
         Ok(())
     }
 }
 
-/// The program with its image as the whole file system. Who is not root is root in a world of its own.
+/// The command that runs the program chrooted into its image. A non-root caller becomes root in a new user namespace.
 fn contained(root: &Path, program: &str) -> anyhow::Result<Program> {
     let (user, becomes): (&[&str], &[&str]) = match is_root(root)? {
         true => (&[], &["--userspec=65532:65532"]),
         false => (&["--user", "--map-root-user"], &[]),
     };
     fs::create_dir(root.join("dev"))?;
-    let contained = Program::new(program, "unshare").args(user).args(ALONE).args(["sh", "-c", ENTER]).arg(root);
+    let contained = Program::new(program, "unshare").args(user).args(UNSHARE_FLAGS).args(["sh", "-c", ENTER]).arg(root);
     Ok(contained.args(becomes).arg(root).arg("/app").clear_env())
 }
 
-/// Whether we are root, by what we have made.
+/// Whether this process runs as root, judging by the owner of a file that it created.
 pub(super) fn is_root(made: &Path) -> anyhow::Result<bool> {
     Ok(fs::metadata(made)?.uid() == 0)
 }
 
-/// Whether the program says that it may receive traffic, where it has said that it listens.
+/// Checks `/readyz` at the address that the program logged.
 async fn ready(serving: &ChildProcess) -> Result<(), String> {
     let log = serving.log_tail(1_000);
     let starting = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());

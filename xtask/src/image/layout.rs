@@ -1,4 +1,4 @@
-//! An image in the layout of the Open Container Initiative: a folder of documents and archives that are named by their hashes.
+//! Reads an OCI image layout: a folder of JSON documents and archives named by their hashes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::tree;
 
-/// The folder.
+/// The folder of an OCI image layout.
 #[derive(Debug)]
 pub(super) struct Layout(PathBuf);
 
@@ -18,7 +18,7 @@ impl Layout {
         Layout(folder)
     }
 
-    /// The manifests of the images in it, those behind a manifest for several processors included.
+    /// The manifests of all images, including those in a multi-platform index.
     pub(super) fn images(&self) -> anyhow::Result<Vec<Value>> {
         let index: Value = serde_json::from_str(&fs::read_to_string(self.0.join("index.json"))?)?;
         let mut open = vec![index];
@@ -36,12 +36,12 @@ impl Layout {
         Ok(images)
     }
 
-    /// What an image says about itself.
+    /// The image's configuration.
     pub(super) fn config(&self, image: &Value) -> anyhow::Result<Value> {
         self.document(&image["config"])
     }
 
-    /// Lays the files of an image out, as a container sees them.
+    /// Unpacks the image's layers into `root`, as a container sees them.
     pub(super) fn unpack(&self, image: &Value, root: &Path) -> anyhow::Result<()> {
         fs::create_dir_all(root)?;
         for layer in image["layers"].as_array().context("an image without layers")? {

@@ -1,4 +1,4 @@
-//! The processors that there are images for, and what it takes to link a program for one that is not this machine's.
+//! Lists the supported image platforms, and configures cross-compilation for them.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -8,7 +8,7 @@ use clap::ValueEnum;
 
 use crate::tree;
 
-/// In the words of images.
+/// A platform, named as in OCI images.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Platform {
     #[value(name = "linux/amd64")]
@@ -18,12 +18,12 @@ pub(super) enum Platform {
 }
 
 impl Platform {
-    /// This machine's.
+    /// The platform of this machine.
     pub(super) fn host() -> Platform {
         if cfg!(target_arch = "aarch64") { Platform::Arm64 } else { Platform::Amd64 }
     }
 
-    /// The processor alone, as the `Dockerfile` is told it.
+    /// The architecture, as passed to the `Dockerfile`.
     pub(super) fn processor(self) -> &'static str {
         match self {
             Platform::Amd64 => "amd64",
@@ -31,12 +31,12 @@ impl Platform {
         }
     }
 
-    /// Several of them as one argument.
+    /// Several platforms as one comma-separated argument.
     pub(super) fn list(platforms: &[Platform]) -> String {
         platforms.iter().map(|platform| format!("linux/{}", platform.processor())).collect::<Vec<_>>().join(",")
     }
 
-    /// In the words of Rust, of Debian's compilers, and of the packages that hold them.
+    /// The Rust target, the Debian cross-compiler, and the packages that provide it.
     fn names(self) -> (&'static str, &'static str, &'static str) {
         match self {
             Platform::Amd64 => {
@@ -48,11 +48,11 @@ impl Platform {
         }
     }
 
-    /// Has a build make programs for this processor, with the C that some packages bring; returns the folder in that of cargo
-    /// where they end up.
+    /// Configures a build, including the C code of dependencies, for this platform. Returns the output subfolder of Cargo's
+    /// target directory.
     ///
     /// # Errors
-    /// With the command that installs what is missing.
+    /// If the Rust target or the cross-compiler is missing; the error names the command that installs it.
     pub(super) fn aim(self, build: &mut Command) -> anyhow::Result<&'static str> {
         if self == Platform::host() {
             return Ok("");

@@ -1,4 +1,4 @@
-//! An image as anybody would build it, held to what the charts rely on, and run. Buildah needs no daemon for it.
+//! Builds an image with Buildah, which needs no daemon, checks it against what the charts rely on, and runs it.
 
 use std::fs;
 use std::path::Path;
@@ -16,13 +16,13 @@ use super::platform::Platform;
 use super::{Build, lay_out, link};
 use crate::tree;
 
-/// Any service would do: what all of them have in common is tried. This one needs no database.
+/// The checks apply to any service; this one needs no database.
 const PROGRAM: &str = "notifications";
-/// The user of the charts.
+/// The user that the charts run containers as.
 const USER: &str = "65532:65532";
-/// All that is in an image, with what may be done with it.
+/// Every file in an image, with its mode.
 const FILES: [&str; 2] = ["555 ./app", "555 ./etc/ssl/certs/ca-certificates.crt"];
-/// Of the image on this machine.
+/// The local name of the trial image.
 const NAME: &str = "localhost/event-mesh/trial:trial";
 
 pub(super) fn run() -> anyhow::Result<()> {
@@ -46,7 +46,7 @@ pub(super) fn run() -> anyhow::Result<()> {
     })
 }
 
-/// Buildah as it works for everybody, root in a container included. Who is not root is root in a world of its own.
+/// Configures Buildah to work for any user, including root in a container. A non-root user becomes root in a new user namespace.
 fn without_daemon(buildah: Tool, work: &Path) -> anyhow::Result<Builder> {
     let settings = work.join(".config/containers");
     fs::create_dir_all(&settings)?;
@@ -67,7 +67,7 @@ fn without_daemon(buildah: Tool, work: &Path) -> anyhow::Result<Builder> {
     }))
 }
 
-/// Unpacks the image. It is a program and whom that trusts, and starts the one as a user without rights.
+/// Unpacks the image and checks that it contains only the program and the CA bundle, and runs the program unprivileged.
 fn check(image: &Layout, root: &Path) -> anyhow::Result<()> {
     let [only] = image.images()?.try_into().map_err(|all| anyhow::anyhow!("one image was wanted: {all:?}"))?;
     let config = image.config(&only)?;
@@ -89,8 +89,8 @@ fn check(image: &Layout, root: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// One name for the images of all processors, each with its own program. What stands for the programs is their names: linking
-/// one for another processor takes a compiler that not every machine has.
+/// Checks that a multi-platform image holds the right program for each architecture. The programs are placeholders containing
+/// the architecture's name, because not every machine has a cross-compiler.
 fn check_platforms(builder: &Builder, work: &Path, context: &Path) -> anyhow::Result<()> {
     let platforms = Platform::value_variants();
     for processor in platforms.iter().map(|platform| platform.processor()) {
@@ -99,7 +99,7 @@ fn check_platforms(builder: &Builder, work: &Path, context: &Path) -> anyhow::Re
         fs::write(programs.join(PROGRAM), processor)?;
     }
     let (all, pushed) = ("localhost/event-mesh/trial:all", work.join("all"));
-    // Whoever builds again finds under the name what he has built before: for one processor, or for all.
+    // A rebuild must replace an earlier image of the same name, whether single-platform or multi-platform.
     for platforms in [&platforms[..1], platforms, platforms] {
         builder.build(platforms, context, PROGRAM, all)?;
     }
@@ -112,7 +112,7 @@ fn check_platforms(builder: &Builder, work: &Path, context: &Path) -> anyhow::Re
         pushed.unpack(&image, &root)?;
         ensure!(
             fs::read_to_string(root.join("app"))? == processor,
-            "the image for {processor} holds another's program"
+            "the image for {processor} contains another architecture's program"
         );
         found.push(processor);
     }

@@ -13,9 +13,9 @@ use super::names::{Crate, Names, kind, list, needs_feature, text};
 use super::syntax::{Generics, Syntax, all, angled, tuple};
 use crate::tree;
 
-/// Has a folder for each release, with a module for each of its crates.
+/// The folder with one subfolder per release and one module per crate.
 const SNAPSHOTS: &str = "tests/released-api/src";
-/// The libraries whose API is guarded, as far as a release has them.
+/// The libraries whose API is checked, if the release has them.
 const CRATES: [&str; 17] = [
     "contracts",
     "control",
@@ -45,9 +45,9 @@ RUSTC_BOOTSTRAP=1 exec rustdoc -Z unstable-options --output-format json --cap-li
 "#;
 /// Traits that rustdoc lists and that users cannot write as a bound, because they are unstable or hidden.
 const NO_BOUNDS: [&str; 6] = ["ComposeSchema", "Drop", "Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"];
-/// Precedes what exists only with a feature of its crate.
+/// The attribute for checks of feature-gated items.
 const GATE: &str = "#[cfg(feature = \"all\")] ";
-/// Stands for a name that is unique in the file.
+/// A placeholder for a name that is unique in the file.
 const UNIQUE: &str = "$";
 
 pub(super) fn record(release: &Release) -> anyhow::Result<()> {

@@ -1,11 +1,11 @@
-//! The paths by which another crate names the items in rustdoc's JSON.
+//! Resolves the items in rustdoc's JSON to the public paths by which other crates name them.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use serde_json::Value;
 
-/// Rustdoc knows a foreign item by the place of its definition. Most are exported from their crate's root, or from the first
-/// module in the case of `std`; these are the others.
+/// Rustdoc identifies a foreign item by its defining module. Most are exported from their crate's root, or from a top-level
+/// module in the case of `std`; these are the exceptions.
 const FOREIGN: [(&str, &str); 14] = [
     ("async_nats::jetstream", "async_nats::jetstream"),
     ("axum::routing", "axum::routing"),

@@ -1,19 +1,19 @@
 //! Turns the types, bounds and generics of rustdoc's JSON back into Rust.
 //!
-//! Every function returns `None` for what mentions a type that no other crate can name.
+//! Every function returns `None` if its input mentions a type that no other crate can name.
 
 use serde_json::Value;
 
 use super::names::{Crate, Names, kind, list, text};
 
-/// What a piece of syntax is written in the context of.
+/// The context in which syntax is rendered.
 #[derive(Clone, Copy)]
 pub(super) struct Syntax<'a> {
     pub(super) names: &'a Names<'a>,
     pub(super) krate: &'a Crate,
-    /// What `Self` is written as.
+    /// The text to write for `Self`.
     pub(super) this: &'a str,
-    /// What an elided lifetime is written as.
+    /// The text to write for an elided lifetime.
     pub(super) elided: &'a str,
 }
 

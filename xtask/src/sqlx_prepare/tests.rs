@@ -6,7 +6,7 @@ fn metadata(entries: &[(&str, &str)]) -> Metadata {
 }
 
 #[test]
-fn missing_different_and_left_over_are_each_said() {
+fn missing_different_and_left_over_metadata_is_reported() {
     let committed =
         metadata(&[("query-1.json", "select 1"), ("query-2.json", "select 2"), ("query-3.json", "select 3")]);
     let fresh = metadata(&[("query-1.json", "select 1"), ("query-2.json", "select  22"), ("query-4.json", "select 4")]);
@@ -22,7 +22,7 @@ fn missing_different_and_left_over_are_each_said() {
 }
 
 #[test]
-fn writing_leaves_what_is_fresh_and_nothing_else() {
+fn writing_replaces_and_removes_stale_metadata() {
     let folder = testkit::scratch::dir("metadata").unwrap();
     let place = folder.path().join(".sqlx");
     let fresh = metadata(&[("query-2.json", "select 2"), ("query-3.json", "select 3")]);
@@ -32,7 +32,7 @@ fn writing_leaves_what_is_fresh_and_nothing_else() {
 }
 
 #[test]
-fn a_touched_source_gets_its_time_back_unless_it_was_edited() {
+fn the_modification_time_is_restored_unless_the_file_was_edited() {
     let folder = testkit::scratch::dir("touched").unwrap();
     let source = folder.path().join("lib.rs");
     std::fs::write(&source, "one").unwrap();

@@ -1,4 +1,4 @@
-//! A source that looks new to cargo for the length of one compilation.
+//! Makes a source file look modified to Cargo for one compilation.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use anyhow::Context;
 
-/// A source whose time was set to now. Given back its time, it makes no other build do its work again.
+/// A source file whose modification time was set to now. Restoring the time spares other builds a recompilation.
 #[derive(Debug)]
 pub(super) struct Touched {
     path: PathBuf,
@@ -15,7 +15,7 @@ pub(super) struct Touched {
 }
 
 impl Touched {
-    /// Writes the source anew as it is.
+    /// Rewrites the file with the same content.
     pub(super) fn new(path: &Path) -> anyhow::Result<Self> {
         let touch = || {
             let before = fs::metadata(path)?.modified()?;
@@ -25,7 +25,7 @@ impl Touched {
         touch().map_err(|error: std::io::Error| error).with_context(|| format!("cannot touch {}", path.display()))
     }
 
-    /// Gives the source back its time, unless somebody has written it meanwhile.
+    /// Restores the modification time, unless the file was edited in the meantime.
     pub(super) fn restore(self) -> anyhow::Result<()> {
         let restore = || {
             let file = File::options().append(true).open(&self.path)?;

@@ -1,5 +1,5 @@
-//! Sizes. Whatever is over its limit stands in `xtask/ratchet.json` with the size that it may have at most: it may
-//! shrink, it may not grow, and nothing may be added without a change of that file that a reviewer sees.
+//! Limits the length of files and functions. Exceptions are listed in `xtask/ratchet.json` with their maximum length: they may
+//! shrink but not grow, and adding one changes that file, which a reviewer sees.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const FUNCTION_LINES: usize = 60;
 const TEST_FUNCTION_LINES: usize = 100;
 const MAIN_LINES: usize = 30;
 
-/// The sizes of what is over its limit: files by path, functions by `path::name`.
+/// The allowed lengths of the exceptions: files by path, functions by `path::name`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Ratchet(BTreeMap<String, usize>);
 
@@ -27,7 +27,7 @@ impl Ratchet {
         serde_json::from_str(text).map(Self).with_context(|| format!("{RATCHET} cannot be read"))
     }
 
-    /// The same with lower numbers where the tree allows it.
+    /// Lowers each entry to the current length, and drops entries that are no longer needed.
     pub(super) fn tightened(self, tree: &Tree) -> Self {
         let over: BTreeMap<String, Size> = sizes(tree).into_iter().filter(Size::is_over).map(Size::named).collect();
         let lower = |(name, most): (String, usize)| {
@@ -44,7 +44,7 @@ impl Ratchet {
     }
 }
 
-/// What is over its limit and over its ratchet, and what the ratchet need not name any more.
+/// Finds files and functions that are too long, and ratchet entries that are no longer needed.
 pub(super) fn check(tree: &Tree, ratchet: &Ratchet) -> Vec<Finding> {
     let over: Vec<Size> = sizes(tree).into_iter().filter(Size::is_over).collect();
     let mut findings: Vec<Finding> = over
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn main_and_tests_inside_a_source_have_limits_of_their_own() {
+    fn main_and_inline_tests_have_their_own_limits() {
         let main = |lines| function(lines).replace("long", "main");
         assert!(problems("crates/a/src/main.rs", &main(30), &[]).is_empty());
         assert_eq!(problems("crates/a/src/main.rs", &main(31), &[]).len(), 1);

@@ -1,4 +1,4 @@
-//! Documents: links resolve, quoted code is current, and each guarantee names a test that exists.
+//! Checks the docs: links resolve, quoted code is current, and each guarantee names a test that exists.
 
 mod markdown;
 
@@ -51,7 +51,7 @@ fn links(tree: &Tree, pages: &BTreeMap<&str, Page>, path: &str) -> Vec<Finding> 
     findings
 }
 
-/// The path of a link as seen from the root.
+/// Resolves a relative link to a path from the repository root.
 fn beside(path: &str, link: &str) -> String {
     let mut parts: Vec<&str> = path.split('/').collect();
     parts.pop();
@@ -75,12 +75,12 @@ fn test_references(tree: &Tree, path: &str, page: &Page) -> Vec<Finding> {
     findings
 }
 
-/// Code below `<!-- from: path -->` is in that file, word for word.
+/// Checks that the code below `<!-- from: path -->` appears verbatim in that file.
 fn quotes(tree: &Tree, path: &str, page: &Page) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (line, (source, code)) in &page.quotes {
         if !tree.files.get(source).zip(code.as_ref()).is_some_and(|(text, code)| text.contains(code)) {
-            findings.push(Finding::new(path, *line, format!("this is not what stands in `{source}`")));
+            findings.push(Finding::new(path, *line, format!("the quoted code is not in `{source}`")));
         }
     }
     findings
@@ -91,7 +91,7 @@ fn guarantees(path: &str, page: &Page) -> Vec<Finding> {
     let rows = page.rows.iter().filter(|(_, header)| header.to_lowercase().contains(HELD_BY));
     let untested = rows.filter(|(line, _)| !page.names_a_test(*line..line + 1));
     untested
-        .map(|(line, _)| Finding::new(path, *line, "a promise that no test holds: name one, or take it out"))
+        .map(|(line, _)| Finding::new(path, *line, "this guarantee names no test: name one, or remove the row"))
         .collect()
 }
 
@@ -105,7 +105,7 @@ fn invariants(page: &Page) -> Vec<Finding> {
     while let Some((start, _)) = headings.next_if(|(_, (level, _))| *level == H3) {
         let end = headings.peek().map_or(usize::MAX, |(line, _)| *line);
         if !page.names_a_test(*start..end) {
-            findings.push(Finding::new(ARCHITECTURE, *start, "an invariant that no test holds"));
+            findings.push(Finding::new(ARCHITECTURE, *start, "this invariant names no test"));
         }
     }
     findings

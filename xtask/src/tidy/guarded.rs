@@ -1,4 +1,4 @@
-//! The other rules name files and folders. One that was moved would switch its rule off without a word.
+//! Checks that the paths named by other rules exist, since moving one would silently disable its rule.
 
 use super::{Finding, arrows, sql, transactions};
 use crate::tree::Tree;

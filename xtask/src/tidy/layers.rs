@@ -1,4 +1,4 @@
-//! Which module may import which. A top-level module uses only those below it, and sibling modules form no cycle at any depth.
+//! Checks module layering: a top-level module uses only those below it, and sibling modules form no cycle at any depth.
 //!
 //! A child may use its parent and a parent its children. Re-exports are followed to the module that defines the item. Tests, and
 //! paths inside macro calls, are not looked at.
@@ -34,7 +34,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
     ("crates/meshctl/src/", &["cli", "commands", "declarations", "client", "project", "base"]),
 ];
 
-/// Longer chains of re-exports than this are taken for a function that is named like its module.
+/// Stops following re-exports at this depth. A longer chain is assumed to be a function with the same name as its module.
 const REEXPORTS_MAX: usize = 8;
 
 /// The segments of a path from the root of its crate.
@@ -91,7 +91,7 @@ struct Modules<'a>(BTreeMap<Path, Module<'a>>);
 #[derive(Default)]
 struct Module<'a> {
     file: &'a str,
-    /// Each path that it imports or spells out, as written, with its line.
+    /// Each path that the module imports or spells out, as written, with its line.
     paths: Vec<(Path, usize)>,
     /// The names that `use` binds, with their paths as written.
     names: BTreeMap<String, Path>,
@@ -124,7 +124,7 @@ impl<'a> Modules<'a> {
         edges
     }
 
-    /// The module that defines what `path` names in the module `from`; none for another crate's item.
+    /// The module that defines the item that `path` names in the module `from`; `None` for another crate's item.
     fn definer(&self, from: &Path, path: &[String], reexports: usize) -> Option<Path> {
         let mut at = from.clone();
         for (index, segment) in path.iter().enumerate() {
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn the_list_of_layers_is_that_of_the_tree() {
+    fn missing_and_unlisted_layers_are_found() {
         let found = check_crate(&Tree::of([("src/new.rs", "")]), "src/", &["gone"]);
         assert!(found[0].problem.contains("`gone`") && found[1].problem.contains("`new`"), "{found:?}");
     }

@@ -1,4 +1,4 @@
-//! What cargo knows about the workspace: who depends on whom, and with which features.
+//! Reads the dependency graph and the enabled features from `cargo metadata`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::tree;
 
-/// Why one package is a dependency of another.
+/// The kind of a dependency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Normal,
@@ -40,7 +40,7 @@ impl Graph {
         let arguments = ["metadata", "--format-version", "1", "--filter-platform", host];
         let metadata = tree::output(&mut tree::cargo(&arguments))?;
         let metadata = serde_json::from_str(&metadata).context("cargo's metadata cannot be read")?;
-        Self::from_metadata(&metadata).context("cargo's metadata is not as it was")
+        Self::from_metadata(&metadata).context("cargo's metadata has an unexpected format")
     }
 
     fn from_metadata(metadata: &Value) -> Option<Self> {

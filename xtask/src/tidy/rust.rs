@@ -1,11 +1,11 @@
-//! Rust sources as syntax.
+//! Parses Rust sources for the other rules.
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 use super::Finding;
 use crate::tree::Tree;
 
-/// A source that cannot be read as Rust would pass every other check.
+/// Reports sources that do not parse, which would otherwise pass every other check.
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let unreadable = |(path, text): (&str, &str)| {
         let error = syn::parse_file(text).err()?;
@@ -14,12 +14,12 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     tree.rust().filter_map(unreadable).collect()
 }
 
-/// The syntax of a source; none where [`check`] complains.
+/// The syntax tree of a source; `None` if [`check`] reports it.
 pub(super) fn parsed(text: &str) -> Option<syn::File> {
     syn::parse_file(text).ok()
 }
 
-/// Whether one of the attributes makes a test, or is only there for tests.
+/// Whether the attributes include `#[test]` or `#[cfg(test)]`.
 pub(super) fn for_tests(attributes: &[syn::Attribute]) -> bool {
     attributes.iter().any(|attribute| {
         let last = attribute.path().segments.last().map(|segment| segment.ident.to_string());
@@ -31,7 +31,7 @@ pub(super) fn for_tests(attributes: &[syn::Attribute]) -> bool {
     })
 }
 
-/// A string in a source.
+/// A string literal and its line.
 #[derive(Debug)]
 pub(super) struct Literal {
     pub(super) line: usize,

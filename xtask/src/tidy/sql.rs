@@ -1,19 +1,19 @@
-//! SQL that this system must not contain. Looks at migrations and at every string literal that begins like a statement.
+//! Finds forbidden SQL in migrations and in every string literal that begins like a statement.
 
 use super::{Finding, rust};
 use crate::tree::Tree;
 
 /// Words that a statement begins with.
-const VERBS: [&str; 16] = [
+const STATEMENT_KEYWORDS: [&str; 16] = [
     "select", "insert", "update", "delete", "with", "create", "alter", "drop", "set", "lock", "notify", "listen",
     "unlisten", "copy", "do", "merge",
 ];
 
-/// The files that may look beyond a sequence number, because they prove the floor that makes it safe.
+/// The files that may filter by `seq >`, because they maintain the floor that makes this safe.
 pub(super) const CURSOR_FILES: [&str; 2] =
     ["crates/mesh/src/outbox/relay/claim.rs", "crates/mesh/src/outbox/relay/floor.rs"];
 
-/// Where servers of tests are started and looked at.
+/// The crate that starts and inspects test servers, which may lower their durability.
 pub(super) const SERVERS_OF_TESTS: &str = "crates/testkit/";
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
@@ -33,11 +33,11 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-const DURABILITY: &str = "durability is a setting of the server and is not touched here";
+const DURABILITY: &str = "durability is a server setting that code must not change";
 
 fn is_statement(text: &str) -> bool {
     let first = words(text).next().unwrap_or_default();
-    VERBS.contains(&first.to_lowercase().as_str()) && text.trim().contains(char::is_whitespace)
+    STATEMENT_KEYWORDS.contains(&first.to_lowercase().as_str()) && text.trim().contains(char::is_whitespace)
 }
 
 fn in_statement(path: &str, first_line: usize, text: &str) -> Vec<Finding> {
@@ -46,13 +46,13 @@ fn in_statement(path: &str, first_line: usize, text: &str) -> Vec<Finding> {
         let line = line.split("--").next().unwrap_or_default().to_lowercase();
         let mut found = |problem: &str| findings.push(Finding::new(path, first_line + index, problem));
         if is_notification(&line) {
-            found("NOTIFY takes a lock of the whole server at commit: wake by the signal, poll for the truth");
+            found("NOTIFY takes a server-wide lock at commit: use a wake-up hint and poll");
         }
         if words(&line).any(is_session_lock) {
             found("a session lock outlives its transaction and is lost behind a pooler: use pg_advisory_xact_lock");
         }
         if !CURSOR_FILES.contains(&path) && is_cursor(&line) {
-            found("rows are taken by visibility: a cursor over `seq` skips what commits late");
+            found("read rows by visibility: a cursor over `seq` skips rows that commit late");
         }
         if !path.starts_with(SERVERS_OF_TESTS) && lowers_durability(&line) {
             found(DURABILITY);
@@ -65,12 +65,13 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|character: char| !character.is_alphanumeric() && character != '_').filter(|word| !word.is_empty())
 }
 
-/// `notify a`, `listen a`, or the function. A name and no more, so that prose like "listen for signals" is none.
+/// Matches `notify a`, `listen a` and `pg_notify`. Only a single name may follow, so that prose like "listen for signals" does
+/// not match.
 fn is_notification(line: &str) -> bool {
     let is_name = |text: &str| text.chars().all(|character| character.is_alphanumeric() || "_\"*".contains(character));
     let is_statement = |statement: &str| {
-        let (verb, channel) = statement.trim().split_once(' ').unwrap_or_default();
-        ["notify", "listen", "unlisten"].contains(&verb) && is_name(channel.trim())
+        let (keyword, channel) = statement.trim().split_once(' ').unwrap_or_default();
+        ["notify", "listen", "unlisten"].contains(&keyword) && is_name(channel.trim())
     };
     words(line).any(|word| word == "pg_notify") || line.split([';', ',']).any(is_statement)
 }
@@ -86,7 +87,7 @@ fn is_cursor(line: &str) -> bool {
     })
 }
 
-/// Names a setting that durability rests on, other than to look at it.
+/// Whether the text names a durability setting other than to read it.
 fn lowers_durability(text: &str) -> bool {
     let settings = ["synchronous_commit", "fsync", "full_page_writes"];
     let mut places = settings.iter().flat_map(|setting| text.match_indices(setting));
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_words_in_prose_are_no_sql() {
+    fn sql_keywords_in_prose_are_ignored() {
         let prose = "/// select a listener and notify it\nfn a() { panic!(\"nobody to notify\") }";
         assert!(found("a.rs", prose).is_empty());
         assert!(found("a.rs", "fn a() { b.context(\"listen on {address}\") }").is_empty());
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_lock_is_found_and_a_lock_of_the_transaction_is_not() {
+    fn session_locks_are_found_and_transaction_locks_are_allowed() {
         assert_eq!(found("a.rs", "const A: &str = \"select pg_advisory_lock($1)\";").len(), 1);
         assert_eq!(found("a.rs", "const A: &str = \"select pg_try_advisory_lock($1)\";").len(), 1);
         assert_eq!(found("a.rs", "const A: &str = \"select pg_advisory_unlock_all()\";").len(), 1);
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_is_found_outside_the_files_that_prove_their_floor() {
+    fn a_seq_cursor_is_found_outside_the_allowed_files() {
         let cursor = "const A: &str = r#\"select seq\nfrom mesh.outbox o\nwhere o.seq > $1\"#;";
         let findings = found("crates/mesh/src/outbox/relay/reader.rs", cursor);
         assert_eq!(findings.len(), 1);

@@ -1,8 +1,8 @@
-//! No transaction is cancelled half-way: a future of the database that is dropped leaves its connection in a transaction.
+//! Checks that no transaction can be cancelled halfway: dropping a database future leaves its connection in a transaction.
 //!
-//! This is a heuristic on tokens. It finds a time limit or a `select!` in a function that begins or ends a transaction,
-//! and anywhere in the files whose functions run inside one. It does not find a limit around a call of a function that
-//! begins one further down.
+//! This is a heuristic on tokens. It finds a timeout or a `select!` in a function that begins or ends a transaction, and
+//! anywhere in the files whose functions run inside one. It misses a timeout around a call that begins a transaction deeper
+//! down.
 
 use std::ops::RangeInclusive;
 
@@ -51,10 +51,10 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
         let marks = marks(text);
         let inside = INSIDE.iter().any(|place| path.starts_with(place));
         let functions = function_lines(text);
-        for limit in marks.iter().filter(|mark| mark.what == What::Limit) {
+        for limit in marks.iter().filter(|mark| mark.what == MarkKind::Limit) {
             let around = functions.iter().filter(|lines| lines.contains(&limit.line));
             let mut near = around.flat_map(|lines| marks.iter().filter(|mark| lines.contains(&mark.line)));
-            if inside || near.any(|mark| mark.what == What::Transaction) {
+            if inside || near.any(|mark| mark.what == MarkKind::Transaction) {
                 let problem =
                     "a time limit or `select!` beside a transaction would cancel it half-way: run it in a task";
                 findings.push(Finding::new(path, limit.line, problem));
@@ -65,17 +65,17 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum What {
-    /// Something that drops a future before its end.
+enum MarkKind {
+    /// A timeout or `select!`, which may drop a future before it completes.
     Limit,
-    /// The begin or the end of a transaction.
+    /// The start or end of a transaction.
     Transaction,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Mark {
     line: usize,
-    what: What,
+    what: MarkKind,
 }
 
 fn marks(source: &str) -> Vec<Mark> {
@@ -97,11 +97,11 @@ fn collect(tokens: TokenStream, found: &mut Vec<Mark>) {
         let next = tokens.get(index + 1);
         let is_call = next.is_some_and(is_parenthesis);
         let what = match name.to_string().as_str() {
-            "select" if next.is_some_and(|next| is_punctuation(next, '!')) => What::Limit,
-            // As a method it is an option of a client.
-            "timeout" | "timeout_at" if is_call && !is_method => What::Limit,
+            "select" if next.is_some_and(|next| is_punctuation(next, '!')) => MarkKind::Limit,
+            // A method named `timeout` is a client option.
+            "timeout" | "timeout_at" if is_call && !is_method => MarkKind::Limit,
             "begin" | "begin_with" | "begin_root" | "begin_reaction" | "commit" | "rollback" if is_call => {
-                What::Transaction
+                MarkKind::Transaction
             }
             _ => continue,
         };
@@ -117,7 +117,7 @@ fn is_parenthesis(token: &TokenTree) -> bool {
     matches!(token, TokenTree::Group(group) if group.delimiter() == Delimiter::Parenthesis)
 }
 
-/// The lines of each function that is no test.
+/// The line range of each function outside test modules.
 fn function_lines(source: &str) -> Vec<RangeInclusive<usize>> {
     let mut functions = Functions(Vec::new());
     if let Some(file) = rust::parsed(source) {
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_in_a_function_with_a_transaction_is_found() {
+    fn a_timeout_in_a_function_with_a_transaction_is_found() {
         let text = "async fn a(pool: Pool) {\n    let tx = timeout(LIMIT, pool.begin()).await;\n}";
         assert_eq!(lines("crates/mesh/src/a.rs", text), [2]);
         let text = "impl A {\n    async fn a(tx: Tx) {\n        tokio::select! {\n            _ = tx.commit() => {}\n        }\n    }\n}";
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_elsewhere_in_the_file_is_not() {
+    fn a_timeout_in_another_function_is_found_only_in_listed_files() {
         let text =
             "async fn a(pool: Pool) {\n    pool.begin().await;\n}\nasync fn b() {\n    timeout(LIMIT, c()).await;\n}";
         assert!(lines("crates/mesh/src/a.rs", text).is_empty());
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn an_option_of_a_client_is_no_limit() {
+    fn a_client_timeout_option_is_allowed() {
         let text = "async fn a(pool: Pool) {\n    Client::new().timeout(LIMIT);\n    pool.begin().await;\n}";
         assert!(lines("crates/mesh/src/a.rs", text).is_empty());
     }

@@ -1,4 +1,4 @@
-//! Every variable that a program of ours reads is in the document for those who set them.
+//! Checks that every environment variable that our programs read is documented in `docs/configuration.md`.
 
 use super::{Finding, rust};
 use crate::tree::{self, Tree};
@@ -11,11 +11,11 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let sources = tree.rust().filter(|(path, _)| path.contains("/src/") && !path.starts_with("xtask/"));
     let mut findings = Vec::new();
     for (path, text) in sources.filter(|(path, _)| !tree::is_test(path)) {
-        // A test may name one that there is not.
+        // Skip the tests, which may name variables that do not exist.
         let read = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         for literal in rust::literals(read).iter().filter(|literal| is_variable(&literal.text)) {
             if !document.contains(&format!("`{}`", literal.text)) {
-                let problem = format!("{DOCUMENT} does not tell of `{}`", literal.text);
+                let problem = format!("{DOCUMENT} does not document `{}`", literal.text);
                 findings.push(Finding::new(path, literal.line, problem));
             }
         }
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_variable_without_a_word_about_it_is_found() {
+    fn an_undocumented_variable_is_found() {
         let source = "fn a() { var(\"MESH_LISTEN\"); var(\"MESH_\"); var(\"TESTKIT_CACHE\"); var(\"OTHER_THING\") }";
         let found = |document| check(&Tree::of([("a/src/lib.rs", source), (DOCUMENT, document)])).len();
         assert_eq!(found(""), 2);

@@ -1,12 +1,12 @@
-//! Words that do not belong here: names that say nothing, work that was put off, paths of one machine.
+//! Finds catch-all file names, deferred work and paths of one machine.
 
 use super::Finding;
 use crate::tree::{self, Tree};
 
-/// A file or folder with such a name collects what has no place.
+/// A file or folder with one of these names collects unrelated code.
 const EMPTY_NAMES: [&str; 8] = ["common", "util", "utils", "manager", "managers", "helper", "helpers", "misc"];
 
-/// In code: what is not done, not run, or silenced.
+/// Marks of code that is unfinished, skipped or silenced.
 const IN_CODE: [(&str, &str); 6] = [
     ("todo!", "do it, or leave it out"),
     ("unimplemented!", "do it, or leave it out"),
@@ -21,7 +21,7 @@ const IN_TESTS: [(&str, &str); 1] = [("sleep(", "a test waits on a predicate or 
 
 /// Anywhere, as a word of its own.
 const ANYWHERE: [(&str, &str); 8] = [
-    ("FIXME", "mend it, or open an issue"),
+    ("FIXME", "fix it, or open an issue"),
     ("TODO", "do it, or open an issue"),
     ("HACK", "say what it is and why"),
     ("/home/", "a path of one machine"),
@@ -31,7 +31,7 @@ const ANYWHERE: [(&str, &str); 8] = [
     ("in a real system", "this is one"),
 ];
 
-/// What lists the words cannot do without them.
+/// This file is exempt, because it lists the words.
 const HERE: &str = "xtask/src/tidy/words.rs";
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {

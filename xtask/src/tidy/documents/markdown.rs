@@ -1,4 +1,4 @@
-//! The parts of a Markdown page that the checks look at.
+//! Extracts the parts of a Markdown page that the checks need.
 
 use std::ops::Range;
 

@@ -39,24 +39,27 @@ fn a_named_test_exists() {
 }
 
 #[test]
-fn quoted_code_stands_where_it_is_quoted_from() {
+fn quoted_code_must_match_its_source() {
     let quote = "Look:\n\n<!-- from: a/tests/all.rs -->\n```rust\nfn it_holds() {}\n```\n";
     assert!(problems("README.md", quote).is_empty());
     let other = quote.replace("it_holds() {}", "it_holds() { }");
-    assert_eq!(problems("README.md", &other), ["README.md:3: this is not what stands in `a/tests/all.rs`"]);
+    assert_eq!(problems("README.md", &other), ["README.md:3: the quoted code is not in `a/tests/all.rs`"]);
     assert_eq!(problems("README.md", &quote.replace("```rust", "Rust:")).len(), 1);
 }
 
 #[test]
-fn every_row_of_a_table_of_promises_names_a_test() {
+fn every_row_of_a_guarantee_table_names_a_test() {
     let table = "| promise | held by |\n|---|---|\n| one | `a/tests/all.rs::it_holds` |\n| two | review |\n";
-    assert_eq!(problems("README.md", table), ["README.md:4: a promise that no test holds: name one, or take it out"]);
+    assert_eq!(
+        problems("README.md", table),
+        ["README.md:4: this guarantee names no test: name one, or remove the row"]
+    );
     assert!(problems("README.md", &table.replace("held by", "where")).is_empty());
 }
 
 #[test]
 fn every_invariant_names_a_test() {
     let two = format!("{HELD}\n### 2. So does this\n\nSurely.\n\n## Later\n\n`a/tests/all.rs::it_holds`\n");
-    assert_eq!(problems(ARCHITECTURE, &two), ["ARCHITECTURE.md:7: an invariant that no test holds"]);
+    assert_eq!(problems(ARCHITECTURE, &two), ["ARCHITECTURE.md:7: this invariant names no test"]);
     assert_eq!(problems(ARCHITECTURE, "# Nothing\n"), ["ARCHITECTURE.md: has no section `Invariants`"]);
 }
