@@ -97,7 +97,7 @@ fn an_option_has_the_schema_of_its_type_at_every_level() {
     assert_eq!(optional["required"], json!(["parcel_id"]));
     let (optional, known) = (&optional["properties"]["content"], &known["properties"]["content"]);
     assert_eq!(optional["properties"], known["properties"]);
-    assert_eq!((&optional["type"], &optional["description"]), (&json!("object"), &json!("What is in it.")));
+    assert_eq!((&optional["type"], &optional["description"]), (&json!("object"), &json!("The contents.")));
     assert_eq!(optional["required"], Value::Null);
 }
 
