@@ -8,7 +8,7 @@ use acceptance::shop::{Method, Request, Service, Workload};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::in_shared_shop;
+use crate::{run, shop};
 
 /// The reference page that lists every metric.
 const DOCUMENTED: &str = include_str!("../../docs/metrics.md");
@@ -17,9 +17,11 @@ const EXTERNAL_LABELS: [&str; 4] = ["namespace", "job", "pod", "le"];
 
 #[test]
 fn alerts_and_dashboards_query_only_exported_metrics() -> Result<()> {
-    in_shared_shop(async |shop| {
-        let workload = Workload::prepare(shop).await?;
-        shop.end(&workload.place_each(shop).await?).await?;
+    run(async {
+        // The expiry of certificates is exported only with TLS.
+        let shop = shop("metrics").secured().start().await?;
+        let workload = Workload::prepare(&shop).await?;
+        shop.end(&workload.place_each(&shop).await?).await?;
         let mut shown: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for service in Service::ALL {
             let text = shop.send(&Request::new(service, Method::GET, "/metrics")).await?.text;
@@ -46,7 +48,7 @@ fn alerts_and_dashboards_query_only_exported_metrics() -> Result<()> {
             found.extend(names);
         }
         ensure!(found.len() > 20, "{found:?}");
-        Ok(())
+        shop.finish().await
     })
 }
 

@@ -1,7 +1,7 @@
 //! Runs the CI checks. The last line of output is the test summary.
 
-use std::io::Write;
-use std::process::{Command, Output};
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Command, Output, Stdio};
 use std::time::Instant;
 
 use anyhow::Context;
@@ -9,7 +9,6 @@ use anyhow::Context;
 use crate::tree;
 
 mod failures;
-mod programs;
 pub(crate) mod scripts;
 mod summary;
 
@@ -48,7 +47,7 @@ pub(crate) fn run(build_lints: bool) -> anyhow::Result<bool> {
     println!("\n== the tests");
     std::thread::scope(|scope| {
         let lints = scope.spawn(|| lints_in_the_background(build_lints));
-        tests(|| lints.join().map_err(|_| anyhow::anyhow!("the lints panicked"))?.map(Some))
+        tests(|| lints.join().map_err(|_| anyhow::anyhow!("the lints panicked"))?)
     })
 }
 
@@ -99,32 +98,29 @@ fn own(arguments: &[&str]) -> anyhow::Result<()> {
     tree::run(Command::new(program).args(arguments).current_dir(tree::root()))
 }
 
-/// Runs every test. The last lines repeat the failures, and give each program's time and the sum of all results.
-pub(crate) fn tests(lints: impl FnOnce() -> anyhow::Result<Option<Output>>) -> anyhow::Result<bool> {
+/// Runs `cargo test --workspace` to its end. The last lines repeat the failures and sum up the results of all test programs.
+fn tests(lints: impl FnOnce() -> anyhow::Result<Output>) -> anyhow::Result<bool> {
     let begun = Instant::now();
-    let mut results = programs::run_all()?;
-    let lints = lints()?;
-    let mut ours = std::io::stdout().lock();
-    if let Some(lints) = &lints {
-        ours.write_all(&lints.stdout)?;
-        ours.write_all(&lints.stderr)?;
-    }
+    let mut cargo = tree::cargo(&["test", "--workspace", "--locked", "--no-fail-fast"]);
+    let mut child = cargo.stdout(Stdio::piped()).spawn().context("cannot run cargo test")?;
     let (mut summary, mut failures) = (Summary::default(), Failures::default());
-    for line in results.iter().flat_map(|result| result.output.lines()) {
-        summary.read(line);
-        failures.read(line);
+    let mut ours = std::io::stdout().lock();
+    for line in BufReader::new(child.stdout.take().context("cargo test has no output")?).split(b'\n') {
+        let line = line?;
+        ours.write_all(&line)?;
+        ours.write_all(b"\n")?;
+        let line = String::from_utf8_lossy(&line);
+        summary.read(&line);
+        failures.read(&line);
     }
-    writeln!(ours, "\n== all of {} test programs", summary.programs)?;
-    results.sort_by_key(|result| result.took);
-    for result in &results {
-        writeln!(ours, "{result}")?;
-    }
+    let (tested, lints) = (child.wait()?, lints()?);
+    ours.write_all(&lints.stdout)?;
+    ours.write_all(&lints.stderr)?;
+    let passed = tested.success() && summary.is_complete() && lints.status.success();
     for line in failures.lines() {
         writeln!(ours, "{line}")?;
     }
-    let passed = results.iter().all(|result| result.passed)
-        && summary.is_complete()
-        && lints.is_none_or(|lints| lints.status.success());
+    writeln!(ours, "\n== all of {} test programs", summary.programs)?;
     writeln!(ours, "{}", summary.line(passed, begun.elapsed()))?;
     Ok(passed)
 }

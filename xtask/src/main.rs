@@ -53,8 +53,6 @@ enum Task {
         #[arg(long)]
         build_lints: bool,
     },
-    /// Run the tests of `cargo test --workspace` with test programs in parallel, and print each program's time
-    Test,
     /// Run all CI checks, in order
     Ci {
         /// Leave out clippy for the whole workspace, because the build runs it
@@ -80,7 +78,6 @@ fn main() -> ExitCode {
         Task::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
         Task::Scripts => ci::scripts::check().map(|()| ExitCode::SUCCESS),
         Task::Lint { build_lints } => ci::lint(build_lints).map(|()| ExitCode::SUCCESS),
-        Task::Test => ci::tests(|| Ok(None)).map(exit_code),
         Task::Ci { build_lints } => ci::run(build_lints).map(exit_code),
     };
     ended.unwrap_or_else(|error| {
