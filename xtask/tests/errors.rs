@@ -44,7 +44,7 @@ const ELSEWHERE: [(&str, &str, &str); 26] = [
     ("crates/mesh/src/base/failpoints/armed.rs", "FaultError", "of builds for tests"),
     ("crates/mesh/src/maintenance/janitor/mod.rs", "RoundError", "transient, counted in `janitor_failed_total`"),
     ("crates/mesh/src/nats/bucket/mod.rs", "KvError", "the error of a handler: an attempt, or an outage"),
-    ("crates/mesh/src/store/kv/dead_letters/message.rs", "Spoilt", "reported with the affected dead letter"),
+    ("crates/mesh/src/store/kv/dead_letters/message.rs", "CorruptMessage", "reported with the affected dead letter"),
     ("crates/mesh/src/base/lifecycle/mod.rs", "Unfinished", "an interrupted drain, which names the tasks"),
     ("crates/mesh/src/outbox/staged.rs", "PublishError", "for programmers: the error of a handler"),
     ("crates/mesh/src/handler/tx/scheduling.rs", "OutboxError", "for programmers: the error of a handler"),

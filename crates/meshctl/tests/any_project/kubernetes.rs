@@ -227,7 +227,7 @@ async fn a_change_that_would_lock_a_user_out_is_refused_without_output() {
     fs::rename(desk.path("keys/trips.nk"), desk.path("keys/billing.nk")).unwrap();
     refused(CREATE, "the user trips has no key").await;
     fs::copy(desk.path("keys/billing.nk"), desk.path("keys/trips.nk")).unwrap();
-    refused("print keys", "has a key for billing, which is no user").await;
+    refused("print keys", "has a key for billing, which is not a user").await;
     fs::remove_file(desk.path("keys/server.key")).unwrap();
     refused(CREATE, "needs all of ca.crt, server.crt, server.key").await;
 }

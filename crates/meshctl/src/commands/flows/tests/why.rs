@@ -177,7 +177,7 @@ fn the_cause_may_be_the_delivery_of_a_steps_other_event() {
 fn an_expired_or_unreported_delivery_has_an_unknown_cause() {
     let mut evidence = alive();
     evidence.handlers.iter_mut().for_each(|handler| handler.watermark = Some(14));
-    assert!(matches!(cause(&evidence), Cause::Unknown { missing } if missing.contains("does not remember")));
+    assert!(matches!(cause(&evidence), Cause::Unknown { missing } if missing.contains("is not on record")));
     evidence.handlers.iter_mut().for_each(|handler| handler.watermark = None);
     evidence.explained = false;
     assert!(matches!(cause(&evidence), Cause::Unknown { missing } if missing.contains("does not report")));
