@@ -8,7 +8,7 @@ use charts::{Values, read};
 use super::{cases, helm, rendered};
 
 /// The variables that the PostgreSQL and NATS images read.
-const THIRD_PARTY_VARIABLES: [&str; 3] = ["PGDATA", "POSTGRES_HOST_AUTH_METHOD", "POD_NAME"];
+const THIRD_PARTY_VARIABLES: [&str; 4] = ["GOMEMLIMIT", "PGDATA", "POSTGRES_HOST_AUTH_METHOD", "POD_NAME"];
 
 fn everything_set() -> Values {
     Values::of_a_service()

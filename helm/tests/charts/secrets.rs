@@ -11,7 +11,8 @@ fn no_template_generates_or_looks_up_secrets() {
     for chart in ["mesh-common", "service", "mesh", "shop"] {
         for entry in std::fs::read_dir(root().join("helm").join(chart).join("templates")).unwrap() {
             let path = entry.unwrap().path();
-            let text = std::fs::read_to_string(&path).unwrap();
+            // The guard against removing NATS reads ConfigMaps, which hold no secret.
+            let text = std::fs::read_to_string(&path).unwrap().replace(r#"lookup "v1" "ConfigMap""#, "");
             for word in [
                 "rand",
                 "genCA",
