@@ -112,7 +112,9 @@ fn link(program: &str, platform: Platform, purpose: Build) -> anyhow::Result<Pat
     );
     let mut build = tree::cargo(&["rustc", "--quiet", "--locked", "--package", program, "--bin", program]);
     let folder = platform.aim(&mut build)?;
-    build.args(flags).args(["--", "-C", "target-feature=+crt-static", "-C", "strip=debuginfo"]);
+    // A service keeps its symbols for backtraces. Those of `meshctl` are a quarter of its size, and would put it over the limit.
+    let strip = if program == "meshctl" { "strip=symbols" } else { "strip=debuginfo" };
+    build.args(flags).args(["--", "-C", "target-feature=+crt-static", "-C", strip]);
     tree::run(&mut build)?;
     let built = tree::target().join(folder).join(profile).join(program);
     // Unlike `ldd`, `readelf` also reads programs built for other architectures.
