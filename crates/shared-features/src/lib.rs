@@ -23,6 +23,7 @@ use reqwest as _;
 use schemars as _;
 use sha2 as _;
 use simdutf8 as _;
+use sqlx_core as _;
 use tokio_util as _;
 use tracing_subscriber as _;
 use utoipa as _;
