@@ -68,12 +68,18 @@ pub struct Reaction {
     pub lifts: Vec<u16>,
     /// The events that it may publish, `<domain>.<event>`.
     pub emits: Vec<String>,
-    /// The most events that it publishes for one key. A subscriber in a cycle declares this to bound the cycle.
+    /// The most events that it publishes for one key. A subscriber in a cycle declares this to bound the cycle, or
+    /// [`Reaction::RECURRING`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_most_per_key: Option<u32>,
 }
 
 impl Reaction {
+    /// The `at_most_per_key` of a subscriber that schedules the next round of its cycle, without end.
+    ///
+    /// It is a number and no field of its own, because released tools refuse a catalogue with an unknown field.
+    pub const RECURRING: u32 = u32::MAX;
+
     /// Every event type that it consumes, the oldest version first.
     pub fn types(&self) -> impl Iterator<Item = String> {
         self.lifts.iter().chain(&self.majors).map(|major| format!("{}.v{major}", self.on))

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::catalogue::{Action, FactEntry};
+use crate::catalogue::{Action, FactEntry, Reaction};
 use crate::{Contract, FactDeclaration, Flow, declare};
 
 /// One service.
@@ -111,10 +111,17 @@ impl Publishes {
     }
 
     /// Declares that the subscriber publishes at most `times` for one key. One subscriber in every cycle must, to bound
-    /// the cycle.
+    /// the cycle, unless the cycle is [recurring](Self::recurring).
     #[must_use]
     pub const fn at_most_per_key(self, times: u32) -> Self {
         Self { at_most_per_key: Some(times), ..self }
+    }
+
+    /// Declares that the subscriber continues its cycle only by scheduling an event for later, as a renewal schedules the next.
+    /// Such a cycle needs no bound. One in which no time passes is still parked as a loop.
+    #[must_use]
+    pub const fn recurring(self) -> Self {
+        self.at_most_per_key(Reaction::RECURRING)
     }
 
     /// The limit that [`Publishes::at_most_per_key`] declared.

@@ -35,7 +35,7 @@ pub use contract::{Contract, FactDeclaration, TwinDeclaration, declare, fact, tw
 /// ```
 pub use contracts_derive::Event;
 pub use description::Publishes;
-pub use envelope::{Event, Older};
+pub use envelope::{ContextKey, Event, Older};
 pub use flow::{Flow, Step};
 pub use money::{Currency, Money, MoneyError};
 pub use outcome::{Outcome, OutcomeKind};

@@ -39,6 +39,10 @@ pub const CE_TRACESTATE: &str = "ce-tracestate";
 pub const CE_OCCURRENCEID: &str = "ce-occurrenceid";
 /// `true` on an event that was scheduled. Readers see it as an extension.
 pub const CE_SCHEDULED: &str = "ce-scheduled";
+/// The point in time for which the event, or else the nearest of its causes, was scheduled. Readers see it as an extension.
+pub const CE_DUETIME: &str = "ce-duetime";
+/// Precedes the name of each value of a [`FlowContext`](crate::FlowContext). Readers see those as extensions.
+pub const CE_CONTEXT_PREFIX: &str = "ce-ctx";
 /// The id that another producer gave to an event, when that is not a UUID. Readers add it, as an extension.
 pub const CE_ORIGINALID: &str = "ce-originalid";
 /// The `subject` of an external event, when that is not its ordering key. Readers add it, as an extension.
@@ -49,7 +53,7 @@ pub const CE_ORIGINALPARTITIONKEY: &str = "ce-originalpartitionkey";
 pub const CE_ORIGINALSEQUENCE: &str = "ce-originalsequence";
 /// `true` on an external event that was normalized, so that the next reader does not scope its occurrence id again.
 pub const MESH_ID_FINAL: &str = "mesh-id-final";
-/// Depth of the causation chain, 0 on entry events.
+/// Depth of the causation chain: 0 on entry events, and 1 again on an event that was scheduled for later.
 pub const MESH_HOPS: &str = "mesh-hops";
 /// Run id of a replay; absent on live traffic.
 pub const MESH_REPLAY: &str = "mesh-replay";

@@ -4,6 +4,7 @@
 //! [`Subject`] repeats the type and the bucket of the key, so that routing and permissions never read a message. Live
 //! delivery, redrive, replay and tools all use the same [`decode`] and [`encode`].
 
+mod context;
 mod decode;
 mod encode;
 mod event;
@@ -21,13 +22,14 @@ mod subject;
 mod timestamp;
 mod twin;
 
+pub use context::{ContextError, ContextKey, FlowContext};
 pub use decode::{DecodeError, RawMessage, decode, decode_peeked, peek, peek_stored};
 pub use encode::{EncodeError, encode};
 pub use event::{Event, EventType, EventTypeError, Lift, event_type, is_token};
 pub use fingerprint::fingerprint;
 pub use limits::{
-    BODY_BYTES_MAX, DEPTH_MAX, HEADERS_BYTES_MAX, HEADERS_RESERVED_BYTES, HOPS_MAX, INTEGER_MAX, KEY_BYTES_MAX,
-    MESSAGE_BYTES_MAX,
+    BODY_BYTES_MAX, CONTEXT_BYTES_MAX, CONTEXT_VALUES_MAX, DEPTH_MAX, HEADERS_BYTES_MAX, HEADERS_RESERVED_BYTES,
+    HOPS_MAX, INTEGER_MAX, KEY_BYTES_MAX, MESSAGE_BYTES_MAX,
 };
 pub use metadata::{HeaderError, Metadata, TraceContext};
 pub use percent::DecodeValueError;

@@ -1,6 +1,6 @@
 //! The size limits of a message, the same for publishers and consumers.
 
-/// Longest causation chain; an event beyond it is dead-lettered as a loop.
+/// Longest causation chain without a wait for a scheduled event; an event beyond it is dead-lettered as a loop.
 pub const HOPS_MAX: u16 = 32;
 /// Headers and body of one message together, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 65_536;
@@ -17,3 +17,7 @@ pub const DEPTH_MAX: usize = 32;
 pub const INTEGER_MAX: i64 = 9_007_199_254_740_991;
 /// Longest ordering key, in bytes.
 pub const KEY_BYTES_MAX: usize = 128;
+/// The number of values in a flow's context.
+pub const CONTEXT_VALUES_MAX: usize = 8;
+/// The names and values of a flow's context together, in bytes.
+pub const CONTEXT_BYTES_MAX: usize = 512;

@@ -60,7 +60,8 @@ pub struct Metadata {
     pub sequence: u64,
     /// `<service>/<subscriber or endpoint>@<build>`.
     pub emitter: String,
-    /// The length of the causation chain from the flow's root to this event.
+    /// The length of the causation chain from the flow's root to this event. It restarts at 1 with an event that was
+    /// scheduled for later.
     pub hops: u16,
     /// The trace context of the transaction that wrote the event.
     pub trace: Option<TraceContext>,
@@ -157,6 +158,16 @@ impl Metadata {
     /// the same id. Unlike [`id`](Self::id), it differs between two producers that use the same UUID.
     pub fn occurrence(&self) -> Uuid {
         self.occurrence_id.unwrap_or(self.id)
+    }
+
+    /// The value of the extension with this header name.
+    pub fn extension(&self, name: &str) -> Option<&str> {
+        self.extensions.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Whether the event was scheduled, and so published some time after its cause was handled.
+    pub fn is_scheduled(&self) -> bool {
+        self.extension(headers::CE_SCHEDULED).is_some()
     }
 
     /// Whether the producer is outside the mesh: its source is not `urn:mesh:<service>`.

@@ -119,6 +119,7 @@ pub use base::ops::{Ops, OpsEvent};
 pub use base::{clock, config, telemetry};
 pub use contracts::{Publishes, publishes};
 pub use delivery::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
+pub use envelope::{ContextError, ContextKey, FlowContext};
 pub use handler::call::{Call, CallSubscriber};
 pub use handler::failure::{Failure, OrReject};
 pub use handler::kv::Kv;
@@ -183,7 +184,7 @@ pub use envelope::Metadata;
 pub mod prelude {
     pub use crate::http::{NoBody, Operation, Problem, Reply};
     pub use crate::{
-        Backoff, BatchSubscriber, Call, CallSubscriber, Due, Failure, Handled, Kv, KvService, OrReject, Policy,
-        Progress, Publishes, Received, Service, Subscriber, Timer, Tx, publishes, subscriber,
+        Backoff, BatchSubscriber, Call, CallSubscriber, ContextKey, Due, Failure, FlowContext, Handled, Kv, KvService,
+        OrReject, Policy, Progress, Publishes, Received, Service, Subscriber, Timer, Tx, publishes, subscriber,
     };
 }

@@ -67,7 +67,7 @@ impl StoredEvent {
 
     /// Whether it was scheduled, and so published later than the transaction of its [`emitter`](Self::emitter).
     pub fn is_scheduled(&self) -> bool {
-        self.metadata.extensions.iter().any(|(name, _)| name == envelope::headers::CE_SCHEDULED)
+        self.metadata.is_scheduled()
     }
 
     /// Its id.

@@ -36,7 +36,7 @@ impl Scope {
             }
             headers::CE_SOURCE => (!value.starts_with("urn:mesh:")).then_some(Self::Text),
             headers::CE_SUBJECT | headers::CE_PARTITIONKEY | headers::CE_TRACESTATE => Some(Self::Key),
-            headers::CE_SCHEDULED | headers::TRACEPARENT => None,
+            headers::CE_SCHEDULED | headers::CE_DUETIME | headers::TRACEPARENT => None,
             other if other.starts_with("mesh-") => None,
             other => (!headers::ENVELOPE.contains(&other)).then_some(Self::Key),
         }

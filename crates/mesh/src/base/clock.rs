@@ -1,7 +1,7 @@
 //! Time, ids and randomness. No other module reads them from the system.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use envelope::Timestamp;
@@ -41,6 +41,21 @@ impl Clock for System {
         // 53 random bits fill the mantissa of a double exactly.
         let bits = Uuid::new_v4().as_u128() as u64 >> 11;
         bits as f64 / (1_u64 << 53) as f64
+    }
+}
+
+/// The time of a test bed, which replaces the database's clock for due times. A running service never sets it.
+#[derive(Debug, Default)]
+pub(crate) struct SimulatedTime(Mutex<Option<OffsetDateTime>>);
+
+impl SimulatedTime {
+    pub(crate) fn get(&self) -> Option<OffsetDateTime> {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    #[cfg(feature = "testing")]
+    pub(crate) fn set(&self, now: OffsetDateTime) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::background::Background;
-use super::clock::SharedClock;
+use super::clock::{SharedClock, SimulatedTime};
 use super::history::History;
 use super::links::Links;
 use super::ops::Ops;
@@ -39,6 +39,7 @@ pub struct ServiceContext {
     pub(crate) history: History,
     /// Which background tasks are failing.
     pub(crate) background: Background,
+    pub(crate) simulated_time: SimulatedTime,
 }
 
 impl ServiceContext {
@@ -57,6 +58,7 @@ impl ServiceContext {
             links: Links::default(),
             history: History::default(),
             background: Background::default(),
+            simulated_time: SimulatedTime::default(),
         })
     }
 

@@ -56,6 +56,7 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
             (_, Some(KvError::Conflict { .. })) => Self::Conflict(error),
             (_, Some(KvError::Unavailable { .. })) => Self::Outage(error),
             _ if publish_error(&error).is_some() => Self::Reject(error),
+            _ if error.is::<envelope::ContextError>() => Self::Reject(error),
             _ => Self::Retry(error),
         }
     }

@@ -103,7 +103,7 @@ async fn work<O: Operation>(
             replies.push(None);
             continue;
         }
-        tx.begin_handler(O::NAME, Origin::Root { id: call.root_id, first: None }).instrument(span.clone()).await?;
+        tx.begin_handler(O::NAME, Origin::root(call.root_id)).instrument(span.clone()).await?;
         replies.push(Some(call.execute(operation, tx).instrument(span.clone()).await?));
     }
     let done: Vec<_> = members

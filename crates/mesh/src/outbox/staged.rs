@@ -1,8 +1,8 @@
 //! A validated event that waits in memory for its transaction's commit.
 
 use envelope::{
-    BODY_BYTES_MAX, EncodeError, HEADERS_BYTES_MAX, HeaderError, MESSAGE_BYTES_MAX, Metadata, Subject, SubjectError,
-    headers,
+    BODY_BYTES_MAX, ContextError, EncodeError, HEADERS_BYTES_MAX, HeaderError, MESSAGE_BYTES_MAX, Metadata, Subject,
+    SubjectError, headers,
 };
 use uuid::Uuid;
 
@@ -49,6 +49,9 @@ pub enum PublishError {
         /// The key.
         key: String,
     },
+    /// The context is over its limits.
+    #[error(transparent)]
+    Context(#[from] ContextError),
     /// The body breaks the JSON profile.
     #[error(transparent)]
     Body(#[from] EncodeError),

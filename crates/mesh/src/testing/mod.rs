@@ -1,6 +1,7 @@
 //! Test support for subscribers, timers and operations. [`TestBed`] runs the production delivery path against a real
 //! database, without NATS.
 
+mod advance;
 mod conformance;
 #[cfg(feature = "testing")]
 pub(crate) mod kv;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use axum::Router;
-use envelope::{Event, EventType, Metadata, RawMessage, Subject, Timestamp, decode, encode, headers};
+use envelope::{Event, EventType, FlowContext, Metadata, RawMessage, Subject, Timestamp, decode, encode, headers};
 use futures_util::future::BoxFuture;
 use sqlx::PgPool;
 use uuid::Uuid;
@@ -218,8 +219,21 @@ impl TestBed {
     /// # Errors
     /// When the event cannot be encoded.
     pub async fn deliver<E: Event>(&self, event: &E) -> anyhow::Result<Vec<(&'static str, Verdict)>> {
-        let id = self.mesh.context().clock.draw_id();
-        Ok(self.deliver_message(message(event, id)?, false).await)
+        self.deliver_with_context(event, &FlowContext::new()).await
+    }
+
+    /// Like [`TestBed::deliver`], for an event that has this context.
+    ///
+    /// # Errors
+    /// When the event cannot be encoded.
+    pub async fn deliver_with_context<E: Event>(
+        &self,
+        event: &E,
+        context: &FlowContext,
+    ) -> anyhow::Result<Vec<(&'static str, Verdict)>> {
+        let mut raw = message(event, self.mesh.context().clock.draw_id())?;
+        raw.headers.extend(context.headers());
+        Ok(self.deliver_message(raw, false).await)
     }
 
     /// Delivers a message as it would come from the stream. `redelivered` is whether the server marks it as a redelivery.
@@ -247,7 +261,8 @@ impl TestBed {
 
     /// The rows of the outbox as the relay would publish them, each with its `seq`.
     async fn outbox(&self, event_type: Option<String>, except: &[i64]) -> anyhow::Result<Vec<(i64, RawMessage)>> {
-        let rows = sqlx::query!(
+        let rows = sqlx::query_as!(
+            OutboxRow,
             r#"
             select seq, subject, headers, payload, occurred_at, key_version
             from mesh.outbox
@@ -259,14 +274,7 @@ impl TestBed {
         )
         .fetch_all(self.pool())
         .await?;
-        let mut messages = Vec::with_capacity(rows.len());
-        for row in rows {
-            let mut list: Vec<(String, String)> = serde_json::from_str(&row.headers)?;
-            list.push((headers::CE_TIME.to_owned(), Timestamp::from_offset(row.occurred_at).to_string()));
-            list.push((headers::CE_SEQUENCE.to_owned(), format!("{:020}", row.key_version)));
-            messages.push((row.seq, RawMessage { subject: row.subject, headers: list, body: row.payload }));
-        }
-        Ok(messages)
+        rows.into_iter().map(|row| Ok((row.seq, row.into_message()?))).collect()
     }
 
     /// Runs one tick of a timer and commits it.
@@ -275,6 +283,25 @@ impl TestBed {
     /// The tick's failure.
     pub async fn tick<T: Timer>(&self, timer: &Arc<T>) -> Result<Progress, Failure> {
         timer::tick(Arc::clone(timer), self.pool().clone(), Arc::clone(self.mesh.context())).await
+    }
+}
+
+#[derive(sqlx::FromRow)]
+struct OutboxRow {
+    seq: i64,
+    subject: String,
+    headers: String,
+    payload: Vec<u8>,
+    occurred_at: time::OffsetDateTime,
+    key_version: i64,
+}
+
+impl OutboxRow {
+    fn into_message(self) -> anyhow::Result<RawMessage> {
+        let mut list: Vec<(String, String)> = serde_json::from_str(&self.headers)?;
+        list.push((headers::CE_TIME.to_owned(), Timestamp::from_offset(self.occurred_at).to_string()));
+        list.push((headers::CE_SEQUENCE.to_owned(), format!("{:020}", self.key_version)));
+        Ok(RawMessage { subject: self.subject, headers: list, body: self.payload })
     }
 }
 

@@ -23,6 +23,7 @@ mod pooler;
 mod probe;
 mod reconcile;
 mod relay;
+mod renewals;
 mod repeats;
 mod roles;
 mod scheduled;

@@ -77,6 +77,7 @@ impl Log {
         let lines = normalized(lines, &source);
         let read = Metadata::from_headers(lines.iter().map(|(name, value)| (name.as_str(), value.as_str())));
         let mut metadata = read.map_err(|error| in_full(&error).replace("header ce-", "attribute "))?;
+        let cause = cause.filter(|_| !metadata.is_scheduled());
         metadata.hops = cause.map_or(u16::from(metadata.causation_id.is_some()), |(_, hops)| hops.saturating_add(1));
         let subject = Subject::new(&metadata.event_type, &metadata.key).map_err(|error| in_full(&error))?;
         let mut headers = metadata.to_headers().map_err(|error| in_full(&error))?;

@@ -2,6 +2,7 @@
 
 mod begin;
 mod clean_up;
+mod context;
 mod origin;
 pub(crate) mod publisher;
 mod repeat;
@@ -87,7 +88,7 @@ impl Tx {
         operation: &str,
         root_id: Uuid,
     ) -> sqlx::Result<Self> {
-        let origin = Origin::Root { id: root_id, first: None };
+        let origin = Origin::root(root_id);
         Ok(Self::around(database.begin(begin::ROOT, context).await?, database, context, operation, origin))
     }
 
@@ -123,8 +124,11 @@ impl Tx {
     ///
     /// Ids are derived from the cause. A timer that publishes in a flow more than once must pass the event that it published
     /// last: a second event with the same cause is treated as a duplicate of the first.
+    ///
+    /// A [`Cause`] carries no context, so call [`Tx::set_context`] for each flow that has one.
     pub fn continue_flow(&mut self, cause: Cause) {
-        self.origin = Origin::Reaction { occurrence: cause.event_id, cause };
+        let context = self.origin.context().clone();
+        self.origin = Origin::Reaction { occurrence: cause.event_id, cause, context, due_time: None };
     }
 
     /// Stages an event, which the relay sees only if the transaction commits. Returns the event's id, which is the same
@@ -143,6 +147,7 @@ impl Tx {
             emitter: &self.emitter,
             ordinal: self.told(&self.origin),
             trace: self.trace.clone(),
+            due: None,
         };
         let (id, staged) = self.stage(event, &lineage)?;
         if let Origin::Root { first, .. } = &mut self.origin {
@@ -164,6 +169,7 @@ impl Tx {
             emitter: &self.emitter,
             ordinal: self.told(&origin),
             trace: self.trace_for(cause),
+            due: None,
         };
         let (id, staged) = self.stage(event, &lineage)?;
         self.keep(staged, origin.seed());
@@ -239,7 +245,7 @@ impl Tx {
             hops: place.hops,
             trace: lineage.trace.clone(),
             occurrence_id: place.occurrence_id::<E>(),
-            extensions: Vec::new(),
+            extensions: lineage.extensions()?,
         })
     }
 

@@ -1,9 +1,10 @@
 //! The cause of a transaction's events, and the ids derived from it.
 
-use envelope::{Event, HOPS_MAX, Metadata, TraceContext, ids};
+use envelope::{Event, FlowContext, HOPS_MAX, Metadata, Timestamp, TraceContext, headers, ids};
 use uuid::Uuid;
 
 use crate::outbox::PublishError;
+use crate::outbox::schedule::Due;
 
 /// The event (or the generated root of a new flow) that a transaction's events record as their cause.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,7 +13,7 @@ pub struct Cause {
     pub event_id: Uuid,
     /// The flow that the causing event belongs to.
     pub correlation_id: Uuid,
-    /// The number of hops from the flow's root to the causing event.
+    /// The number of hops to the causing event, as in [`Metadata::hops`].
     pub hops: u16,
 }
 
@@ -31,6 +32,7 @@ pub(crate) enum Origin {
         id: Uuid,
         /// The id of the first event, once there is one.
         first: Option<Uuid>,
+        context: FlowContext,
     },
     /// The handling of an event, or a timer tick that continues a flow.
     Reaction {
@@ -39,6 +41,9 @@ pub(crate) enum Origin {
         /// The cause's occurrence id, which all its major versions share. Ids are derived from it, so they are the same
         /// whichever dual-published version is handled.
         occurrence: Uuid,
+        context: FlowContext,
+        /// The cause's [`headers::CE_DUETIME`].
+        due_time: Option<Timestamp>,
     },
     /// The handling of a batch: each published event names its own cause.
     Batch,
@@ -46,11 +51,36 @@ pub(crate) enum Origin {
 
 impl From<&Metadata> for Origin {
     fn from(metadata: &Metadata) -> Self {
-        Self::Reaction { cause: Cause::from(metadata), occurrence: metadata.occurrence() }
+        Self::Reaction {
+            cause: Cause::from(metadata),
+            occurrence: metadata.occurrence(),
+            context: FlowContext::of(metadata),
+            due_time: metadata.extension(headers::CE_DUETIME).and_then(|time| time.parse().ok()),
+        }
     }
 }
 
 impl Origin {
+    /// A request without a context, whose first event gets this id.
+    pub(crate) fn root(id: Uuid) -> Self {
+        Self::Root { id, first: None, context: FlowContext::new() }
+    }
+
+    pub(super) fn context(&self) -> &FlowContext {
+        static NONE: FlowContext = FlowContext::new();
+        match self {
+            Self::Root { context, .. } | Self::Reaction { context, .. } => context,
+            Self::Batch => &NONE,
+        }
+    }
+
+    fn due_time(&self) -> Option<Timestamp> {
+        match self {
+            Self::Reaction { due_time, .. } => *due_time,
+            Self::Root { .. } | Self::Batch => None,
+        }
+    }
+
     /// The seed from which ids are derived. `None` for a batch, where each event has its own.
     pub(super) fn seed(&self) -> Option<Uuid> {
         match self {
@@ -69,6 +99,8 @@ pub(super) struct Lineage<'a> {
     /// The number of earlier events with the same origin, not counting dual-published versions.
     pub(super) ordinal: u32,
     pub(super) trace: Option<TraceContext>,
+    /// Present if the event is scheduled.
+    pub(super) due: Option<Due>,
 }
 
 /// The position of an event in its flow.
@@ -86,7 +118,7 @@ impl Lineage<'_> {
         let derived = |seed| ids::derive(seed, self.emitter, self.ordinal);
         let place = match self.origin {
             Origin::Batch => return Err(PublishError::NoCause),
-            Origin::Root { id, first } => {
+            Origin::Root { id, first, .. } => {
                 // Consumers reject an event whose correlation id is nil.
                 let flow = Some(ids::flow(key)).filter(|flow| !flow.is_nil());
                 let correlation_id = flow.ok_or_else(|| PublishError::RootKey { key: key.to_owned() })?;
@@ -95,14 +127,39 @@ impl Lineage<'_> {
                     cause => FlowPosition { occurrence: derived(*id), correlation_id, causation_id: cause, hops: 1 },
                 }
             }
-            Origin::Reaction { cause, occurrence } => FlowPosition {
+            Origin::Reaction { cause, occurrence, .. } => FlowPosition {
                 occurrence: derived(*occurrence),
                 correlation_id: cause.correlation_id,
                 causation_id: Some(cause.event_id),
-                hops: cause.hops.saturating_add(1),
+                hops: if self.lets_time_pass() { 1 } else { cause.hops.saturating_add(1) },
             },
         };
         if place.hops > HOPS_MAX { Err(PublishError::TooManyHops { hops: place.hops }) } else { Ok(place) }
+    }
+
+    /// Whether the event is scheduled for later, which tells a recurring flow from a loop.
+    ///
+    /// A point in time is compared with the previous one among the causes, not with a clock. So renewals that catch up after an
+    /// outage are no loop, one that names the same date again is, and a replay decides the same.
+    fn lets_time_pass(&self) -> bool {
+        match self.due {
+            Some(Due::After(delay)) => !delay.is_zero(),
+            Some(Due::At(time)) => self.origin.due_time().is_none_or(|previous| previous < time.into()),
+            None => false,
+        }
+    }
+
+    /// The headers that the event inherits, and those of its schedule.
+    pub(super) fn extensions(&self) -> Result<Vec<(String, String)>, PublishError> {
+        let context = self.origin.context();
+        context.check()?;
+        let due_time = match self.due {
+            Some(Due::At(time)) => Some(time.into()),
+            Some(Due::After(_)) | None => self.origin.due_time(),
+        };
+        let scheduled = self.due.map(|_| (headers::CE_SCHEDULED.to_owned(), true.to_string()));
+        let due_time = due_time.map(|time| (headers::CE_DUETIME.to_owned(), time.to_string()));
+        Ok(context.headers().chain(due_time).chain(scheduled).collect())
     }
 }
 
@@ -123,8 +180,8 @@ mod tests {
     use super::*;
 
     fn flow_of(request: u128, key: &str) -> Result<Uuid, PublishError> {
-        let origin = Origin::Root { id: Uuid::from_u128(request), first: None };
-        let lineage = Lineage { origin: &origin, emitter: "trips/request-trip", ordinal: 0, trace: None };
+        let origin = Origin::root(Uuid::from_u128(request));
+        let lineage = Lineage { origin: &origin, emitter: "trips/request-trip", ordinal: 0, trace: None, due: None };
         lineage.place(key).map(|place| place.correlation_id)
     }
 

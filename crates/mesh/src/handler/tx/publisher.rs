@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use envelope::{Event, EventType};
+use envelope::{Event, EventType, FlowContext};
 use sqlx::{Postgres, Transaction};
 use uuid::Uuid;
 
@@ -40,11 +40,22 @@ pub struct Publisher {
     context: Arc<ServiceContext>,
     /// `<service>/<name>`.
     emitter: Arc<str>,
+    flow_context: FlowContext,
 }
 
 impl Publisher {
     pub(crate) fn new(context: &Arc<ServiceContext>, name: &str) -> Self {
-        Self { emitter: format!("{}/{name}", context.name).into(), context: Arc::clone(context) }
+        Self {
+            emitter: format!("{}/{name}", context.name).into(),
+            context: Arc::clone(context),
+            flow_context: FlowContext::new(),
+        }
+    }
+
+    /// Returns a publisher whose events have this context, as do all that they cause.
+    #[must_use]
+    pub fn with_context(&self, context: FlowContext) -> Self {
+        Self { flow_context: context, ..self.clone() }
     }
 
     /// Inserts an event, which the relay sees only if `tx` commits. Returns its id.
@@ -57,7 +68,7 @@ impl Publisher {
     /// [`OutboxError::Refused`] for what [`Tx::publish`] refuses, which leaves `tx` usable. [`OutboxError::Database`] also
     /// while a database that has gone back in time is being recovered.
     pub async fn publish<E: Event>(&self, tx: &mut Transaction<'_, Postgres>, event: &E) -> Result<Uuid, OutboxError> {
-        let newest = self.as_root(|lineage| Tx::metadata::<E>(&self.context, event.key(), lineage))?;
+        let newest = self.as_root(None, |lineage| Tx::metadata::<E>(&self.context, event.key(), lineage))?;
         let (id, staged) = Tx::versions(event, &newest)?;
         admit_request(&self.context).await?;
         repeat::refuse_held(&self.context, &staged)?;
@@ -75,8 +86,9 @@ impl Publisher {
         event: &E,
         due: impl Into<Due>,
     ) -> Result<Uuid, OutboxError> {
-        let (id, waiting) = self.as_root(|lineage| scheduling::stage(&self.context, event, lineage))?;
-        schedule::insert(tx, &waiting, due.into()).await?;
+        let due = due.into();
+        let (id, waiting) = self.as_root(Some(due), |lineage| scheduling::stage(&self.context, event, lineage))?;
+        schedule::insert(tx, &waiting, due).await?;
         Ok(id)
     }
 
@@ -95,8 +107,12 @@ impl Publisher {
     }
 
     /// Stages an event as the root of a flow. The runtime never reruns the application's transaction, so the id can be generated.
-    fn as_root<T>(&self, stage: impl FnOnce(&Lineage<'_>) -> Result<T, PublishError>) -> Result<T, PublishError> {
-        let origin = Origin::Root { id: self.context.clock.draw_id(), first: None };
-        stage(&Lineage { origin: &origin, emitter: &self.emitter, ordinal: 0, trace: trace::current_context() })
+    fn as_root<T>(
+        &self,
+        due: Option<Due>,
+        stage: impl FnOnce(&Lineage<'_>) -> Result<T, PublishError>,
+    ) -> Result<T, PublishError> {
+        let origin = Origin::Root { id: self.context.clock.draw_id(), first: None, context: self.flow_context.clone() };
+        stage(&Lineage { origin: &origin, emitter: &self.emitter, ordinal: 0, trace: trace::current_context(), due })
     }
 }

@@ -1,7 +1,7 @@
 //! Supports failover recovery: redoing a lost transaction whose events are in the stream, and refusing events of held keys.
 
 use bytes::Bytes;
-use envelope::Timestamp;
+use envelope::{FlowContext, Timestamp};
 use replay::StoredEvent;
 use std::sync::Arc;
 
@@ -56,6 +56,7 @@ impl Tx {
             let hops = metadata.hops.saturating_sub(1);
             tx.continue_flow(Cause { event_id, correlation_id: metadata.correlation_id, hops });
         }
+        tx.replace_context(FlowContext::of(metadata));
         Ok(tx)
     }
 

@@ -1,6 +1,7 @@
 //! Schedules events for later, and cancels them.
 
-use envelope::{Event, EventType, Timestamp, headers, ids};
+use envelope::{Event, EventType, ids};
+use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::Tx;
@@ -28,6 +29,9 @@ impl Tx {
     /// then publishes the event, as part of this flow. It takes its place in its key's order at that time, not now. When a lost
     /// transaction is redone, a duration counts from its [original time](Tx::original_time).
     ///
+    /// A flow may recur this way without end: the count of [hops](envelope::HOPS_MAX) restarts after a delay above zero, and at a
+    /// point in time that is later than the previous one among the event's causes.
+    ///
     /// # Examples
     /// ```
     /// use std::time::Duration;
@@ -52,17 +56,16 @@ impl Tx {
     /// [`OutboxError::Refused`] for what [`Tx::publish`] refuses.
     pub async fn schedule<E: Event>(&mut self, event: &E, due: impl Into<Due>) -> Result<Uuid, OutboxError> {
         let ordinal = self.told(&self.origin);
-        let origin = match self.origin {
-            // Reserve the generated id for the request's first published event, and never name an unpublished event as a cause.
-            Origin::Root { id, first: None } => {
-                Origin::Root { id: ids::derive(id, &self.emitter, ordinal), first: None }
-            }
-            ref origin => origin.clone(),
-        };
-        let lineage = Lineage { origin: &origin, emitter: &self.emitter, ordinal, trace: self.trace.clone() };
+        let (due, mut origin) = (due.into(), self.origin.clone());
+        // Reserve the generated id for the request's first published event, and never name an unpublished event as a cause.
+        if let Origin::Root { id, first: None, .. } = &mut origin {
+            *id = ids::derive(*id, &self.emitter, ordinal);
+        }
+        let lineage =
+            Lineage { origin: &origin, emitter: &self.emitter, ordinal, trace: self.trace.clone(), due: Some(due) };
         let (id, waiting) = stage(&self.context, event, &lineage)?;
-        let due = due.into();
-        let due = self.original_time().and_then(|start| counted_from(start, due)).unwrap_or(due);
+        let start = self.original_time().map(|time| time.as_offset()).or_else(|| self.context.simulated_time.get());
+        let due = start.and_then(|start| counted_from(start, due)).unwrap_or(due);
         // Insert now instead of at the commit, so that a later cancellation in this transaction finds the row.
         schedule::insert(self, &waiting, due).await?;
         self.keep(Vec::new(), self.origin.seed());
@@ -82,9 +85,9 @@ impl Tx {
 }
 
 /// Converts a delay to a point in time. `None` if `due` already is one, or if the result overflows.
-fn counted_from(start: Timestamp, due: Due) -> Option<Due> {
+fn counted_from(start: OffsetDateTime, due: Due) -> Option<Due> {
     let Due::After(delay) = due else { return None };
-    start.as_offset().checked_add(delay.try_into().ok()?).map(Due::At)
+    start.checked_add(delay.try_into().ok()?).map(Due::At)
 }
 
 /// Validates and encodes now, so that nothing can refuse the event when it is due.
@@ -93,8 +96,7 @@ pub(super) fn stage<E: Event>(
     event: &E,
     lineage: &Lineage<'_>,
 ) -> Result<(Uuid, Waiting), PublishError> {
-    let mut metadata = Tx::metadata::<E>(context, event.key(), lineage)?;
-    metadata.extensions.push((headers::CE_SCHEDULED.to_owned(), true.to_string()));
+    let metadata = Tx::metadata::<E>(context, event.key(), lineage)?;
     let (id, versions) = Tx::versions(event, &metadata)?;
     Ok((id, Waiting { metadata, versions }))
 }

@@ -78,7 +78,8 @@ pub fn all(catalogue: &Catalogue) -> Vec<Finding> {
 fn endless_cycles(graph: &Graph) -> Vec<Finding> {
     let endless = graph.cycles.iter().filter(|cycle| !cycle.ends);
     let finding = |cycle: &super::model::Cycle| {
-        let detail = "these events cause each other, and no subscriber among them has an at_most_per_key that ends it";
+        let detail = "these events cause each other, and no subscriber among them has an at_most_per_key that ends it; \
+                      if one schedules the next round, declare its `publishes![..].recurring()`";
         Finding::error("endless-cycle", cycle.facts.join(", "), detail)
     };
     endless.map(finding).collect()

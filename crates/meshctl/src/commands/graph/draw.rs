@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use contracts::OutcomeKind;
+use contracts::catalogue::Reaction;
 use flows::display_name;
 
 use super::model::{FactNode, Graph, Speaker};
@@ -22,7 +23,7 @@ pub(super) fn mermaid(graph: &Graph) -> String {
     }
     for (from, to, bounded) in arrows(graph) {
         let arrow = if bounded.is_some() { "-.->" } else { "-->" };
-        let label = bounded.map(|times| format!("|at most {times} for a key|")).unwrap_or_default();
+        let label = bounded.map(|times| format!("|{}|", bound_label(times))).unwrap_or_default();
         let _ = writeln!(out, "  {from} {arrow}{label} {to}");
     }
     for (name, style, role) in CLASSES {
@@ -62,7 +63,7 @@ pub(super) fn dot(graph: &Graph) -> String {
         let _ = writeln!(out, "  }}");
     }
     for (from, to, bounded) in arrows(graph) {
-        let style = bounded.map(|times| format!(" [style=dashed, label=\"at most {times} for a key\"]"));
+        let style = bounded.map(|times| format!(" [style=dashed, label=\"{}\"]", bound_label(times)));
         let _ = writeln!(out, "  {from} -> {to}{};", style.unwrap_or_default());
     }
     out.push_str("}\n");
@@ -90,6 +91,11 @@ fn arrows(graph: &Graph) -> Vec<(String, String, Option<u32>)> {
         consumed.chain(published).collect()
     };
     graph.speakers.iter().flat_map(of).collect()
+}
+
+/// Describes a subscriber's `at_most_per_key`.
+pub(super) fn bound_label(times: u32) -> String {
+    if times == Reaction::RECURRING { "recurring".to_owned() } else { format!("at most {times} for a key") }
 }
 
 /// The services in the order of the catalogue.

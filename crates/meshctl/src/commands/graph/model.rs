@@ -62,7 +62,7 @@ pub struct Cycle {
     pub facts: Vec<String>,
     /// The bounded reactions that end the cycle; empty if there are none.
     pub ended_by: Vec<Bound>,
-    /// Whether the cycle terminates, which it does if removing the bounded reactions leaves no cycle.
+    /// Whether the cycle is no loop: removing the bounded and the recurring reactions leaves no cycle.
     pub ends: bool,
 }
 

@@ -106,6 +106,20 @@ fn a_event_that_leads_to_itself_is_a_cycle() {
 }
 
 #[test]
+fn a_recurring_cycle_is_no_error_and_hides_no_loop_beside_it() {
+    let mut parcels = parcels();
+    let mut renew = on("renew", "parcels.booked", &["parcels.booked"]);
+    renew["at_most_per_key"] = json!(contracts::publishes![].recurring().limit_per_key());
+    parcels["reactions"].as_array_mut().unwrap().push(renew);
+    let recurring = catalogue(vec![parcels.clone(), carrier()]);
+    assert_eq!(wrong(&recurring), []);
+    assert!(Graph::new(&recurring).to_string().ends_with("cycle of Booked: recurs through Booked of parcels/renew\n"));
+
+    parcels["reactions"].as_array_mut().unwrap().push(on("book-again", "carrier.taken", &["parcels.booked"]));
+    assert_eq!(wrong(&catalogue(vec![parcels, carrier()])), [pair("endless-cycle", "carrier.taken, parcels.booked")]);
+}
+
+#[test]
 fn only_a_failure_without_a_subscriber_is_an_error() {
     let mut unsubscribed = parcels();
     unsubscribed["reactions"] = json!([]);

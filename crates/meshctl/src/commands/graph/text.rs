@@ -3,11 +3,12 @@
 use std::fmt;
 
 use contracts::OutcomeKind;
+use contracts::catalogue::Reaction;
 use flows::display_name;
 
 use super::check::Finding;
-use super::draw::services;
-use super::model::{Cycle, FactNode, Graph, Speaker};
+use super::draw::{bound_label, services};
+use super::model::{Bound, Cycle, FactNode, Graph, Speaker};
 use crate::base::output::table;
 
 impl fmt::Display for Graph {
@@ -34,7 +35,7 @@ fn row(speaker: &Speaker) -> [String; 3] {
     } else {
         format!("publishes {}", published.join(" or "))
     };
-    let bound = speaker.at_most_per_key.map(|times| format!(", at most {times} for a key")).unwrap_or_default();
+    let bound = speaker.at_most_per_key.map(|times| format!(", {}", bound_label(times))).unwrap_or_default();
     [speaker.name.clone(), on, publishes + &bound]
 }
 
@@ -68,24 +69,26 @@ pub(crate) fn word(role: OutcomeKind) -> &'static str {
 pub(super) fn cycles(f: &mut fmt::Formatter<'_>, cycles: &[Cycle]) -> fmt::Result {
     for cycle in cycles {
         let events: Vec<String> = cycle.facts.iter().map(|event| display_name(event)).collect();
-        let ends: Vec<String> = cycle
-            .ended_by
-            .iter()
-            .map(|bound| {
-                let published: Vec<String> = bound.facts.iter().map(|event| display_name(event)).collect();
-                let times = bound.at_most_per_key;
-                format!(
-                    "{} of {}/{}, published at most {times} for a key",
-                    published.join(", "),
-                    bound.service,
-                    bound.subscriber
-                )
-            })
-            .collect();
-        let ended = if cycle.ends { format!("ended by {}", ends.join("; ")) } else { "nothing ends it".to_owned() };
+        let bounds: Vec<String> = cycle.ended_by.iter().map(bound).collect();
+        let ended = if !cycle.ends {
+            "nothing ends it".to_owned()
+        } else if cycle.ended_by.iter().any(|bound| bound.at_most_per_key == Reaction::RECURRING) {
+            format!("recurs through {}", bounds.join("; "))
+        } else {
+            format!("ended by {}", bounds.join("; "))
+        };
         writeln!(f, "cycle of {}: {ended}", events.join(" and "))?;
     }
     Ok(())
+}
+
+fn bound(bound: &Bound) -> String {
+    let published: Vec<String> = bound.facts.iter().map(|event| display_name(event)).collect();
+    let source = format!("{} of {}/{}", published.join(", "), bound.service, bound.subscriber);
+    match bound.at_most_per_key {
+        Reaction::RECURRING => source,
+        times => format!("{source}, published {}", bound_label(times)),
+    }
 }
 
 /// One line for each finding.

@@ -1,0 +1,59 @@
+//! Lets time pass in a test bed.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use envelope::RawMessage;
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use super::{OutboxRow, TestBed};
+use crate::delivery::Verdict;
+use crate::outbox::schedule::firing;
+
+impl TestBed {
+    /// Lets `duration` pass without waiting, and returns the verdicts of the deliveries in that time.
+    ///
+    /// Scheduled events and cron runs are published in the order of their times. Every event that the service has published is
+    /// delivered once to its own subscribers, so what those schedule falls due in the same call. A failed delivery is not retried.
+    ///
+    /// From the first call on, the bed's time moves only here. Delays and the times of these events follow it; `now()` in SQL
+    /// does not.
+    ///
+    /// # Errors
+    /// When the database fails, or the time would pass the year 9999.
+    pub async fn advance(&self, duration: Duration) -> anyhow::Result<Vec<(&'static str, Verdict)>> {
+        let clock = &self.mesh.context().simulated_time;
+        let mut now = match clock.get() {
+            Some(now) => now,
+            None => sqlx::query_scalar("select now()").fetch_one(self.pool()).await?,
+        };
+        let end = duration.try_into().ok().and_then(|duration| now.checked_add(duration));
+        let end = end.context("the test bed cannot advance past the year 9999")?;
+        let mut verdicts = Vec::new();
+        loop {
+            clock.set(now);
+            while let Some(message) = self.next_undelivered(now).await? {
+                verdicts.extend(self.deliver_message(message, false).await);
+            }
+            let earliest = "select due_at, partition_key, event_ids[1] from mesh.scheduled order by due_at, id limit 1";
+            let earliest: Option<(OffsetDateTime, String, Uuid)> =
+                sqlx::query_as(earliest).fetch_optional(self.pool()).await?;
+            let Some((due_at, key, id)) = earliest.filter(|(due_at, ..)| *due_at <= end) else { break };
+            firing::fire_now(self.pool(), &key, id).await?;
+            now = now.max(due_at);
+        }
+        clock.set(end);
+        Ok(verdicts)
+    }
+
+    /// Takes the relay's place. The row stays for [`TestBed::published`], and its count of attempts marks it as delivered.
+    async fn next_undelivered(&self, now: OffsetDateTime) -> anyhow::Result<Option<RawMessage>> {
+        let take = sqlx::query_as(
+            "update mesh.outbox set attempts = 1, occurred_at = $1
+             where ctid = (select ctid from mesh.outbox where attempts = 0 order by seq limit 1)
+             returning seq, subject, headers, payload, occurred_at, key_version",
+        );
+        take.bind(now).fetch_optional(self.pool()).await?.map(OutboxRow::into_message).transpose()
+    }
+}
