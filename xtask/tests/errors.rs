@@ -13,7 +13,8 @@ use syn::visit::{self, Visit};
 const PAGE: &str = "docs/errors.md";
 
 /// Errors whose messages operators see.
-const SHOWN: [(&str, &str); 11] = [
+const SHOWN: [(&str, &str); 12] = [
+    ("crates/mesh/src/handler/cron.rs", "CronError"),
     ("crates/mesh/src/nats/credentials.rs", "CredentialsError"),
     ("crates/mesh/src/nats/mod.rs", "BrokerError"),
     ("crates/mesh/src/consumer/durable.rs", "DurableError"),

@@ -51,12 +51,13 @@ impl RecordedEvent {
         Self { stream_sequence, stored_at, metadata, data, fingerprint }
     }
 
-    /// Drops the body, the trace context and the extensions, which only a displayed timeline needs. Bodies take most of the
+    /// Drops the body, the trace context and the extensions that only a displayed timeline needs. Bodies take most of the
     /// memory of a scan.
     pub fn without_body(mut self) -> Self {
         self.data = Value::Null;
         self.metadata.trace = None;
-        self.metadata.extensions = Vec::new();
+        self.metadata.extensions.retain(|(name, _)| name == envelope::headers::CE_SCHEDULED);
+        self.metadata.extensions.shrink_to_fit();
         self
     }
 

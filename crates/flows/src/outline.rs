@@ -1,7 +1,7 @@
 //! A summary of a long flow that is updated message by message, and does not grow with the flow.
 //!
-//! A flow's state depends only on the first event of each name. The outline remembers where those are, and keeps the count
-//! and the anomalies, which depend on all events.
+//! A flow's state depends only on the first and last event of each name, and on the last scheduled one. The outline remembers
+//! where those are, and keeps the count and the anomalies, which depend on all events.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -23,6 +23,10 @@ pub struct Outline {
     events: u64,
     /// The stream sequence of the first event of each name.
     firsts: BTreeMap<String, u64>,
+    /// The same for the last. An older build's outline lacks it.
+    #[serde(default)]
+    lasts: BTreeMap<String, u64>,
+    last_scheduled: Option<u64>,
     /// The stream sequence of the first event about the key that names the flow.
     first_of_own_key: Option<u64>,
     /// The time and stream sequence of the event that happened last, which ends the flow's duration.
@@ -60,7 +64,10 @@ impl Outline {
             self.add_number(message);
             if occurrences.insert(occurrence(message)) {
                 self.add_event(message);
-                let missing = message.metadata.causation_id.filter(|cause| !seen.contains(cause));
+                let missing = message
+                    .metadata
+                    .causation_id
+                    .filter(|cause| !seen.contains(cause) && !message.metadata.is_scheduled());
                 if let Some(cause) = missing.filter(|_| self.missing_causes.len() < ANOMALIES_MAX) {
                     self.missing_causes.insert(cause, message.fact());
                 }
@@ -80,8 +87,13 @@ impl Outline {
 
     /// The stream sequences of the events that decide the flow's state, name and duration.
     pub fn milestones(&self) -> Vec<u64> {
-        let others = [self.first_of_own_key, self.latest.map(|(_, sequence)| sequence), Some(self.last_sequence)];
-        self.firsts.values().copied().chain(others.into_iter().flatten()).collect()
+        let others = [
+            self.first_of_own_key,
+            self.last_scheduled,
+            self.latest.map(|(_, sequence)| sequence),
+            Some(self.last_sequence),
+        ];
+        self.firsts.values().chain(self.lasts.values()).copied().chain(others.into_iter().flatten()).collect()
     }
 
     /// The whole flow's state and anomalies, with the events of `sample` only.
@@ -110,6 +122,10 @@ impl Outline {
         self.events += 1;
         self.last_sequence = sequence;
         self.firsts.entry(event.fact()).or_insert(sequence);
+        self.lasts.insert(event.fact(), sequence);
+        if event.metadata.is_scheduled() {
+            self.last_scheduled = Some(sequence);
+        }
         self.latest = self.latest.max(Some((event.metadata.time.unix_millis(), sequence)));
         if is_about_own_key(event) {
             self.first_of_own_key.get_or_insert(sequence);

@@ -20,23 +20,33 @@ pub struct Expected {
 }
 
 /// The open steps at `now`, most urgent first, and the events that ended the flow.
-pub(super) fn of(flow: &Flow, events: &[TimelineEvent], now: Timestamp) -> (Vec<Expected>, Vec<String>) {
-    let mut expected: Vec<Expected> = flow.steps.iter().filter_map(|step| open(step, events, now)).collect();
-    expected.sort_by_key(|step| step.due_in_ms);
+/// `last_scheduled` is the stream sequence of the last event that was scheduled.
+pub(super) fn of(
+    flow: &Flow,
+    events: &[TimelineEvent],
+    last_scheduled: Option<u64>,
+    now: Timestamp,
+) -> (Vec<Expected>, Vec<String>) {
     let mut ended_with: Vec<String> = Vec::new();
     for event in events.iter().map(TimelineEvent::fact).filter(|event| flow.terminal.iter().any(|end| end == event)) {
         if !ended_with.iter().any(|known| known == event) {
             ended_with.push(event.to_owned());
         }
     }
+    // A renewal that falls due after the end is owed no answer.
+    let last_scheduled = last_scheduled.filter(|_| ended_with.is_empty());
+    let mut expected: Vec<Expected> =
+        flow.steps.iter().filter_map(|step| open(step, events, last_scheduled, now)).collect();
+    expected.sort_by_key(|step| step.due_in_ms);
     (expected, ended_with)
 }
 
-fn open(step: &Step, events: &[TimelineEvent], now: Timestamp) -> Option<Expected> {
-    let find = |name: &String| events.iter().find(|event| event.fact() == name);
-    if step.expect.iter().any(|name| find(name).is_some()) {
+fn open(step: &Step, events: &[TimelineEvent], last_scheduled: Option<u64>, now: Timestamp) -> Option<Expected> {
+    let round = current_round(step, events, last_scheduled)?;
+    if round.iter().any(|event| step.expect.iter().any(|name| name == event.fact())) {
         return None;
     }
+    let find = |name: &String| round.iter().find(|event| event.fact() == name);
     let opened_by: Vec<&String> = std::iter::once(&step.after).chain(&step.given).collect();
     let openers: Option<Vec<&TimelineEvent>> = opened_by.iter().map(|name| find(name)).collect();
     let since = openers?.iter().map(|event| event.time.unix_millis()).max()?;
@@ -47,4 +57,17 @@ fn open(step: &Step, events: &[TimelineEvent], now: Timestamp) -> Option<Expecte
         owner: step.owner.clone(),
         due_in_ms: since.saturating_add(within) - now.unix_millis(),
     })
+}
+
+/// The events that count for a step: all, unless its opening event has recurred in a flow that went on by a scheduled event. Then
+/// the answers of earlier rounds do not settle it. A join opens once, because its events cannot be paired by their names.
+fn current_round<'a>(
+    step: &Step,
+    events: &'a [TimelineEvent],
+    last_scheduled: Option<u64>,
+) -> Option<&'a [TimelineEvent]> {
+    let opens = |event: &TimelineEvent| event.fact() == step.after;
+    let (first, last) = (events.iter().position(opens)?, events.iter().rposition(opens)?);
+    let recurs = step.given.is_none() && first < last && last_scheduled > Some(events[first].first_sequence());
+    Some(if recurs { &events[last..] } else { events })
 }

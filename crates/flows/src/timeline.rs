@@ -79,7 +79,7 @@ pub struct TimelineEvent {
     pub caused_by: Option<Uuid>,
     /// Its name, `<domain>.<event>`, when it is in the stream.
     pub because_of: Option<String>,
-    /// How many events lead to this one.
+    /// How many events lead to this one since the last wait for a scheduled event.
     pub depth: usize,
     /// The body in a few words.
     pub phrase: String,
@@ -133,14 +133,17 @@ impl Timeline {
         let events = entries(&occurrences, started_at, kinds);
         let kind = events.iter().find_map(|event| kinds.begun_by(event.fact()));
         let flow = kind.map(|kind| &kind.flow);
-        let (expected, ended_with) = flow.map(|flow| progress::of(flow, &events, now)).unwrap_or_default();
+        let scheduled = occurrences.iter().zip(&events).filter(|(it, _)| it.event.metadata.is_scheduled());
+        let scheduled: BTreeSet<u64> = scheduled.map(|(_, event)| event.first_sequence()).collect();
+        let (expected, ended_with) =
+            flow.map(|flow| progress::of(flow, &events, scheduled.last().copied(), now)).unwrap_or_default();
         Some(Self {
             flow_id,
             kind: flow.map(|flow| flow.name.clone()),
             state: state::of(kind, &events, &expected, &ended_with, now),
             finished: !ended_with.is_empty() && expected.is_empty(),
             duration_ms: events.iter().map(|event| event.delay_ms).max().unwrap_or_default(),
-            anomalies: anomalies(flow_id, &events, &ended_with, Causes::AllRead),
+            anomalies: anomalies(flow_id, &events, &ended_with, Causes::AllRead { scheduled: &scheduled }),
             started_at,
             ended_with,
             expected,
@@ -212,25 +215,40 @@ fn entries(occurrences: &[Occurrence], started_at: Timestamp, kinds: &Kinds) -> 
     occurrences.iter().map(entry).collect()
 }
 
-/// The length of an event's known causation chain. The walk is bounded, in case another publisher made a cycle of causes.
+/// The length of an event's known causation chain. Like the hops, it restarts at 1 with each round of a recurring flow.
+/// The walk is bounded, in case another publisher made a cycle of causes.
 fn depth(event: &RecordedEvent, by_id: &HashMap<Uuid, &RecordedEvent>) -> usize {
     let causes = std::iter::successors(Some(event), |event| by_id.get(&event.metadata.causation_id?).copied());
-    causes.skip(1).take(by_id.len()).count()
+    let mut depth = 0;
+    for effect in
+        causes.take(by_id.len()).filter(|it| it.metadata.causation_id.is_some_and(|id| by_id.contains_key(&id)))
+    {
+        depth += 1;
+        if effect.metadata.is_scheduled() && effect.metadata.hops <= 1 {
+            break;
+        }
+    }
+    depth
 }
 
 /// Whether all events were read, so that an absent cause is an anomaly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Causes {
-    AllRead,
+enum Causes<'a> {
+    /// The events at the stream sequences `scheduled` may have waited for longer than the stream keeps their causes.
+    AllRead {
+        scheduled: &'a BTreeSet<u64>,
+    },
     SomeUnread,
 }
 
-fn anomalies(flow_id: Uuid, events: &[TimelineEvent], ended_with: &[String], causes: Causes) -> Vec<String> {
+fn anomalies(flow_id: Uuid, events: &[TimelineEvent], ended_with: &[String], causes: Causes<'_>) -> Vec<String> {
     let mut found = Vec::from_iter(anomaly::several_ends(ended_with));
     for event in events {
         found
             .extend(event.conflicts.iter().map(|other| anomaly::conflict(event.fact(), event.stream_sequence, *other)));
-        if let (Some(cause), None, Causes::AllRead) = (event.caused_by, &event.because_of, causes) {
+        if let (Some(cause), None, Causes::AllRead { scheduled }) = (event.caused_by, &event.because_of, causes)
+            && !scheduled.contains(&event.first_sequence())
+        {
             found.push(anomaly::missing_cause(event.fact(), cause));
         }
     }

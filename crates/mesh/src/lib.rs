@@ -92,6 +92,7 @@
 //! | react without a database | a subscriber that takes [`Kv`] | [`KvService::subscribe`] |
 //! | start a flow over HTTP | an [`Operation`](http::Operation) | [`Service::post`] |
 //! | publish later, unless it is cancelled | [`Tx::schedule`] in any handler | |
+//! | publish at times of the calendar | a closure that makes the event | `Service::cron`, with the feature `cron` |
 //! | look for work periodically | a [`Timer`] | [`Service::every`] |
 
 mod admin;
@@ -182,7 +183,7 @@ pub use envelope::Metadata;
 
 /// Everything that a handler imports: `use mesh::prelude::*;`.
 pub mod prelude {
-    pub use crate::http::{NoBody, Operation, Problem, Reply};
+    pub use crate::http::{NoBody, Operation, Problem, Reply, RequestHead};
     pub use crate::{
         Backoff, BatchSubscriber, Call, CallSubscriber, ContextKey, Due, Failure, FlowContext, Handled, Kv, KvService,
         OrReject, Policy, Progress, Publishes, Received, Service, Subscriber, Timer, Tx, publishes, subscriber,

@@ -1,6 +1,7 @@
 //! The read model in PostgreSQL. `migrations/observer` describes its tables.
 
 mod activity;
+mod context;
 mod derive;
 mod events;
 mod flow;

@@ -1,6 +1,8 @@
 //! The API that service code uses: subscribers, timers, transactions and failures.
 
 pub(crate) mod call;
+#[cfg(feature = "cron")]
+pub(crate) mod cron;
 pub(crate) mod failure;
 pub(crate) mod kv;
 pub(crate) mod mesh;

@@ -70,17 +70,28 @@ pub(crate) async fn run<T: Timer>(
     context: Arc<ServiceContext>,
     soft: CancellationToken,
 ) {
+    let shared = Arc::clone(&context);
+    repeat(T::NAME, period, move || tick(Arc::clone(&timer), pool.clone(), Arc::clone(&shared)), context, soft).await;
+}
+
+/// Calls `tick` about every `period`, and backs off while it fails.
+pub(super) async fn repeat<F: Future<Output = Result<Progress, Failure>> + Send + 'static>(
+    name: &'static str,
+    period: Duration,
+    tick: impl Fn() -> F,
+    context: Arc<ServiceContext>,
+    soft: CancellationToken,
+) {
     let mut failures = 0;
     // Wait for verification: a rolled-back database still has deadlines of flows that ended long ago.
     while soft.run_until_cancelled(context.history.verified()).await.is_some() {
         // Spawn the tick, so that a panic does not end the timer and nothing cancels the transaction.
-        let ticking = tick(Arc::clone(&timer), pool.clone(), Arc::clone(&context));
-        let ticked = tokio::spawn(context.links.bound(ticking)).await;
+        let ticked = tokio::spawn(context.links.bound(tick())).await;
         let ticked = match ticked {
             Ok(ticked) => ticked.map_err(|failure| failure.to_string()),
             Err(panicked) => Err(panicked.to_string()),
         };
-        let progress = context.background.record(T::NAME, ticked);
+        let progress = context.background.record(name, ticked);
         failures = if progress.is_some() { 0 } else { failures + 1 };
         let pause = match progress {
             Some(Progress::More) => continue,

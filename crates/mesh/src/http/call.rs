@@ -2,6 +2,7 @@
 
 use std::panic::AssertUnwindSafe;
 
+use envelope::FlowContext;
 use futures_util::FutureExt;
 use uuid::Uuid;
 
@@ -15,6 +16,7 @@ use crate::Tx;
 pub(super) struct Call<O: Operation> {
     pub(super) path: O::Path,
     pub(super) body: O::Body,
+    pub(super) context: FlowContext,
     /// The idempotency key and the request's fingerprint; `None` if the client sent no key.
     pub(super) claim: Option<Claim>,
     /// The id of its first event, the same in every run.
@@ -26,6 +28,7 @@ impl<O: Operation> Call<O> {
     /// sent.
     pub(super) async fn execute(&self, operation: &O, tx: &mut Tx) -> Result<Rendered, Problem> {
         tx.repeat.request_digest = self.claim.as_ref().map(Claim::digest);
+        tx.replace_context(self.context.clone());
         let execution = AssertUnwindSafe(operation.execute(tx, self.path.clone(), self.body.clone()));
         execution.catch_unwind().await.unwrap_or_else(|panic| Err(Problem::panicked(panic)))?.render()
     }

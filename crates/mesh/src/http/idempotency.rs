@@ -13,6 +13,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use envelope::FlowContext;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
@@ -122,12 +123,19 @@ fn unquote(text: &str) -> Option<String> {
     Some(key)
 }
 
-/// Hashes everything that identifies a request: method, operation, path parameters and the canonical body. Headers and JSON
-/// formatting do not count.
-pub(super) fn fingerprint(method: &str, operation: &str, path: &RawPathParams, canonical_body: &str) -> [u8; 32] {
+/// Hashes everything that identifies a request: method, operation, path parameters, the canonical body and the context, so
+/// that one tenant never gets another's stored reply. Other headers and JSON formatting do not count.
+pub(super) fn fingerprint(
+    method: &str,
+    operation: &str,
+    path: &RawPathParams,
+    canonical_body: &str,
+    context: &FlowContext,
+) -> [u8; 32] {
     let parameters = path.iter().flat_map(|(name, value)| [name, value]);
+    let context = context.iter().flat_map(|(name, value)| [name, value]);
     let mut hash = Sha256::new();
-    for part in [method, operation].into_iter().chain(parameters).chain([canonical_body]) {
+    for part in [method, operation].into_iter().chain(parameters).chain([canonical_body]).chain(context) {
         // The length prefix makes the boundaries between parts unambiguous.
         hash.update(u64::try_from(part.len()).unwrap_or(u64::MAX).to_be_bytes());
         hash.update(part);
@@ -291,7 +299,7 @@ pub(super) fn in_progress() -> Problem {
 
 /// 422: the key belongs to another request.
 pub(super) fn reused() -> Problem {
-    let detail = "was used for a request that differs in its path or body";
+    let detail = "was used for a request that differs in its path or body, or in its context";
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, Kind::IdempotencyKeyReused, format!("this Idempotency-Key {detail}"))
         .with_field("Idempotency-Key", detail)
 }

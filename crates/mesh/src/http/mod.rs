@@ -8,6 +8,7 @@ mod call;
 mod cursor;
 mod database;
 mod gather;
+mod head;
 pub(crate) mod idempotency;
 mod layers;
 mod locate;
@@ -22,11 +23,13 @@ mod route;
 mod server;
 mod shared;
 mod transaction;
+mod wait;
 
 pub use bearer::BearerToken;
 pub use body::NoBody;
 pub use cursor::{Cursor, Limit, Page};
 pub(crate) use database::guard;
+pub use head::RequestHead;
 #[cfg(feature = "openapi")]
 pub use openapi::openapi;
 pub use operation::Operation;

@@ -2,10 +2,11 @@
 
 use std::future::Future;
 
+use envelope::FlowContext;
 use serde::de::DeserializeOwned;
 use sqlx::PgPool;
 
-use super::{Problem, Reply};
+use super::{Problem, Reply, RequestHead};
 use crate::{Publishes, Tx};
 
 /// One state-changing endpoint.
@@ -81,6 +82,25 @@ pub trait Operation: Send + Sync + 'static {
         path: Self::Path,
         body: Self::Body,
     ) -> impl Future<Output = Result<Reply, Problem>> + Send;
+
+    /// The request's context, such as its tenant. Its events inherit it, as do all that they cause; [`Tx::context`] reads it.
+    ///
+    /// A repeated `Idempotency-Key` must come with the same context, or it is refused.
+    ///
+    /// # Errors
+    /// The response to a request that lacks a value, or may not use it.
+    fn context(&self, _request: &RequestHead) -> Result<FlowContext, Problem> {
+        Ok(FlowContext::new())
+    }
+
+    /// The reply to a client that waits with `Prefer: wait=N`, or `None` while the outcome is open. `key` is the one that
+    /// `execute` gave to [`Reply::awaiting`].
+    ///
+    /// It is called when any replica has published an event about the key, and in rotation in between. `tx` has the request's
+    /// context, and is rolled back. After an error the client gets the reply of `execute`, since its request was done.
+    fn outcome(&self, _tx: &mut Tx, _key: &str) -> impl Future<Output = Result<Option<Reply>, Problem>> + Send {
+        async { Ok(None) }
+    }
 
     /// Whether the flows that this operation has started are piling up. While they are, its requests get 503 with
     /// `Retry-After`. Starting a flow is cheaper than finishing it, so without this an overloaded mesh only grows its backlog.

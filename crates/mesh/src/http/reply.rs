@@ -10,11 +10,15 @@ use super::Problem;
 pub(super) use crate::handler::tx::StoredReply as Rendered;
 use crate::handler::tx::Tx;
 
+/// Stores the key of [`Reply::awaiting`] with the reply, so that a repeated request can wait too. It is not sent.
+pub(super) const AWAITED_KEY: HeaderName = HeaderName::from_static("mesh-awaited-key");
+
 /// A successful response. It is stored with its idempotency key in the transaction that did the work.
 #[derive(Debug)]
 pub struct Reply {
     status: StatusCode,
     location: Option<String>,
+    awaited_key: Option<String>,
     body: Option<Result<Vec<u8>, serde_json::Error>>,
 }
 
@@ -37,7 +41,14 @@ impl Reply {
     /// 204.
     #[must_use]
     pub fn no_content() -> Self {
-        Self { status: StatusCode::NO_CONTENT, location: None, body: None }
+        Self { status: StatusCode::NO_CONTENT, location: None, awaited_key: None, body: None }
+    }
+
+    /// Lets a client that sent `Prefer: wait=N` wait for the [outcome](super::Operation::outcome) of `key`, the key of the flow's
+    /// events. Other clients get this reply, as does one whose time runs out.
+    #[must_use]
+    pub fn awaiting(self, key: impl std::fmt::Display) -> Self {
+        Self { awaited_key: Some(key.to_string()), ..self }
     }
 
     /// For [`Replay::redo`](crate::Replay::redo): makes this the answer to a client that repeats the redone request with its
@@ -47,7 +58,7 @@ impl Reply {
     }
 
     fn json(status: StatusCode, resource: &impl Serialize) -> Self {
-        Self { status, location: None, body: Some(serde_json::to_vec(resource)) }
+        Self { status, location: None, awaited_key: None, body: Some(serde_json::to_vec(resource)) }
     }
 
     /// Serializes the reply. This happens before the commit, so that a serialization error rolls the work back.
@@ -56,6 +67,7 @@ impl Reply {
         if let Some(location) = self.location {
             headers.push((header::LOCATION.as_str().to_owned(), location));
         }
+        headers.extend(self.awaited_key.map(|key| (AWAITED_KEY.to_string(), key)));
         let body = match self.body.transpose().map_err(Problem::internal)? {
             Some(json) => {
                 headers.push((header::CONTENT_TYPE.as_str().to_owned(), "application/json".to_owned()));

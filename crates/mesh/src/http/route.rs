@@ -16,14 +16,16 @@ use super::gather::Gathering;
 use super::idempotency::{Claim, Key, fingerprint};
 use super::operation::Operation;
 use super::shared::{self, Member};
-use super::{Path, Problem, body, transaction};
+use super::wait::{self, Wait, Waiters};
+use super::{Path, Problem, RequestHead, body, transaction};
 use crate::Mesh;
 
 /// The state that all requests to one route share.
 struct Route<O: Operation> {
-    operation: O,
+    operation: Arc<O>,
     admission: Admission,
     gathering: Gathering<Member<O>>,
+    waiters: Arc<Waiters>,
 }
 
 /// A route that runs `operation` on `POST`.
@@ -37,7 +39,12 @@ pub fn put<O: Operation>(operation: O) -> MethodRouter<Mesh> {
 }
 
 fn route<O: Operation>(method: MethodFilter, operation: O) -> MethodRouter<Mesh> {
-    let route = Arc::new(Route { operation, admission: Admission::default(), gathering: Gathering::new() });
+    let route = Arc::new(Route {
+        operation: Arc::new(operation),
+        admission: Admission::default(),
+        gathering: Gathering::new(),
+        waiters: Waiters::new(),
+    });
     on(method, move |State(mesh): State<Mesh>, Path(path): Path<O::Path>, raw: RawPathParams, request: Request| {
         accept(Arc::clone(&route), mesh, path, raw, request)
     })
@@ -58,22 +65,25 @@ async fn accept<O: Operation>(
     }
     let admitted = route.admission.admit(Instant::now());
     let admitted = admitted.ok_or_else(|| Problem::unavailable("the service has more work than it can do"))?;
+    let head = RequestHead(parts);
+    let (context, parts) = (route.operation.context(&head)?, head.parts());
+    let wait = Wait::of(&parts.headers, &context);
     let key = Key::from_headers(&parts.headers)?;
     let body = body::parse::<O::Body>(&parts.headers, &bytes)?;
     let claim = key.map(|key| Claim {
         operation: O::NAME,
         key,
-        fingerprint: fingerprint(parts.method.as_str(), O::NAME, &raw, &body.canonical),
+        fingerprint: fingerprint(parts.method.as_str(), O::NAME, &raw, &body.canonical, &context),
     });
-    let call = Call { path, body: body.value, claim, root_id: mesh.context().clock.draw_id() };
-    let tasks = mesh.tasks().clone();
+    let call = Call { path, body: body.value, context, claim, root_id: mesh.context().clock.draw_id() };
+    let owned = (Arc::clone(&route), mesh.clone());
     let settle = async move {
-        let _admitted = admitted;
+        let ((route, mesh), _admitted) = (owned, admitted);
         let settled = async {
             if O::SHARES_TRANSACTIONS {
-                Ok(shared::settle(&route.operation, &route.gathering, &mesh, call).await)
+                Ok(shared::settle(&*route.operation, &route.gathering, &mesh, call).await)
             } else {
-                Ok(transaction::settle(&route.operation, &mesh, &call).await)
+                Ok(transaction::settle(&*route.operation, &mesh, &call).await)
             }
         };
         let in_doubt = |error: sqlx::Error| Err(Problem::from(error).with_detail(MAY_BE_DONE));
@@ -81,7 +91,8 @@ async fn accept<O: Operation>(
     };
     // The server drops a handler when its client disconnects. A transaction must not be dropped half-way, least of all
     // during BEGIN or COMMIT, so it has a task of its own, which a drain waits for.
-    tasks.spawn(settle.in_current_span()).await.unwrap_or_else(|error| Err(Problem::internal(error)))
+    let usual = mesh.tasks().spawn(settle.in_current_span()).await.map_err(Problem::internal)??;
+    Ok(wait::respond(&route.operation, &route.waiters, &mesh, wait, usual).await)
 }
 
 async fn check_backlog<O: Operation>(route: Arc<Route<O>>, mesh: Mesh) {

@@ -22,7 +22,7 @@ const RUNS_MAX: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Marks a reply that was stored by an earlier request.
-const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
+pub(super) const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
 
 /// Runs the operation until it settles, at most [`RUNS_MAX`] times.
 pub(super) async fn settle<O: Operation>(operation: &O, mesh: &Mesh, call: &Call<O>) -> Result<Response, Problem> {

@@ -71,6 +71,8 @@ impl Backend for Service {
     /// A hanging handler has to time out before the database ends its session. That would count as an outage, which uses no
     /// attempt, so the handler would be retried for ever.
     fn validate(&self) -> anyhow::Result<()> {
+        #[cfg(feature = "cron")]
+        crate::handler::cron::validate(&self.crons)?;
         let mut transactional = self.registry.iter().filter(|subscriber| subscriber.call_permits().is_none());
         let slow = transactional.find(|subscriber| subscriber.policy().timeout > IDLE_IN_TRANSACTION);
         slow.map_or(Ok(()), |slow| {

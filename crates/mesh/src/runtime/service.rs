@@ -16,6 +16,8 @@ use crate::admin::replay::Replayer;
 use crate::base::clock::{SharedClock, System};
 use crate::delivery::Registry;
 use crate::handler::call::CallSubscriber;
+#[cfg(feature = "cron")]
+use crate::handler::cron::Cron;
 use crate::handler::mesh::Mesh;
 use crate::handler::replayable::{ErasedReplay, Replay};
 use crate::handler::subscriber::{BatchSubscriber, Subscriber};
@@ -53,6 +55,8 @@ pub struct Service {
     pub(crate) routes: Router<Mesh>,
     pub(crate) openapi: Option<serde_json::Value>,
     pub(crate) timers: Vec<TimerStart>,
+    #[cfg(feature = "cron")]
+    pub(crate) crons: Vec<Arc<Cron>>,
     pub(crate) clock: SharedClock,
     declared: Declarations,
     pub(super) replay: Option<Arc<dyn ErasedReplay>>,
@@ -75,6 +79,8 @@ impl Service {
             routes: Router::new(),
             openapi: None,
             timers: Vec::new(),
+            #[cfg(feature = "cron")]
+            crons: Vec::new(),
             clock: Arc::new(System),
             declared: Declarations::default(),
             replay: None,
@@ -130,6 +136,27 @@ impl Service {
                 timer::run(timer, period, mesh.pool().clone(), Arc::clone(mesh.context()), lifecycle.soft().clone());
             lifecycle.spawn_essential(T::NAME, ticks);
         }));
+        self
+    }
+
+    /// Publishes `event(due)` at the times of a cron `pattern` in an IANA `time_zone`, once among all replicas. Needs the
+    /// feature `cron`. `name` is persistent, like a subscriber's. Start-up fails if the pattern or the zone is invalid.
+    ///
+    /// Of the runs that were missed while no replica ran, the latest is published. A fixed time that daylight saving skips runs
+    /// when the gap ends, and one that it repeats runs the first time.
+    #[cfg(feature = "cron")]
+    #[must_use]
+    pub fn cron<E: Contract>(
+        mut self,
+        name: &'static str,
+        pattern: &str,
+        time_zone: &str,
+        event: impl Fn(envelope::Timestamp) -> E + Send + Sync + 'static,
+    ) -> Self {
+        let cron = Arc::new(Cron::new(name, pattern, time_zone, event));
+        self.declared.actions.push((name, publishes![E]));
+        self.crons.push(Arc::clone(&cron));
+        self.timers.push(Box::new(|mesh: &Mesh| cron.start(mesh)));
         self
     }
 

@@ -12,6 +12,11 @@ use crate::delivery::Verdict;
 use crate::outbox::schedule::firing;
 
 impl TestBed {
+    /// Sets the bed's time, and publishes nothing. Use it to begin on a certain date, or to skip time as an outage does.
+    pub fn set_time(&self, now: envelope::Timestamp) {
+        self.mesh.context().simulated_time.set(now.as_offset());
+    }
+
     /// Lets `duration` pass without waiting, and returns the verdicts of the deliveries in that time.
     ///
     /// Scheduled events and cron runs are published in the order of their times. Every event that the service has published is
@@ -33,18 +38,34 @@ impl TestBed {
         let mut verdicts = Vec::new();
         loop {
             clock.set(now);
+            let pause_at = end;
+            #[cfg(feature = "cron")]
+            let pause_at = self.tick_crons(pause_at).await?;
             while let Some(message) = self.next_undelivered(now).await? {
                 verdicts.extend(self.deliver_message(message, false).await);
             }
             let earliest = "select due_at, partition_key, event_ids[1] from mesh.scheduled order by due_at, id limit 1";
             let earliest: Option<(OffsetDateTime, String, Uuid)> =
                 sqlx::query_as(earliest).fetch_optional(self.pool()).await?;
-            let Some((due_at, key, id)) = earliest.filter(|(due_at, ..)| *due_at <= end) else { break };
-            firing::fire_now(self.pool(), &key, id).await?;
-            now = now.max(due_at);
+            match earliest {
+                Some((due_at, key, id)) if due_at <= pause_at => {
+                    firing::fire_now(self.pool(), &key, id).await?;
+                    now = now.max(due_at);
+                }
+                _ if now < end => now = pause_at,
+                _ => return Ok(verdicts),
+            }
         }
-        clock.set(end);
-        Ok(verdicts)
+    }
+
+    /// Publishes the cron runs that are due. Returns the time of the next, or `until` if that is earlier.
+    #[cfg(feature = "cron")]
+    async fn tick_crons(&self, mut until: OffsetDateTime) -> anyhow::Result<OffsetDateTime> {
+        for cron in &self.crons {
+            let next = cron.tick(self.pool(), self.mesh.context()).await;
+            until = until.min(next.map_err(|failure| anyhow::anyhow!("{failure}"))?);
+        }
+        Ok(until)
     }
 
     /// Takes the relay's place. The row stays for [`TestBed::published`], and its count of attempts marks it as delivered.

@@ -168,6 +168,8 @@ pub struct TestBed {
     delivery: Delivery<SqlInbox>,
     replayer: Replayer<SqlInbox>,
     routes: Option<Router<Mesh>>,
+    #[cfg(feature = "cron")]
+    crons: Vec<Arc<crate::handler::cron::Cron>>,
     /// The simulated storage time of all messages. It is fixed, because a redelivered message was stored only once.
     stored_at: Timestamp,
 }
@@ -195,7 +197,16 @@ impl TestBed {
         let stored_at = context.clock.now();
         let mesh = Mesh::new(pool, context, Lifecycle::new());
         let replayer = service.replayer(&mesh, true);
-        Self { mesh, registry: service.registry, delivery, replayer, routes: Some(service.routes), stored_at }
+        Self {
+            mesh,
+            registry: service.registry,
+            delivery,
+            replayer,
+            routes: Some(service.routes),
+            #[cfg(feature = "cron")]
+            crons: service.crons,
+            stored_at,
+        }
     }
 
     /// The database pool, for assertions.

@@ -12,12 +12,12 @@ use crate::probe::{Opened, service};
 use crate::world::{World, database};
 
 const MONTH: Duration = Duration::from_secs(30 * 86_400);
-const FIRST: Opened = Opened { id: Uuid::from_u128(1), n: 0 };
+pub(crate) const FIRST: Opened = Opened { id: Uuid::from_u128(1), n: 0 };
 
 /// Renews up to the round `last`. `due` says when a round is due; without a time it is published at once.
-struct Renew {
-    last: u32,
-    due: fn(u32) -> Option<Due>,
+pub(crate) struct Renew {
+    pub(crate) last: u32,
+    pub(crate) due: fn(u32) -> Option<Due>,
 }
 
 impl Subscriber for Renew {

@@ -299,3 +299,43 @@ async fn each_cause_has_its_own_counter_and_a_call_copies_few_counters() {
     let (largest, all): (i32, i64) = sqlx::query_as(sizes).fetch_one(&mut *tx).await.unwrap();
     assert!(i64::from(largest) * 30 < all, "{largest} of {all} bytes");
 }
+
+#[tokio::test]
+async fn mesh_publish_inherits_the_context_and_set_context_adds_to_it_until_the_commit() {
+    let database = database().await;
+    let mut db = database.pool().acquire().await.unwrap();
+    let body = serde_json::to_string(&Answered { id: Uuid::from_u128(1), n: 1 }).unwrap();
+    let key = Uuid::from_u128(1).to_string();
+    let event = [TYPE, &key, &body];
+    let mut tx = db.begin().await.unwrap();
+    sqlx::query("select mesh.set_context('region', 'eu')").execute(&mut *tx).await.unwrap();
+    publish(&mut tx, event, None).await.unwrap();
+    publish(&mut tx, event, with(cause(7), "Ce-Ctxtenant", "a%2Fb")).await.unwrap();
+    tx.commit().await.unwrap();
+    publish(&mut db, event, Some(json!({ "specversion": "1.0", "id": "1", "source": "/x", "ctxtenant": 5 })))
+        .await
+        .unwrap();
+    publish(&mut db, event, with(cause(8), "ce-duetime", "2026-01-31T09:30:00.000Z")).await.unwrap();
+    publish(&mut db, event, None).await.unwrap();
+    let published = TestBed::new(service(), database.pool().clone()).published::<Answered>().await.unwrap();
+    let extensions: Vec<Value> = published.into_iter().map(|(it, _)| it.extensions.into_iter().collect()).collect();
+    let expected = [
+        json!({ "ce-ctxregion": "eu" }),
+        json!({ "ce-ctxregion": "eu", "ce-ctxtenant": "a/b" }),
+        json!({ "ce-ctxtenant": "5" }),
+        json!({ "ce-duetime": "2026-01-31T09:30:00.000Z" }),
+        json!({}),
+    ];
+    assert_eq!(extensions, expected);
+
+    for (statement, expected) in [
+        ("select mesh.set_context('Tenant', 'a')", "bad context name 'Tenant'"),
+        ("select mesh.set_context('tenant', 'a b')", "the context value `tenant` must be"),
+        ("select mesh.set_context('tenant', null)", "the context value `tenant` must be"),
+        ("select mesh.set_context(n::text, 'a') from generate_series(1, 9) n", "at most 8 values"),
+        ("select mesh.set_context(n::text, repeat('a', 128)) from generate_series(1, 4) n", "512 bytes"),
+    ] {
+        let error = sqlx::query(statement).execute(&mut *db).await.unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}

@@ -7,6 +7,7 @@ mod moved;
 pub mod name;
 pub mod read;
 pub mod scan;
+mod sleeping;
 mod stopped;
 mod stuck;
 mod tail;

@@ -8,7 +8,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::rig::{Api, Bare, Event, TOKENS, checkout, each, meshctl, reply};
+use crate::rig::{Api, Bare, Event, TOKENS, checkout, each, meshctl, project, reply};
 
 const KEY: &str = "long";
 const SECRET: &str = "kim@example.org";
@@ -103,7 +103,7 @@ async fn a_long_flow_wrongly_stored_as_stuck_is_corrected_without_a_rebuild() {
     sqlx::raw_sql(remember).execute(mesh.database.pool()).await.unwrap();
     api.has_read(mesh.publish(events).await).await;
     process.kill9().await;
-    let older = "drop table observer.outline; delete from _sqlx_migrations where version > 1;
+    let older = "drop table observer.outline, observer.flow_context; delete from _sqlx_migrations where version > 1;
          update observer.checkpoint set declarations = 'the digest of an older build';
          truncate observer.flow, observer.category;
          insert into observer.category table public.category; insert into observer.flow table public.flow;
@@ -117,6 +117,65 @@ async fn a_long_flow_wrongly_stored_as_stuck_is_corrected_without_a_rebuild() {
 }
 
 /// A flow with duplicates, conflicts, dual-published versions, late causes, and skipped, repeated or reordered sequences.
+fn scheduled() -> (String, String) {
+    ("ce-scheduled".to_owned(), "true".to_owned())
+}
+
+#[tokio::test]
+async fn a_recurring_flow_is_judged_by_its_latest_round() {
+    let mesh = Bare::start().await;
+    let (_process, api) = mesh.observe(&[]).await;
+    // A standing order, which each payment schedules again. The cause of its first round has expired.
+    let mut cause = Uuid::from_u128(1);
+    let round = [("orders.order_created", 1), ("payments.payment_processed", 2)];
+    let mut events = Vec::new();
+    for (name, hops) in round.into_iter().cycle().take(2_000) {
+        let mut event = Event::new(KEY, name, 40);
+        (event.metadata.hops, event.metadata.causation_id) =
+            (hops, Some(std::mem::replace(&mut cause, event.metadata.id)));
+        event.metadata.extensions.extend((hops == 1).then(scheduled));
+        events.push(event);
+    }
+    for (events, is_payment_owed) in [(&events[..1_999], true), (&events[1_999..], false)] {
+        api.has_read(mesh.publish(events.to_vec()).await).await;
+        let observed = api.get(&format!("flows/{KEY}")).await;
+        let shown = meshctl(&mut mesh.command(&mesh.nats.url(), &["flows", "show", KEY]), &[0, 1]).await;
+        for (flow, events) in [(observed, "events"), (shown, "facts")] {
+            let mut steps = flow["expected"].as_array().unwrap().iter();
+            assert_eq!(steps.any(|step| step["expect"][0] == "payments.payment_processed"), is_payment_owed);
+            assert_eq!(flow["anomalies"], json!([]));
+            assert_eq!(
+                flow[events].as_array().unwrap().iter().filter_map(|event| event["depth"].as_u64()).max(),
+                Some(2)
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_flow_that_only_waits_for_a_scheduled_event_is_not_reported_as_uncovered() {
+    let (mesh, project) = (Bare::start().await, project());
+    let flow = json!([{ "name": "order", "entry": "orders.order_created", "terminal": ["orders.order_confirmed"], "steps": [] }]);
+    std::fs::write(project.path().join("events/flows.json"), flow.to_string()).unwrap();
+    mesh.apply(project.path()).await;
+    let service = mesh::Service::new("orders", "test", sqlx::migrate::Migrator::DEFAULT);
+    mesh::testing::migrate(&service, mesh.database.url()).await.unwrap();
+    let mut config = mesh::config::Config::new(mesh.database.url().parse().unwrap(), mesh.nats.url());
+    config.process.listen = "127.0.0.1:0".parse().unwrap();
+    config.process.nats_creds = Some(mesh.nats.creds_file("orders").unwrap().into());
+    let orders = service.start(config, mesh.database.pool()).await.unwrap();
+
+    let created = [1, 2].map(|key| Event::created(&Uuid::from_u128(key).to_string(), 0));
+    let next: events::OrderCreated = serde_json::from_value(created[0].body.clone()).unwrap();
+    let mut tx = mesh.database.pool().begin().await.unwrap();
+    orders.publisher("renew").schedule(&mut tx, &next, std::time::Duration::from_secs(3_600)).await.unwrap();
+    tx.commit().await.unwrap();
+    mesh.publish(created).await;
+    let stuck = meshctl(mesh.command(&mesh.nats.url(), &["flows", "stuck"]).current_dir(project.path()), &[1]).await;
+    assert_eq!(stuck["uncovered"][0]["flow_ids"], json!([Uuid::from_u128(2)]), "{stuck}");
+    orders.shutdown().await.unwrap();
+}
+
 fn random_messages(random: &mut fastrand::Rng) -> Vec<RecordedEvent> {
     let names = [
         "orders.noted",
@@ -133,6 +192,7 @@ fn random_messages(random: &mut fastrand::Rng) -> Vec<RecordedEvent> {
         event.metadata.sequence = if random.bool() { random.u64(..40) } else { 0 };
         // Each event has a distinct cause, which may come before it, after it, or never.
         event.metadata.causation_id = (random.u8(..4) == 0).then(|| Uuid::from_u128((number ^ 9).into()));
+        event.metadata.extensions.extend((random.u8(..5) == 0).then(scheduled));
         if random.u8(..6) == 0 {
             event.metadata.occurrence_id = Some(Uuid::from_u128(u128::from(number) << 8));
             events.push(event.clone());

@@ -137,3 +137,27 @@ async fn finished_flows_expire_and_the_others_follow_changed_declarations() {
     assert_eq!(crate::rig::reply(api.request(reqwest::Method::GET, "/api/v1/flows/old")).await.0, 404);
     assert_eq!(api.get("flows/recent").await["events"][0]["duplicates"], 0);
 }
+
+#[tokio::test]
+async fn flows_are_filtered_by_a_context_value() {
+    let mesh = Bare::start().await;
+    let (_process, api) = mesh.observe(&[]).await;
+    let of = |tenant: &str, mut event: Event| {
+        event.metadata.extensions.push(("ce-ctxtenant".to_owned(), tenant.to_owned()));
+        event
+    };
+    let mut events = Vec::from(Event::completed("a1", 50).map(|event| of("acme", event)));
+    events.extend([
+        of("acme", Event::created("a2", 40)),
+        of("<b>&='", Event::created("b", 30)),
+        Event::created("none", 20),
+    ]);
+    api.has_read(mesh.publish(events).await).await;
+
+    assert_eq!(keys(&api, "context=tenant=acme&limit=1").await, ["a2", "a1"]);
+    assert_eq!(keys(&api, "context=tenant=acme&state=completed").await, ["a1"]);
+    assert_eq!(keys(&api, "context=tenant=%3Cb%3E%26='").await, ["b"]);
+    assert_eq!(keys(&api, "context=region=acme").await, [""; 0]);
+    let page = api.text("/flows?context=tenant=%3Cb%3E%26='").await;
+    assert!(page.contains("value=\"tenant=&lt;b&gt;&amp;") && page.contains("1 flow,"), "{page}");
+}

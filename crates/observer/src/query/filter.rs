@@ -30,6 +30,8 @@ pub struct FlowFilter {
     /// An event that the flow has: `orders.order_created`, or `OrderCreated`.
     #[param(rename = "type")]
     event: Option<String>,
+    /// A context value that an event of the flow has: `tenant=acme`.
+    pub(super) context: Option<String>,
     /// Whether the flow has an anomaly.
     anomalous: Option<bool>,
     /// Started then or later: `15m`, `2h`, `7d`, or an instant in RFC 3339.
@@ -79,6 +81,10 @@ impl FlowFilter {
                 "kind" => filter.kind = Some(value),
                 "service" => filter.service = Some(value),
                 "type" => filter.event = Some(value),
+                "context" if filter.context.is_some() => {
+                    return Err(Error::invalid(&name, "only one value can be given"));
+                }
+                "context" => filter.context = Some(context_pair(&value)?),
                 "anomalous" => filter.anomalous = Some(parse(&name, &value)?),
                 "since" => filter.since = Some(parse(&name, &value)?),
                 "until" => filter.until = Some(parse(&name, &value)?),
@@ -91,7 +97,7 @@ impl FlowFilter {
                 _ => {
                     return Err(unknown(
                         &name,
-                        "state, kind, cause, service, type, anomalous, since, until, limit, cursor",
+                        "state, kind, cause, service, type, context, anomalous, since, until, limit, cursor",
                     ));
                 }
             }
@@ -150,6 +156,14 @@ pub(super) fn service_name(name: &str) -> Result<&str, Error> {
     envelope::is_token(name).then_some(name).ok_or_else(unusable)
 }
 
+fn context_pair(text: &str) -> Result<String, Error> {
+    let is_plain = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_graphic());
+    match text.split_once('=').map(|(name, value)| (name.trim(), value.trim())) {
+        Some((name, value)) if is_plain(name) && is_plain(value) => Ok(format!("{name}={value}")),
+        _ => Err(Error::invalid("context", format!("{text:?} is not a name and a value, such as tenant=acme"))),
+    }
+}
+
 pub(super) fn cursor(position: Position) -> String {
     format!("{}_{}", position.started_at.unix_millis(), position.flow_id.simple())
 }
@@ -198,8 +212,8 @@ mod tests {
 
     #[test]
     fn any_query_parses_or_its_error_names_the_parameter() {
-        let names = ["state", "cause", "since", "until", "limit", "cursor", "anomalous", "type", "page"];
-        let pieces = ["late", ",", "4294967295", "d", "-9", "_", "%00", "%ff", "ü", "T", "+", "2026-01-31", "0"];
+        let names = ["state", "cause", "since", "until", "limit", "cursor", "anomalous", "type", "context", "page"];
+        let pieces = ["late", ",", "4294967295", "d", "-9", "_", "%00", "%ff", "ü", "T", "=", "+", "2026-01-31", "0"];
         let mut random = fastrand::Rng::with_seed(2);
         for _ in 0..5_000 {
             let name = random.choice(names).unwrap();

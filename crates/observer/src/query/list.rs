@@ -35,13 +35,16 @@ impl Observer {
         let before = filter.cursor.map_or(until, |cursor| cursor.min(until));
         let limit = filter.limit.unwrap_or(PAGE);
         let ids: Vec<i64> = matching().map(|counted| counted.id).collect();
-        let mut flows = self.store.page(&ids, since, before, i64::from(limit) + 1).await?;
+        let mut flows = match &filter.context {
+            Some(pair) => self.store.page_in_context(pair, &ids, since, before, i64::from(limit) + 1).await?,
+            None => self.store.page(&ids, since, before, i64::from(limit) + 1).await?,
+        };
         let has_more = flows.len() > usize::from(limit);
         flows.truncate(usize::from(limit));
         let last = flows.last().filter(|_| has_more);
         let next_cursor =
             last.map(|last| cursor(Position { started_at: last.started_at.into(), flow_id: last.flow_id }));
-        let is_counted = filter.since.is_none() && filter.until.is_none();
+        let is_counted = filter.since.is_none() && filter.until.is_none() && filter.context.is_none();
         Ok(FlowPage {
             status,
             flows: self.rows(caller, flows).await?,

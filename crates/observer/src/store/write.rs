@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::activity::{Deltas, MINUTES_KEPT};
 use super::{Category, Checkpoint, Explanation, FlowRecord, Message, Series, Store};
-use super::{derive, events, minute_of, read, signed};
+use super::{context, derive, events, minute_of, read, signed};
 use crate::clock;
 
 /// The flows that one transaction expires or derives again, so that it does not hold up the stream for long.
@@ -69,6 +69,7 @@ impl Writer {
         flows.sort_unstable();
         flows.dedup();
         self.derive(kinds, &flows, HashMap::new()).await?;
+        context::insert(&mut self.transaction, messages).await?;
         // A duplicate changes a flow's page and not its row.
         self.changes.flows.extend(flows);
         Ok(())
@@ -87,7 +88,8 @@ impl Writer {
     /// Empties the read model, so that the stream is read from its start.
     pub(crate) async fn reset(&mut self, reason: &str) -> sqlx::Result<()> {
         let truncate = sqlx::query(
-            "truncate observer.flow, observer.category, observer.event, observer.outline, observer.activity",
+            "truncate observer.flow, observer.category, observer.event, observer.outline, observer.activity,
+                      observer.flow_context",
         );
         truncate.execute(&mut *self.transaction).await?;
         sqlx::query(
@@ -174,6 +176,7 @@ impl Writer {
         sqlx::query(
             "with events as (delete from observer.event where flow_id = any ($1)),
                   outlines as (delete from observer.outline where flow_id = any ($1)),
+                  contexts as (delete from observer.flow_context where flow_id = any ($1)),
                   minutes as (delete from observer.activity where minute <= $2)
              delete from observer.category where flows = 0",
         )

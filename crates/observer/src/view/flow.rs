@@ -13,7 +13,7 @@ pub struct FlowPage {
     pub status: Status,
     /// The flows.
     pub flows: Vec<FlowRow>,
-    /// Flows on all pages; null with a time filter, for which no count is kept.
+    /// Flows on all pages; null with a time or context filter, for which no count is kept.
     pub total: Option<u64>,
     /// The `cursor` of the next page.
     pub next_cursor: Option<String>,

@@ -10,7 +10,7 @@ use mesh::prelude::*;
 use sqlx::PgPool;
 
 use super::view::OrderView;
-use crate::domain::{Draft, Placement, Violation};
+use crate::domain::{Draft, Order, Placement, Status, Violation};
 use crate::store;
 
 /// New orders are refused while more than this many have been pending for over a second.
@@ -29,7 +29,9 @@ pub struct PlaceOrder {
     path = "/orders",
     operation_id = PlaceOrder::NAME,
     request_body = Draft,
-    responses((status = CREATED, description = "The pending order.", body = OrderView<'_>)),
+    params(("Prefer" = Option<String>, Header, nullable = false, example = "wait=5",
+        description = "`wait=N` holds the response until the order is confirmed or cancelled, for up to N seconds (at most 60).")),
+    responses((status = CREATED, description = "The order: pending, unless it ended during a wait.", body = OrderView<'_>)),
 )]
 pub(super) fn route(flow_deadline: Duration) -> MethodRouter<Mesh> {
     post(PlaceOrder { flow_deadline })
@@ -50,12 +52,21 @@ impl Operation for PlaceOrder {
         let created_event_id = tx.publish(&created)?;
         let time = tx.original_time();
         let order = store::insert_at(tx, order_id, placement, created_event_id, self.flow_deadline, time).await?;
-        Ok(Reply::created(format!("/orders/{order_id}"), &OrderView::from(&order)))
+        Ok(reply(&order).awaiting(order_id))
+    }
+
+    async fn outcome(&self, tx: &mut Tx, order_id: &str) -> Result<Option<Reply>, Problem> {
+        let order = store::find(tx, order_id.parse().map_err(Problem::internal)?).await?;
+        Ok(order.filter(|order| order.status != Status::Pending).map(|order| reply(&order)))
     }
 
     async fn is_backlogged(&self, pool: &PgPool) -> sqlx::Result<bool> {
         store::is_backlogged(pool, BACKLOG_MAX).await
     }
+}
+
+fn reply(order: &Order) -> Reply {
+    Reply::created(format!("/orders/{}", order.order_id), &OrderView::from(order))
 }
 
 fn refused(violations: Vec<Violation>) -> Problem {

@@ -1,6 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use events::{OrderCancelled, OrderCreated};
+use events::{InventoryReserved, OrderCancelled, OrderCreated, StockLine};
 use mesh::testing::TestBed;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
@@ -68,6 +68,23 @@ async fn a_placed_order_is_pending_readable_and_published() {
     let [(metadata, event)] = &events[..] else { panic!("expected one event: {events:?}") };
     assert_eq!((event.order_id.to_string().as_str(), event.total.minor, event.lines.len()), (id(&order), 2749, 2));
     assert_eq!((metadata.correlation_id, metadata.causation_id, metadata.hops), (event.order_id, None, 0));
+}
+
+#[tokio::test]
+async fn a_client_that_waits_gets_the_confirmed_order() {
+    let (_database, bed, caller) = served().await;
+    let waiting = tokio::spawn(caller.request("POST", "/orders").header("prefer", "wait=60").json(&draft()).send());
+    let placed = || async { bed.published::<OrderCreated>().await.unwrap().pop().ok_or("none yet") };
+    let (_, created) = testkit::wait::until("the order", std::time::Duration::from_secs(30), placed).await.unwrap();
+    let lines = created.lines.into_iter().map(|line| StockLine { sku: line.sku, quantity: line.quantity }).collect();
+    bed.deliver(&InventoryReserved { order_id: created.order_id, reservation_id: Uuid::from_u128(1), lines })
+        .await
+        .unwrap();
+
+    let response = waiting.await.unwrap().unwrap();
+    assert_eq!(response.headers()["preference-applied"], "wait=60");
+    assert_eq!(response.headers()["location"], format!("/orders/{}", created.order_id));
+    assert_eq!(read(response, StatusCode::CREATED).await["status"], "confirmed");
 }
 
 /// Every 2xx response leaves a row and a decodable event; every other response is a 4xx problem document.

@@ -72,6 +72,16 @@ impl Tx {
         Ok(id)
     }
 
+    /// Stages a transaction's only event as a scheduled one that is due. Recovery and replay then look for no handler to redo.
+    #[cfg(feature = "cron")]
+    pub(crate) fn publish_due<E: Event>(&mut self, event: &E, due: envelope::Timestamp) -> Result<(), PublishError> {
+        let lineage =
+            Lineage { origin: &self.origin, emitter: &self.emitter, ordinal: 0, trace: None, due: Some(due.into()) };
+        let (_, staged) = self.stage(event, &lineage)?;
+        self.keep(staged, self.origin.seed());
+        Ok(())
+    }
+
     /// Cancels the scheduled events of type `E` about `key`, if the transaction commits. Returns how many there were.
     ///
     /// An event is either cancelled or published, never both. After 0 it may be on its way, so its subscriber should check

@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use envelope::ContextError;
 use serde::Serialize;
 
 use crate::PublishError;
+use crate::handler::tx::scheduling::OutboxError;
 use crate::postgres::errors::{is_cancelled, is_conflict, is_outage};
 
 mod kind;
@@ -263,10 +265,29 @@ impl From<PublishError> for Problem {
                 let detail = "the request is too large to be published as an event";
                 Self::new(StatusCode::PAYLOAD_TOO_LARGE, Kind::TooLarge, detail).caused_by(error)
             }
+            PublishError::Context(error) => error.into(),
             PublishError::Held { .. } => {
                 Self::conflict("this is held after a rollback of the database, until an operator has settled it")
                     .caused_by(error)
             }
+            _ => Self::internal(error),
+        }
+    }
+}
+
+impl From<OutboxError> for Problem {
+    fn from(error: OutboxError) -> Self {
+        match error {
+            OutboxError::Refused(error) => error.into(),
+            OutboxError::Database(error) => error.into(),
+        }
+    }
+}
+
+impl From<ContextError> for Problem {
+    fn from(error: ContextError) -> Self {
+        match error {
+            ContextError::Invalid(_) | ContextError::TooLarge => Self::bad_request(error.to_string()),
             _ => Self::internal(error),
         }
     }

@@ -2,6 +2,7 @@
 
 mod external;
 mod in_flight;
+mod inherited;
 mod restore;
 
 use std::process::Command;

@@ -80,6 +80,7 @@ impl Stuck {
         let (now, services) = (clock::now(), &declarations.catalogue.services);
         let mut scanned = scan::of_kinds(broker, &declarations.kinds(), self.since.before(now), now).await?;
         scanned.flows.retain(|flow| flow.state.is_open() || is_uncovered(flow));
+        super::sleeping::remove(broker, &mut scanned.flows, services, now).await;
         let (by_service, mut stopped) =
             tokio::try_join!(evidence::gather(broker, &scanned.flows, services), stopped::find(broker))?;
         stopped.retain(|stopped| self.service.as_ref().is_none_or(|service| stopped.service == *service));

@@ -6,6 +6,7 @@ mod undo;
 use std::fmt;
 
 use contracts::OutcomeKind;
+use contracts::catalogue::Reaction;
 use flows::display_name;
 use serde::Serialize;
 
@@ -134,8 +135,13 @@ fn flows(graph: &Graph) -> Vec<Finding> {
         if !is_entry {
             findings.push(Finding::error("flow-entry", &flow.name, format!("{} is not an entry event", flow.entry)));
         }
-        let reached = reachable(&flow.entry, &edges);
-        for end in flow.terminal.iter().filter(|end| !reached.contains(end.as_str())) {
+        let mut reached = reachable(&flow.entry, &edges);
+        reached.insert(&flow.entry);
+        // A recurring flow may end only by a later request, such as a cancellation.
+        let mut subscribers = reached.iter().flat_map(|event| graph.hearing(event));
+        let recurs = subscribers.any(|subscriber| subscriber.at_most_per_key == Some(Reaction::RECURRING));
+        let is_reached = |end: &str| reached.contains(end) || recurs && graph.saying(end).next().is_some();
+        for end in flow.terminal.iter().filter(|end| !is_reached(end)) {
             findings.push(Finding::error("flow-end", &flow.name, format!("{end} cannot be reached from its entry")));
         }
         for step in &flow.steps {

@@ -120,6 +120,28 @@ fn a_recurring_cycle_is_no_error_and_hides_no_loop_beside_it() {
 }
 
 #[test]
+fn a_flow_may_end_with_its_entry_and_a_recurring_one_with_a_later_request() {
+    let (begun, ended, recurring) = ("plans.begun", "plans.ended", contracts::catalogue::Reaction::RECURRING);
+    for (bound, end, expected) in
+        [(3, begun, vec![]), (3, ended, vec![pair("flow-end", "plan")]), (recurring, ended, vec![])]
+    {
+        let mut plans = catalogue(vec![json!({
+            "service": "plans",
+            "facts": [
+                { "type": "plans.begun.v1", "revision": 1, "outcome": ["entry"] },
+                { "type": "plans.ended.v1", "revision": 1, "outcome": ["end"] },
+            ],
+            "actions": [{ "name": "begin", "emits": [begun] }, { "name": "cancel", "emits": [ended] }],
+            "reactions": [{ "subscriber": "renew", "on": begun, "majors": [1], "emits": [begun], "at_most_per_key": bound }],
+        })]);
+        plans.flows =
+            serde_json::from_value(json!([{ "name": "plan", "entry": begun, "terminal": [end], "steps": [] }]))
+                .unwrap();
+        assert_eq!(wrong(&plans), expected);
+    }
+}
+
+#[test]
 fn only_a_failure_without_a_subscriber_is_an_error() {
     let mut unsubscribed = parcels();
     unsubscribed["reactions"] = json!([]);

@@ -1,0 +1,103 @@
+//! `Prefer: wait=N` (RFC 7240): holds a committed request's response until [`Operation::outcome`] has a better one.
+
+mod prefer;
+mod waiters;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::response::Response;
+use envelope::FlowContext;
+use tokio::time::{Instant, timeout_at};
+use tracing::Instrument;
+
+use super::Problem;
+use super::call::undo;
+use super::operation::Operation;
+use super::reply::{AWAITED_KEY, Rendered, Reply};
+use super::transaction::REPLAYED;
+use crate::Mesh;
+
+pub(super) use waiters::Waiters;
+
+const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
+
+/// A client's wish to wait.
+#[derive(Debug)]
+pub(super) struct Wait {
+    seconds: u64,
+    until: Instant,
+    context: FlowContext,
+}
+
+impl Wait {
+    pub(super) fn of(headers: &axum::http::HeaderMap, context: &FlowContext) -> Option<Self> {
+        let seconds = prefer::wait_seconds(headers)?;
+        Some(Self { seconds, until: Instant::now() + Duration::from_secs(seconds), context: context.clone() })
+    }
+
+    /// Asks for the outcome whenever it may have changed. `None` when waiting is of no use.
+    async fn outcome<O: Operation>(
+        &self,
+        operation: &Arc<O>,
+        waiters: &Arc<Waiters>,
+        mesh: &Mesh,
+        key: &str,
+    ) -> Option<Rendered> {
+        let waiter = waiters.join(mesh, key)?;
+        loop {
+            let permit = waiters.until_woken(&waiter).await?;
+            let read = read(Arc::clone(operation), mesh.clone(), key.to_owned(), self.context.clone());
+            let read = mesh.context().links.bound(read).in_current_span();
+            // The wait may end at any time, and a transaction must not be dropped half-way.
+            let task = mesh.tasks().spawn(async move {
+                let _permit = permit;
+                read.await
+            });
+            match task.await.unwrap_or_else(|panicked| Err(Problem::internal(panicked))) {
+                Ok(Some(outcome)) => return Some(outcome),
+                Ok(None) => {}
+                Err(problem) if problem.status() == StatusCode::SERVICE_UNAVAILABLE => {}
+                Err(problem) => {
+                    let error = anyhow::Error::from(problem);
+                    tracing::warn!(operation = O::NAME, error = %format_args!("{error:#}"), "the outcome cannot be read; the request gets its usual reply");
+                    return None;
+                }
+            }
+        }
+    }
+}
+
+/// The outcome if the client waits and it comes in time, else `usual`. Never an error, because the request is committed.
+pub(super) async fn respond<O: Operation>(
+    operation: &Arc<O>,
+    waiters: &Arc<Waiters>,
+    mesh: &Mesh,
+    wait: Option<Wait>,
+    mut usual: Response,
+) -> Response {
+    let key = usual.headers_mut().remove(AWAITED_KEY);
+    let Some((wait, key)) = wait.zip(key.as_ref().and_then(|key| key.to_str().ok())) else { return usual };
+    let in_time = timeout_at(wait.until, wait.outcome(operation, waiters, mesh, key));
+    let Some(Ok(Some(outcome))) = mesh.lifecycle().soft().run_until_cancelled(in_time).await else { return usual };
+    let mut response = outcome.into_response();
+    let headers = response.headers_mut();
+    headers.remove(AWAITED_KEY);
+    headers.extend(usual.headers_mut().remove(REPLAYED).map(|value| (REPLAYED, value)));
+    headers.extend(HeaderValue::try_from(format!("wait={}", wait.seconds)).map(|value| (PREFERENCE_APPLIED, value)));
+    response
+}
+
+async fn read<O: Operation>(
+    operation: Arc<O>,
+    mesh: Mesh,
+    key: String,
+    context: FlowContext,
+) -> Result<Option<Rendered>, Problem> {
+    let mut tx = mesh.begin(O::NAME, mesh.context().clock.draw_id()).await?;
+    tx.replace_context(context);
+    let outcome = operation.outcome(&mut tx, &key).await;
+    undo(tx).await;
+    outcome?.map(Reply::render).transpose()
+}

@@ -1,0 +1,84 @@
+//! A cron schedule publishes each run once, at the local time of its zone.
+
+use std::time::Duration;
+
+use envelope::Timestamp;
+use mesh::Service;
+use mesh::testing::{Running, TestBed};
+use serde::{Deserialize, Serialize};
+
+use crate::probe::service;
+use crate::world::{World, database};
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+#[derive(Debug, Serialize, Deserialize, schemars::JsonSchema, contracts::Event)]
+#[event(domain = "probe", key = at)]
+struct Struck {
+    at: String,
+}
+
+fn struck(at: Timestamp) -> Struck {
+    Struck { at: at.to_string() }
+}
+
+pub(crate) fn striking(pattern: &str) -> Service {
+    service().cron("strike", pattern, "Europe/Berlin", struck)
+}
+
+/// Runs a schedule for some hours of 2027, and returns all runs in the database. Times are `MM-DDThh:mm` in UTC.
+async fn runs(pool: &sqlx::PgPool, pattern: &str, from: &str, hours: u32) -> Vec<String> {
+    let bed = TestBed::new(striking(pattern), pool.clone());
+    bed.set_time(format!("2027-{from}:00.000Z").parse().unwrap());
+    bed.advance(HOUR * hours).await.unwrap();
+    bed.published::<Struck>().await.unwrap().into_iter().map(|(_, event)| event.at[5..16].to_owned()).collect()
+}
+
+/// Berlin is at +02:00 from 01:00 UTC on 28 March to 01:00 UTC on 31 October, and otherwise at +01:00.
+#[tokio::test]
+async fn daylight_saving_neither_skips_nor_repeats_a_fixed_time() {
+    for (pattern, from, hours, expected) in [
+        ("30 2 * * *", "03-27T00:00", 72, ["03-27T01:30", "03-28T01:00", "03-29T00:30"]),
+        ("30 2 * * *", "10-30T00:00", 72, ["10-30T00:30", "10-31T00:30", "11-01T01:30"]),
+        ("30 2,14 * * *", "10-31T00:00", 26, ["10-31T00:30", "10-31T13:30", "11-01T01:30"]),
+        ("30 * * * *", "03-28T00:00", 3, ["03-28T00:30", "03-28T01:30", "03-28T02:30"]),
+        ("30 * * * *", "10-31T00:00", 3, ["10-31T00:30", "10-31T01:30", "10-31T02:30"]),
+    ] {
+        assert_eq!(runs(database().await.pool(), pattern, from, hours).await, expected, "{pattern}");
+    }
+}
+
+#[tokio::test]
+async fn only_the_latest_missed_run_is_published_and_a_changed_schedule_adds_none() {
+    let database = database().await;
+    let pool = database.pool();
+    assert_eq!(runs(pool, "0 3 * * *", "01-01T12:00", 1).await.len(), 0, "nothing was missed before the first start");
+    assert_eq!(runs(pool, "0 3 * * *", "01-09T12:00", 1).await, ["01-09T02:00"]);
+    assert_eq!(runs(pool, "0 3 * * *", "01-09T01:00", 2).await.len(), 1, "the clock was set back");
+    assert_eq!(runs(pool, "0 5 * * *", "01-09T13:00", 24).await[1..], ["01-10T04:00"]);
+    assert_eq!(runs(pool, "0 * * * *", "01-10T13:30", 1).await[2..], ["01-10T14:00"]);
+}
+
+#[tokio::test]
+async fn replicas_that_tick_together_publish_each_run_once() {
+    let database = database().await;
+    let replicas = [(); 3].map(|()| runs(database.pool(), "0 * * * *", "01-01T00:30", 20));
+    let expected: Vec<String> = (1..=20).map(|hour| format!("01-01T{hour:02}:00")).collect();
+    for runs in futures_util::future::join_all(replicas).await {
+        assert_eq!(runs, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_service_with_a_bad_schedule_does_not_start() {
+    let world = World::start().await;
+    for (service, expected) in [
+        (striking("61 * * * *"), "`strike` is invalid: pattern \"61 * * * *\": "),
+        (striking("0 0 30 2 *"), "matches no date"),
+        (service().cron("strike", "@daily", "Berlin", struck), "\"Berlin\" is no IANA time zone"),
+        (striking("@daily").cron("strike", "0 0 L * *", "UTC", struck), "two cron schedules are named `strike`"),
+    ] {
+        let error = Running::start(service, world.config()).await.unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
