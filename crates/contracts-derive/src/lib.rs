@@ -1,8 +1,9 @@
-//! The macros `#[derive(Event)]` and `#[subscriber]`. The crates `contracts` and `mesh` re-export and document them.
+//! The macros `#[derive(Event)]`, `#[subscriber]` and `#[saga]`. The crates `contracts` and `mesh` re-export and document them.
 
 mod attributes;
 mod expand;
 mod fields;
+mod saga;
 mod subscriber;
 
 use proc_macro::TokenStream;
@@ -18,6 +19,12 @@ pub fn derive_event(input: TokenStream) -> TokenStream {
 #[proc_macro_attribute]
 pub fn subscriber(arguments: TokenStream, function: TokenStream) -> TokenStream {
     subscriber::expand(arguments.into(), function.into()).unwrap_or_else(syn::Error::into_compile_error).into()
+}
+
+/// Implements `Saga` for the type of an `impl` block, whose methods marked `#[step]` consume events.
+#[proc_macro_attribute]
+pub fn saga(arguments: TokenStream, block: TokenStream) -> TokenStream {
+    saga::expand(arguments.into(), block.into()).unwrap_or_else(syn::Error::into_compile_error).into()
 }
 
 #[cfg(test)]

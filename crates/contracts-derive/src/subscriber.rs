@@ -103,7 +103,7 @@ fn parameters(function: &ItemFn) -> Result<(&Type, &Type)> {
 }
 
 /// The `E` of a type that is written `Received<E>`.
-fn event_in_received(input: &Type) -> Option<&Type> {
+pub(crate) fn event_in_received(input: &Type) -> Option<&Type> {
     let Type::Path(path) = input else { return None };
     let last = path.path.segments.last().filter(|last| last.ident == "Received")?;
     let PathArguments::AngleBracketed(generics) = &last.arguments else { return None };

@@ -26,6 +26,9 @@ pub struct ServiceDescription {
     pub events: Vec<EventDescription>,
     /// The flows that it declares.
     pub flows: Vec<Flow>,
+    /// The fields of its sagas' states that hold personal data.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub personal: Vec<String>,
 }
 
 /// One subscriber.

@@ -12,6 +12,7 @@ pub mod explain;
 pub mod heartbeat;
 pub mod operation;
 pub mod outbox;
+pub mod saga;
 pub mod status;
 
 pub use endpoint::Endpoint;

@@ -87,6 +87,7 @@
 //! |---|---|---|
 //! | react to an event in the database | a [`#[subscriber]`](macro@subscriber) function | [`Service::subscribe`] |
 //! | do so with fields or a retry policy of its own | a [`Subscriber`] | [`Service::subscribe`] |
+//! | keep state across events: a join, a deadline, compensation | a [`#[saga]`](macro@saga) | [`Service::saga`] |
 //! | handle many events with one statement | a [`BatchSubscriber`] | [`Service::subscribe_batch`] |
 //! | call another system, and record its answer | a [`CallSubscriber`] | [`Service::subscribe_call`] |
 //! | react without a database | a subscriber that takes [`Kv`] | [`KvService::subscribe`] |
@@ -126,6 +127,8 @@ pub use handler::failure::{Failure, OrReject};
 pub use handler::kv::Kv;
 pub use handler::mesh::Mesh;
 pub use handler::replayable::{Redo, Replay};
+pub use handler::saga::definition::Saga;
+pub use handler::saga::effects::{AnyEvent, Effects};
 pub use handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber};
 pub use handler::timer::{Progress, Timer};
 pub use handler::tx::publisher::Publisher;
@@ -147,6 +150,70 @@ pub mod dependencies {
     pub use {clap, contracts, envelope, time, tokio_util, tracing_subscriber};
 }
 
+/// Support for the code that `#[saga]` generates. Not part of the API.
+#[doc(hidden)]
+pub mod derived {
+    pub use crate::handler::saga::definition::{
+        PureStep, Step, StepVisitor, TxStep, parse_key, step_name, step_name_len,
+    };
+    pub use contracts::derived::{Lift, text};
+}
+
+/// Turns a type into the state of a [`Saga`], and its methods that are marked `#[step]` into subscribers.
+///
+/// There is one state for each key, which begins as `Default::default()`. The runtime locks and loads it, calls the step, and saves
+/// it in the commit of the delivery. Replicas can deliver a key's events in any order, so any step can be the first. Register the
+/// saga with [`Service::saga`].
+///
+/// | `#[saga(...)]` | sets |
+/// |---|---|
+/// | `"trip"` | [`Saga::NAME`] |
+/// | `ends_when = self.done` | [`Saga::has_ended`]. Without it, the state is never removed |
+/// | `personal = ["name"]` | [`Saga::PERSONAL`] |
+/// | `version = 2, upcast(from = 1, with = f)` | [`Saga::VERSION`] and [`Saga::UPCASTS`] |
+///
+/// A step takes [`&mut Effects`](Effects), and `&E` or `&Received<E>`. It returns nothing, or `Result<(), Failure>`. To run SQL
+/// too, make it an `async fn` that takes [`&mut Tx`](Tx) and returns `Result<Handled, Failure>`.
+///
+/// | `#[step(...)]` | means |
+/// |---|---|
+/// | `publishes![A, B]` | the events that it may publish or schedule |
+/// | `on = [A, B]` | it consumes each of these, and takes the key, of any type that is `FromStr`, in place of the event |
+/// | `key = field` | this field of the event selects the state, instead of the event's key |
+/// | `name = "..."` | its [`Subscriber::NAME`], instead of `<saga>-on-<event>` |
+///
+/// # Examples
+/// ```
+/// # macro_rules! events { ($($name:ident)*) => { $(
+/// #     #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+/// #     #[event(domain = "trips", key = trip_id)]
+/// #     pub struct $name { trip_id: uuid::Uuid }
+/// # )* } }
+/// # events!(FlightBooked HotelBooked TripConfirmed);
+/// use mesh::prelude::*;
+///
+/// #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// struct Trip {
+///     flight: bool,
+///     hotel: bool,
+/// }
+///
+/// #[saga("trip", ends_when = self.flight && self.hotel)]
+/// impl Trip {
+///     #[step(publishes![TripConfirmed])]
+///     fn flight_booked(&mut self, effects: &mut Effects, event: &FlightBooked) {
+///         self.flight = true;
+///         effects.publish_if(self.hotel, TripConfirmed { trip_id: event.trip_id });
+///     }
+///
+///     #[step(publishes![TripConfirmed])]
+///     fn hotel_booked(&mut self, effects: &mut Effects, event: &HotelBooked) {
+///         self.hotel = true;
+///         effects.publish_if(self.flight, TripConfirmed { trip_id: event.trip_id });
+///     }
+/// }
+/// ```
+pub use contracts_derive::saga;
 /// Turns an `async fn` into a [`Subscriber`].
 ///
 /// The attribute defines a unit struct with the function's name in camel case, and with its visibility and documentation. Pass that
@@ -185,7 +252,8 @@ pub use envelope::Metadata;
 pub mod prelude {
     pub use crate::http::{NoBody, Operation, Problem, Reply, RequestHead};
     pub use crate::{
-        Backoff, BatchSubscriber, Call, CallSubscriber, ContextKey, Due, Failure, FlowContext, Handled, Kv, KvService,
-        OrReject, Policy, Progress, Publishes, Received, Service, Subscriber, Timer, Tx, publishes, subscriber,
+        Backoff, BatchSubscriber, Call, CallSubscriber, ContextKey, Due, Effects, Failure, FlowContext, Handled, Kv,
+        KvService, OrReject, Policy, Progress, Publishes, Received, Saga, Service, Subscriber, Timer, Tx, publishes,
+        saga, subscriber,
     };
 }

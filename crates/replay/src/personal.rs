@@ -1,5 +1,6 @@
 //! Finds the values of personal fields wherever a flow quotes them. Pseudonyms and the observer's masking share it.
 
+mod mask;
 mod reading;
 pub(crate) mod tokens;
 

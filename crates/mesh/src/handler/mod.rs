@@ -7,6 +7,7 @@ pub(crate) mod failure;
 pub(crate) mod kv;
 pub(crate) mod mesh;
 pub(crate) mod replayable;
+pub(crate) mod saga;
 pub(crate) mod subscriber;
 pub(crate) mod timer;
 pub(crate) mod tx;

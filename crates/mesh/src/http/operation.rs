@@ -69,6 +69,11 @@ pub trait Operation: Send + Sync + 'static {
     /// transaction to itself; [`Subscriber::SHARES_TRANSACTIONS`](crate::Subscriber::SHARES_TRANSACTIONS) says when.
     const SHARES_TRANSACTIONS: bool = false;
 
+    /// Whether the operation does nothing but publish, as one that starts a [saga](macro@crate::saga) often does: it writes no
+    /// row, and schedules and cancels nothing. If the database loses such a request in a failover, the stream has all of it, so
+    /// recovery needs no [`Replay::redo`](crate::Replay::redo).
+    const ONLY_PUBLISHES: bool = false;
+
     /// The parameters of the route: `()` for none, a type for one, a tuple or a struct for several.
     type Path: DeserializeOwned + Clone + Send + Sync + 'static;
 

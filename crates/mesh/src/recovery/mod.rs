@@ -79,6 +79,7 @@ pub(crate) struct Recovery {
     stream: Stream,
     registry: Registry,
     replay: Option<Arc<dyn ErasedReplay>>,
+    only_publishing: Vec<&'static str>,
     newer_version_wait: Duration,
     /// The retention of `outbox_sent`.
     sent_kept: Duration,
@@ -103,6 +104,7 @@ impl Recovery {
             lifecycle: mesh.lifecycle().clone(),
             registry,
             replay,
+            only_publishing: Vec::new(),
             newer_version_wait: config.process.newer_version_wait,
             sent_kept: config.retention.outbox_sent,
             concurrency: config.process.concurrency as usize,
@@ -115,6 +117,11 @@ impl Recovery {
             self.stream.consumption = Consumption::External;
         }
         self
+    }
+
+    /// Names the operations that leave nothing to redo.
+    pub(crate) fn with_only_publishing(self, only_publishing: Vec<&'static str>) -> Self {
+        Self { only_publishing, ..self }
     }
 
     /// Runs until the process stops. It may be cancelled at any point, because its transactions run in their own tasks.
@@ -248,6 +255,7 @@ impl Recovery {
             stream: &self.stream,
             registry: &self.registry,
             replay: self.replay.clone(),
+            only_publishing: &self.only_publishing,
             fence: Arc::new(fence),
         }
     }

@@ -40,6 +40,7 @@ pub(super) struct Redoer<'a> {
     pub(super) stream: &'a Stream,
     pub(super) registry: &'a Registry,
     pub(super) replay: Option<Arc<dyn ErasedReplay>>,
+    pub(super) only_publishing: &'a [&'static str],
     pub(super) fence: Arc<Fence>,
 }
 
@@ -173,9 +174,10 @@ impl Redoer<'_> {
         let root = events.iter().rfind(|event| event.occurrence() == first.occurrence()).unwrap_or(first).clone();
         let (database, context) = (self.database.clone(), Arc::clone(self.context()));
         let (replay, fence) = (self.replay.clone(), Arc::clone(&self.fence));
+        let only_publishes = self.only_publishing.contains(&root.emitter());
         let transaction = async move {
             let mut tx = Tx::begin_redo(&database, &context, &root).await?;
-            match redo_in(&mut tx, replay.as_deref(), &root, &events, &fence).await {
+            match redo_in(&mut tx, replay.as_deref(), only_publishes, &root, &events, &fence).await {
                 Ok(()) => Ok(tx.commit().await?),
                 Err(failure) => {
                     tx.rollback().await?;
@@ -194,6 +196,7 @@ impl Redoer<'_> {
 async fn redo_in(
     tx: &mut Tx,
     replay: Option<&dyn ErasedReplay>,
+    only_publishes: bool,
     root: &StoredEvent,
     events: &[StoredEvent],
     fence: &Fence,
@@ -212,10 +215,13 @@ async fn redo_in(
         Some(replay) => replay.redo(tx, root).await?,
         None => Redo::Unknown,
     };
-    if redone == Redo::Unknown {
-        return Err(Failure::Reject(Unrepeatable("the service's `Replay::redo` does not know it").into()));
+    match redone {
+        Redo::Done => compare(tx, fence, events).await?,
+        Redo::Unknown if only_publishes => record(tx, fence, events).await?,
+        Redo::Unknown => {
+            return Err(Failure::Reject(Unrepeatable("the service's `Replay::redo` does not know it").into()));
+        }
     }
-    compare(tx, fence, events).await?;
     Ok(sent::restore_key(tx, root).await?)
 }
 

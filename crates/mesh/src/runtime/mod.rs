@@ -6,5 +6,6 @@ pub(crate) mod embedded;
 mod kv_backend;
 pub(crate) mod kv_service;
 mod postgres_backend;
+mod saga;
 pub(crate) mod service;
 pub(crate) mod startup;

@@ -73,6 +73,9 @@ impl Backend for Service {
     fn validate(&self) -> anyhow::Result<()> {
         #[cfg(feature = "cron")]
         crate::handler::cron::validate(&self.crons)?;
+        if let Some(name) = self.duplicate_saga() {
+            return Err(Refused(format!("two sagas are named {name}: rename one")).into());
+        }
         let mut transactional = self.registry.iter().filter(|subscriber| subscriber.call_permits().is_none());
         let slow = transactional.find(|subscriber| subscriber.policy().timeout > IDLE_IN_TRANSACTION);
         slow.map_or(Ok(()), |slow| {
@@ -125,6 +128,7 @@ impl Backend for Service {
             lifecycle
                 .spawn_essential("schedule", scheduler::run(pools.work.clone(), Arc::clone(context), soft.clone()));
             let recovery = Recovery::new(&mesh, broker, config, self.registry.clone(), self.replay.clone())
+                .with_only_publishing(self.only_publishing.clone())
                 .with_external_consumer(self.has_external_consumer);
             lifecycle.spawn_essential("recovery", recovery.run());
         }

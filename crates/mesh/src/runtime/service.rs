@@ -20,6 +20,7 @@ use crate::handler::call::CallSubscriber;
 use crate::handler::cron::Cron;
 use crate::handler::mesh::Mesh;
 use crate::handler::replayable::{ErasedReplay, Replay};
+use crate::handler::saga::outline::SagaOutline;
 use crate::handler::subscriber::{BatchSubscriber, Subscriber};
 use crate::handler::timer::{self, Timer};
 use crate::http::{self, Operation};
@@ -60,6 +61,9 @@ pub struct Service {
     pub(crate) clock: SharedClock,
     declared: Declarations,
     pub(super) replay: Option<Arc<dyn ErasedReplay>>,
+    pub(super) sagas: Vec<SagaOutline>,
+    /// The operations with [`Operation::ONLY_PUBLISHES`].
+    pub(super) only_publishing: Vec<&'static str>,
     timer_names: Vec<&'static str>,
     pub(super) has_external_consumer: bool,
 }
@@ -84,6 +88,8 @@ impl Service {
             clock: Arc::new(System),
             declared: Declarations::default(),
             replay: None,
+            sagas: Vec::new(),
+            only_publishing: Vec::new(),
             timer_names: Vec::new(),
             has_external_consumer: false,
         }
@@ -176,6 +182,7 @@ impl Service {
     #[must_use]
     pub fn operation<O: Operation>(mut self) -> Self {
         self.declared.actions.push((O::NAME, O::PUBLISHES));
+        self.only_publishing.extend(O::ONLY_PUBLISHES.then_some(O::NAME));
         self
     }
 
@@ -221,6 +228,7 @@ impl Service {
         let inbox = SqlInbox::new(mesh.pool().clone(), Arc::clone(mesh.context())).replaying(true);
         Replayer::new(inbox, mesh.context(), self.registry.clone(), in_sandbox)
             .with_state(self.replay.clone(), &self.timer_names)
+            .with_sagas(self.sagas.clone())
     }
 
     /// Takes time, ids and randomness from `clock`.
@@ -247,6 +255,7 @@ impl Service {
     pub fn description(&self) -> serde_json::Value {
         let mut description = describe(self.name, self.build, &self.registry, &self.declared);
         description.database = true;
+        description.personal = self.sagas.iter().flat_map(|saga| saga.personal).map(ToString::to_string).collect();
         serde_json::json!(description)
     }
 }

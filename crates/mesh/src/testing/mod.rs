@@ -6,6 +6,7 @@ mod conformance;
 #[cfg(feature = "testing")]
 pub(crate) mod kv;
 mod replaying;
+mod saga;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -33,6 +34,7 @@ use crate::{Failure, http};
 
 pub use conformance::{ConformanceError, Declared, Rule, conformance};
 pub use kv::RunningKv;
+pub use saga::SagaTest;
 
 /// Migrates a test database for a service, as `<service> migrate` does.
 ///
@@ -331,24 +333,26 @@ pub fn prepare(service: &Service, raw: RawMessage) -> usize {
 /// # Errors
 /// When the event cannot be encoded, or its key cannot be a header value.
 pub fn message<E: Event>(event: &E, id: Uuid) -> anyhow::Result<RawMessage> {
-    let key = event.key();
-    let event_type = EventType::of::<E>();
-    let subject = Subject::new(&event_type, &key)?;
-    let metadata = Metadata {
+    let metadata = Metadata { revision: E::REVISION, ..root_metadata(EventType::of::<E>(), event.key(), id) };
+    let subject = Subject::new(&metadata.event_type, &metadata.key)?;
+    Ok(RawMessage { subject: subject.as_str().to_owned(), headers: metadata.to_headers()?, body: encode(event)? })
+}
+
+fn root_metadata(event_type: EventType, key: String, id: Uuid) -> Metadata {
+    Metadata {
         id,
-        source: format!("urn:mesh:{}", E::DOMAIN),
+        source: format!("urn:mesh:{}", event_type.domain),
+        emitter: format!("{}/test@0", event_type.domain),
         event_type,
         time: Timestamp::from_offset(time::OffsetDateTime::UNIX_EPOCH),
         correlation_id: envelope::ids::flow(&key),
         key,
-        revision: E::REVISION,
+        revision: 1,
         causation_id: None,
         sequence: 1,
-        emitter: format!("{}/test@0", E::DOMAIN),
         hops: 0,
         trace: None,
         occurrence_id: None,
         extensions: Vec::new(),
-    };
-    Ok(RawMessage { subject: subject.as_str().to_owned(), headers: metadata.to_headers()?, body: encode(event)? })
+    }
 }

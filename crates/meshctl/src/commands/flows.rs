@@ -6,6 +6,7 @@ pub(crate) mod list;
 mod moved;
 pub mod name;
 pub mod read;
+mod sagas;
 pub mod scan;
 mod sleeping;
 mod stopped;
@@ -16,7 +17,6 @@ mod uncovered;
 use std::fmt;
 
 use clap::{Args, Subcommand};
-use contracts::catalogue::ServiceEntry;
 use flows::{Timeline, Why};
 use serde::Serialize;
 use uuid::Uuid;
@@ -96,7 +96,7 @@ impl Show {
             say(format_args!("there is no event of flow {} in the stream{hint}", self.key));
             return Ok(Outcome::No);
         };
-        format.print(&explained(broker, timeline, &declarations.catalogue.services).await?)?;
+        format.print(&explained(broker, timeline, declarations).await?)?;
         Ok(Outcome::Yes)
     }
 }
@@ -110,27 +110,33 @@ struct Explained {
     key: String,
     /// One entry for each blocking step; empty when no step is outstanding.
     why: Vec<Why>,
+    /// The saga states that the flow has touched, as they are now.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    sagas: Vec<sagas::ShownSaga>,
 }
 
 /// Explains an unfinished flow by querying the services that have an outstanding step or may have scheduled an event.
 async fn explained(
     broker: &Broker,
     mut timeline: ExactTimeline,
-    services: &[ServiceEntry],
+    declarations: &Declarations,
 ) -> anyhow::Result<Explained> {
-    let (by_service, scheduled) = tokio::join!(
+    let services = &declarations.catalogue.services;
+    let (by_service, scheduled, sagas) = tokio::join!(
         evidence::gather(broker, std::slice::from_ref(&*timeline), services),
-        evidence::scheduled(broker, &timeline, services)
+        evidence::scheduled(broker, &timeline, services),
+        sagas::of(broker, &timeline, declarations)
     );
     let by_service = by_service?;
     let why = cause::of(&timeline, services, |service| by_service.get(service).cloned().unwrap_or_default());
     timeline.expect_scheduled(scheduled, clock::now());
-    Ok(Explained { key: timeline.name(), timeline, why })
+    Ok(Explained { key: timeline.name(), timeline, why, sagas })
 }
 
 impl fmt::Display for Explained {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.timeline)?;
+        timeline::section(f, "saga state", self.sagas.iter().map(ToString::to_string))?;
         timeline::section(f, "why it has not finished", self.why.iter().map(Why::to_string))
     }
 }

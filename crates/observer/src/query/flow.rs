@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use contracts::catalogue::ServiceEntry;
+use control::saga::{SagaState, SagaStates};
 use envelope::{Timestamp, ids};
 use flows::{Delivered, Timeline, TimelineEvent, display_name};
 use futures_util::future::join_all;
@@ -18,7 +20,7 @@ use crate::clock;
 use crate::error::Error;
 use crate::state::{Model, Observer};
 use crate::store::{Explanation, FlowRecord, MessagePage, Row};
-use crate::view::{Delivery, Event, ExpectedStep, FlowDetail, Time, TimelinePage, Why};
+use crate::view::{Delivery, Event, ExpectedStep, FlowDetail, Saga, Time, TimelinePage, Why};
 
 /// How long a page waits for a service.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -61,16 +63,17 @@ impl Observer {
         let mut page = self.store.messages(flow_id, cursor, limit).await?;
         // The mask is built after the page is read, so that it knows every body on it. A page may quote a personal value from
         // another page.
-        let mask = self.mask_of(caller, [flow_id].into()).await?;
+        let mut mask = self.mask_of(caller, [flow_id].into()).await?;
         let related = fold(&mut page, flow_id, &model, now);
         let is_shown = |event: &&TimelineEvent| {
             page.rows.binary_search_by_key(&event.first_sequence(), |row| row.stream_sequence).is_ok()
         };
         let shown: Vec<&TimelineEvent> = related.iter().filter(is_shown).collect();
-        let (mut whys, deliveries, scheduled) = tokio::join!(
+        let (mut whys, deliveries, scheduled, sagas) = tokio::join!(
             self.explain(std::slice::from_ref(&flow.timeline), ASK_TIMEOUT),
             self.deliveries(&shown, &model),
-            self.scheduled(&flow.timeline, &model)
+            self.scheduled(&flow.timeline, &model),
+            self.sagas(&related, &model, &mut mask)
         );
         let whys = whys.pop().unwrap_or_default();
         let record = FlowRecord::new(&flow, &model.kinds, Some(Explanation::new(&flow.timeline, &whys, now)), now);
@@ -100,7 +103,7 @@ impl Observer {
         };
         let [previous_cursor, next_cursor, last_cursor] =
             [page.previous, page.next, page.last].map(|at| at.map(|at| at.to_string()));
-        Ok(TimelinePage { detail, previous_cursor, next_cursor, last_cursor })
+        Ok(TimelinePage { detail, sagas, previous_cursor, next_cursor, last_cursor })
     }
 
     /// The flow's id, and a file for `meshctl replay`. Personal fields hold pseudonyms for every role.
@@ -119,23 +122,46 @@ impl Observer {
 
     /// The events that the running services have scheduled in the flow.
     async fn scheduled(&self, timeline: &Timeline, model: &Model) -> Vec<flows::Scheduled> {
-        let running = self.heartbeats.by_service();
-        let may_answer = |service: &String| running.contains_key(service) || !self.heartbeats.are_complete();
-        let services = model.declarations.services.iter().filter(|entry| may_answer(&entry.service));
         let request = json!({ "keys": [timeline.flow_id] });
-        let answers = services.filter(|entry| timeline.may_have_scheduled(entry)).map(async |entry| {
+        let answers = self.answering(model).filter(|entry| timeline.may_have_scheduled(entry)).map(async |entry| {
             let answer = tokio::time::timeout(ASK_TIMEOUT, self.mesh.control(&entry.service, "explain", &request));
             Vec::<flows::Scheduled>::deserialize(&answer.await.ok()?.ok()?["scheduled"]).ok()
         });
         join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten().flatten().collect()
     }
 
+    /// The saga states that these events have touched. The mask learns their personal values, which an error may quote.
+    async fn sagas(&self, events: &[TimelineEvent], model: &Model, mask: &mut Mask) -> Vec<Saga> {
+        let answers = self.answering(model).map(async |entry| {
+            let request = json!(flows::saga_question(events, entry)?);
+            let answer = tokio::time::timeout(ASK_TIMEOUT, self.mesh.control(&entry.service, "explain", &request));
+            let SagaStates { sagas } = SagaStates::deserialize(&answer.await.ok()?.ok()?).ok()?;
+            Some(sagas.into_iter().map(|state| (entry.service.clone(), state)).collect::<Vec<_>>())
+        });
+        let states: Vec<_> = join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten().flatten().collect();
+        states.iter().for_each(|(_, it)| mask.learn(it.state.as_bytes()));
+        let shown = |(service, SagaState { saga, key, version, ended, state })| Saga {
+            service,
+            saga,
+            key: mask.text(&key),
+            version,
+            ended,
+            state: mask.body(state.as_bytes()),
+        };
+        states.into_iter().map(shown).collect()
+    }
+
+    /// The services that are running, or may be.
+    fn answering<'m>(&self, model: &'m Model) -> std::vec::IntoIter<&'m ServiceEntry> {
+        let running = self.heartbeats.by_service();
+        let may_answer =
+            |entry: &&ServiceEntry| running.contains_key(&entry.service) || !self.heartbeats.are_complete();
+        Vec::from_iter(model.declarations.services.iter().filter(may_answer)).into_iter()
+    }
+
     /// The delivery states that the running services report for the events that they subscribe to.
     async fn deliveries(&self, shown: &[&TimelineEvent], model: &Model) -> Vec<(String, Delivered)> {
-        let running = self.heartbeats.by_service();
-        let may_answer = |service: &String| running.contains_key(service) || !self.heartbeats.are_complete();
-        let services = model.declarations.services.iter().filter(|entry| may_answer(&entry.service));
-        let answers = services.map(async |entry| {
+        let answers = self.answering(model).map(async |entry| {
             let consumed = |event: &&TimelineEvent| entry.reactions.iter().any(|reaction| reaction.on == event.fact());
             let events = shown.iter().copied().rev().filter(consumed).take(ASKED_MAX);
             let events: Vec<Uuid> = events.map(|event| event.occurrence_id).collect();

@@ -14,10 +14,6 @@ use crate::error::Error;
 use crate::state::Observer;
 use crate::view::Header;
 
-const MASKED: &str = "[masked]";
-/// A shorter value would be found inside unrelated words, so it is replaced only where it is the whole text.
-const RECOGNISABLE_BYTES: usize = 4;
-
 /// The mask of one response. An operator's is empty.
 #[derive(Debug, Default)]
 pub(super) struct Mask {
@@ -54,7 +50,7 @@ impl Observer {
 
 impl Mask {
     fn new(fields: BTreeSet<String>) -> Self {
-        Self { fields, values: PersonalValues::new(RECOGNISABLE_BYTES) }
+        Self { fields, values: PersonalValues::for_masking() }
     }
 
     pub(super) fn is_active(&self) -> bool {
@@ -69,41 +65,18 @@ impl Mask {
     }
 
     pub(super) fn text(&self, text: &str) -> String {
-        self.masked(text, Scope::Key)
-    }
-
-    fn masked(&self, text: &str, scope: Scope) -> String {
-        self.values.replace(text, scope, |_| MASKED.to_owned())
+        self.values.mask(text, Scope::Key)
     }
 
     pub(super) fn header(&self, name: &str, value: &str) -> Header {
-        let masked = Scope::of_header(name, value).map(|scope| self.masked(value, scope));
+        let masked = Scope::of_header(name, value).map(|scope| self.values.mask(value, scope));
         Header { name: name.to_owned(), value: masked.unwrap_or_else(|| value.to_owned()) }
-    }
-
-    fn json(&self, value: &mut Json) {
-        match value {
-            Json::Object(fields) => {
-                for (name, value) in fields {
-                    if self.fields.contains(name) {
-                        *value = Json::String(MASKED.to_owned());
-                    } else {
-                        *name = self.masked(name, Scope::Name);
-                        self.json(value);
-                    }
-                }
-            }
-            Json::Array(items) => items.iter_mut().for_each(|item| self.json(item)),
-            Json::String(text) => *text = self.text(text),
-            Json::Number(literal) if self.values.recognises(literal) => *value = Json::String(MASKED.to_owned()),
-            _ => {}
-        }
     }
 
     /// A body in a few words, without the event's key and without any of these fields.
     pub(super) fn summary(&self, body: &[u8], key: &str, personal_fields: &BTreeSet<String>) -> String {
         let mut data = Json::parse(body).unwrap_or_default();
-        self.json(&mut data);
+        self.values.mask_json(&mut data, &self.fields);
         flows::summary::of_json(&data, key, personal_fields)
     }
 
@@ -111,7 +84,7 @@ impl Mask {
     pub(super) fn body(&self, body: &[u8]) -> String {
         match Json::parse(body) {
             Ok(mut value) => {
-                self.json(&mut value);
+                self.values.mask_json(&mut value, &self.fields);
                 format!("{value:#}")
             }
             Err(_) if self.is_active() => "[masked: not JSON, so its personal fields cannot be found]".to_owned(),

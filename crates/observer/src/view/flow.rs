@@ -94,6 +94,24 @@ pub struct FlowDetail {
     pub masked: bool,
 }
 
+/// The state of one saga for one key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Saga {
+    /// The service that it belongs to.
+    pub service: String,
+    /// The saga's name.
+    pub saga: String,
+    /// The key.
+    pub key: String,
+    /// The version of the stored form.
+    pub version: i32,
+    /// Whether the saga has ended.
+    pub ended: bool,
+    /// The state, as indented JSON.
+    pub state: String,
+}
+
 /// A flow with one page of its timeline, and the cursors of the other pages.
 #[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
 #[non_exhaustive]
@@ -101,6 +119,8 @@ pub struct TimelinePage {
     /// The flow.
     #[serde(flatten)]
     pub detail: FlowDetail,
+    /// The saga states that the page's events have touched, as the running services report them now.
+    pub sagas: Vec<Saga>,
     /// The `cursor` of the page before this one.
     pub previous_cursor: Option<String>,
     /// The `cursor` of the page after this one.

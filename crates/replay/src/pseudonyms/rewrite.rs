@@ -10,6 +10,8 @@ use crate::personal::{PersonalValues, Scope};
 
 /// The field of a captured outside call that names its subscriber. A replay finds the call by that name.
 const CALL_SUBSCRIBER: &[u8] = br#""mesh.subscriber""#;
+/// The field of a captured saga state that holds its key, which has to match the key in the events however short it is.
+const SAGA_KEY: &[u8] = br#""mesh.key""#;
 
 pub(super) struct Rewriter<'a> {
     pub(super) fields: &'a BTreeSet<String>,
@@ -42,6 +44,9 @@ impl Rewriter<'_> {
         for token in tokens::scan(json, self.fields) {
             let rewritten = match token.kind {
                 Kind::String if name == CALL_SUBSCRIBER && !token.is_personal => Some(token.bytes.to_vec()),
+                Kind::String if name == SAGA_KEY => {
+                    Some(serde_json::Value::from(self.text(&token.text(), Scope::Key)).to_string().into_bytes())
+                }
                 _ => self.token(&token, is_json),
             };
             if token.kind != Kind::Syntax {

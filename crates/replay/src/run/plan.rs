@@ -84,7 +84,9 @@ pub(super) fn queues(flow: &Flow, services: &Services, actions: &BTreeSet<String
 fn publisher(flow: &Flow, event: &StoredEvent, services: &Services, actions: &BTreeSet<String>) -> Option<Action> {
     let Some(description) = services.get(event.service()) else { return Some(Action::Inject) };
     if event.is_scheduled() && description.is_some() {
-        return Some(Action::Redo);
+        // Nothing in the replay schedules an event whose cause has left the stream, as that of a monthly renewal has.
+        let is_orphan = event.metadata().causation_id.is_some() && flow.cause_of(event).is_none();
+        return Some(if is_orphan { Action::Inject } else { Action::Redo });
     }
     let name = event.emitter();
     let is_timer = description.iter().flat_map(|it| &it.timers).any(|timer| timer == name);

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use control::dead::{self, Details, LIMIT_MAX, ListRequest, Page, Preview, PreviewRequest};
 use control::explain::{ASKED_MAX, ExplainRequest, Explained};
 use control::operation::{self, Action, Operations, StopRequest};
+use control::saga::SagasRequest;
 use control::status::{CheckReport, Status};
 use control::{Endpoint, Reply};
 use replay::protocol::{CaptureRequest, FLOWS_MAX};
 use serde::Serialize;
 
-use super::outbox;
 use super::request::{Refused, read};
+use super::{outbox, sagas};
 use crate::admin::replay::Replayer;
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
@@ -38,7 +39,12 @@ impl<S: DeadLetterStore> Control<S> {
         let mesh = || self.mesh.as_ref().ok_or_else(|| Refused::NotFound("this service has no outbox".to_owned()));
         match endpoint {
             Endpoint::Status => self.reply(self.status()),
-            Endpoint::Explain => self.reply(self.explain(read(body)?).await?),
+            Endpoint::Explain => match read(body) {
+                Ok(SagasRequest { sagas_of }) => {
+                    self.reply(sagas::states(mesh()?.pool(), &self.replayer.sagas, sagas_of).await?)
+                }
+                Err(_) => self.reply(self.explain(read(body)?).await?),
+            },
             Endpoint::Outbox => self.reply(report::look(mesh()?.pool()).await?),
             Endpoint::Reconcile => self.reply(outbox::reconcile(mesh()?.pool(), read(body)?).await?),
             Endpoint::RouteProbe => self.reply(outbox::probe(mesh()?).await?),

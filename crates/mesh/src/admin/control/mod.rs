@@ -3,6 +3,7 @@
 mod handler;
 mod outbox;
 mod request;
+mod sagas;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,6 +2,7 @@
 
 mod calls;
 mod records;
+mod sagas;
 pub(crate) mod sandbox;
 
 use std::collections::HashMap;
@@ -19,6 +20,7 @@ use uuid::Uuid;
 use crate::base::context::ServiceContext;
 use crate::delivery::{Delivery, ErasedSubscriber, Held, Incoming, Next, Registry, RetryCause, Verdict};
 use crate::handler::replayable::{ErasedReplay, Redo};
+use crate::handler::saga::outline::SagaOutline;
 use crate::handler::tx::Tx;
 use crate::outbox::schedule::firing;
 use crate::store::Records;
@@ -38,6 +40,7 @@ pub(crate) struct Replayer<I: Records> {
     delivery: Delivery<I>,
     state: Option<Arc<dyn ErasedReplay>>,
     timers: Vec<String>,
+    pub(super) sagas: Vec<SagaOutline>,
     /// Replay steps are accepted only in a sandbox.
     pub(crate) in_sandbox: bool,
 }
@@ -58,12 +61,21 @@ impl<I: Records> Replayer<I> {
         // A sandbox neither waits for a newer build nor parks retries.
         let mut delivery = Delivery::new(inbox, Arc::clone(context), Duration::ZERO);
         delivery.held = Held::unlimited();
-        Self { registry, delivery, state: None, timers: Vec::new(), in_sandbox }
+        Self { registry, delivery, state: None, timers: Vec::new(), sagas: Vec::new(), in_sandbox }
     }
 
     /// Adds the replay state and timers of a service with a database.
     pub(crate) fn with_state(self, state: Option<Arc<dyn ErasedReplay>>, timers: &[&str]) -> Self {
         Self { state, timers: timers.iter().map(|name| (*name).to_owned()).collect(), ..self }
+    }
+
+    pub(crate) fn with_sagas(self, sagas: Vec<SagaOutline>) -> Self {
+        Self { sagas, ..self }
+    }
+
+    /// The database, if the service has sagas.
+    fn saga_pool(&self) -> Option<&PgPool> {
+        self.delivery.inbox.pool().filter(|_| !self.sagas.is_empty())
     }
 
     /// Returns the service's part in each flow. Read-only.
@@ -137,7 +149,10 @@ impl<I: Records> Replayer<I> {
     }
 
     async fn export(&self, flow: &[StoredEvent]) -> anyhow::Result<Option<Value>> {
-        let own = self.export_own(flow).await?;
+        let mut own = self.export_own(flow).await?;
+        if let Some(pool) = self.saga_pool() {
+            own = sagas::export(pool, &self.sagas, flow, own).await?;
+        }
         match self.delivery.inbox.pool().filter(|_| self.registry.makes_calls()) {
             Some(pool) => calls::export(pool, flow, own).await,
             None => Ok(own),
@@ -178,13 +193,14 @@ impl<I: Records> Replayer<I> {
             build: self.delivery.context.build.to_owned(),
             subscribers: self.registry.iter().map(subscriber).collect(),
             timers: self.timers.clone(),
-            has_state: self.state.is_some() || self.registry.makes_calls(),
+            has_state: self.state.is_some() || self.registry.makes_calls() || !self.sagas.is_empty(),
         }
     }
 
     async fn import(&self, exported: Value) -> anyhow::Result<Reply> {
         let pool = self.delivery.inbox.pool().context("the service has no database")?;
         let Some(exported) = calls::import(pool, exported).await? else { return Ok(Reply::Done) };
+        let Some(exported) = sagas::import(pool, &self.sagas, exported).await? else { return Ok(Reply::Done) };
         let (state, pool) = self.state().context("the service does not implement mesh::Replay")?;
         let mut transaction = pool.begin().await?;
         state.import(&mut transaction, exported).await?;
@@ -220,6 +236,9 @@ impl<I: Records> Replayer<I> {
     /// The production path of a delivery, without the pauses between its attempts.
     async fn deliver(&self, event: &StoredEvent, name: &str, again: bool, once: bool) -> anyhow::Result<Reply> {
         let subscriber = self.registry.iter().find(|it| it.name() == name).context("it has no such subscriber")?;
+        if let Some(pool) = self.saga_pool() {
+            sagas::restore(pool, event.occurrence(), name).await?;
+        }
         let incoming = Arc::new(Incoming::new(event.raw().clone(), event.sequence(), event.stored_at(), again));
         let (mut next, mut since) = (Next::on_arrival(&incoming), Instant::now());
         while let Verdict::Retry(retry) = self.delivery.deliver(subscriber, &incoming, &mut next).await.verdict {

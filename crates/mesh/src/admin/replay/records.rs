@@ -66,7 +66,8 @@ async fn settled_at(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<HashMap<(Uui
     )
     .fetch_all(pool)
     .await?;
-    Ok(rows.into_iter().map(|row| ((row.event_id, row.subscriber), row.at)).collect())
+    let claimed_at = rows.into_iter().map(|row| ((row.event_id, row.subscriber), row.at));
+    Ok(claimed_at.chain(super::sagas::handled_at(pool, events).await?).collect())
 }
 
 /// Returns the events that the service published in each flow, by flow index. Derived ids begin with the millisecond of their

@@ -38,6 +38,12 @@ impl Tx {
         Ok(())
     }
 
+    /// Makes one event of a batch the cause of what its handler publishes, schedules and derives from now on.
+    pub(crate) fn react_to(&mut self, cause: &envelope::Metadata) {
+        self.origin = Origin::from(cause);
+        self.trace = cause.trace.clone().or_else(crate::base::telemetry::trace::current_context);
+    }
+
     /// Ends the open part, keeps its work and sets the next savepoint.
     ///
     /// # Errors

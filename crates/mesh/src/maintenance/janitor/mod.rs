@@ -1,4 +1,4 @@
-//! Removes expired data: published events, settled deliveries, stored replies and attempts.
+//! Removes expired data: published events, settled deliveries, stored replies, attempts and ended sagas.
 //!
 //! The janitor drops whole partitions where it can, and otherwise deletes rows in bounded batches. It never removes anything
 //! that waits for an operator. It blocks others for at most its short lock timeout, and leaves locked data for the next round.
@@ -120,6 +120,8 @@ impl Janitor {
             (Kept::Inbox, inbox),
             (Kept::Attempts, inbox),
             (Kept::Calls, inbox),
+            (Kept::SagaSteps, inbox),
+            (Kept::EndedSagas, inbox),
         ];
         let (mut removed, mut refused) = (Removed::All, None);
         for (kept, retention) in tables {

@@ -13,6 +13,8 @@ pub(super) enum Kept {
     Idempotency,
     Attempts,
     Calls,
+    SagaSteps,
+    EndedSagas,
     Discarded,
     Operations,
 }
@@ -26,6 +28,8 @@ impl Kept {
             Self::Idempotency => "idempotency",
             Self::Attempts => "delivery_attempt",
             Self::Calls => "call",
+            Self::SagaSteps => "saga_step",
+            Self::EndedSagas => "saga_state",
             Self::Discarded => "dead_letter",
             Self::Operations => "operation",
         }
@@ -66,6 +70,8 @@ pub(super) async fn delete(pool: &PgPool, kept: Kept, retention: Duration, most:
         Kept::Idempotency => idempotency(pool, seconds, most).await,
         Kept::Attempts => attempts(pool, seconds, most).await,
         Kept::Calls => calls(pool, seconds, most).await,
+        Kept::SagaSteps => saga_steps(pool, seconds, most).await,
+        Kept::EndedSagas => ended_sagas(pool, seconds, most).await,
         Kept::Discarded => discarded(pool, seconds, most).await,
         Kept::Operations => operations(pool, seconds, most).await,
     }
@@ -101,6 +107,30 @@ async fn calls(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
     .execute(pool)
     .await?;
     Ok(deleted.rows_affected())
+}
+
+async fn saga_steps(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
+    let delete = "
+        delete from mesh.saga_step where ctid = any (array(
+            select ctid from mesh.saga_step where handled_at < now() - make_interval(secs => $1) limit $2 for update skip locked
+        ))";
+    Ok(sqlx::query(delete).bind(seconds).bind(most).execute(pool).await?.rows_affected())
+}
+
+/// Deletes the states of ended sagas, except those that a dead letter or an unpublished event may still lead to.
+async fn ended_sagas(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
+    let delete = "
+        delete from mesh.saga_state where ctid = any (array(
+            select ctid from mesh.saga_state s
+            where quiet_from < now() - make_interval(secs => $1)
+              and not exists (select from mesh.dead_letter d where d.partition_key = s.key and d.state <> 'discarded')
+              and not exists (select from mesh.dead_letter d where d.subscriber = any (s.keyed_by_field) and d.state <> 'discarded')
+              and not exists (select from mesh.outbox_dead where partition_key = s.key)
+              and not exists (select from mesh.scheduled where partition_key = s.key)
+            limit $2
+            for update skip locked
+        ))";
+    Ok(sqlx::query(delete).bind(seconds).bind(most).execute(pool).await?.rows_affected())
 }
 
 async fn idempotency(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {

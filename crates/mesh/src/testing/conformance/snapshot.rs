@@ -24,6 +24,7 @@ impl Snapshot {
     pub(super) async fn take(pool: &PgPool) -> sqlx::Result<Self> {
         let mut snapshot = Self { exact: Vec::new(), stable: Vec::new(), published: Vec::new() };
         snapshot.take_tables(pool).await?;
+        snapshot.take_sagas(pool).await?;
         snapshot.take_outbox(pool).await?;
         snapshot.exact.sort_unstable();
         snapshot.stable.sort_unstable();
@@ -59,6 +60,14 @@ impl Snapshot {
                 self.stable.push(format!("{} {stable}", table.name));
             }
         }
+        Ok(())
+    }
+
+    async fn take_sagas(&mut self, pool: &PgPool) -> sqlx::Result<()> {
+        let select = "select concat_ws(' ', 'saga', saga, key, state::jsonb) from mesh.saga_state";
+        let states: Vec<String> = sqlx::query_scalar(select).fetch_all(pool).await?;
+        self.exact.extend_from_slice(&states);
+        self.stable.extend(states);
         Ok(())
     }
 

@@ -24,7 +24,7 @@ pub(super) fn body(message: &Message) -> Json {
 #[derive(Debug)]
 pub(crate) struct ExactTimeline {
     pub(super) timeline: Timeline,
-    bodies: Bodies,
+    pub(super) bodies: Bodies,
 }
 
 impl ExactTimeline {

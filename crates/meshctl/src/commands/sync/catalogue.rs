@@ -182,6 +182,7 @@ fn personal(plan: &mut Plan, project: &Project, services: &[ServiceDescription])
     let listed = listed.unwrap_or_default();
     let mut fields = listed.clone();
     fields.extend(services.iter().flat_map(|service| &service.events).flat_map(|event| event.personal.clone()));
+    fields.extend(services.iter().flat_map(|service| service.personal.clone()));
     if fields == listed {
         return Ok(());
     }

@@ -1,0 +1,39 @@
+//! Reports the saga states that a flow has touched.
+
+use control::explain::{ASKED_MAX, ExplainRequest};
+use control::saga::{STATES_MAX, SagaState, SagaStates};
+use sqlx::PgPool;
+
+use super::request::Refused;
+use crate::handler::saga::outline::SagaOutline;
+
+/// Keys find the state of a step that has not committed, such as one that cannot read it.
+const TOUCHED: &str = "
+    select saga, key, s.state::text, s.version, s.quiet_from is not null
+    from (select saga, key from mesh.saga_step where event_id = any ($1)
+          union
+          select saga, key from unnest($2::text[]) as saga, unnest($3::text[]) as key) touched
+    join mesh.saga_state s using (saga, key)
+    where s.state is not null
+    order by s.quiet_from desc nulls first, saga, key
+    limit $4";
+
+/// The states in one reply take at most this much. Escaped, that still fits into NATS's default `max_payload`.
+const REPLY_BYTES_MAX: usize = 384 * 1024;
+
+pub(super) async fn states(pool: &PgPool, sagas: &[SagaOutline], of: ExplainRequest) -> Result<SagaStates, Refused> {
+    if of.events.len() + of.keys.len() > ASKED_MAX {
+        return Err(Refused::Bad(format!("at most {ASKED_MAX} events and keys in one request")));
+    }
+    let names: Vec<&str> = sagas.iter().map(|saga| saga.name).collect();
+    let select = sqlx::query_as(TOUCHED).bind(of.events).bind(names).bind(of.keys).bind(i32::from(STATES_MAX));
+    let rows: Vec<(String, String, String, i32, bool)> = select.fetch_all(pool).await?;
+    let states =
+        rows.into_iter().map(|(saga, key, state, version, ended)| SagaState { saga, key, version, ended, state });
+    let mut bytes = 0;
+    let fits = |it: &SagaState| {
+        bytes += it.state.len();
+        bytes <= REPLY_BYTES_MAX
+    };
+    Ok(SagaStates { sagas: states.take_while(fits).collect() })
+}

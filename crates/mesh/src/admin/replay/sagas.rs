@@ -1,0 +1,142 @@
+//! Saga state in a capture. It travels inside the service's state, so it gets the same pseudonyms.
+//!
+//! A capture holds each state as the flow first found it, and again wherever another flow changed it in between. A replay
+//! computes the rest, so that it tests the steps.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use anyhow::Context;
+use envelope::json::Json;
+use replay::{StoredEvent, state};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sqlx::PgPool;
+use uuid::Uuid;
+
+use crate::handler::saga::outline::SagaOutline;
+use crate::handler::saga::table::{self, Row};
+
+/// The captured state. Field names are prefixed, so that none is mistaken for a personal field of an event.
+#[derive(Serialize, Deserialize)]
+struct State {
+    #[serde(rename = "mesh.sagas")]
+    sagas: Vec<Snapshot>,
+    /// The rest of the service's state.
+    #[serde(rename = "mesh.state", default, skip_serializing_if = "Option::is_none")]
+    rest: Option<Value>,
+}
+
+/// A state as one delivery found it.
+#[derive(Serialize, Deserialize)]
+struct Snapshot {
+    #[serde(rename = "mesh.event")]
+    event_id: Uuid,
+    #[serde(rename = "mesh.subscriber")]
+    subscriber: String,
+    #[serde(rename = "mesh.key")]
+    key: String,
+    #[serde(rename = "mesh.version")]
+    version: i32,
+    #[serde(rename = "mesh.value", default, skip_serializing_if = "Option::is_none")]
+    value: Option<Value>,
+}
+
+#[derive(sqlx::FromRow)]
+struct Found {
+    event_id: Uuid,
+    subscriber: String,
+    saga: String,
+    #[sqlx(flatten)]
+    row: Row,
+}
+
+/// Adds the states that a flow's steps found to the rest of the service's state.
+pub(super) async fn export(
+    pool: &PgPool,
+    sagas: &[SagaOutline],
+    flow: &[StoredEvent],
+    rest: Option<Value>,
+) -> anyhow::Result<Option<Value>> {
+    let (mut snapshots, mut left_at) = (Vec::new(), HashMap::new());
+    for Found { event_id, subscriber, saga, row } in found(pool, sagas, flow).await? {
+        // More steps than the flow's previous one left mean that another flow came between.
+        let left = left_at.insert((saga, row.key.clone()), row.steps + 1);
+        if left.is_none_or(|left| left < row.steps) {
+            let json = row.state.map(|json| Json::parse(json.as_bytes())).transpose()?;
+            let value = json.as_ref().map(state::from_json);
+            snapshots.push(Snapshot { event_id, subscriber, key: row.key, version: row.version, value });
+        }
+    }
+    Ok(if snapshots.is_empty() { rest } else { Some(serde_json::to_value(State { sagas: snapshots, rest })?) })
+}
+
+/// Lists the state that each step of the flow found, in order. A step that has not committed would find the current one.
+async fn found(pool: &PgPool, sagas: &[SagaOutline], flow: &[StoredEvent]) -> sqlx::Result<Vec<Found>> {
+    let events: Vec<Uuid> = flow.iter().map(StoredEvent::occurrence).collect();
+    let select = "select event_id, subscriber, saga, key, state::text, version, steps from mesh.saga_step
+                  where event_id = any ($1) order by handled_at, steps";
+    let mut found: Vec<Found> = sqlx::query_as(select).bind(events).fetch_all(pool).await?;
+    let committed: HashSet<_> = found.iter().map(|it| (it.event_id, it.subscriber.as_str())).collect();
+    let mut open = BTreeMap::new();
+    for event in flow {
+        for (saga, step) in sagas.iter().flat_map(|saga| saga.steps.iter().map(|step| (saga.name, step))) {
+            let delivery = (event.occurrence(), step.subscriber);
+            if !committed.contains(&delivery)
+                && let Some(key) = (step.key)(event.raw())
+            {
+                open.entry((saga, key)).or_insert(delivery);
+            }
+        }
+    }
+    for ((saga, key), (event_id, subscriber)) in open {
+        let row = table::read(pool, saga, &key).await?;
+        found.extend(row.map(|row| Found { event_id, subscriber: subscriber.to_owned(), saga: saga.to_owned(), row }));
+    }
+    Ok(found)
+}
+
+/// Stores the captured states, and returns the rest of the service's state.
+pub(super) async fn import(pool: &PgPool, sagas: &[SagaOutline], exported: Value) -> anyhow::Result<Option<Value>> {
+    if exported.get("mesh.sagas").is_none() {
+        return Ok(Some(exported));
+    }
+    let captured: State = serde_json::from_value(exported).context("the captured saga states cannot be read")?;
+    let mut seen = HashSet::new();
+    for Snapshot { event_id, subscriber, key, version, value } in captured.sagas {
+        // A step that the code has lost shows as a difference of the replay.
+        let has_step = |saga: &&SagaOutline| saga.steps.iter().any(|step| step.subscriber == subscriber);
+        let Some(saga) = sagas.iter().find(has_step) else { continue };
+        let insert = "insert into mesh.saga_step (event_id, subscriber, saga, key, state, version, steps)
+                      values ($1, $2, $3, $4, $5::json, $6, 0) on conflict do nothing";
+        let insert = sqlx::query(insert).bind(event_id).bind(&subscriber).bind(saga.name).bind(&key);
+        insert.bind(value.map(|value| state::to_json(&value).to_string())).bind(version).execute(pool).await?;
+        // The first snapshot applies now, because a mutated replay may begin with another step.
+        if seen.insert((saga.name, key)) {
+            restore(pool, event_id, &subscriber).await?;
+        }
+    }
+    Ok(captured.rest)
+}
+
+/// Applies the snapshot that was imported for a delivery, once. A row of a settled delivery is the step's own record.
+pub(super) async fn restore(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<()> {
+    let apply = "
+        with snapshot as (
+            delete from mesh.saga_step
+            where event_id = $1 and subscriber = $2
+              and not exists (select from mesh.inbox where event_id = $1 and subscriber = $2)
+            returning saga, key, state, version
+        )
+        insert into mesh.saga_state (saga, key, state, version) select saga, key, state, version from snapshot
+        on conflict (saga, key) do update set state = excluded.state, version = excluded.version";
+    sqlx::query(apply).bind(event_id).bind(subscriber).execute(pool).await.map(drop)
+}
+
+/// Returns when each step for these events held its state's lock, in microseconds. Unlike the time of the inbox claim, that shows
+/// which of two replicas won a race.
+pub(super) async fn handled_at(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<Vec<((Uuid, String), i64)>> {
+    let select = "select event_id, subscriber, (extract(epoch from handled_at) * 1e6)::bigint from mesh.saga_step
+                  where event_id = any ($1)";
+    let rows: Vec<(Uuid, String, i64)> = sqlx::query_as(select).bind(events).fetch_all(pool).await?;
+    Ok(rows.into_iter().map(|(event, subscriber, at)| ((event, subscriber), at)).collect())
+}

@@ -1,0 +1,65 @@
+//! Converts a saga's state to and from its stored JSON. No I/O.
+
+use envelope::Lift;
+use envelope::json::Json;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The largest state, as JSON. Every step reads and writes all of it, and tools fetch several in one message.
+const STATE_BYTES_MAX: usize = 64 * 1024;
+
+/// Why a state cannot be read or stored.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StateError {
+    #[error("the state has version {stored}, and this build knows only version {known}")]
+    Newer { stored: i32, known: u16 },
+    #[error("the state has version {0}: add `upcast(from = {0}, with = ...)` to the saga")]
+    NoUpcast(i32),
+    #[error("the upcast from version {0} failed: {1}")]
+    Upcast(i32, String),
+    #[error("the stored state cannot be read: {0}")]
+    Unreadable(String),
+    #[error("the new state cannot be stored as JSON and read back: {0}")]
+    Unwritable(String),
+    #[error("the new state has {0} bytes, and the limit is {STATE_BYTES_MAX}")]
+    TooLarge(usize),
+}
+
+/// Decodes a state of version `stored`, upcasting it one version at a time to `known`.
+pub(crate) fn decode<S: DeserializeOwned>(
+    json: &str,
+    stored: i32,
+    known: u16,
+    upcasts: &[(u16, Lift)],
+) -> Result<S, StateError> {
+    if stored > known.into() {
+        return Err(StateError::Newer { stored, known });
+    }
+    if stored == i32::from(known) {
+        return parse(json).map_err(StateError::Unreadable);
+    }
+    let exact = Json::parse(json.as_bytes()).map_err(|error| StateError::Unreadable(error.to_string()))?;
+    // A plain `Value` would round long numbers, even in fields that the upcast leaves alone.
+    let mut value = replay::state::from_json(&exact);
+    for version in stored..known.into() {
+        let upcast = upcasts.iter().find(|(from, _)| i32::from(*from) == version);
+        let (_, upcast) = upcast.ok_or(StateError::NoUpcast(version))?;
+        value = upcast(value).map_err(|why| StateError::Upcast(version, why))?;
+    }
+    parse(&replay::state::to_json(&value).to_string()).map_err(StateError::Unreadable)
+}
+
+/// Encodes a state, and returns it too as the next step will read it. So a value that JSON cannot hold, such as NaN, fails the
+/// step that made it, and not every later one.
+pub(crate) fn encode<S: Serialize + DeserializeOwned>(state: &S) -> Result<(String, S), StateError> {
+    let json = serde_json::to_string(state).map_err(|error| StateError::Unwritable(error.to_string()))?;
+    if json.len() > STATE_BYTES_MAX {
+        return Err(StateError::TooLarge(json.len()));
+    }
+    let read_back = parse(&json).map_err(StateError::Unwritable)?;
+    Ok((json, read_back))
+}
+
+fn parse<S: DeserializeOwned>(json: &str) -> Result<S, String> {
+    serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_str(json)).map_err(|error| error.to_string())
+}

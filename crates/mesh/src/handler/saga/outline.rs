@@ -1,0 +1,43 @@
+//! A saga without its types, for the parts of the runtime that serve all sagas.
+
+use envelope::RawMessage;
+
+use super::definition::{PureStep, Saga, Step, StepVisitor, TxStep};
+
+#[derive(Debug, Clone)]
+pub(crate) struct SagaOutline {
+    pub(crate) name: &'static str,
+    pub(crate) personal: &'static [&'static str],
+    pub(crate) steps: Vec<StepOutline>,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct StepOutline {
+    pub(crate) subscriber: &'static str,
+    pub(crate) is_keyed_by_field: bool,
+    /// Finds the key of the state that a message concerns; `None` if the step cannot read the message.
+    pub(crate) key: fn(&RawMessage) -> Option<String>,
+}
+
+impl SagaOutline {
+    pub(crate) fn of<S: Saga>() -> Self {
+        let mut outline = Self { name: S::NAME, personal: S::PERSONAL, steps: Vec::new() };
+        S::visit_steps(&mut outline);
+        outline
+    }
+
+    fn add<T: Step>(&mut self) {
+        let key = |raw: &RawMessage| envelope::decode(raw).ok().map(|(_, event)| T::key(&event));
+        self.steps.push(StepOutline { subscriber: T::NAME, is_keyed_by_field: T::IS_KEYED_BY_FIELD, key });
+    }
+}
+
+impl<S> StepVisitor<S> for SagaOutline {
+    fn pure<T: PureStep>(&mut self) {
+        self.add::<T>();
+    }
+
+    fn with_tx<T: TxStep>(&mut self) {
+        self.add::<T>();
+    }
+}

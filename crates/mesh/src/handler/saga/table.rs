@@ -1,0 +1,95 @@
+//! The statements on `mesh.saga_state`. Any number of steps take two: one locks and loads, and one saves.
+
+use sqlx::{PgConnection, PgExecutor};
+use uuid::Uuid;
+
+/// A stored state.
+#[derive(Debug, Clone, sqlx::FromRow)]
+pub(crate) struct Row {
+    pub(crate) key: String,
+    /// JSON; `None` for the default state.
+    pub(crate) state: Option<String>,
+    pub(crate) version: i32,
+    /// How many steps have run on it.
+    pub(crate) steps: i64,
+}
+
+/// The writes of one subscriber's steps.
+pub(super) struct Changes<'a> {
+    pub(super) saga: &'static str,
+    pub(super) subscriber: &'static str,
+    /// The saga's subscribers that find a state by another field than their event's key.
+    pub(super) keyed_by_field: Vec<&'static str>,
+    /// The new rows, and whether each has ended.
+    pub(super) rows: Vec<(&'a Row, bool)>,
+    /// Each event's occurrence id with the row that its step found, in the order of the steps.
+    pub(super) found: &'a [(Uuid, Row)],
+}
+
+pub(crate) async fn read(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx::Result<Option<Row>> {
+    let select = "select key, state::text, version, steps from mesh.saga_state where saga = $1 and key = $2";
+    sqlx::query_as(select).bind(saga).bind(key).fetch_optional(db).await
+}
+
+/// Locks and loads the states of `keys`. A missing row is created, because `for update` would not make two first steps wait for
+/// each other. The fixed order keeps two batches from deadlocking.
+pub(super) async fn lock(db: &mut PgConnection, saga: &str, keys: &[String]) -> sqlx::Result<Vec<Row>> {
+    let upsert = "
+        insert into mesh.saga_state as s (saga, key)
+        select distinct $1, key from unnest($2::text[]) as key order by key
+        on conflict (saga, key) do update set steps = s.steps
+        returning key, state::text, version, steps";
+    sqlx::query_as(upsert).bind(saga).bind(keys).fetch_all(db).await
+}
+
+/// The rows exist. An upsert finds them by index whatever the table's statistics are, which a join does not.
+const SAVE: &str = "
+    with recorded as (
+        insert into mesh.saga_step (saga, subscriber, event_id, key, state, version, steps)
+        select $1, $2, event_id, key, state::json, version, steps
+        from unnest($3::uuid[], $4::text[], $5::text[], $6::int[], $7::bigint[]) as f (event_id, key, state, version, steps)
+        on conflict do nothing
+    )
+    insert into mesh.saga_state (saga, key, state, version, steps, quiet_from, keyed_by_field)
+    select $1, key, state::json, version, steps,
+           case when has_ended then greatest(now(), (
+               select max(due_at) from (select due_at from mesh.scheduled where partition_key = n.key offset 0) s
+           )) end,
+           case when has_ended then $13::text[] end
+    from unnest($8::text[], $9::text[], $10::int[], $11::bigint[], $12::bool[]) as n (key, state, version, steps, has_ended)
+    on conflict (saga, key) do update
+    set state = excluded.state, version = excluded.version, steps = excluded.steps, quiet_from = excluded.quiet_from,
+        keyed_by_field = excluded.keyed_by_field";
+
+pub(super) async fn save(db: &mut PgConnection, changes: &Changes<'_>) -> sqlx::Result<()> {
+    let (events, found): (Vec<Uuid>, Vec<&Row>) = changes.found.iter().map(|(event, row)| (*event, row)).unzip();
+    let (rows, ended): (Vec<&Row>, Vec<bool>) = changes.rows.iter().copied().unzip();
+    let mut save = sqlx::query(SAVE).bind(changes.saga).bind(changes.subscriber).bind(events);
+    for rows in [found, rows] {
+        save = save
+            .bind(Vec::from_iter(rows.iter().map(|row| row.key.as_str())))
+            .bind(Vec::from_iter(rows.iter().map(|row| row.state.as_deref())))
+            .bind(Vec::from_iter(rows.iter().map(|row| row.version)))
+            .bind(Vec::from_iter(rows.iter().map(|row| row.steps)));
+    }
+    save.bind(ended).bind(&changes.keyed_by_field).execute(db).await.map(drop)
+}
+
+/// Removes rows that [`lock`] created and no step filled.
+pub(super) async fn remove(db: &mut PgConnection, saga: &str, keys: &[&str]) -> sqlx::Result<()> {
+    let delete = "delete from mesh.saga_state where saga = $1 and key = any ($2)";
+    sqlx::query(delete).bind(saga).bind(keys).execute(db).await.map(drop)
+}
+
+/// Cancels the events that `subscribers` have scheduled about `keys`, except those that were caused by `spared`.
+pub(super) async fn cancel_scheduled(
+    db: &mut PgConnection,
+    subscribers: &[&str],
+    keys: &[String],
+    spared: &[Uuid],
+) -> sqlx::Result<()> {
+    let delete = "
+        delete from mesh.scheduled
+        where partition_key = any ($2) and split_part(split_part(emitter, '@', 1), '/', 2) = any ($1) and cause_id <> all ($3)";
+    sqlx::query(delete).bind(subscribers).bind(keys).bind(spared).execute(db).await.map(drop)
+}

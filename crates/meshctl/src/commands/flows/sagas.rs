@@ -1,0 +1,53 @@
+//! Asks the services for the saga states that a flow has touched, and masks their personal values.
+
+use std::fmt;
+
+use control::saga::{SagaState, SagaStates};
+use envelope::json::Json;
+use futures_util::future::join_all;
+use replay::personal::{PersonalValues, Scope};
+use serde::Serialize;
+use serde_json::json;
+
+use super::exact::ExactTimeline;
+use crate::client::broker::Broker;
+use crate::client::control::ask_for;
+use crate::declarations::Declarations;
+
+/// The state of one saga, as `flows show` prints it.
+#[derive(Debug, Serialize)]
+pub(super) struct ShownSaga {
+    service: String,
+    saga: String,
+    key: String,
+    version: i32,
+    ended: bool,
+    state: Json,
+}
+
+/// Services that do not answer are skipped.
+pub(super) async fn of(broker: &Broker, timeline: &ExactTimeline, declarations: &Declarations) -> Vec<ShownSaga> {
+    let answers = declarations.catalogue.services.iter().map(|entry| async move {
+        let question = json!(flows::saga_question(&timeline.facts, entry)?);
+        let SagaStates { sagas } = ask_for(broker, &entry.service, "explain", &question).await.ok()?;
+        Some(Vec::from_iter(sagas.into_iter().map(|state| (entry.service.clone(), state))))
+    });
+    let states: Vec<_> = join_all(answers).await.into_iter().flatten().flatten().collect();
+    let (fields, mut values) = (&declarations.personal_fields, PersonalValues::for_masking());
+    for json in timeline.bodies.values().map(Json::to_string).chain(states.iter().map(|(_, it)| it.state.clone())) {
+        values.learn(json.as_bytes(), fields);
+    }
+    let shown = |(service, SagaState { saga, key, version, ended, state })| {
+        let mut state = Json::parse(state.as_bytes()).unwrap_or_default();
+        values.mask_json(&mut state, fields);
+        ShownSaga { service, saga, key: values.mask(&key, Scope::Key), version, ended, state }
+    };
+    states.into_iter().map(shown).collect()
+}
+
+impl fmt::Display for ShownSaga {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { service, saga, key, ended, state, .. } = self;
+        write!(f, "{service}/{saga} {key}, {}: {state}", if *ended { "ended" } else { "running" })
+    }
+}
