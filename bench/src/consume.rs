@@ -31,8 +31,8 @@ const SCHEMA: &str = "
 
 /// The event published for each consumed event.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Noted {
-    id: Uuid,
+pub(crate) struct Noted {
+    pub(crate) id: Uuid,
 }
 
 impl Event for Noted {
@@ -47,7 +47,7 @@ impl Event for Noted {
 }
 
 /// Handles one event at a time.
-struct Note;
+pub(crate) struct Note;
 
 impl Subscriber for Note {
     type Event = Happened;
@@ -139,14 +139,19 @@ pub(crate) async fn batch_rate_anew(rig: &Rig, rows: usize) -> anyhow::Result<f6
     Ok(service_rate(rig, service().subscribe_batch(NoteMany), "note-many", rows, 0).await?.0)
 }
 
-fn service() -> Service {
+pub(crate) fn service() -> Service {
     Service::new("bench", "bench", sqlx::migrate::Migrator::DEFAULT)
 }
 
 /// Publishes `rows` events to the stream, and creates an account for each.
 pub(crate) async fn prepare(rig: &Rig, rows: usize) -> anyhow::Result<()> {
+    prepare_with(rig, rows, Happened::with_unique_key).await
+}
+
+/// Like [`prepare`], with the events that `make` creates.
+pub(crate) async fn prepare_with(rig: &Rig, rows: usize, make: fn(usize) -> Happened) -> anyhow::Result<()> {
     sqlx::raw_sql(SCHEMA).execute(&rig.pool).await?;
-    rig.fill_with(rows, Happened::with_unique_key).await?;
+    rig.fill_with(rows, make).await?;
     sqlx::query("insert into account (id, balance) select partition_key::uuid, 0 from mesh.outbox")
         .execute(&rig.pool)
         .await?;

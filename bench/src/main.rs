@@ -23,6 +23,7 @@ mod raw;
 mod replay;
 mod report;
 mod rig;
+mod saga_state;
 mod sagas;
 mod scheduled;
 mod shop;
@@ -70,7 +71,7 @@ struct Arguments {
 /// The size of the measurement.
 #[derive(Debug, Clone, Copy, Args)]
 struct Size {
-    /// Measured runs of each benchmark, after a warm-up [default: 5; 3 for sagas and overload]
+    /// Measured runs of each benchmark, after a warm-up [default: 5; 3 for sagas, saga-state and overload]
     #[arg(long, global = true)]
     runs: Option<NonZeroUsize>,
     /// Events in the backlog that is drained or consumed
@@ -120,6 +121,8 @@ enum Benchmark {
     Observer(observer::Size),
     /// A million pending scheduled events, goal: everything else keeps 90 % of its speed
     Scheduled(scheduled::Size),
+    /// A saga's step against a subscriber with one statement, goal: 80 % of its speed, also with a million states
+    SagaState(saga_state::Size),
     /// Import the latest results of `pure` into the results file
     Criterion,
     /// Write the tables of docs/performance.md, and docs/performance/details.md with its plots, from docs/performance/results.json
@@ -171,7 +174,8 @@ async fn run() -> anyhow::Result<()> {
 
 impl Benchmark {
     async fn measure(self, report: &mut Report, Size { runs, rows }: Size) -> anyhow::Result<()> {
-        let default = if matches!(self, Self::Sagas(_) | Self::Overload(_)) { sagas::RUNS } else { RUNS };
+        let default =
+            if matches!(self, Self::Sagas(_) | Self::Overload(_) | Self::SagaState(_)) { sagas::RUNS } else { RUNS };
         let runs = runs.map_or(default, NonZeroUsize::get);
         match self {
             Self::Sagas(sagas) => sagas.measure(report, runs).await,
@@ -188,6 +192,7 @@ impl Benchmark {
             Self::Soak(soak) => soak.run(report).await,
             Self::Replay(size) => size.measure(report, runs).await,
             Self::Observer(size) => size.measure(report, runs).await,
+            Self::SagaState(size) => saga_state::measure(report, runs, size).await,
             Self::Scheduled(size) => size.measure(report, runs, rows).await,
             Self::Criterion => pure::measured(report),
             // These are not benchmarks themselves.

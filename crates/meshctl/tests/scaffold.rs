@@ -175,11 +175,11 @@ async fn record(travel: &Project, parent: &Path) {
         let output = Command::new(travel.0.join("target/debug").join(service)).arg("describe").output().unwrap();
         serde_json::from_slice(&output.stdout).unwrap()
     };
-    let described = json!([describe("flights"), describe("trips")]);
+    let described = json!([describe("flights"), describe("hotels"), describe("trips")]);
     fs::write(templates.join("described.json"), format!("{described:#}\n")).unwrap();
 
     let run = Run::start(travel, &parent.join("recorded"));
-    let trip = run.trip("XY200", "trips.trip_cancelled").await;
+    let trip = run.trip("XY200", "hotels.hotel_released").await;
     travel.run(0, &format!("meshctl capture {trip} --output captured.jsonl --state-dir {}", run.state));
     fs::create_dir_all(templates.join("flows")).unwrap();
     fs::write(templates.join("flows/sold_out.jsonl"), travel.read("captured.jsonl")).unwrap();
@@ -190,7 +190,7 @@ fn the_example_works_unchanged(travel: &Project) {
     let states: Vec<&Value> =
         demo["requests"].as_array().unwrap().iter().map(|sent| &sent["timeline"]["state"]).collect();
     assert_eq!(states, ["completed", "cancelled"]);
-    // `init` builds nothing: it uses `templates/travel/described.json`, the recorded `describe` output of both services.
+    // `init` builds nothing: it uses `templates/travel/described.json`, the recorded `describe` output of its services.
     travel.run(0, "meshctl sync --check --no-build");
     travel.run(0, "meshctl contracts check");
 }
@@ -210,12 +210,14 @@ fn upcast(body: serde_json::Value) -> Result<serde_json::Value, String> {
 }
 "#;
 
-/// Adds one of everything that `new` generates, a GET route and an upcast. `confirm-trip` publishes the new event.
+/// Adds one of everything that `new` generates, a GET route and an upcast. `issue-ticket` publishes the new event.
 fn grow(travel: &Project) {
     travel.run(0, "meshctl new service mailer --no-database --no-sync");
     travel.run(0, "meshctl new subscriber send-apology --service mailer --on trips.trip_cancelled --no-sync");
-    travel.run(0, "meshctl new event TripConfirmed --service trips --no-sync");
-    travel.run(0, "meshctl new subscriber confirm-trip --service trips --on FlightBooked --no-sync");
+    travel.run(0, "meshctl new event TicketIssued --service trips --no-sync");
+    travel.run(0, "meshctl new subscriber issue-ticket --service trips --on FlightBooked --no-sync");
+    let events = "--on TripConfirmed --join FlightBooked,HotelBooked --cancel-on TripCancelled";
+    travel.run(0, &format!("meshctl new saga voucher --service hotels {events} --no-sync"));
     travel.run(0, "cargo fmt --check");
 
     fs::write(travel.0.join("events/src/lib.rs"), travel.read("events/src/lib.rs") + UPCAST).unwrap();
@@ -226,22 +228,28 @@ fn grow(travel: &Project) {
     let step = ".or::<FlightRefused>()";
     travel.replace("events/src/lib.rs", step, &format!("{step}.within(Duration::from_secs(10))"));
 
-    let handler = "services/trips/src/confirm_trip.rs";
-    travel.replace(handler, "publishes![]", "publishes![events::TripConfirmed]");
-    let publish = "tx.publish(&events::TripConfirmed { trip_id: received.event.trip_id })?;\nOk(Handled::Effect)";
+    let handler = "services/trips/src/issue_ticket.rs";
+    travel.replace(handler, "publishes![]", "publishes![events::TicketIssued]");
+    let publish = "tx.publish(&events::TicketIssued { trip_id: received.event.trip_id })?;\nOk(Handled::Effect)";
     travel.replace(handler, "Ok(Handled::Effect)", publish);
     assert!(travel.run(1, "meshctl sync --check").contains("differs contracts/catalogue/trips.json"));
     travel.run(0, "meshctl sync --no-build");
     // The check passes although the new event has no subscriber.
     travel.run(0, "meshctl graph --check");
     let tests = travel.run(0, "cargo test");
-    for test in ["confirm_trip::tests::it_conforms", "book_flight_conforms", "the_captured_flow_replays"] {
+    for test in [
+        "issue_ticket::tests::it_conforms",
+        "it_completes_in_every_order",
+        "book_flight_conforms",
+        "the_captured_flow_replays",
+    ] {
         assert!(tests.contains(&format!("{test} ... ok")), "{tests}");
     }
 }
 
 async fn a_new_subscriber_receives_events(run: &Run<'_>) {
-    run.trip("XY100", "trips.trip_confirmed").await;
+    run.trip("XY100", "trips.ticket_issued").await;
+    run.trip("XY100", "hotels.voucher_completed").await;
 }
 
 async fn the_observer_shows_it_in_a_browser(run: &Run<'_>) {

@@ -16,7 +16,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ("crates/replay", &["envelope"]),
     ("crates/control", &["envelope"]),
     ("crates/terminal", &[]),
-    ("crates/flows", &["contracts", "envelope", "terminal"]),
+    ("crates/flows", &["contracts", "control", "envelope", "terminal"]),
     ("crates/observer", &["contracts", "control", "envelope", "flows", "replay"]),
     ("crates/mesh", &["contracts", "contracts-derive", "control", "envelope", "nats-rules", "replay", "testkit"]),
     ("services/orders", &["envelope", "events", "mesh", "testkit"]),

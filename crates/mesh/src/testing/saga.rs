@@ -213,7 +213,7 @@ impl<S: Saga> SagaTest<S> {
                 self.scheduled.insert(position, (due, Encoded::new(&*event)?));
             }
             Effect::Cancel(of, key) => {
-                self.scheduled.retain(|(_, it)| !(it.event_type.same_fact(&of) && it.key == key))
+                self.scheduled.retain(|(_, it)| !(it.event_type.same_fact(&of) && it.key == key));
             }
         }
         Ok(())

@@ -29,6 +29,7 @@ mod relay;
 mod renewals;
 mod repeats;
 mod roles;
+mod sagas;
 mod scheduled;
 mod sql;
 mod stranded;

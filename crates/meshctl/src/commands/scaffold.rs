@@ -1,4 +1,4 @@
-//! `init` and `new`: generate a project, service, event or subscriber as code that compiles, and declare it.
+//! `init` and `new`: generate a project, service, event, subscriber or saga as code that compiles, and declare it.
 //!
 //! Both create files and add lines to existing ones. They never overwrite, and write only after checking every file for
 //! conflicts.
@@ -9,6 +9,7 @@ mod foreign;
 mod init;
 mod manifest;
 mod name;
+mod saga;
 mod service;
 mod source_file;
 mod subscriber;
@@ -43,6 +44,8 @@ enum Part {
     Event(event::NewEvent),
     /// Add a subscriber, with a table and a conformance test
     Subscriber(subscriber::NewSubscriber),
+    /// Add a saga that waits for several events, with a deadline, compensation and a test
+    Saga(saga::NewSaga),
 }
 
 impl New {
@@ -57,6 +60,7 @@ impl New {
             (Part::Service(service), Some(project)) => service.changes(&project)?,
             (Part::Event(event), Some(project)) => event.changes(&project)?,
             (Part::Subscriber(subscriber), Some(project)) => subscriber.changes(&project)?,
+            (Part::Saga(saga), Some(project)) => saga.changes(&project)?,
         };
         let mut report = changes.write()?;
         if !self.no_sync {

@@ -4,6 +4,7 @@ mod external;
 mod in_flight;
 mod inherited;
 mod restore;
+mod sagas;
 
 use std::process::Command;
 

@@ -50,7 +50,7 @@ impl Changes {
         add: impl FnOnce(&str) -> anyhow::Result<String>,
     ) -> anyhow::Result<()> {
         let path = self.root.join(path);
-        let saved = read(&path)?;
+        let saved = self.edited.remove(&path).map_or_else(|| read(&path), Ok)?;
         let before = saved.trim_start_matches('\u{feff}').replace("\r\n", "\n");
         let before = if before.contains('\n') { before } else { before.replace('\r', "\n") };
         let mut after = add(&before).with_context(|| path.display().to_string())?;

@@ -39,19 +39,8 @@ impl NewEvent {
                 "{service} has no database, so it cannot publish: name another service"
             )));
         }
-        let (key, field) = self.key_field(project)?;
-        let (camel, words) = (name.camel(), name.snake().replace('_', " "));
-        let sentence = format!("Published by {service}: {words}");
-        let values = [
-            ("sentence", &*sentence),
-            ("service", service),
-            ("event", name.snake()),
-            ("Event", &camel),
-            ("key", &key),
-            ("field", &field),
-        ];
-        let mut changes = Changes::new(&project.root);
-        let path = add_module(&mut changes, project, name, fill(template!("service/event.rs.in"), &values))?;
+        let (mut changes, camel) = (Changes::new(&project.root), name.camel());
+        let path = add(&mut changes, project, name, service, &self.key_field(project)?)?;
         changes.edit(main, |text| source_file::add_call(text, service, &format!(".event::<events::{camel}>()")))?;
         changes.next = format!(
             "Next: add its fields in {}, list it in the `publishes![]` of what publishes it, and run `meshctl sync`.",
@@ -62,19 +51,58 @@ impl NewEvent {
 
     /// Chooses the key field. The events of a flow share a key, so the default is that of an existing event, preferably of the
     /// same service.
-    fn key_field(&self, project: &Project) -> anyhow::Result<(String, String)> {
+    fn key_field(&self, project: &Project) -> anyhow::Result<Key> {
         let mut events = published(project)?;
         events.sort_by_key(|event| event.event_type.domain != self.service);
         let other: Value = events.first().and_then(|event| schema(project, event).ok()).unwrap_or_default();
-        let key = self.key.as_deref().or(other["x-event"]["key"].as_str()).unwrap_or("id");
-        let shape = &other["properties"][key];
-        if shape["type"] == "string" && shape["format"] != "uuid" {
-            let (ident, field) = name::field(key, "String");
-            let pattern = shape["pattern"].as_str().unwrap_or(r"^\S+$");
-            return Ok((ident, format!("#[schemars(pattern({pattern:?}))]\n    {field}")));
-        }
-        Ok(name::field(key, "uuid::Uuid"))
+        Ok(Key::like(&other, self.key.as_deref()))
     }
+}
+
+/// The key field of a generated event.
+pub(super) struct Key {
+    pub(super) ident: String,
+    pub(super) rust_type: &'static str,
+    declaration: String,
+}
+
+impl Key {
+    /// Copies a field from another event's schema: the one called `name`, or else its key.
+    pub(super) fn like(schema: &Value, name: Option<&str>) -> Self {
+        let key = name.or(schema["x-event"]["key"].as_str()).unwrap_or("id");
+        let shape = &schema["properties"][key];
+        let rust_type = match shape["type"].as_str() {
+            Some("string") if shape["format"] != "uuid" => "String",
+            Some("integer") => "i64",
+            _ => "uuid::Uuid",
+        };
+        let (ident, mut declaration) = name::field(key, rust_type);
+        if rust_type == "String" {
+            let pattern = shape["pattern"].as_str().unwrap_or(r"^\S+$");
+            declaration = format!("#[schemars(pattern({pattern:?}))]\n    {declaration}");
+        }
+        Self { ident, rust_type, declaration }
+    }
+}
+
+/// Adds an event that has only its key. Returns the new file.
+pub(super) fn add(
+    changes: &mut Changes,
+    project: &Project,
+    name: &Name,
+    service: &str,
+    key: &Key,
+) -> anyhow::Result<PathBuf> {
+    let sentence = format!("Published by {service}: {}", name.snake().replace('_', " "));
+    let values = [
+        ("sentence", &*sentence),
+        ("service", service),
+        ("event", name.snake()),
+        ("Event", &name.camel()),
+        ("key", &key.ident),
+        ("field", &key.declaration),
+    ];
+    add_module(changes, project, name, fill(template!("service/event.rs.in"), &values))
 }
 
 /// Adds a module to the `events` crate and re-exports its type. Returns the new file.

@@ -119,16 +119,22 @@ fn example(changes: &mut Changes, project: &str) -> (&'static str, String) {
         "services/flights/migrations/0001_flight.sql",
         "services/flights/src/book_flight.rs",
         "services/flights/src/main.rs",
+        "services/flights/src/release_flight.rs",
         "services/flights/src/tests.rs",
-        "services/trips/migrations/0001_trip.sql",
-        "services/trips/src/cancel_trip.rs",
+        "services/hotels/migrations/0001_stay.sql",
+        "services/hotels/src/book_hotel.rs",
+        "services/hotels/src/main.rs",
+        "services/hotels/src/release_hotel.rs",
+        "services/hotels/src/tests.rs",
         "services/trips/src/main.rs",
         "services/trips/src/request_trip.rs",
         "services/trips/src/tests.rs",
+        "services/trips/src/trip.rs",
     ] {
         changes.create(path, text);
     }
-    for name in ["flights", "trips"] {
+    changes.create("services/trips/migrations/.gitkeep", "");
+    for name in ["flights", "hotels", "trips"] {
         service::package(changes, project, name, true, &[]);
     }
     "Next:\n  meshctl demo\n  cargo test".clone_into(&mut changes.next);

@@ -30,21 +30,29 @@ pub(super) struct NewSubscriber {
     /// The service that runs it
     #[arg(long)]
     service: String,
+    #[command(flatten)]
+    source: Source,
+}
+
+/// Where to find a consumed event.
+#[derive(Debug, Clone, Args)]
+pub(super) struct Source {
     /// The event that it consumes: TripRequested, or trips.trip_requested
     #[arg(long, value_name = "EVENT")]
-    on: String,
+    pub(super) on: String,
     /// For another project's event: that project's folder, or its contracts folder
     #[arg(long, value_name = "DIR")]
-    from: Option<PathBuf>,
+    pub(super) from: Option<PathBuf>,
     /// For another project's event whose contracts are not available: the name of its key field
     #[arg(long, value_name = "FIELD", conflicts_with = "from")]
-    key: Option<String>,
+    pub(super) key: Option<String>,
 }
 
 /// The event that is subscribed to.
-struct Consumed {
+pub(super) struct Consumed {
     /// The name of its type in the `events` crate.
-    camel: String,
+    pub(super) camel: String,
+    pub(super) schema: Value,
     sample: Sample,
 }
 
@@ -69,7 +77,7 @@ impl NewSubscriber {
         let Self { name, service, .. } = self;
         let main = source_file::of_service(project, service)?;
         let mut changes = Changes::new(&project.root);
-        let consumed = self.consumed(&mut changes, project)?;
+        let consumed = self.source.consumed(&mut changes, project)?;
         let (module, camel, kebab) = (name.snake(), name.camel(), name.kebab());
         let entries = project.catalogue()?.services.into_iter().filter(|entry| entry.service == *service);
         if entries.flat_map(|entry| entry.reactions).any(|reaction| reaction.subscriber == kebab) {
@@ -120,8 +128,7 @@ impl NewSubscriber {
         let declared = |folder: PathBuf| from(package, &folder.join(format!("{}.json", self.service)));
         let sample = match sample {
             Sample::File(path) => format!("include_str!({:?})", from(main.parent().unwrap_or(package), path)),
-            Sample::Body(body) if body.to_string().contains("\"#") => format!("{:?}", body.to_string()),
-            Sample::Body(body) => format!("r#\"{body}\"#"),
+            Sample::Body(body) => string_literal(body),
         };
         fill(
             template!("service/subscriber_test.rs.in"),
@@ -132,9 +139,17 @@ impl NewSubscriber {
             ],
         )
     }
+}
 
+/// JSON as a Rust string literal.
+pub(super) fn string_literal(body: &Value) -> String {
+    let json = body.to_string();
+    if json.contains("\"#") { format!("{json:?}") } else { format!("r#\"{json}\"#") }
+}
+
+impl Source {
     /// Finds the event, and adds a type for it when the project has none.
-    fn consumed(&self, changes: &mut Changes, project: &Project) -> anyhow::Result<Consumed> {
+    pub(super) fn consumed(&self, changes: &mut Changes, project: &Project) -> anyhow::Result<Consumed> {
         let own = event::published(project)?;
         let (event_type, schema, file) = if let Some(folder) = &self.from {
             let (event_type, schema) = self.in_folder(folder)?;
@@ -152,7 +167,7 @@ impl NewSubscriber {
             Some(title) => title.to_owned(),
             None => foreign_type(changes, project, &event_type, &schema)?,
         };
-        Ok(Consumed { camel, sample: file.map_or_else(|| Sample::Body(sample::of(&schema)), Sample::File) })
+        Ok(Consumed { camel, sample: file.map_or_else(|| Sample::Body(sample::of(&schema)), Sample::File), schema })
     }
 
     /// Selects the newest major version of the event given by `--on`.

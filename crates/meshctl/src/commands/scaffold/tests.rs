@@ -57,7 +57,7 @@ async fn the_example_is_short_and_named_after_its_folder() {
     let is_code = |path: &Path| path.extension().is_some_and(|end| end == "rs") && !path.ends_with("tests.rs");
     let lines: usize =
         files(&folder).iter().filter(|(path, _)| is_code(path)).map(|(_, text)| text.lines().count()).sum();
-    assert!((100..=200).contains(&lines), "{lines}");
+    assert!((100..=350).contains(&lines), "{lines}");
     assert_eq!(Project::load(&folder).unwrap().name, "my-travel");
 }
 
@@ -89,12 +89,16 @@ async fn new_changes_nothing_when_it_refuses() {
         ("new subscriber ok --service trips --on FlightBooked", "`Ok` is taken"),
         ("new service ../up", "begin with a letter"),
         ("new event trip-requested --service trips", "has a `TripRequested` already"),
-        ("new event Moved --service hotels", "its services are flights, trips"),
-        ("new subscriber cancel-trip --service trips --on FlightBooked", "has a subscriber `cancel-trip` already"),
+        ("new event Moved --service cars", "its services are flights, hotels, trips"),
+        ("new subscriber book-hotel --service hotels --on FlightBooked", "has a subscriber `book-hotel` already"),
         ("new subscriber request-trip --service trips --on FlightBooked", "request_trip.rs"),
         ("new subscriber match --service trips --on FlightBooked", "choose another name"),
         ("new subscriber note --service trips --on FlightBoked", "its events are flights.flight_booked"),
         ("new subscriber note --service trips --on hotels.room_booked", "add --from"),
+        ("new saga trip --service trips --on TripRequested --join FlightBooked", "has a `TripExpired` already"),
+        ("new saga tour --service trips --on TripRequested --join HotelBooked,hotel_booked", "is named twice"),
+        ("new saga tour --service trips --on TripRequested --join CarBooked", "has no event `CarBooked`"),
+        ("new saga effects --service trips --on TripRequested --join HotelBooked", "`Effects` is taken"),
     ] {
         let refused = meshctl(line, &folder).await.unwrap_err().to_string();
         assert!(refused.contains(why), "{line}: {refused}");
@@ -126,10 +130,13 @@ async fn a_service_is_added_to_a_workspace_without_axum_and_to_a_file_in_utf_16(
     fs::write(folder.join("Cargo.toml"), read("Cargo.toml").replace("\naxum = ", "\n# axum = ")).unwrap();
     let saved = format!("\u{feff}{}", read("mesh.toml"));
     fs::write(folder.join("mesh.toml"), saved.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
-    meshctl("new service hotels", &folder).await.unwrap();
-    let manifest = read("services/hotels/Cargo.toml");
+    meshctl("new service cars", &folder).await.unwrap();
+    let manifest = read("services/cars/Cargo.toml");
     assert!(manifest.contains("anyhow") && !manifest.contains("axum"), "{manifest}");
-    assert_eq!(Project::load(&folder).unwrap().service_names().collect::<Vec<_>>(), ["flights", "hotels", "trips"]);
+    assert_eq!(
+        Project::load(&folder).unwrap().service_names().collect::<Vec<_>>(),
+        ["cars", "flights", "hotels", "trips"]
+    );
 }
 
 #[tokio::test]

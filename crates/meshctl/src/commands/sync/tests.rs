@@ -1,4 +1,4 @@
-//! Tests `sync` on the example project's descriptions, edited to simulate changes to its code.
+//! Tests `sync` on the descriptions of two services, edited to simulate changes to their code.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,7 +20,7 @@ struct Travel {
 
 impl Travel {
     fn synced() -> Self {
-        let code = serde_json::from_str(include_str!("../../../templates/travel/described.json")).unwrap();
+        let code = serde_json::from_str(include_str!("two_services.json")).unwrap();
         let travel = Self { folder: tempfile::tempdir().unwrap(), code };
         let services = "[services.flights]\n[services.trips]\n[services.audit]\ncommand = [\"audit\"]\n";
         travel.write("mesh.toml", &format!("[project]\nname = \"travel\"\n{services}"));

@@ -27,7 +27,7 @@ pub struct TripRequested {
 
 /// The seats of a trip are booked.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
-#[event(domain = "flights", key = trip_id, end)]
+#[event(domain = "flights", key = trip_id, effect(undone_by = FlightReleased))]
 pub struct FlightBooked {
     /// The trip.
     pub trip_id: Uuid,
@@ -41,6 +41,38 @@ pub struct FlightRefused {
     pub trip_id: Uuid,
 }
 
+/// The room of a trip is booked.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "hotels", key = trip_id, effect(undone_by = HotelReleased))]
+pub struct HotelBooked {
+    /// The trip.
+    pub trip_id: Uuid,
+}
+
+/// The hotel has no room for the party.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "hotels", key = trip_id, failure)]
+pub struct HotelRefused {
+    /// The trip.
+    pub trip_id: Uuid,
+}
+
+/// The trip has its flight and its hotel.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "trips", key = trip_id, end)]
+pub struct TripConfirmed {
+    /// The trip.
+    pub trip_id: Uuid,
+}
+
+/// The time for booking the trip is over.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "trips", key = trip_id)]
+pub struct TripExpired {
+    /// The trip.
+    pub trip_id: Uuid,
+}
+
 /// The trip will not take place.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
 #[event(domain = "trips", key = trip_id, undo, end)]
@@ -49,11 +81,50 @@ pub struct TripCancelled {
     pub trip_id: Uuid,
 }
 
+/// A cancelled trip holds seats.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "trips", key = trip_id)]
+pub struct FlightUnneeded {
+    /// The trip.
+    pub trip_id: Uuid,
+}
+
+/// A cancelled trip holds a room.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "trips", key = trip_id)]
+pub struct HotelUnneeded {
+    /// The trip.
+    pub trip_id: Uuid,
+}
+
+/// The seats are free again.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "flights", key = trip_id, undo)]
+pub struct FlightReleased {
+    /// The trip.
+    pub trip_id: Uuid,
+}
+
+/// The room is free again.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "hotels", key = trip_id, undo)]
+pub struct HotelReleased {
+    /// The trip.
+    pub trip_id: Uuid,
+}
+
 /// The expected order of a trip's events. No service acts on it: `meshctl flows stuck` uses it to find the late step.
 pub fn trip() -> Flow {
     Flow::new::<TripRequested>("trip")
         .step(Step::after::<TripRequested>().expect::<FlightBooked>().or::<FlightRefused>())
+        .step(Step::after::<TripRequested>().expect::<HotelBooked>().or::<HotelRefused>())
+        .step(Step::after::<FlightBooked>().given::<HotelBooked>().expect::<TripConfirmed>().or::<TripCancelled>())
         .step(Step::after::<FlightRefused>().expect::<TripCancelled>().within(Duration::from_secs(10)))
-        .ends_with::<FlightBooked>()
+        .step(Step::after::<HotelRefused>().expect::<TripCancelled>().within(Duration::from_secs(10)))
+        .step(Step::after::<FlightBooked>().given::<TripCancelled>().expect::<FlightUnneeded>())
+        .step(Step::after::<HotelBooked>().given::<TripCancelled>().expect::<HotelUnneeded>())
+        .step(Step::after::<FlightUnneeded>().expect::<FlightReleased>())
+        .step(Step::after::<HotelUnneeded>().expect::<HotelReleased>())
+        .ends_with::<TripConfirmed>()
         .ends_with::<TripCancelled>()
 }

@@ -1,11 +1,14 @@
 //! Books the seats that trips ask for.
 
 mod book_flight;
+mod release_flight;
 
 use mesh::Service;
 
 fn service() -> Service {
-    Service::new("flights", env!("CARGO_PKG_VERSION"), sqlx::migrate!()).subscribe(book_flight::BookFlight)
+    Service::new("flights", env!("CARGO_PKG_VERSION"), sqlx::migrate!())
+        .subscribe(book_flight::BookFlight)
+        .subscribe(release_flight::ReleaseFlight)
 }
 
 #[tokio::main]

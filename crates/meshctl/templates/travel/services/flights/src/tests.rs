@@ -1,4 +1,4 @@
-use events::{FlightBooked, FlightRefused, TripRequested};
+use events::{FlightBooked, FlightRefused, FlightUnneeded, TripRequested};
 use mesh::testing::{Declared, TestBed, conformance};
 use testkit::TestDatabase;
 use uuid::Uuid;
@@ -29,6 +29,15 @@ async fn a_flight_of_180_seats_is_not_overbooked() {
     let refused = bed.published::<FlightRefused>().await.unwrap();
     assert_eq!(booked.iter().map(|(_, event)| event.trip_id.as_u128()).collect::<Vec<_>>(), [1, 3]);
     assert_eq!(refused.iter().map(|(_, event)| event.trip_id.as_u128()).collect::<Vec<_>>(), [2]);
+}
+
+#[tokio::test]
+async fn released_seats_can_be_booked_again() {
+    let (_database, bed) = bed().await;
+    bed.deliver(&trip(1, 180)).await.unwrap();
+    bed.deliver(&FlightUnneeded { trip_id: Uuid::from_u128(1) }).await.unwrap();
+    bed.deliver(&trip(2, 180)).await.unwrap();
+    assert_eq!(bed.published::<FlightBooked>().await.unwrap().len(), 2);
 }
 
 /// Delivers the events twice, fails each statement in turn, and checks that each effect happens exactly once.

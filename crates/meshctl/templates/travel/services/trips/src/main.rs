@@ -1,13 +1,13 @@
-//! Takes requests for trips, and cancels those that get no flight.
+//! Takes requests for trips, and confirms or cancels each.
 
-mod cancel_trip;
 mod request_trip;
+mod trip;
 
 use mesh::Service;
 
 fn service() -> Service {
     Service::new("trips", env!("CARGO_PKG_VERSION"), sqlx::migrate!())
-        .subscribe(cancel_trip::CancelTrip)
+        .saga::<trip::Trip>()
         .post("/trips", request_trip::RequestTrip)
         .flow(events::trip())
 }

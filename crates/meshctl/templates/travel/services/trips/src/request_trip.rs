@@ -16,6 +16,8 @@ pub struct NewTrip {
 impl Operation for RequestTrip {
     const NAME: &'static str = "request-trip";
     const PUBLISHES: Publishes = publishes![TripRequested];
+    // Remove this if you add SQL to `execute`: recovery after a failover relies on it.
+    const ONLY_PUBLISHES: bool = true;
     type Path = ();
     type Body = NewTrip;
 
@@ -25,12 +27,6 @@ impl Operation for RequestTrip {
             return Err(Problem::bad_request("a trip needs a traveller and a flight"));
         }
         let trip = TripRequested { trip_id: tx.derive_id("trip"), traveller, flight, seats };
-        // The row and the event are committed together, or not at all.
-        sqlx::query("insert into trip (trip_id, traveller) values ($1, $2)")
-            .bind(trip.trip_id)
-            .bind(&trip.traveller)
-            .execute(&mut **tx)
-            .await?;
         tx.publish(&trip)?;
         Ok(Reply::accepted(&trip))
     }

@@ -1,38 +1,43 @@
-use events::{FlightRefused, TripCancelled};
-use mesh::testing::{Declared, TestBed, conformance};
+use std::time::Duration;
+
+use events::*;
+use mesh::testing::{SagaTest, TestBed};
 use testkit::TestDatabase;
 use uuid::Uuid;
 
 use crate::service;
-
-const DECLARED: Declared =
-    Declared { catalogue: "../../contracts/catalogue/trips.json", durable: "../../nats/consumers/trips.json" };
-const TRIP: Uuid = Uuid::from_u128(1);
+use crate::trip::Trip;
 
 /// The service on a database of its own, without a broker.
 pub async fn bed() -> (TestDatabase, TestBed) {
     TestBed::start(service()).await.unwrap()
 }
 
-async fn bed_with_a_trip() -> (TestDatabase, TestBed) {
-    let (database, bed) = bed().await;
-    let insert = sqlx::query("insert into trip (trip_id, traveller) values ($1, 'Ada')").bind(TRIP);
-    insert.execute(bed.pool()).await.unwrap();
-    (database, bed)
+fn request(trip_id: Uuid) -> TripRequested {
+    TripRequested { trip_id, traveller: "Ada".into(), flight: "XY100".into(), seats: 2.try_into().unwrap() }
 }
 
-#[tokio::test]
-async fn a_trip_without_a_flight_is_cancelled() {
-    let (_database, bed) = bed_with_a_trip().await;
-    bed.deliver(&FlightRefused { trip_id: TRIP }).await.unwrap();
-
-    let cancelled: bool = sqlx::query_scalar("select cancelled from trip").fetch_one(bed.pool()).await.unwrap();
-    assert!(cancelled);
-    assert_eq!(bed.published::<TripCancelled>().await.unwrap()[0].1, TripCancelled { trip_id: TRIP });
+#[test]
+fn a_refused_flight_undoes_the_hotel_in_every_order() -> anyhow::Result<()> {
+    let trip_id = Uuid::from_u128(1);
+    SagaTest::<Trip>::every_order(&[&request(trip_id), &FlightRefused { trip_id }, &HotelBooked { trip_id }], |trip| {
+        assert_eq!(trip.published_names(), ["trip_cancelled", "hotel_unneeded"]);
+    })
 }
 
-/// Delivers the event twice, fails each statement in turn, and checks that the effect happens exactly once.
+#[test]
+fn a_flight_that_is_booked_after_the_deadline_is_undone() -> anyhow::Result<()> {
+    let (mut trip, trip_id) = (SagaTest::<Trip>::new(), Uuid::from_u128(1));
+    trip.deliver(&request(trip_id))?;
+    trip.advance(Duration::from_mins(15))?;
+    trip.deliver(&FlightBooked { trip_id })?;
+    assert_eq!(trip.published_names(), ["trip_expired", "trip_cancelled", "flight_unneeded"]);
+    Ok(())
+}
+
+/// A flow that `meshctl capture` took from a running mesh. The saga has to decide today as it did then.
 #[tokio::test]
-async fn cancel_trip_conforms() {
-    conformance("cancel-trip", &DECLARED, bed_with_a_trip, &[FlightRefused { trip_id: TRIP }]).await.unwrap();
+async fn the_captured_flow_replays() {
+    let (_database, bed) = bed().await;
+    bed.replay("../../flows/sold_out.jsonl").await.unwrap();
 }

@@ -1,0 +1,120 @@
+//! The life of a stored state: upgrades, limits and removal.
+
+use mesh::prelude::*;
+use mesh::testing::{Running, SagaTest, TestBed};
+use mesh::{DeadReason, Verdict};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::events::*;
+use super::trip::Trip;
+use super::{Tally, added};
+use crate::probe::service;
+use crate::world::{World, count, database, durable, execute, stream};
+
+/// A later build's [`Tally`].
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Lines {
+    lines: Vec<String>,
+}
+
+fn to_lines(mut old: Value) -> Result<Value, String> {
+    Ok(json!({ "lines": [old["text"].take()] }))
+}
+
+#[saga("tally", version = 3, upcast(from = 2, with = Ok), upcast(from = 1, with = to_lines))]
+impl Lines {
+    #[step(key = account, name = "add-line")]
+    async fn add(&mut self, tx: &mut Tx, received: &Received<Added>) -> Result<Handled, Failure> {
+        self.lines.push(received.event.text.clone());
+        let insert = sqlx::query("insert into effect (event_id, key, n) values ($1, $1, 1 / length($2))");
+        insert.bind(received.metadata.id).bind(&received.event.text).execute(&mut **tx).await?;
+        Ok(Handled::Effect)
+    }
+
+    #[step]
+    fn undeclared(&mut self, effects: &mut Effects, event: &HotelBooked) {
+        effects.publish(TripConfirmed { trip_id: event.trip_id });
+    }
+}
+
+async fn verdict(bed: &TestBed, event: Added) -> Verdict {
+    bed.deliver(&event).await.unwrap().remove(0).1
+}
+
+async fn rejection(bed: &TestBed, event: Added) -> String {
+    assert_eq!(verdict(bed, event).await, Verdict::Dead(DeadReason::Rejected));
+    sqlx::query_scalar("select detail from mesh.dead_letter order by id desc").fetch_one(bed.pool()).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_new_build_upcasts_the_state_and_the_old_one_leaves_it_alone() {
+    let (database, old) = TestBed::start(service().saga::<Tally>()).await.unwrap();
+    let new = TestBed::new(service().saga::<Lines>(), database.pool().clone());
+    assert_eq!(verdict(&old, added(1, "a", "one")).await, Verdict::Handled);
+    assert_eq!(new.deliver(&added(2, "a", "two")).await.unwrap(), [("add-line", Verdict::Handled)]);
+    assert!(matches!(verdict(&old, added(3, "a", "three")).await, Verdict::Retry(_)));
+    assert!(matches!(verdict(&new, added(4, "a", "")).await, Verdict::Retry(_)), "its statement fails");
+    assert_eq!(Lines::load(database.pool(), "a").await.unwrap().unwrap().lines, ["one", "two"]);
+    assert_eq!(count(database.pool(), "select count(*) from effect").await, 1);
+}
+
+#[tokio::test]
+async fn a_state_that_is_unreadable_or_too_large_is_a_dead_letter_with_the_cause() {
+    let database = database().await;
+    let bed = TestBed::new(service().saga::<Tally>(), database.pool().clone());
+    let broken = r#"insert into mesh.saga_state values ('tally', 'a', '{"text": 7}', 1), ('tally', 'b', '{}', 0)"#;
+    execute(bed.pool(), broken).await;
+    let cause = rejection(&bed, added(1, "a", "x")).await;
+    assert!(cause.starts_with("saga tally, key a: the stored state cannot be read: text: invalid type"), "{cause}");
+    assert!(rejection(&bed, added(2, "b", "x")).await.contains("add `upcast(from = 0"));
+    assert!(rejection(&bed, added(3, &"k".repeat(129), "x")).await.ends_with("a key has 1 to 128 bytes"));
+
+    // `{"text":""}` has 11 bytes.
+    for bytes in [32_768, 32_768 - 11] {
+        assert_eq!(verdict(&bed, added(4, "c", &"x".repeat(bytes))).await, Verdict::Handled);
+    }
+    assert!(rejection(&bed, added(4, "c", "x")).await.ends_with("has 65537 bytes, and the limit is 65536"));
+    assert_eq!(bed.published::<Summed>().await.unwrap().len(), 2);
+
+    assert_eq!(verdict(&bed, added(5, "ignored", "")).await, Verdict::NoEffect("state_unchanged"));
+    assert_eq!(count(bed.pool(), "select count(*) from mesh.saga_state").await, 3);
+}
+
+#[test]
+fn a_test_without_a_database_names_what_it_cannot_run() {
+    let (mut test, trip_id) = (SagaTest::<Lines>::new(), Uuid::max());
+    let mut error = |event: &dyn mesh::AnyEvent| test.deliver(event).unwrap_err().to_string();
+    assert!(error(&added(1, "a", "x")).contains("takes a `Tx`"));
+    assert!(error(&HotelBooked { trip_id }).contains("published probe.trip_confirmed: add it"));
+    assert!(error(&FlightBooked { trip_id }).contains("has no step for"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_ended_state_is_removed_only_when_no_event_can_reach_it() {
+    let mut expiring = stream();
+    expiring["max_age"] = json!(86_400_000_000_000_u64);
+    let world = World::declared(&expiring, &durable()).await;
+    let bed = TestBed::new(service().saga::<Trip>().saga::<Tally>(), world.pool().clone());
+    let [old, running, dead_lettered, scheduled, recent] = [1, 2, 3, 4, 5].map(Uuid::from_u128);
+    for trip_id in [old, dead_lettered, scheduled, recent] {
+        bed.deliver(&FlightRefused { trip_id }).await.unwrap();
+    }
+    bed.deliver(&FlightBooked { trip_id: running }).await.unwrap();
+    bed.deliver(&TripRequested { trip_id: scheduled }).await.unwrap();
+    bed.deliver(&added(9, "account", "done.")).await.unwrap();
+    rejection(&bed, added(dead_lettered.as_u128(), "account", "!!")).await;
+    execute(world.pool(), "update mesh.saga_state set quiet_from = quiet_from - interval '1 year'").await;
+    execute(world.pool(), "update mesh.saga_step set handled_at = handled_at - interval '1 year'").await;
+    bed.deliver(&HotelRefused { trip_id: recent }).await.unwrap();
+    execute(world.pool(), "update mesh.saga_state set quiet_from = quiet_from - interval '47 hours'").await;
+
+    let janitor = world.run(service()).await;
+    world.until_count("select count(*) from mesh.saga_state", 5).await;
+    assert!(Trip::load(world.pool(), &old.to_string()).await.unwrap().is_none());
+    assert_eq!(world.count("select count(*) from mesh.saga_step").await, 1);
+    janitor.stop().await.unwrap();
+
+    let refused = Running::start(service().saga::<Tally>().saga::<Lines>(), world.config()).await.unwrap_err();
+    assert_eq!(refused.to_string(), "two sagas are named tally: rename one");
+}

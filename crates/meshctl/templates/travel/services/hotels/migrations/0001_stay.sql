@@ -1,0 +1,3 @@
+create table stay (
+    trip_id uuid primary key
+);

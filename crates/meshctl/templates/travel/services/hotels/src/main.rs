@@ -1,0 +1,20 @@
+//! Books the rooms that trips ask for.
+
+mod book_hotel;
+mod release_hotel;
+
+use mesh::Service;
+
+fn service() -> Service {
+    Service::new("hotels", env!("CARGO_PKG_VERSION"), sqlx::migrate!())
+        .subscribe(book_hotel::BookHotel)
+        .subscribe(release_hotel::ReleaseHotel)
+}
+
+#[tokio::main]
+async fn main() -> std::process::ExitCode {
+    service().main().await
+}
+
+#[cfg(test)]
+mod tests;
