@@ -20,7 +20,7 @@ async function openDeadLetter(page, flow) {
   await page.goto(`/flows/${flow}`);
   await expect(page.locator("#why")).toContainText(`Dead letter: ${project.reader} has to act`);
   await expect(page.locator("#timeline")).toContainText("dead letter");
-  await page.getByRole("link", { name: "Open the dead letter" }).click();
+  await page.locator(`#why a[href*="service=${project.reader}"]`, { hasText: "Open the dead letter" }).click();
   await page.getByRole("link", { name: `${project.reader}/` }).click();
 }
 
@@ -42,8 +42,11 @@ test("a pasted id leads to the flow's timeline, and an event's id to that event"
   await expect(page.locator("#state")).toHaveText("Completed");
   await expect(page.locator("#events summary strong")).toContainText(project.events);
   await expect(page.locator("#timeline .names text")).toContainText(project.lanes);
-  const events = await page.locator("#events details").count();
-  await expect(page.locator("#timeline .head"), "an arrow to each event but the first").toHaveCount(events - 1);
+  await expect(page.locator("#sagas h3")).toHaveText(project.sagas);
+  await expect(async () => {
+    const events = await page.locator("#events details").count();
+    expect(await page.locator("#timeline .head").count(), "an arrow to each event but the first").toBe(events - 1);
+  }).toPass();
 
   const anchor = String(await page.locator("#events details").nth(1).getAttribute("id"));
   await search(page, anchor.replace("event-", ""));

@@ -12,6 +12,7 @@ const { promisify } = require("node:util");
  * @property {string} worker A service without which it does not finish.
  * @property {string} reader The service that has the seeded dead letters.
  * @property {string} answer What that service publishes when the repaired one is redriven.
+ * @property {string[]} sagas The headings of the saga states in a completed flow.
  */
 
 /** @param {string} name */
@@ -44,6 +45,7 @@ const projects = {
     worker: "inventory",
     reader: "payments",
     answer: "PaymentDeclined",
+    sagas: [],
   },
   travel: {
     start: async () => {
@@ -56,6 +58,7 @@ const projects = {
     worker: "flights",
     reader: "flights",
     answer: "FlightBooked",
+    sagas: ["hotels/voucher ended", "trips/trip ended"],
   },
 };
 

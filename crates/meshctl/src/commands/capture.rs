@@ -2,6 +2,7 @@
 
 pub(crate) mod output;
 mod parts;
+mod segments;
 mod select;
 pub(crate) mod spool;
 

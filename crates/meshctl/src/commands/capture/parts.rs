@@ -7,9 +7,13 @@ use futures_util::future::join_all;
 use replay::protocol::{CAPTURE, CaptureReply, CaptureRequest, Part};
 use replay::{Ending, Flow, GapCause, StoredEvent};
 
+use super::segments;
 use super::spool::{Found, Searched, event_at};
 use crate::client::broker::{Broker, RequestError};
 use crate::client::{control, services};
+
+/// Marks a request that was not sent, because the server would refuse its size.
+const TOO_LARGE: u64 = 413;
 
 /// The services of the mesh.
 #[derive(Debug)]
@@ -108,6 +112,12 @@ async fn ask_each(broker: &Broker, service: &str, flows: &[Vec<StoredEvent>]) ->
             [Box::pin(ask_each(broker, service, first)).await, Box::pin(ask_each(broker, service, second)).await]
                 .concat()
         }
+        Err(RequestError::Api { code: TOO_LARGE, .. }) if flows[0].len() > 1 => {
+            let (first, second) = flows[0].split_at(flows[0].len() / 2);
+            let first = Box::pin(ask_each(broker, service, &[first.to_vec()])).await.remove(0);
+            let second = Box::pin(ask_each(broker, service, &[second.to_vec()])).await.remove(0);
+            vec![first.and_then(|first| Ok(segments::join(first, second?)))]
+        }
         Err(error) => vec![Err(error.to_string()); flows.len()],
     }
 }
@@ -117,6 +127,10 @@ async fn ask(broker: &Broker, service: &str, flows: &[Vec<StoredEvent>]) -> Resu
     let unreadable =
         |error: serde_json::Error| RequestError::Unreadable { subject: subject.clone(), why: error.to_string() };
     let request = serde_json::to_vec(&CaptureRequest { flows: flows.to_vec() }).map_err(unreadable)?;
+    if request.len() > broker.client.server_info().max_payload {
+        let description = "the request is larger than the server's max_payload".to_owned();
+        return Err(RequestError::Api { code: TOO_LARGE, description });
+    }
     serde_json::from_slice(&broker.request(&subject, request).await?).map_err(unreadable)
 }
 

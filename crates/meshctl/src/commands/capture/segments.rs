@@ -1,0 +1,61 @@
+//! Joins a service's answers for the segments of a flow that no single message can carry, such as a chain of renewals. No I/O.
+
+use std::collections::HashSet;
+
+use replay::protocol::{CaptureReply, Part};
+use serde_json::{Map, Value};
+
+/// The lists that the runtime adds to a service's state. Each holds the next under [`REST`].
+const LISTS: [&str; 2] = ["mesh.calls", "mesh.sagas"];
+const REST: &str = "mesh.state";
+
+/// Joins the answers for two consecutive segments of one flow.
+pub(super) fn join(mut first: CaptureReply, second: CaptureReply) -> CaptureReply {
+    for (part, Part { state, state_error, deliveries, published, .. }) in first.flows.iter_mut().zip(second.flows) {
+        let (state, is_whole) = join_states([part.state.take(), state]);
+        let too_long = (!is_whole).then(|| "the flow is too long for one call of `Replay::export`".to_owned());
+        (part.state, part.state_error) = (state, part.state_error.take().or(state_error).or(too_long));
+        let (mut delivered, mut listed) = (HashSet::new(), HashSet::new());
+        part.deliveries.extend(deliveries);
+        part.deliveries.retain(|(it, _)| delivered.insert((it.event, it.subscriber.clone())));
+        part.published.extend(published);
+        part.published.retain(|it| listed.insert(it.id));
+    }
+    first
+}
+
+/// Concatenates the runtime's lists. A service's own state is opaque, so it is left out, and the second value is then false.
+fn join_states(mut states: [Option<Value>; 2]) -> (Option<Value>, bool) {
+    let lists = LISTS.map(|name| {
+        let mut list = Vec::new();
+        for state in &mut states {
+            if let Some(Value::Object(fields)) = state
+                && let Some(Value::Array(items)) = fields.remove(name)
+            {
+                list.extend(items);
+                *state = fields.remove(REST);
+            }
+        }
+        (name, list)
+    });
+    let joined = lists.into_iter().rev().filter(|(_, list)| !list.is_empty()).fold(None, |rest, (name, list)| {
+        let mut fields = Map::from_iter([(name.to_owned(), list.into())]);
+        fields.extend(rest.map(|rest| (REST.to_owned(), rest)));
+        Some(Value::Object(fields))
+    });
+    (joined, states == [None, None])
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_runtimes_lists_are_concatenated_and_an_own_state_is_reported_missing() {
+        let both = |sagas: Value| Some(json!({ "mesh.calls": [7], "mesh.state": { "mesh.sagas": sagas } }));
+        assert_eq!(join_states([Some(json!({ "mesh.sagas": [1] })), both(json!([2]))]), (both(json!([1, 2])), true));
+        assert_eq!(join_states([None, Some(json!({ "stock": 3 }))]), (None, false));
+    }
+}
