@@ -25,6 +25,8 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ("services/notifications", &["envelope", "events", "mesh", "testkit"]),
     // The dependencies that a team in another repository would have.
     ("examples/loyalty", &["envelope", "events", "mesh", "testkit"]),
+    ("examples/billing", &["contracts", "mesh", "testkit"]),
+    ("examples/orchestration", &["contracts", "mesh"]),
     ("examples/rentals", &["contracts", "mesh", "testkit"]),
     // `charts` only to test against the server that the charts configure; the shop only with the feature `shop`.
     (
