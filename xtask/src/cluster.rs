@@ -30,7 +30,7 @@ use stages::Stage;
 /// Arguments of `cargo xtask cluster`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Cluster {
-    /// Take the programs from this folder instead of building them: meshctl, the four shop services, loyalty, trips and flights
+    /// Take the programs from this folder instead of building them: meshctl, the four shop services, loyalty, trips, flights and hotels
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
     /// The stages to run [default: all]

@@ -170,7 +170,11 @@ async fn a_new_project_runs_grows_and_is_joined_by_a_second_one() {
 /// With `BLESS=1`, regenerates two templates by running the example: its services' `describe` output, and a captured flow.
 async fn record(travel: &Project, parent: &Path) {
     let templates = checkout().join("crates/meshctl/templates/travel");
-    travel.run(0, "cargo build --workspace");
+    // `init` wrote these from the descriptions that are being replaced.
+    for generated in ["contracts", "nats", "helm"] {
+        fs::remove_dir_all(travel.0.join(generated)).unwrap();
+    }
+    travel.run(0, "meshctl sync");
     let describe = |service: &str| -> Value {
         let output = Command::new(travel.0.join("target/debug").join(service)).arg("describe").output().unwrap();
         serde_json::from_slice(&output.stdout).unwrap()
@@ -216,8 +220,8 @@ fn grow(travel: &Project) {
     travel.run(0, "meshctl new subscriber send-apology --service mailer --on trips.trip_cancelled --no-sync");
     travel.run(0, "meshctl new event TicketIssued --service trips --no-sync");
     travel.run(0, "meshctl new subscriber issue-ticket --service trips --on FlightBooked --no-sync");
-    let events = "--on TripConfirmed --join FlightBooked,HotelBooked --cancel-on TripCancelled";
-    travel.run(0, &format!("meshctl new saga voucher --service hotels {events} --no-sync"));
+    let events = "--on TripRequested --join FlightBooked,HotelBooked --cancel-on FlightRefused";
+    travel.run(0, &format!("meshctl new saga voucher --service trips {events} --no-sync"));
     travel.run(0, "cargo fmt --check");
 
     fs::write(travel.0.join("events/src/lib.rs"), travel.read("events/src/lib.rs") + UPCAST).unwrap();
@@ -249,7 +253,7 @@ fn grow(travel: &Project) {
 
 async fn a_new_subscriber_receives_events(run: &Run<'_>) {
     run.trip("XY100", "trips.ticket_issued").await;
-    run.trip("XY100", "hotels.voucher_completed").await;
+    run.trip("XY100", "trips.voucher_completed").await;
 }
 
 async fn the_observer_shows_it_in_a_browser(run: &Run<'_>) {

@@ -58,7 +58,7 @@ const projects = {
     worker: "flights",
     reader: "flights",
     answer: "FlightBooked",
-    sagas: ["hotels/voucher ended", "trips/trip ended"],
+    sagas: ["trips/trip ended", "trips/voucher ended"],
   },
 };
 

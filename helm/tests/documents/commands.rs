@@ -26,7 +26,7 @@ fn checkout(directory: &Path) {
         symlink(root().join(folder), directory.join(folder)).unwrap();
     }
     fs::create_dir_all(directory.join("travel/helm/values")).unwrap();
-    for service in ["trips", "flights"] {
+    for service in ["trips", "flights", "hotels"] {
         let values = directory.join(format!("travel/helm/values/{service}.yaml"));
         symlink(root().join("examples/loyalty/helm/values/loyalty.yaml"), values).unwrap();
     }

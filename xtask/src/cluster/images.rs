@@ -20,7 +20,7 @@ const NATS: &str = "docker.io/library/nats:2.15.1";
 /// The version that an upgrade goes to: the same programs under another tag.
 pub(super) const NEXT: &str = concat!(env!("CARGO_PKG_VERSION"), "-next");
 /// The services of `meshctl init`.
-const TRAVEL: [&str; 2] = ["trips", "flights"];
+const TRAVEL: [&str; 3] = ["trips", "flights", "hotels"];
 
 /// The files of one image.
 struct Image {

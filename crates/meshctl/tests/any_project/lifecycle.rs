@@ -80,7 +80,7 @@ async fn sync_names_the_command_that_removes_the_files_of_deleted_services() {
     fs::remove_dir_all(world.path(&format!("{mine}/services"))).unwrap();
     fs::write(world.path(&format!("{mine}/mesh.toml")), "[project]\nname = \"mine\"\n").unwrap();
 
-    let command = "sync --remove flights --remove trips";
+    let command = "sync --remove flights --remove hotels --remove trips";
     for (code, line) in [(0, "sync"), (1, "sync --check")] {
         let ran = world.expect(code, mine, line).await;
         assert!(ran.out.contains(&format!("`meshctl {command}`")), "{ran:?}");

@@ -15,7 +15,7 @@ const TOUCHED: &str = "
           select saga, key from unnest($2::text[]) as saga, unnest($3::text[]) as key) touched
     join mesh.saga_state s using (saga, key)
     where s.state is not null
-    order by s.quiet_from desc nulls first, saga, key
+    order by s.quiet_from is not null, saga, s.quiet_from desc, key
     limit $4";
 
 /// The states in one reply take at most this much. Escaped, that still fits into NATS's default `max_payload`.
