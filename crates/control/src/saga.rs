@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::explain::ExplainRequest;
 
-/// The most states in one reply. Running sagas come first.
+/// The most states in one reply. Of each saga, the running ones come first.
 pub const STATES_MAX: u16 = 20;
 
 /// Asks for saga states.

@@ -221,7 +221,7 @@ fn grow(travel: &Project) {
     travel.run(0, "meshctl new event TicketIssued --service trips --no-sync");
     travel.run(0, "meshctl new subscriber issue-ticket --service trips --on FlightBooked --no-sync");
     let events = "--on TripRequested --join FlightBooked,HotelBooked --cancel-on FlightRefused";
-    travel.run(0, &format!("meshctl new saga voucher --service trips {events} --no-sync"));
+    travel.run(0, &format!("meshctl new saga voucher --service hotels {events} --no-sync"));
     travel.run(0, "cargo fmt --check");
 
     fs::write(travel.0.join("events/src/lib.rs"), travel.read("events/src/lib.rs") + UPCAST).unwrap();
@@ -253,7 +253,7 @@ fn grow(travel: &Project) {
 
 async fn a_new_subscriber_receives_events(run: &Run<'_>) {
     run.trip("XY100", "trips.ticket_issued").await;
-    run.trip("XY100", "trips.voucher_completed").await;
+    run.trip("XY100", "hotels.voucher_completed").await;
 }
 
 async fn the_observer_shows_it_in_a_browser(run: &Run<'_>) {

@@ -58,7 +58,7 @@ const projects = {
     worker: "flights",
     reader: "flights",
     answer: "FlightBooked",
-    sagas: ["trips/trip ended", "trips/voucher ended"],
+    sagas: ["hotels/voucher ended", "trips/trip ended"],
   },
 };
 

@@ -20,7 +20,7 @@ pub fn turns(flow: &Flow, service: &str, subscribers: &[String], part: &Part) ->
         let is_reaction = !event.is_scheduled() && subscribers.iter().any(|name| name == event.emitter());
         if event.service() == service && !is_reaction {
             let began = event.metadata().time.unix_millis().saturating_mul(1_000);
-            add(published_at(event).unwrap_or(began), event, event.emitter());
+            add(published_at(event).unwrap_or(began), event, &publishing_turn(event));
         }
         for (delivery, settled_at) in part.deliveries.iter().filter(|(known, _)| known.event == event.occurrence()) {
             let is_result = |result: &&StoredEvent| {
@@ -38,6 +38,12 @@ pub fn turns(flow: &Flow, service: &str, subscribers: &[String], part: &Part) ->
     }
     timed.sort_by_key(|(at, _)| *at);
     timed.into_iter().zip(1..).map(|((_, turn), position)| Turn { position, ..turn }).collect()
+}
+
+/// The name of the turn in which a request, a timer or the scheduler published an event. The scheduler's is set apart, because the
+/// subscriber that scheduled an event may also consume it.
+pub(crate) fn publishing_turn(event: &StoredEvent) -> String {
+    if event.is_scheduled() { format!("{}:due", event.emitter()) } else { event.emitter().to_owned() }
 }
 
 #[cfg(test)]

@@ -168,7 +168,8 @@ impl<S: Sandbox> Run<'_, S> {
             }
         }
         if step.action != Action::Repeat {
-            let Step { event, service, name, .. } = step;
+            let name = if step.action == Action::Deliver { step.name } else { crate::order::publishing_turn(&event) };
+            let Step { event, service, .. } = step;
             self.replayed.flow.turns.push(Turn { event, service, name, position: self.replayed.steps.len() });
         }
         self.collect(false).await.map(drop)

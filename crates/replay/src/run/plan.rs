@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use uuid::Uuid;
 
 use super::Services;
+use crate::order::publishing_turn;
 use crate::{Flow, StoredEvent};
 
 /// One transaction of one service.
@@ -108,13 +109,14 @@ fn publisher(flow: &Flow, event: &StoredEvent, services: &Services, actions: &BT
 /// All events that were published in one transaction with this one, in stream order.
 pub(super) fn transaction_of<'a>(flow: &'a Flow, event: &'a StoredEvent) -> impl Iterator<Item = &'a StoredEvent> {
     // A request's later events name its first one as their cause. Those of any other transaction share their cause.
-    let origin = move |event: &StoredEvent| {
-        let cause = flow.cause_of(event).map(StoredEvent::occurrence).or(event.metadata().causation_id);
-        cause.filter(|_| !event.is_scheduled()).unwrap_or_else(|| event.occurrence())
-    };
+    let cause_id = |event: &StoredEvent| event.metadata().causation_id.filter(|_| !event.is_scheduled());
+    let origin = cause_id(event).map_or(event.occurrence(), |id| flow.event(id).map_or(id, StoredEvent::occurrence));
+    let versions = flow.events.iter().filter(|it| it.occurrence() == origin).map(StoredEvent::id);
+    let origin: Vec<Uuid> = versions.chain([origin]).collect();
     flow.events.iter().filter(move |other| {
-        (other.service(), other.emitter(), origin(other)) == (event.service(), event.emitter(), origin(event))
-            && other.is_scheduled() == event.is_scheduled()
+        origin.contains(&cause_id(other).unwrap_or_else(|| other.occurrence()))
+            && (other.service(), other.emitter(), other.is_scheduled())
+                == (event.service(), event.emitter(), event.is_scheduled())
     })
 }
 
@@ -122,8 +124,12 @@ pub(super) fn transaction_of<'a>(flow: &'a Flow, event: &'a StoredEvent) -> impl
 fn in_captured_order(flow: &Flow, steps: Vec<Step>) -> VecDeque<Step> {
     let mut position = 0;
     let placed = steps.into_iter().map(|step| {
-        let turn =
-            flow.turns.iter().find(|it| (it.event, &it.service, &it.name) == (step.event, &step.service, &step.name));
+        let named = |name: &str| {
+            flow.turns.iter().find(|it| (it.event, &it.service, &*it.name) == (step.event, &step.service, name))
+        };
+        let published = step.event_in(flow, flow).filter(|_| step.action != Action::Deliver);
+        // In older files the scheduler's turn has the plain name.
+        let turn = published.and_then(|event| named(&publishing_turn(event))).or_else(|| named(&step.name));
         position = turn.map_or(position, |turn| turn.position);
         (position, step)
     });

@@ -7,7 +7,8 @@ use sqlx::PgPool;
 use super::request::Refused;
 use crate::handler::saga::outline::SagaOutline;
 
-/// Keys find the state of a step that has not committed, such as one that cannot read it.
+/// Keys find the state of a step that has not committed, such as one that cannot read it. The sagas take turns in the
+/// order, so that the limit cuts only those with many states.
 const TOUCHED: &str = "
     select saga, key, s.state::text, s.version, s.quiet_from is not null
     from (select saga, key from mesh.saga_step where event_id = any ($1)
@@ -15,7 +16,7 @@ const TOUCHED: &str = "
           select saga, key from unnest($2::text[]) as saga, unnest($3::text[]) as key) touched
     join mesh.saga_state s using (saga, key)
     where s.state is not null
-    order by s.quiet_from is not null, saga, s.quiet_from desc, key
+    order by row_number() over (partition by saga order by s.quiet_from desc nulls first, key), saga
     limit $4";
 
 /// The states in one reply take at most this much. Escaped, that still fits into NATS's default `max_payload`.

@@ -92,13 +92,15 @@ impl<I: Records> Replayer<I> {
                 Err(error) => (None, Some(records::shortened(&format!("{error:#}")))),
             };
             let deliveries = recorded.by_ref().take(wanted.len()).collect();
-            flows.push(Part {
+            let mut part = Part {
                 state,
                 state_error,
                 deliveries,
                 published: published.remove(&index).unwrap_or_default(),
                 last_sequence: last_sequences.get(index).copied(),
-            });
+            };
+            sagas::date_published(&self.sagas, flow, &mut part);
+            flows.push(part);
         }
         let subscribers = self.registry.iter().map(|subscriber| subscriber.name().to_owned()).collect();
         Ok(CaptureReply { build: self.delivery.context.build.to_owned(), subscribers, flows })

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use anyhow::Context;
 use envelope::json::Json;
+use replay::protocol::Part;
 use replay::{StoredEvent, state};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -139,4 +140,19 @@ pub(super) async fn handled_at(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<V
                   where event_id = any ($1)";
     let rows: Vec<(Uuid, String, i64)> = sqlx::query_as(select).bind(events).fetch_all(pool).await?;
     Ok(rows.into_iter().map(|(event, subscriber, at)| ((event, subscriber), at)).collect())
+}
+
+/// Gives the events that a step published the time of that step. A shared transaction writes the outbox last, which would place
+/// the step after later ones that published nothing.
+pub(super) fn date_published(sagas: &[SagaOutline], flow: &[StoredEvent], part: &mut Part) {
+    let is_step = |name: &str| sagas.iter().flat_map(|saga| &saga.steps).any(|step| step.subscriber == name);
+    let steps = part.deliveries.iter().filter(|(delivery, _)| is_step(&delivery.subscriber));
+    let times: HashMap<_, _> = steps.map(|(it, at)| ((it.event, it.subscriber.as_str()), *at)).collect();
+    let events: HashMap<_, _> = flow.iter().map(|event| (event.id(), event)).collect();
+    let time_of_step = |id: Uuid| {
+        let event = events.get(&id).filter(|event| !event.is_scheduled())?;
+        let cause = events.get(&event.metadata().causation_id?)?;
+        *times.get(&(cause.occurrence(), event.emitter()))?
+    };
+    part.published.iter_mut().for_each(|row| row.at = time_of_step(row.id).unwrap_or(row.at));
 }

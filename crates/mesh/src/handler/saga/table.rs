@@ -43,11 +43,15 @@ pub(super) async fn lock(db: &mut PgConnection, saga: &str, keys: &[String]) -> 
 }
 
 /// The rows exist. An upsert finds them by index whatever the table's statistics are, which a join does not.
+///
+/// Each `(select $n)` hides an array's length. PostgreSQL would otherwise plan again for every short batch, which takes longer than
+/// running it.
 const SAVE: &str = "
     with recorded as (
         insert into mesh.saga_step (saga, subscriber, event_id, key, state, version, steps)
         select $1, $2, event_id, key, state::json, version, steps
-        from unnest($3::uuid[], $4::text[], $5::text[], $6::int[], $7::bigint[]) as f (event_id, key, state, version, steps)
+        from unnest((select $3::uuid[]), (select $4::text[]), (select $5::text[]), (select $6::int[]), (select $7::bigint[]))
+             as f (event_id, key, state, version, steps)
         on conflict do nothing
     )
     insert into mesh.saga_state (saga, key, state, version, steps, quiet_from, keyed_by_field)
@@ -56,7 +60,8 @@ const SAVE: &str = "
                select max(due_at) from (select due_at from mesh.scheduled where partition_key = n.key offset 0) s
            )) end,
            case when has_ended then $13::text[] end
-    from unnest($8::text[], $9::text[], $10::int[], $11::bigint[], $12::bool[]) as n (key, state, version, steps, has_ended)
+    from unnest((select $8::text[]), (select $9::text[]), (select $10::int[]), (select $11::bigint[]), (select $12::bool[]))
+             as n (key, state, version, steps, has_ended)
     on conflict (saga, key) do update
     set state = excluded.state, version = excluded.version, steps = excluded.steps, quiet_from = excluded.quiet_from,
         keyed_by_field = excluded.keyed_by_field";

@@ -3,6 +3,7 @@
 use envelope::RawMessage;
 use mesh::StoredEvent;
 use mesh::clock::{Clock, System};
+use mesh::prelude::*;
 use mesh::testing::TestBed;
 use replay::protocol::{CaptureReply, CaptureRequest};
 use replay::{Flow, Header, Pseudonyms, file};
@@ -10,9 +11,10 @@ use serde_json::{Value, json};
 use testkit::wait;
 use uuid::Uuid;
 
+use super::events::{HotelRefused, TripExpired, TripRequested};
 use super::{Tally, added, fresh};
 use crate::probe::{SERVICE, service};
-use crate::world::{PATIENCE, Stored, World};
+use crate::world::{PATIENCE, Stored, World, execute};
 
 async fn ask(world: &World, endpoint: &str, request: Value) -> Vec<u8> {
     let client = world.nats.admin().await.unwrap();
@@ -20,17 +22,20 @@ async fn ask(world: &World, endpoint: &str, request: Value) -> Vec<u8> {
     wait::until(endpoint, PATIENCE, ask).await.unwrap().payload.into()
 }
 
-async fn capture(world: &World, id: Uuid) -> Flow {
+async fn capture(world: &World, id: Uuid, expired: usize) -> Flow {
     let event = |Stored { sequence, subject, headers, body }| {
         let headers = headers.iter().map(|(name, values)| (name.to_string(), values[0].to_string())).collect();
         StoredEvent::new(RawMessage { subject, headers, body }, sequence, System.now()).unwrap()
     };
     let events = world.stored().await.into_iter().map(event).filter(|it| it.metadata().correlation_id == id);
-    let events: Vec<_> = events.collect();
+    let events: Vec<_> = events.skip(expired).collect();
     let reply = ask(world, "capture", json!(CaptureRequest { flows: vec![events.clone()] })).await;
-    let part = serde_json::from_slice::<CaptureReply>(&reply).unwrap().flows.remove(0);
-    let deliveries = part.deliveries.into_iter().map(|(it, _)| it).filter(|it| it.ending.is_failure()).collect();
-    Flow { id, states: [(SERVICE.to_owned(), part.state.unwrap())].into(), events, deliveries, turns: Vec::new() }
+    let CaptureReply { subscribers, mut flows, .. } = serde_json::from_slice(&reply).unwrap();
+    let (part, flow) = (flows.remove(0), Flow { id, events, ..Flow::default() });
+    let turns = replay::turns(&flow, SERVICE, &subscribers, &part);
+    let deliveries =
+        part.deliveries.into_iter().map(|(it, _)| it).filter(|it| it.ending != replay::Ending::Handled).collect();
+    Flow { states: [(SERVICE.to_owned(), part.state.unwrap())].into(), deliveries, turns, ..flow }
 }
 
 async fn replay(flow: &Flow) -> anyhow::Result<()> {
@@ -41,7 +46,7 @@ async fn replay(flow: &Flow) -> anyhow::Result<()> {
     file::write_header(&mut out, &Header { time: System.now(), selection, builds, pseudonyms, gaps })?;
     file::write_flow(&mut out, flow, &mut counts)?;
     file::write_end(&mut out, counts)?;
-    let (_database, bed) = TestBed::start(service().saga::<Tally>()).await?;
+    let (_database, bed) = TestBed::start(service().saga::<Tally>().saga::<Renewal>()).await?;
     bed.replay(folder.path().join("flow.jsonl")).await
 }
 
@@ -57,7 +62,7 @@ async fn a_flow_replays_on_the_state_that_it_found_although_other_flows_changed_
     }
     world.until_published().await;
 
-    let mut interleaved = capture(&world, Uuid::from_u128(2)).await;
+    let mut interleaved = capture(&world, Uuid::from_u128(2), 0).await;
     let snapshots = interleaved.states[SERVICE]["mesh.sagas"].as_array().unwrap();
     assert_eq!(Vec::from_iter(snapshots.iter().map(|it| &it["mesh.value"]["text"])), ["Lovelace", "Lovelacebcd"]);
     assert_eq!(service().saga::<Tally>().description()["personal"], json!(["text"]));
@@ -72,11 +77,56 @@ async fn a_flow_replays_on_the_state_that_it_found_although_other_flows_changed_
         json!([{ "saga": "tally", "key": "ada", "version": 1, "ended": false, "state": state }])
     );
 
-    let dead_lettered = capture(&world, Uuid::from_u128(3)).await;
+    let dead_lettered = capture(&world, Uuid::from_u128(3), 0).await;
     for mut flow in [interleaved, dead_lettered] {
         replay(&flow).await.unwrap();
         flow.states.clear();
         replay(&flow).await.unwrap_err();
+    }
+    running.stop().await.unwrap();
+}
+
+/// Renews until it is stopped.
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Renewal(u32, bool);
+
+#[saga("renewal", ends_when = self.1)]
+impl Renewal {
+    #[step(on = [TripRequested, TripExpired], publishes![TripExpired])]
+    fn renew(&mut self, effects: &mut Effects, trip_id: Uuid) {
+        if !self.has_ended() {
+            self.0 += 1;
+            effects.schedule(TripExpired { trip_id }, std::time::Duration::from_hours(1));
+        }
+    }
+
+    #[step]
+    fn stop(&mut self, _: &mut Effects, _: &HotelRefused) {
+        self.1 = true;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn renewals_replay_when_their_start_has_expired_and_the_end_overtook_the_last() {
+    let (world, trip_id) = (World::start().await, Uuid::from_u128(1));
+    let running = world.run(service().saga::<Renewal>()).await;
+    running.publish(&[TripRequested { trip_id }]).await.unwrap();
+    world.until_acknowledged(1).await;
+    execute(world.pool(), "update mesh.scheduled set due_at = now()").await;
+    world.until_acknowledged(2).await;
+    // The stop waits for this lock while the next renewal is published.
+    let mut pause = world.pool().begin().await.unwrap();
+    sqlx::raw_sql("select from mesh.saga_state for update").execute(&mut *pause).await.unwrap();
+    world.publish(&fresh(&HotelRefused { trip_id }), "stop").await;
+    execute(world.pool(), "update mesh.scheduled set due_at = now()").await;
+    world.until_count("select count(*) from mesh.outbox_sent", 3).await;
+    pause.rollback().await.unwrap();
+    world.until_acknowledged(4).await;
+
+    for expired in [0, 1] {
+        let flow = capture(&world, trip_id, expired).await;
+        assert_eq!(flow.deliveries[0].reason.as_deref(), Some("state_unchanged"));
+        replay(&flow).await.unwrap();
     }
     running.stop().await.unwrap();
 }
