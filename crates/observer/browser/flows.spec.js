@@ -149,7 +149,7 @@ test.describe("while a service is stopped", () => {
 
   test("the graph and the services are those of the project", async ({ page }) => {
     await page.goto("/graph");
-    for (const event of project.events) await expect(page.locator(".graph .type", { hasText: event })).toBeVisible();
+    for (const event of project.events) await expect(page.locator(".graph").getByRole("link", { name: event, exact: true })).toBeVisible();
     await page.goto("/services");
     await expect(page.locator(`#service-${project.lanes[0]} header .badge`)).toHaveText("Up");
     await expect(page.locator(`#service-${project.worker} header .badge`)).toHaveText("Down");
