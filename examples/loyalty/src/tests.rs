@@ -1,3 +1,5 @@
+//! Tests the loyalty service on a test bed.
+
 use std::path::Path;
 use std::time::Duration;
 

@@ -1,3 +1,5 @@
+//! Tests the payments service against its catalogue entry and its page in the docs.
+
 use std::collections::BTreeSet;
 
 use events::catalogue;

@@ -1,3 +1,5 @@
+//! Tests the comparison of query metadata.
+
 use super::*;
 
 fn metadata(entries: &[(&str, &str)]) -> Metadata {

@@ -1,3 +1,5 @@
+//! Tests how CloudEvents of other producers are normalized.
+
 use proptest::{prelude::*, sample::select, test_runner::RngSeed};
 use serde_json::{Map, Value, json};
 

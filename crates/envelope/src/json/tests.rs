@@ -1,3 +1,5 @@
+//! Tests that JSON keeps its numbers as they were written.
+
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 

@@ -1,3 +1,5 @@
+//! Tests the connection to NATS against real servers.
+
 use std::time::Duration;
 
 use testkit::nats::Operator;

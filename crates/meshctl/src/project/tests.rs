@@ -1,3 +1,5 @@
+//! Tests the reading of `mesh.toml`.
+
 use std::fs;
 
 use super::*;

@@ -1,3 +1,5 @@
+//! Tests reading and writing capture files.
+
 use envelope::json::Json;
 use serde_json::{Value, json};
 

@@ -1,3 +1,5 @@
+//! Tests the replacement of personal values.
+
 use serde_json::{Value, json};
 
 use super::*;

@@ -1,3 +1,5 @@
+//! Tests the HTTP API of the inventory service.
+
 use std::collections::BTreeSet;
 
 use mesh::testing::TestBed;

@@ -1,3 +1,5 @@
+//! Tests the subscribers of the inventory service.
+
 use envelope::{Event, RawMessage};
 use events::{
     CancelReason, Currency, FailureReason, InventoryFailed, InventoryReleased, InventoryReserved, Money,

@@ -1,3 +1,5 @@
+//! Tests which mails an event causes.
+
 use std::fmt::Write as _;
 
 use envelope::Timestamp;

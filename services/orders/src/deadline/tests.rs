@@ -1,3 +1,5 @@
+//! Tests the cancellation of overdue orders.
+
 use std::sync::Arc;
 use std::time::Duration;
 

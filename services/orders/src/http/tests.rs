@@ -1,3 +1,5 @@
+//! Tests the HTTP API of the orders service.
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use events::{InventoryReserved, OrderCancelled, OrderCreated, StockLine};

@@ -1,3 +1,5 @@
+//! Tests the storage of orders.
+
 use std::time::Duration;
 
 use events::CancelReason;

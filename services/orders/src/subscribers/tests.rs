@@ -1,3 +1,5 @@
+//! Tests the subscribers of the orders service.
+
 use std::time::Duration;
 
 use envelope::Event;

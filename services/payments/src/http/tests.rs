@@ -1,3 +1,5 @@
+//! Tests the HTTP API of the payments service.
+
 use std::collections::BTreeSet;
 
 use mesh::testing::TestBed;

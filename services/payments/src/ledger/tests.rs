@@ -1,3 +1,5 @@
+//! Tests the ledger of accounts.
+
 use sqlx::error::DatabaseError;
 use sqlx::{PgConnection, PgPool};
 use tokio::task::JoinSet;

@@ -1,3 +1,5 @@
+//! Tests the storage of payments.
+
 use uuid::Uuid;
 
 use super::{decline_blocked, insert_blocked, insert_charged, insert_declined, lock, refund};

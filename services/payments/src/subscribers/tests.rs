@@ -1,3 +1,5 @@
+//! Tests the subscribers of the payments service.
+
 use envelope::{Event, RawMessage};
 use events::{
     CancelReason, Currency, DeclineReason, FailureReason, InventoryFailed, Money, OrderCancelled, OrderCreated,

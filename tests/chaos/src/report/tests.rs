@@ -1,3 +1,5 @@
+//! Tests the report of a chaos suite.
+
 use super::*;
 use crate::generate;
 use crate::outcome::{CheckStats, Tally};

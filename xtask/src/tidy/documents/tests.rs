@@ -1,3 +1,5 @@
+//! Tests the rules for Markdown files.
+
 use super::*;
 
 const HELD: &str = "## Invariants\n\n### 1. It holds\n\nBecause of `a/tests/all.rs::it_holds`.\n";

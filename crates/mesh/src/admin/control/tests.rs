@@ -1,3 +1,5 @@
+//! Tests the control endpoints over NATS.
+
 use std::sync::Arc;
 use std::time::Duration;
 

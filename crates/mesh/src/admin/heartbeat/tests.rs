@@ -1,3 +1,5 @@
+//! Tests the heartbeats of a service.
+
 use std::sync::Arc;
 use std::time::Duration;
 

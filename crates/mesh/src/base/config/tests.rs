@@ -1,3 +1,5 @@
+//! Tests the validation of a service's configuration.
+
 use clap::{CommandFactory, Parser};
 
 use super::*;

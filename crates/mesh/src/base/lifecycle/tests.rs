@@ -1,3 +1,5 @@
+//! Tests the shutdown of a process.
+
 use std::time::Duration;
 
 use tokio::sync::oneshot;

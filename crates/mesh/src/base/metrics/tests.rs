@@ -1,3 +1,5 @@
+//! Tests the definitions and the exposition of metrics.
+
 use std::collections::HashSet;
 
 use super::*;

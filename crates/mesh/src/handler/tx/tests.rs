@@ -1,3 +1,5 @@
+//! Tests the transaction that handlers receive.
+
 use std::sync::Arc;
 
 use crate::base::clock::System;

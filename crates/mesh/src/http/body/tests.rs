@@ -1,3 +1,5 @@
+//! Tests the reading of request bodies.
+
 use axum::http::HeaderValue;
 use proptest::prelude::*;
 use serde_json::json;

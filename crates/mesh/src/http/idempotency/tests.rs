@@ -1,3 +1,5 @@
+//! Tests the handling of idempotency keys.
+
 use axum::http::HeaderValue;
 
 use super::*;

@@ -1,3 +1,5 @@
+//! Tests the problem responses.
+
 use axum::body::to_bytes;
 use serde_json::{Value, json};
 

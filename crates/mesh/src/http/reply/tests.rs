@@ -1,3 +1,5 @@
+//! Tests the responses of operations.
+
 use std::collections::HashMap;
 
 use axum::body::to_bytes;

@@ -1,3 +1,5 @@
+//! Tests the HTTP server.
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,3 +1,5 @@
+//! Tests applying and checking migrations.
+
 use std::str::FromStr;
 
 use futures_util::future::try_join_all;

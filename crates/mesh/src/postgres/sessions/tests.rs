@@ -1,3 +1,5 @@
+//! Tests the runtime's database sessions.
+
 use sqlx::Connection;
 use sqlx::postgres::PgPoolOptions;
 use testkit::{TestDatabase, wait};

@@ -1,3 +1,5 @@
+//! Tests the order in which lost transactions are redone.
+
 use std::sync::Mutex;
 
 use super::*;

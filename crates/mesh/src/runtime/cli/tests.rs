@@ -1,3 +1,5 @@
+//! Tests a service's command line.
+
 use super::*;
 
 const ADDRESSES: [&str; 4] = ["--database-url", "postgres://u@h/d", "--nats-url", "nats://h:4222"];

@@ -1,3 +1,5 @@
+//! Tests the rules of `meshctl contracts`.
+
 use std::fs;
 use std::path::Path;
 

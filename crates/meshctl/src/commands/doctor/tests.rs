@@ -1,3 +1,5 @@
+//! Tests the findings of `meshctl doctor`.
+
 use serde_json::json;
 
 use super::checks::{self, Load, Status};

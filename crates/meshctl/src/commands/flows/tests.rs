@@ -1,3 +1,5 @@
+//! Tests the timelines of `meshctl flows`.
+
 mod states;
 mod twins;
 mod why;

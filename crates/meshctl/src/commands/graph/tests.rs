@@ -1,3 +1,5 @@
+//! Tests the drawing and the checks of `meshctl graph`.
+
 use std::path::Path;
 
 use events::catalogue::ServiceEntry;

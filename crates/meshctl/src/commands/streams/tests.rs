@@ -1,3 +1,5 @@
+//! Tests the plans of `meshctl streams`.
+
 use std::path::Path;
 
 use serde_json::{Value, json};

@@ -1,3 +1,5 @@
+//! Tests the permissions of NATS users.
+
 use std::path::Path;
 
 use serde_json::json;

@@ -1,3 +1,5 @@
+//! Tests the cache of installed programs.
+
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::*;

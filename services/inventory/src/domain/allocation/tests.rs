@@ -1,3 +1,5 @@
+//! Tests the allocation of stock to an order.
+
 use events::{FailureReason, Sku};
 
 use super::{Refusal, allocate};

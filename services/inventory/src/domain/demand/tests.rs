@@ -1,3 +1,5 @@
+//! Tests the quantities that an order needs.
+
 use events::{Currency, Money, OrderLine, Sku};
 
 use super::{Demand, DemandError};

@@ -1,3 +1,5 @@
+//! Tests the state transitions of a reservation.
+
 use std::{collections::BTreeMap, fmt::Write as _};
 
 use uuid::Uuid;

@@ -1,3 +1,5 @@
+//! Tests the changes to a SKU's stock.
+
 use events::Sku;
 
 use super::{ON_HAND_MAX, Stock, StockRefused};

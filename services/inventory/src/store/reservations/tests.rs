@@ -1,3 +1,5 @@
+//! Tests the storage of reservations.
+
 use sqlx::PgConnection;
 use uuid::Uuid;
 

@@ -1,3 +1,5 @@
+//! Tests the storage of stock.
+
 use sqlx::{PgConnection, PgPool};
 use tokio::task::JoinSet;
 

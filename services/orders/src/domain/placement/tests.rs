@@ -1,3 +1,5 @@
+//! Tests the validation of a new order.
+
 use events::OrderCreated;
 use uuid::Uuid;
 

@@ -1,3 +1,5 @@
+//! Tests the state transitions of an order.
+
 use std::fmt::Write as _;
 
 use events::CancelReason;

@@ -1,3 +1,5 @@
+//! Tests the decisions of an account.
+
 use events::{Currency, DeclineReason, Money};
 use proptest::prelude::*;
 use uuid::Uuid;

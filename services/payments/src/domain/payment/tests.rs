@@ -1,3 +1,5 @@
+//! Tests the state transitions of a payment.
+
 use std::fmt::Write as _;
 
 use events::{Currency, Money};

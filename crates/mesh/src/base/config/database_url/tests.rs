@@ -1,3 +1,5 @@
+//! Tests the parsing of database URLs.
+
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use sqlx::postgres::PgSslMode;

@@ -1,3 +1,5 @@
+//! Tests the parsing and the actions of fail-points.
+
 use std::os::unix::process::ExitStatusExt;
 use std::panic::catch_unwind;
 use std::process::{Command, Stdio};

@@ -1,3 +1,5 @@
+//! Tests the export of spans to a collector.
+
 use axum::Router;
 use axum::body::Bytes;
 use axum::http::HeaderMap;

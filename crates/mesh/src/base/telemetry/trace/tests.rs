@@ -1,3 +1,5 @@
+//! Tests the propagation of the trace context.
+
 use opentelemetry_sdk::Resource;
 use tracing::subscriber::DefaultGuard;
 use tracing_subscriber::layer::SubscriberExt;

@@ -1,3 +1,5 @@
+//! Tests the decision to compare the outbox with the stream.
+
 use time::OffsetDateTime;
 
 use super::*;

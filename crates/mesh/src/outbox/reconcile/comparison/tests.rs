@@ -1,3 +1,5 @@
+//! Tests the comparison of sent events with the stream.
+
 use super::*;
 
 #[test]

@@ -1,3 +1,5 @@
+//! Tests the classification of events that the stream lacks.
+
 use uuid::Uuid;
 
 use super::*;

@@ -1,3 +1,5 @@
+//! Tests the ranges in which a comparison reads sent events.
+
 use sqlx::postgres::PgPoolOptions;
 use time::OffsetDateTime;
 

@@ -1,3 +1,5 @@
+//! Tests the query that reads the relay's next rows.
+
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{PgConnection, PgPool};
 use testkit::TestDatabase;

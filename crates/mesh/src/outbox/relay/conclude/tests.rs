@@ -1,3 +1,5 @@
+//! Tests the relay's decisions after publishing.
+
 use std::sync::Arc;
 
 use sqlx::PgPool;

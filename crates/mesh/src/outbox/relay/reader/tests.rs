@@ -1,3 +1,5 @@
+//! Tests the relay's reading of the outbox.
+
 use sqlx::migrate::Migrator;
 use sqlx::{Executor, Postgres};
 use testkit::{PostgresOptions, TestDatabase, wait};

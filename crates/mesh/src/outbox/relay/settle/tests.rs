@@ -1,3 +1,5 @@
+//! Tests the statements that settle published rows.
+
 use testkit::TestDatabase;
 
 use super::*;

@@ -1,3 +1,5 @@
+//! Tests the search for the tables of a service in its database.
+
 use sqlx::migrate::Migrator;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection, PgConnection};

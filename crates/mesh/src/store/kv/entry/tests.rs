@@ -1,3 +1,5 @@
+//! Tests the states of an inbox entry in a bucket.
+
 use super::*;
 
 const ME: Uuid = Uuid::from_u128(1);

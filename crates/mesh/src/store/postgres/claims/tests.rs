@@ -1,3 +1,5 @@
+//! Tests the inbox claims.
+
 use super::*;
 use crate::postgres::schema;
 

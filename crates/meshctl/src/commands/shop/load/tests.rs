@@ -1,3 +1,5 @@
+//! Tests the options and the report of `meshctl load`.
+
 use std::time::Duration;
 
 use envelope::Timestamp;

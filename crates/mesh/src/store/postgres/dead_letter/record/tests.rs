@@ -1,3 +1,5 @@
+//! Tests the recording of dead letters.
+
 use super::*;
 use crate::postgres::schema;
 

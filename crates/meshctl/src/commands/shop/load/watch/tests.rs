@@ -1,3 +1,5 @@
+//! Tests how `meshctl load` follows its orders.
+
 use std::path::Path;
 use std::time::Duration;
 
