@@ -129,6 +129,7 @@ fn open_orders_in_a_backup_end_as_before_instead_of_timing_out() -> Result<()> {
 async fn back_up(shop: &Shop, service: Service) -> Result<()> {
     let replica = shop.replica(service);
     replica.down().await?;
+    shop.servers().disconnect(service).await;
     shop.servers().postgres(service)?.execute(&format!("create database backup template {service}")).await?;
     replica.up();
     replica.ready().await

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tempfile::TempDir;
 use testkit::{NatsOptions, NatsUser, Postgres, PostgresOptions, Proxy, wait};
+use tokio::sync::Mutex;
 use uuid::Uuid;
 
 use super::replica::Environment;
@@ -64,6 +65,8 @@ pub struct Servers {
     links: BTreeMap<Service, Links>,
     secrets: BTreeMap<Service, Secrets>,
     declared: TempDir,
+    /// Superuser sessions between two polls. A new session costs the server many times what the polled query does.
+    idle: Mutex<BTreeMap<Service, PgConnection>>,
 }
 
 /// Proxies between one service and its servers.
@@ -96,7 +99,7 @@ impl Servers {
             let of_database = postgres.get(&service).and_then(|postgres| postgres.tls_files());
             secrets.insert(service, Secrets::of(service.name(), seed, nats.tls_files(), of_database)?);
         }
-        let servers = Servers { broker, postgres, links, secrets, declared };
+        let servers = Servers { broker, postgres, links, secrets, declared, idle: Mutex::default() };
         if let Some(archive) = &layout.archive {
             servers.restore(archive).await?;
         }
@@ -150,10 +153,26 @@ impl Servers {
     /// # Errors
     /// When it does not answer.
     pub async fn count(&self, service: Service, sql: &'static str) -> Result<i64> {
-        let mut database = PgConnection::connect(&self.superuser_url(service)).await?;
-        let count = sqlx::query_scalar(sql).fetch_one(&mut database).await?;
-        database.close().await?;
+        let mut session = self.session(service).await?;
+        let count = sqlx::query_scalar(sql).fetch_one(&mut session).await?;
+        self.idle.lock().await.insert(service, session);
         Ok(count)
+    }
+
+    /// Ends the session that polls keep open. PostgreSQL copies only a database without sessions.
+    pub async fn disconnect(&self, service: Service) {
+        self.idle.lock().await.remove(&service);
+    }
+
+    /// Takes the idle session of a service's database, or opens one. Unlike a pool, it fails at once while the server is down.
+    async fn session(&self, service: Service) -> Result<PgConnection> {
+        let idle = self.idle.lock().await.remove(&service);
+        if let Some(mut session) = idle
+            && session.ping().await.is_ok()
+        {
+            return Ok(session);
+        }
+        Ok(PgConnection::connect(&self.superuser_url(service)).await?)
     }
 
     /// Waits until a query [counts](Self::count) zero. `what` names the counted things for the error.
@@ -187,15 +206,15 @@ impl Servers {
     /// # Errors
     /// When its database does not answer.
     pub async fn leases(&self, service: Service) -> Result<Vec<(Uuid, String, i64)>> {
-        let mut database = PgConnection::connect(&self.superuser_url(service)).await?;
+        let mut session = self.session(service).await?;
         let held = sqlx::query_as(
             "select l.owner, coalesce(max(r.label), ''), count(*)
              from mesh.outbox_lease l left join mesh.outbox_relay r on r.owner = l.owner
              where l.owner is not null and l.expires_at > clock_timestamp() group by l.owner",
         )
-        .fetch_all(&mut database)
+        .fetch_all(&mut session)
         .await?;
-        database.close().await?;
+        self.idle.lock().await.insert(service, session);
         Ok(held)
     }
 
@@ -240,9 +259,9 @@ impl Servers {
     }
 
     async fn ids(&self, service: Service, sql: &'static str) -> Result<BTreeSet<Uuid>> {
-        let mut database = PgConnection::connect(&self.superuser_url(service)).await?;
-        let ids: Vec<Uuid> = sqlx::query_scalar(sql).fetch_all(&mut database).await?;
-        database.close().await?;
+        let mut session = self.session(service).await?;
+        let ids: Vec<Uuid> = sqlx::query_scalar(sql).fetch_all(&mut session).await?;
+        self.idle.lock().await.insert(service, session);
         Ok(ids.into_iter().collect())
     }
 
