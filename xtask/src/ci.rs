@@ -1,18 +1,19 @@
 //! Runs the CI checks. The last line of output is the test summary.
 
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Command, Output, Stdio};
-use std::time::Instant;
+use std::process::{Command, Output};
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 
 use crate::tree;
 
 mod failures;
+mod programs;
 pub(crate) mod scripts;
 mod summary;
 
 use failures::Failures;
+use programs::{Ended, Group, Programs};
 use summary::Summary;
 
 /// The function that runs one step.
@@ -45,9 +46,21 @@ const STEPS: &[(&str, Work)] = &[
 pub(crate) fn run(build_lints: bool) -> anyhow::Result<bool> {
     run_steps(STEPS)?;
     println!("\n== the tests");
+    let (programs, begun) = (Programs::build()?, Instant::now());
+    let (light, compiling) =
+        side_by_side(|| programs.run(&[Group::Light]), || programs.run(&[Group::Compiling, Group::Light]))?;
+    let browser = programs.run(&[Group::Browser])?;
+    let (lints, loaded) = side_by_side(|| lints_in_the_background(build_lints), || programs.run(&[Group::Loaded]))?;
+    Ok(report([light, compiling, browser, loaded].into_iter().flatten().collect(), &lints, begun.elapsed()))
+}
+
+fn side_by_side<A: Send, B>(
+    one: impl FnOnce() -> anyhow::Result<A> + Send,
+    other: impl FnOnce() -> anyhow::Result<B>,
+) -> anyhow::Result<(A, B)> {
     std::thread::scope(|scope| {
-        let lints = scope.spawn(|| lints_in_the_background(build_lints));
-        tests(|| lints.join().map_err(|_| anyhow::anyhow!("the lints panicked"))?)
+        let (one, other) = (scope.spawn(one), other());
+        Ok((one.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?, other?))
     })
 }
 
@@ -69,13 +82,13 @@ fn run_steps(steps: &[(&str, Work)]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The tests mostly wait for servers, so the lints run alongside them at the lowest priority. The lints have their own target
-/// directory, because some tests call Cargo and would wait for its lock.
+/// Runs the lints at the lowest priority, in the time that tests spend waiting. They reuse the macros and build scripts of the
+/// test build, and so hold the lock of its directory.
 fn lints_in_the_background(build_lints: bool) -> anyhow::Result<Output> {
     let program = std::env::current_exe().context("cannot find this program's own file")?;
     let mut nice = Command::new("nice");
     nice.args(["-n", "19"]).arg(program).arg("lint").args(build_lints.then_some("--build-lints"));
-    nice.env("CARGO_TARGET_DIR", tree::target().join("lints")).env_remove("RUSTC_WORKSPACE_WRAPPER");
+    nice.env_remove("RUSTC_WORKSPACE_WRAPPER");
     nice.current_dir(tree::root()).output().context("cannot run the lints")
 }
 
@@ -98,29 +111,24 @@ fn own(arguments: &[&str]) -> anyhow::Result<()> {
     tree::run(Command::new(program).args(arguments).current_dir(tree::root()))
 }
 
-/// Runs `cargo test --workspace` to its end. The last lines repeat the failures and sum up the results of all test programs.
-fn tests(lints: impl FnOnce() -> anyhow::Result<Output>) -> anyhow::Result<bool> {
-    let begun = Instant::now();
-    let mut cargo = tree::cargo(&["test", "--workspace", "--locked", "--no-fail-fast"]);
-    let mut child = cargo.stdout(Stdio::piped()).spawn().context("cannot run cargo test")?;
+/// Prints each program's time, repeats the failures, and sums up the results. Returns whether everything passed.
+fn report(mut programs: Vec<Ended>, lints: &Output, took: Duration) -> bool {
+    print!("{}{}", String::from_utf8_lossy(&lints.stdout), String::from_utf8_lossy(&lints.stderr));
+    println!("\n== the time of each test program");
+    programs.sort_by_key(|program| program.took);
     let (mut summary, mut failures) = (Summary::default(), Failures::default());
-    let mut ours = std::io::stdout().lock();
-    for line in BufReader::new(child.stdout.take().context("cargo test has no output")?).split(b'\n') {
-        let line = line?;
-        ours.write_all(&line)?;
-        ours.write_all(b"\n")?;
-        let line = String::from_utf8_lossy(&line);
-        summary.read(&line);
-        failures.read(&line);
+    for program in &programs {
+        println!("{program}");
+        for line in program.output.lines() {
+            summary.read(line);
+            failures.read(line);
+        }
     }
-    let (tested, lints) = (child.wait()?, lints()?);
-    ours.write_all(&lints.stdout)?;
-    ours.write_all(&lints.stderr)?;
-    let passed = tested.success() && summary.is_complete() && lints.status.success();
-    for line in failures.lines() {
-        writeln!(ours, "{line}")?;
+    failures.lines().for_each(|line| println!("{line}"));
+    if !lints.status.success() {
+        println!("\n== the lints FAILED; their output precedes the times");
     }
-    writeln!(ours, "\n== all of {} test programs", summary.programs)?;
-    writeln!(ours, "{}", summary.line(passed, begun.elapsed()))?;
-    Ok(passed)
+    let passed = programs.iter().all(|program| program.passed) && summary.is_complete() && lints.status.success();
+    println!("\n== all of {} test programs\n{}", summary.programs, summary.line(passed, took));
+    passed
 }

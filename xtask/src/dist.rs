@@ -51,7 +51,7 @@ impl Dist {
         }
 
         let out = std::path::absolute(self.out.clone().unwrap_or_else(|| tree::target().join("dist")))?;
-        println!("{}", pack(staging.path(), &name, &out)?.display());
+        println!("{}", pack(staging.path(), &name, &out, self.debug)?.display());
         Ok(())
     }
 }
@@ -79,11 +79,12 @@ fn package_charts(into: &Path) -> anyhow::Result<()> {
 }
 
 /// Writes `NAME.tar.gz` and `NAME.tar.gz.sha256`, and returns the first.
-fn pack(staging: &Path, name: &str, out: &Path) -> anyhow::Result<PathBuf> {
+fn pack(staging: &Path, name: &str, out: &Path, quickly: bool) -> anyhow::Result<PathBuf> {
     let file = format!("{name}.tar.gz");
     let archive = with_folder(out.join(&file))?;
     let mut tar = Command::new("tar");
-    tar.args(["--create", "--gzip", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mode=go=rX"]);
+    tar.args(["--use-compress-program", if quickly { "gzip --fast" } else { "gzip" }]);
+    tar.args(["--create", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mode=go=rX"]);
     tree::output(tar.arg("--file").arg(&archive).arg(name).current_dir(staging))?;
     let checksum = tree::output(Command::new("sha256sum").arg(&file).current_dir(out))?;
     fs::write(out.join(format!("{file}.sha256")), checksum)?;
