@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use contracts::Publishes;
-use envelope::{DecodeError, Event, EventType};
+use envelope::DecodeError;
 use futures_util::future::BoxFuture;
 use tokio::sync::Semaphore;
 
-use super::registry::{ErasedSubscriber, Prepared, PreparedCall, Registry, majors, received};
+use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Registry, received};
 use super::{Incoming, Outage};
 use crate::handler::call::{Call, CallSubscriber};
 use crate::handler::failure::{Failure, OrReject};
@@ -38,29 +37,13 @@ impl Registry {
 }
 
 impl<S: CallSubscriber> ErasedSubscriber for Calling<S> {
-    fn name(&self) -> &'static str {
-        S::NAME
+    fn declaration(&self) -> Declaration {
+        Declaration::of::<S::Event>(S::NAME, S::PUBLISHES)
     }
 
     fn policy(&self) -> Policy {
         let policy = self.subscriber.policy();
         Policy { timeout: policy.timeout.saturating_add(RECORD_WITHIN), ..policy }
-    }
-
-    fn event_type(&self) -> EventType {
-        EventType::of::<S::Event>()
-    }
-
-    fn reads(&self) -> Vec<EventType> {
-        majors::<S::Event>()
-    }
-
-    fn body_schema(&self) -> Option<serde_json::Value> {
-        S::Event::body_schema()
-    }
-
-    fn publishes(&self) -> Publishes {
-        S::PUBLISHES
     }
 
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared>, DecodeError> {

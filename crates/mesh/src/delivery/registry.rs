@@ -1,10 +1,10 @@
 //! A service's type-erased subscribers, looked up by event type.
 
-use std::pin::Pin;
 use std::sync::Arc;
 
 use contracts::Publishes;
 use envelope::{DecodeError, Event, EventType, decode_peeked};
+use futures_util::future::BoxFuture;
 use tokio::sync::Semaphore;
 
 use super::{Incoming, Outage, Verdict};
@@ -14,17 +14,10 @@ use crate::handler::failure::Failure;
 use crate::handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber};
 use crate::handler::tx::Tx;
 
-type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
 /// A subscriber with its event type erased. Its handler receives a `Context`.
 pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
-    fn name(&self) -> &'static str;
+    fn declaration(&self) -> Declaration;
     fn policy(&self) -> Policy;
-    fn event_type(&self) -> EventType;
-    /// The major versions of the event that the subscriber reads, oldest first. Older ones are upcast.
-    fn reads(&self) -> Vec<EventType>;
-    fn body_schema(&self) -> Option<serde_json::Value>;
-    fn publishes(&self) -> Publishes;
     /// Decodes the message; the result runs the handler.
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared<Context>>, DecodeError>;
 
@@ -51,6 +44,44 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
 
     /// Checks that the handler's dependencies are available.
     fn probe(&self) -> BoxFuture<'_, Result<(), Outage>>;
+}
+
+/// The name and the events of a subscriber of any kind.
+pub(crate) struct Declaration {
+    name: &'static str,
+    publishes: Publishes,
+    event_type: fn() -> EventType,
+    reads: fn() -> Vec<EventType>,
+    body_schema: fn() -> Option<serde_json::Value>,
+}
+
+impl Declaration {
+    pub(super) fn of<E: Event>(name: &'static str, publishes: Publishes) -> Self {
+        Self { name, publishes, event_type: EventType::of::<E>, reads: majors::<E>, body_schema: E::body_schema }
+    }
+}
+
+impl<Context> dyn ErasedSubscriber<Context> + '_ {
+    pub(crate) fn name(&self) -> &'static str {
+        self.declaration().name
+    }
+
+    pub(crate) fn publishes(&self) -> Publishes {
+        self.declaration().publishes
+    }
+
+    pub(crate) fn event_type(&self) -> EventType {
+        (self.declaration().event_type)()
+    }
+
+    /// The major versions of the event that the subscriber reads, oldest first. Older ones are upcast.
+    pub(crate) fn reads(&self) -> Vec<EventType> {
+        (self.declaration().reads)()
+    }
+
+    pub(crate) fn body_schema(&self) -> Option<serde_json::Value> {
+        (self.declaration().body_schema)()
+    }
 }
 
 /// A decoded message, bound to its handler.
@@ -85,28 +116,12 @@ struct Pending<S: Subscriber<Context>, Context: Send> {
 }
 
 impl<S: Subscriber<Context>, Context: Send + 'static> ErasedSubscriber<Context> for Typed<S> {
-    fn name(&self) -> &'static str {
-        S::NAME
+    fn declaration(&self) -> Declaration {
+        Declaration::of::<S::Event>(S::NAME, S::PUBLISHES)
     }
 
     fn policy(&self) -> Policy {
         self.0.policy()
-    }
-
-    fn event_type(&self) -> EventType {
-        EventType::of::<S::Event>()
-    }
-
-    fn reads(&self) -> Vec<EventType> {
-        majors::<S::Event>()
-    }
-
-    fn body_schema(&self) -> Option<serde_json::Value> {
-        S::Event::body_schema()
-    }
-
-    fn publishes(&self) -> Publishes {
-        S::PUBLISHES
     }
 
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared<Context>>, DecodeError> {
@@ -137,28 +152,12 @@ struct PendingBatch<S: BatchSubscriber> {
 }
 
 impl<S: BatchSubscriber> ErasedSubscriber for TypedBatch<S> {
-    fn name(&self) -> &'static str {
-        S::NAME
+    fn declaration(&self) -> Declaration {
+        Declaration::of::<S::Event>(S::NAME, S::PUBLISHES)
     }
 
     fn policy(&self) -> Policy {
         self.0.policy()
-    }
-
-    fn event_type(&self) -> EventType {
-        EventType::of::<S::Event>()
-    }
-
-    fn reads(&self) -> Vec<EventType> {
-        majors::<S::Event>()
-    }
-
-    fn body_schema(&self) -> Option<serde_json::Value> {
-        S::Event::body_schema()
-    }
-
-    fn publishes(&self) -> Publishes {
-        S::PUBLISHES
     }
 
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared>, DecodeError> {
@@ -211,7 +210,7 @@ impl<S: BatchSubscriber> Prepared for PendingBatch<S> {
     }
 }
 
-pub(super) fn majors<E: Event>() -> Vec<EventType> {
+fn majors<E: Event>() -> Vec<EventType> {
     let current = EventType::of::<E>();
     let mut majors: Vec<u16> = E::LIFTS.iter().map(|(from, _)| *from).chain([E::MAJOR]).collect();
     majors.sort_unstable();
