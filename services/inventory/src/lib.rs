@@ -5,18 +5,22 @@
 //! | both `OrderCreated` and `PaymentProcessed`, in either order | reserves all lines or none | `InventoryReserved` or `InventoryFailed` |
 //! | `OrderCancelled` | releases the reservation, or leaves a tombstone that blocks a later one | `InventoryReleased` or nothing |
 //!
-//! A request enters through [`http`] and an event through [`subscribers`]. [`domain`] decides, [`store`] writes the change, and
+//! A request enters through `http` and an event through `subscribers`. `domain` decides, `store` writes the change, and
 //! `tx.publish` adds the resulting event to the same transaction. See `docs/services/inventory.md`.
 
 use std::process::ExitCode;
 
 use mesh::Service;
 
+#[doc(hidden)]
 pub mod domain;
+#[doc(hidden)]
 pub mod http;
 mod replay;
 mod settlement;
+#[doc(hidden)]
 pub mod store;
+#[doc(hidden)]
 pub mod subscribers;
 
 /// Builds the service with its subscribers and routes.

@@ -6,7 +6,7 @@
 //! | `OrderCreated` | records the order's customer and sends any mails that were held back |
 //! | `OrderConfirmed`, `OrderCancelled`, `RefundIssued` | sends a mail, or holds it back until the customer is known |
 //!
-//! [`domain`] decides and writes the text, [`recipients`] stores each order's state in a key-value bucket, and [`mail`] sends.
+//! `domain` decides and writes the text, `recipients` stores each order's state in a key-value bucket, and `mail` sends.
 //! See `docs/services/notifications.md`.
 
 use std::process::ExitCode;
@@ -16,10 +16,14 @@ use mesh::{KvService, Service};
 #[cfg(feature = "workspace")]
 use shared_features as _;
 
+#[doc(hidden)]
 pub mod domain;
+#[doc(hidden)]
 pub mod mail;
+#[doc(hidden)]
 pub mod recipients;
 pub mod settings;
+#[doc(hidden)]
 pub mod subscribers;
 
 pub use settings::{Settings, SettingsError};

@@ -7,7 +7,7 @@
 //! | `PaymentDeclined`, `RefundIssued` | cancels the pending order | `OrderCancelled` |
 //! | `POST /orders/{id}/cancel`, or the flow's deadline | cancels the pending order | `OrderCancelled` |
 //!
-//! A request enters through [`http`] and an event through [`subscribers`]. [`domain`] decides, [`store`] writes the change, and
+//! A request enters through `http` and an event through `subscribers`. `domain` decides, `store` writes the change, and
 //! `tx.publish` adds the resulting event to the same transaction. See `docs/services/orders.md`.
 
 use std::process::ExitCode;
@@ -15,13 +15,18 @@ use std::time::Duration;
 
 use mesh::Service;
 
+#[doc(hidden)]
 pub mod deadline;
+#[doc(hidden)]
 pub mod domain;
+#[doc(hidden)]
 pub mod http;
 mod replay;
 pub mod settings;
 mod settlement;
+#[doc(hidden)]
 pub mod store;
+#[doc(hidden)]
 pub mod subscribers;
 
 pub use settings::Settings;

@@ -6,19 +6,25 @@
 //! | `InventoryFailed` | refunds the charge once, as a new ledger entry | `RefundIssued` |
 //! | `OrderCancelled` | refunds the charge, or leaves a tombstone that blocks a later one | `RefundIssued` or nothing |
 //!
-//! A request enters through [`http`] and an event through [`subscribers`]. [`domain`] decides, [`ledger`] and [`store`] write
+//! A request enters through `http` and an event through `subscribers`. `domain` decides, `ledger` and `store` write
 //! the change, and `tx.publish` adds the resulting event to the same transaction. See `docs/services/payments.md`.
 
 use std::process::ExitCode;
 
 use mesh::Service;
 
+#[doc(hidden)]
 pub mod domain;
+#[doc(hidden)]
 pub mod http;
+#[doc(hidden)]
 pub mod ledger;
+#[doc(hidden)]
 pub mod replay;
 mod settlement;
+#[doc(hidden)]
 pub mod store;
+#[doc(hidden)]
 pub mod subscribers;
 
 /// Builds the service with its subscribers and routes.
