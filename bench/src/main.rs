@@ -6,6 +6,7 @@ mod broker;
 mod consume;
 mod cores;
 mod drain;
+mod drained;
 mod fact;
 mod growth;
 mod latency;

@@ -1,12 +1,12 @@
 //! P9: compares the relay with other outbox libraries on the same PostgreSQL and nats-server. Each drains the same number of
 //! committed events of about 500 bytes to JetStream, and awaits every acknowledgement.
 
-pub(crate) mod check;
 mod peer;
 
 use std::time::Duration;
 
 use crate::drain::drain;
+use crate::drained::Drained;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 use crate::textbook;
@@ -17,14 +17,6 @@ const EVENTS_MAX: usize = 20_000;
 
 /// How long the textbook poller runs. A sample suffices: its poll interval keeps its rate constant.
 const TEXTBOOK_TIME: Duration = Duration::from_secs(10);
-
-/// The result of a run whose stream was verified to hold every event once.
-pub(crate) struct Drained {
-    /// Events per second.
-    pub(crate) rate: f64,
-    /// Events that were stored after a later one of their key.
-    pub(crate) reordered: usize,
-}
 
 /// The measurements of one peer.
 struct Measured {

@@ -55,7 +55,7 @@ impl Soak {
         for (name, kind, points) in sample::lines(&samples) {
             judge(report, &name, kind, points);
         }
-        for (service, tables) in dead::growing(&samples) {
+        for (service, tables) in sample::tables_with_growing_dead_rows(&samples) {
             if !tables.is_empty() {
                 eprintln!("soak: dead rows of {service} stay in {}", tables.join(", "));
             }

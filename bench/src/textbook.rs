@@ -9,7 +9,7 @@ use async_nats::jetstream::message::PublishMessage;
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use crate::peers::{Drained, check};
+use crate::drained::{self, Drained};
 use crate::rig::Rig;
 
 /// The poll interval.
@@ -67,7 +67,7 @@ pub(crate) async fn drain(rig: &Rig, rows: usize, time: Duration) -> anyhow::Res
     }
     let rate = published as f64 / begun.elapsed().as_secs_f64();
     // The stream must hold exactly the oldest `published` events.
-    Ok(Drained { rate, reordered: check::reordered(rig, STREAM, published).await? })
+    Ok(Drained { rate, reordered: drained::reordered(rig, STREAM, published).await? })
 }
 
 async fn poll(pool: &PgPool, jetstream: &jetstream::Context, subject: &str) -> anyhow::Result<usize> {

@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use serde::Deserialize;
 use testkit::{ChildProcess, Program, install};
 
-use super::{Drained, check};
+use crate::drained::{self, Drained};
 use crate::rig::Rig;
 
 /// A third-party outbox library.
@@ -97,7 +97,7 @@ impl Installed {
         let output = std::fs::read_to_string(process.log_path())?;
         let printed = result(&output).with_context(|| format!("{} printed no result:\n{output}", peer.name))?;
         ensure!(printed.facts == events, "{} drained {} of {events} events", peer.name, printed.facts);
-        let reordered = check::reordered(rig, &place.stream, events).await.context(peer.name)?;
+        let reordered = drained::reordered(rig, &place.stream, events).await.context(peer.name)?;
         Ok(Drained { rate: events as f64 / printed.seconds, reordered })
     }
 }

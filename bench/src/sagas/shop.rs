@@ -21,9 +21,8 @@ use testkit::{ChildProcess, Nats, NatsOptions, Program};
 use super::cpu::Part;
 use super::databases::{BUSINESS, Databases};
 use super::system::{Ingress, Kind, System, ready};
-use super::trial::Trial;
 use crate::memory;
-use crate::orders::Client;
+use crate::orders::{Client, Workload};
 use crate::shop::EVENTS_OF_AN_ORDER;
 
 const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -65,21 +64,26 @@ pub(super) async fn build() -> anyhow::Result<()> {
 }
 
 impl Shop {
-    pub(super) async fn start(trial: &Trial) -> anyhow::Result<Self> {
-        let is_full = trial.system == Kind::ShopFull;
+    pub(super) async fn start(
+        system: Kind,
+        replicas: u16,
+        workload: &Workload,
+        statements: bool,
+    ) -> anyhow::Result<Self> {
+        let is_full = system == Kind::ShopFull;
         let project = Project::load(Path::new(CHECKOUT))?;
         let mut declaration = project.declaration()?;
         declaration.users.retain(|user| user.name != OBSERVER);
         declaration.users.push(permissions::observer(mesh::STREAM));
         let nats = Nats::start(NatsOptions::new().users(nats_users(&declaration.users)).tokens()).await?;
         let names = BUSINESS.into_iter().chain(is_full.then_some(OBSERVER_PART)).collect();
-        let databases = Databases::start(names, trial.replicas > 1, trial.statements).await?;
+        let databases = Databases::start(names, replicas > 1, statements).await?;
         let (jetstream, files) = (jetstream::new(nats.admin().await?), testkit::scratch::dir("shop")?);
         let mut shop = Self { processes: Vec::new(), jetstream, nats, databases, client: Client::new()?, files };
         finish(shop.meshctl(OPERATOR)?.args(["streams", "apply"])).await?;
         for launch in programs::find(&project).await? {
             if is_full || BUSINESS.contains(&launch.service.name.as_str()) {
-                shop.start_service(&launch, trial.replicas).await?;
+                shop.start_service(&launch, replicas).await?;
             }
         }
         if is_full {
@@ -91,7 +95,7 @@ impl Shop {
             ready(child, || shop.client.http.get(format!("{url}/readyz"))).await?;
         }
         let first = |name| shop.urls(name).next().with_context(|| format!("the shop has no service {name}"));
-        trial.workload.seed(&shop.client, first("payments")?, first("inventory")?).await?;
+        workload.seed(&shop.client, first("payments")?, first("inventory")?).await?;
         Ok(shop)
     }
 

@@ -4,9 +4,7 @@ use std::fmt::Write;
 
 use anyhow::ensure;
 use sqlx::{Connection, PgConnection};
-use testkit::{PostgresOptions, install};
-
-use super::databases::Databases;
+use testkit::{Postgres, PostgresOptions, install};
 
 /// How many of the most expensive statements are listed; the total counts all.
 const LISTED: usize = 30;
@@ -32,8 +30,8 @@ pub(super) async fn enable(options: PostgresOptions) -> anyhow::Result<PostgresO
         .setting("pg_stat_statements.track_planning", "on"))
 }
 
-pub(super) async fn reset(databases: &Databases) -> anyhow::Result<()> {
-    for server in &databases.servers {
+pub(super) async fn reset(servers: &[Postgres]) -> anyhow::Result<()> {
+    for server in servers {
         server.execute("create extension if not exists pg_stat_statements").await?;
         server.execute("select pg_stat_statements_reset()").await?;
     }
@@ -41,9 +39,9 @@ pub(super) async fn reset(databases: &Databases) -> anyhow::Result<()> {
 }
 
 /// A table of what ran since the reset, divided by the number of sagas.
-pub(super) async fn table(databases: &Databases, sagas: usize) -> anyhow::Result<String> {
+pub(super) async fn table(servers: &[Postgres], sagas: usize) -> anyhow::Result<String> {
     let mut rows: Vec<Row> = Vec::new();
-    for server in &databases.servers {
+    for server in servers {
         let mut connection = PgConnection::connect(&server.url("postgres")).await?;
         rows.extend(sqlx::query_as::<_, Row>(READ).fetch_all(&mut connection).await?);
     }

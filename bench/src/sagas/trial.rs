@@ -82,7 +82,7 @@ impl Trial {
             let orchestrator = Orchestrator::start(self.system, packages, self.workload).await?;
             return Ok(Outcome { phases: self.measure(&orchestrator).await?.0, ..Outcome::default() });
         }
-        let shop = Shop::start(self).await?;
+        let shop = Shop::start(self.system, self.replicas, &self.workload, self.statements).await?;
         let (measured, health) = (self.measure(&shop).await, shop.health().await);
         let (phases, sagas) = measured.with_context(|| format!("{health:?}{}", shop.logs()))?;
         shop.verify(sagas).await?;
@@ -96,11 +96,11 @@ impl Trial {
         let mut phases = Vec::new();
         for &step in &self.steps {
             if self.statements {
-                statements::reset(databases).await?;
+                statements::reset(&databases.servers).await?;
             }
             let mut phase = generator.run(step, best(&phases)).await.with_context(|| format!("at {}", step.pace))?;
             if self.statements {
-                phase.statements = Some(statements::table(databases, phase.sagas).await?);
+                phase.statements = Some(statements::table(&databases.servers, phase.sagas).await?);
             }
             phases.push(phase);
         }

@@ -4,11 +4,8 @@
 //! the server's settings. A growing table may therefore have more and more dead rows, and only growth beyond the threshold
 //! shows that they are not being removed.
 
-use std::collections::BTreeMap;
-
 use sqlx::PgPool;
 
-use super::sample::Sample;
 use super::slope;
 
 /// Dead rows of a table.
@@ -37,24 +34,8 @@ pub(super) async fn look(database: &PgPool) -> sqlx::Result<Vec<(String, Dead)>>
     Ok(tables.into_iter().map(|(table, rows, threshold)| (table, Dead { rows, threshold })).collect())
 }
 
-/// For each service, the tables whose dead rows have grown by more than the autovacuum threshold.
-pub(super) fn growing(samples: &[Sample]) -> BTreeMap<String, Vec<String>> {
-    let settled = &samples[samples.len() / 4..];
-    let mut growing = BTreeMap::new();
-    for key in settled.last().into_iter().flat_map(|last| last.dead.keys()) {
-        let seen: Vec<(f64, Dead)> =
-            settled.iter().filter_map(|sample| Some((sample.seconds, *sample.dead.get(key)?))).collect();
-        let (service, table) = key;
-        let tables: &mut Vec<String> = growing.entry(service.clone()).or_default();
-        if accumulates(&seen) {
-            tables.push(table.clone());
-        }
-    }
-    growing
-}
-
 /// Whether the dead rows grew by more than the autovacuum threshold.
-fn accumulates(seen: &[(f64, Dead)]) -> bool {
+pub(super) fn accumulates(seen: &[(f64, Dead)]) -> bool {
     let points: Vec<(f64, f64)> = seen.iter().map(|(seconds, dead)| (*seconds, dead.rows)).collect();
     let threshold = seen.last().map(|(_, dead)| dead.threshold).unwrap_or_default();
     // Autovacuum runs once a minute. The resulting sawtooth can look like growth of a fifth of its median.

@@ -138,3 +138,19 @@ pub(super) fn lines(samples: &[Sample]) -> Vec<Line> {
     };
     first.values.keys().map(line).collect()
 }
+
+/// For each service, the tables whose dead rows have grown by more than the autovacuum threshold.
+pub(super) fn tables_with_growing_dead_rows(samples: &[Sample]) -> BTreeMap<String, Vec<String>> {
+    let settled = &samples[samples.len() / 4..];
+    let mut growing = BTreeMap::new();
+    for key in settled.last().into_iter().flat_map(|last| last.dead.keys()) {
+        let seen: Vec<(f64, Dead)> =
+            settled.iter().filter_map(|sample| Some((sample.seconds, *sample.dead.get(key)?))).collect();
+        let (service, table) = key;
+        let tables: &mut Vec<String> = growing.entry(service.clone()).or_default();
+        if dead::accumulates(&seen) {
+            tables.push(table.clone());
+        }
+    }
+    growing
+}

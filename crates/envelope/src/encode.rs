@@ -2,10 +2,7 @@
 
 use serde::Serialize;
 
-use crate::{
-    Event,
-    profile::{self, ProfileError},
-};
+use crate::profile::{self, ProfileError};
 
 /// Why an event cannot be published.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -21,16 +18,7 @@ pub enum EncodeError {
     Null(usize),
 }
 
-/// Serialises an event's body: JSON within the profile, without nulls.
-///
-/// # Errors
-/// When the event cannot be serialised or the result breaks the profile, e.g. text with NUL or more than
-/// [`BODY_BYTES_MAX`](crate::BODY_BYTES_MAX) bytes.
-pub fn encode<E: Event>(event: &E) -> Result<Vec<u8>, EncodeError> {
-    encode_body(event)
-}
-
-/// Like [`encode`], for a body that need not be an [`Event`].
+/// Serialises the body of an event, or of one of its older versions.
 pub(crate) fn encode_body(body: &impl Serialize) -> Result<Vec<u8>, EncodeError> {
     let body = serde_json::to_vec(body).map_err(|error| EncodeError::Serialize(error.to_string()))?;
     match profile::scan(&body, crate::BODY_BYTES_MAX)?.first_null {

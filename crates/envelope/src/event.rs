@@ -1,11 +1,14 @@
 //! The [`Event`] trait, and event type names.
 
+mod twin;
+
 use std::{fmt, str::FromStr};
 
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::twin::{self, Twin};
+use crate::encode::{EncodeError, encode_body};
+pub use twin::{Older, Twin};
 
 /// An upcast: converts a body of major version `n` to major version `n + 1`.
 ///
@@ -192,6 +195,15 @@ impl FromStr for EventType {
             _ => Err(EventTypeError::Shape(text.to_owned())),
         }
     }
+}
+
+/// Serialises an event's body: JSON within the profile, without nulls.
+///
+/// # Errors
+/// When the event cannot be serialised or the result breaks the profile, e.g. text with NUL or more than
+/// [`BODY_BYTES_MAX`](crate::BODY_BYTES_MAX) bytes.
+pub fn encode<E: Event>(event: &E) -> Result<Vec<u8>, EncodeError> {
+    encode_body(event)
 }
 
 #[cfg(test)]

@@ -11,19 +11,13 @@ mod structured;
 
 use uuid::Uuid;
 
-use crate::{Subject, Timestamp, bucket, headers, ids, percent, subject::is_key};
+use crate::headers::{self, is_external};
+use crate::{Subject, Timestamp, bucket, ids, percent, subject::is_key};
 use lines::{Headers, raw_value, remove, rename, set_default, value};
 pub(crate) use structured::Unreadable;
 
-const MESH_SOURCE: &str = "urn:mesh:";
-
 /// The extensions that refer to another event or to a flow.
 const REFERENCES: [&str; 3] = [headers::CE_CAUSATIONID, headers::CE_OCCURRENCEID, headers::CE_CORRELATIONID];
-
-/// Whether `source` is a producer outside the mesh.
-pub(crate) fn is_external(source: &str) -> bool {
-    !source.starts_with(MESH_SOURCE)
-}
 
 fn has_external_source(lines: &Headers) -> bool {
     raw_value(lines, headers::CE_SOURCE).is_some_and(|raw| is_external(percent::decode(raw).as_deref().unwrap_or(raw)))

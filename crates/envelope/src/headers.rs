@@ -94,3 +94,8 @@ pub fn wire_bytes<'a>(headers: impl IntoIterator<Item = (&'a str, &'a str)>) -> 
     const LINE: usize = ": \r\n".len();
     headers.into_iter().fold(FRAME, |sum, (name, value)| sum + name.len() + value.len() + LINE)
 }
+
+/// Whether `source` is a producer outside the mesh.
+pub(crate) fn is_external(source: &str) -> bool {
+    !source.starts_with("urn:mesh:")
+}

@@ -20,12 +20,11 @@ mod percent;
 pub mod profile;
 mod subject;
 mod timestamp;
-mod twin;
 
 pub use context::{ContextError, ContextKey, FlowContext};
 pub use decode::{DecodeError, RawMessage, decode, decode_peeked, peek, peek_stored};
-pub use encode::{EncodeError, encode};
-pub use event::{Event, EventType, EventTypeError, Lift, event_type, is_token};
+pub use encode::EncodeError;
+pub use event::{Event, EventType, EventTypeError, Lift, Older, Twin, encode, event_type, is_token};
 pub use fingerprint::fingerprint;
 pub use limits::{
     BODY_BYTES_MAX, CONTEXT_BYTES_MAX, CONTEXT_VALUES_MAX, DEPTH_MAX, HEADERS_BYTES_MAX, HEADERS_RESERVED_BYTES,
@@ -36,4 +35,3 @@ pub use percent::DecodeValueError;
 pub use profile::{ProfileError, Violation};
 pub use subject::{BUCKETS, Subject, SubjectError, bucket, subject};
 pub use timestamp::{Timestamp, TimestampError};
-pub use twin::{Older, Twin};

@@ -5,7 +5,7 @@ mod read;
 use uuid::Uuid;
 
 use crate::{
-    EventType, EventTypeError, Timestamp, foreign, headers,
+    EventType, EventTypeError, Timestamp, headers,
     limits::{HEADERS_BYTES_MAX, HEADERS_RESERVED_BYTES},
     percent,
 };
@@ -172,7 +172,7 @@ impl Metadata {
 
     /// Whether the producer is outside the mesh: its source is not `urn:mesh:<service>`.
     pub fn is_external(&self) -> bool {
-        foreign::is_external(&self.source)
+        headers::is_external(&self.source)
     }
 
     /// All headers of the envelope, in a fixed order. The relay adds `Nats-*` and the trace context of its own hop.

@@ -1,14 +1,9 @@
-//! The evidence that services report about the deliveries of some flows, and the questions that collect it.
+//! The evidence that services report about the deliveries of some flows.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use contracts::catalogue::ServiceEntry;
 use serde::Deserialize;
 use uuid::Uuid;
 
-use crate::cause::candidates;
 use crate::heartbeat::{Handler, Heartbeat};
-use crate::timeline::Timeline;
 
 /// The evidence about one service.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -61,23 +56,6 @@ pub struct Unpublished {
     pub error: Option<String>,
     /// Since it was committed.
     pub waiting_seconds: f64,
-}
-
-/// For each service that owes these flows a step: the occurrence ids and the keys to ask it about.
-pub fn questions(timelines: &[Timeline], services: &[ServiceEntry]) -> BTreeMap<String, (Vec<Uuid>, Vec<String>)> {
-    let mut asked: BTreeMap<String, (BTreeSet<Uuid>, BTreeSet<String>)> = BTreeMap::new();
-    for timeline in timelines {
-        for step in &timeline.expected {
-            let entry = services.iter().find(|entry| entry.service == step.owner);
-            let (events, keys) = asked.entry(step.owner.clone()).or_default();
-            events.extend(candidates(step, timeline, entry).into_iter().map(|(_, event)| event.occurrence_id));
-            keys.extend(timeline.facts.iter().map(|event| event.key.clone()));
-        }
-    }
-    let listed = |(service, (events, keys)): (String, (BTreeSet<Uuid>, BTreeSet<String>))| {
-        (service, (events.into_iter().collect(), keys.into_iter().collect()))
-    };
-    asked.into_iter().map(listed).collect()
 }
 
 impl Evidence {

@@ -4,7 +4,7 @@ use contracts::flow::{Flow, Step};
 use envelope::Timestamp;
 use serde::Serialize;
 
-use super::timeline::TimelineEvent;
+use super::timeline_event::TimelineEvent;
 
 /// A step that is open: one of `expect` is owed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

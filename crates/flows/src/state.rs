@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::kinds::Kind;
 use super::progress::Expected;
-use super::timeline::TimelineEvent;
+use super::timeline_event::TimelineEvent;
 
 /// The state of a flow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, ValueEnum)]

@@ -189,7 +189,7 @@ impl fmt::Display for Gap {
             (Some(flow), count) => write!(f, "{count} flows, the first of them {flow}: ")?,
             (None, _) => {}
         }
-        f.write_str(&crate::report::plain(&self.detail))
+        f.write_str(&crate::escape::plain(&self.detail))
     }
 }
 
@@ -204,6 +204,6 @@ impl fmt::Display for Delivery {
             Ending::Dead => "dead letter",
             Ending::Discarded => "discarded dead letter",
         })?;
-        self.reason.iter().try_for_each(|reason| write!(f, " ({})", crate::report::plain(reason)))
+        self.reason.iter().try_for_each(|reason| write!(f, " ({})", crate::escape::plain(reason)))
     }
 }

@@ -1,14 +1,10 @@
 //! An event as the stream stored it.
 
 use envelope::{DecodeError, Event, Metadata, RawMessage, Timestamp, decode_peeked, peek};
-use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::file::line::EventLine;
-
 /// An event with its exact bytes and its position in the stream.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "EventLine", into = "EventLine")]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredEvent {
     raw: RawMessage,
     metadata: Metadata,

@@ -1,6 +1,7 @@
 //! Capture files, format `mesh-capture/1`, and plain event logs. `docs/capture-format.md` is the reference.
 
-pub(crate) mod line;
+mod flows;
+mod line;
 mod log;
 mod read;
 mod text;
@@ -35,7 +36,7 @@ pub enum FileError {
 }
 
 fn at(line: usize, problem: impl std::fmt::Display) -> FileError {
-    FileError::Line { line, problem: crate::report::plain(&problem.to_string()) }
+    FileError::Line { line, problem: crate::escape::plain(&problem.to_string()) }
 }
 
 /// An error with its causes.

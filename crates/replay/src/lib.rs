@@ -7,7 +7,9 @@
 
 mod capture;
 mod compare;
+mod escape;
 mod event;
+mod expectation;
 pub mod file;
 mod order;
 pub mod personal;

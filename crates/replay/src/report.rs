@@ -6,6 +6,7 @@ use envelope::json::Json;
 use serde::Serialize;
 use uuid::Uuid;
 
+use crate::escape::plain;
 use crate::{Delivery, Difference, Ending, Flow, GapCause, Header, Replayed, Services, StoredEvent, compare};
 
 /// Further differences that the text lists after the first.
@@ -119,12 +120,6 @@ fn likely_cause(first: &Difference, captured: &Flow, header: Option<&Header>, se
         }
     };
     Some(format!("{service} ran without its state, as {why}; --load {service}=FILE.sql fills its tables"))
-}
-
-/// The text on one line, with control characters escaped for a terminal.
-pub(crate) fn plain(text: &str) -> String {
-    let is_kept = |c: char| "\"'\\".contains(c) || c.escape_debug().len() == 1;
-    text.chars().map(|c| if is_kept(c) { c.into() } else { c.escape_debug().to_string() }).collect()
 }
 
 impl Difference {

@@ -46,6 +46,7 @@ pub mod bodies;
 mod clock;
 mod disk;
 mod error;
+mod guard;
 pub mod install;
 pub mod nats;
 mod port;

@@ -36,13 +36,14 @@ use crate::wait;
 
 mod apply;
 mod cluster;
-mod config;
 mod keys;
 mod launcher;
 mod leaf;
 mod links;
 mod monitor;
 mod options;
+mod routes;
+mod seed;
 mod store;
 mod tokens;
 
@@ -194,7 +195,7 @@ impl Nats {
 
     /// A field of the server's configuration; null when it is not set.
     pub fn setting(&self, name: &str) -> Value {
-        config::build(&self.launcher)[name].clone()
+        launcher::config::build(&self.launcher)[name].clone()
     }
 
     /// Changes a field of the configuration, and returns once the server has reloaded it, without a restart.

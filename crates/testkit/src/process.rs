@@ -27,10 +27,10 @@ use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 
 use crate::error::{Error, Result};
+use crate::guard;
 use crate::scratch;
 use crate::wait::TimedOut;
 
-pub(crate) mod guard;
 mod limits;
 mod program;
 mod reaper;

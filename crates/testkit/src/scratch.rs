@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 use crate::error::{Error, Result};
-use crate::process::guard;
+use crate::guard;
 
 /// Makes an empty directory, open to its owner alone, that is removed when it is dropped, and at the latest when this process ends in any way.
 ///

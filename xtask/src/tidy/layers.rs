@@ -1,4 +1,4 @@
-//! Checks module layering: a top-level module uses only those below it, and sibling modules form no cycle at any depth.
+//! Checks module layering: a layer uses only those below it, and in every crate sibling modules form no cycle at any depth.
 //!
 //! A child may use its parent and a parent its children. Re-exports are followed to the module that defines the item. Tests, and
 //! paths inside macro calls, are not looked at.
@@ -41,7 +41,10 @@ const REEXPORTS_MAX: usize = 8;
 type Path = Vec<String>;
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
-    LAYERS.iter().flat_map(|(source, layers)| check_crate(tree, source, layers)).collect()
+    let mut crates: BTreeMap<String, &[&str]> =
+        tree.ending("/Cargo.toml").map(|(manifest, _)| (manifest.replace("Cargo.toml", "src/"), &[][..])).collect();
+    crates.extend(LAYERS.map(|(source, layers)| (source.to_owned(), layers)));
+    crates.iter().flat_map(|(source, layers)| check_crate(tree, source, layers)).collect()
 }
 
 fn check_crate(tree: &Tree, source: &str, layers: &[&str]) -> Vec<Finding> {
@@ -54,8 +57,9 @@ fn check_crate(tree: &Tree, source: &str, layers: &[&str]) -> Vec<Finding> {
             format!("xtask/src/tidy/layers.rs names `{layer}`, which does not exist"),
         ));
     }
+    let is_layer = |path: &Path| path.len() == 1 && !layers.is_empty();
     let rank = |path: &Path| layers.iter().position(|layer| *layer == path[0]);
-    for (path, module) in modules.0.iter().filter(|(path, _)| path.len() == 1 && rank(path).is_none()) {
+    for (path, module) in modules.0.iter().filter(|(path, _)| is_layer(path) && rank(path).is_none()) {
         findings.push(Finding::new(
             module.file,
             0,
@@ -65,9 +69,9 @@ fn check_crate(tree: &Tree, source: &str, layers: &[&str]) -> Vec<Finding> {
     let edges = modules.edges();
     for ((from, to), (file, line)) in &edges {
         let (importer, imported) = (from.join("::"), to.join("::"));
-        if from.len() == 1 && rank(to) < rank(from) {
+        if is_layer(from) && rank(to) < rank(from) {
             findings.push(Finding::new(file, *line, format!("`{importer}` imports `{imported}`, which is above it")));
-        } else if from.len() > 1 && reaches(&edges, to, from) {
+        } else if !is_layer(from) && reaches(&edges, to, from) {
             findings.push(Finding::new(file, *line, format!("`{importer}` and `{imported}` are in an import cycle")));
         }
     }
@@ -231,6 +235,14 @@ mod tests {
                 "src/bottom/other.rs:2: `bottom::other` and `bottom::one` are in an import cycle",
             ]
         );
+    }
+
+    #[test]
+    fn a_cycle_is_found_in_a_crate_without_layers() {
+        let files =
+            [("a/Cargo.toml", ""), ("a/src/one.rs", "use crate::two::Two;"), ("a/src/two.rs", "use crate::one::One;")];
+        let found = check(&Tree::of(files));
+        assert_eq!(found[0].to_string(), "a/src/one.rs:1: `one` and `two` are in an import cycle");
     }
 
     #[test]

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::*;
-use crate::{BODY_BYTES_MAX, INTEGER_MAX, Violation};
+use crate::{BODY_BYTES_MAX, Event, INTEGER_MAX, Violation, encode};
 
 #[derive(Serialize, Deserialize)]
 struct Noted {

@@ -6,11 +6,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use envelope::json::Json;
 use envelope::{RawMessage, Timestamp};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
+use super::{FileError, at, without_position};
 use crate::{Ending, Gap, StoredEvent};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,7 +52,7 @@ pub(super) struct StateLine {
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct EventLine {
+pub(super) struct EventLine {
     kind: Kind,
     subject: String,
     /// Raw, so that the order of the fields and the spelling of numbers survive.
@@ -96,6 +97,18 @@ pub(super) struct EndLine {
     pub(super) states: usize,
     pub(super) events: usize,
     pub(super) deliveries: usize,
+}
+
+impl Serialize for StoredEvent {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        EventLine::from(self.clone()).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for StoredEvent {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        EventLine::deserialize(deserializer)?.try_into().map_err(de::Error::custom)
+    }
 }
 
 impl From<StoredEvent> for EventLine {
@@ -155,4 +168,28 @@ impl TryFrom<EventLine> for StoredEvent {
         let raw = RawMessage { subject: line.subject, headers, body }.unscoped();
         Self::new(raw, line.sequence, line.stored_at).map_err(|error| super::in_full(&error))
     }
+}
+
+pub(super) fn parse<T: de::DeserializeOwned>(line: &[u8], number: usize) -> Result<T, FileError> {
+    if !line.trim_ascii_start().starts_with(b"{") {
+        return Err(at(number, "it is not JSON, or not an object"));
+    }
+    // A line that ends in the middle of a number is a syntax error to serde.
+    let stops_early = |error: &serde_json::Error| {
+        let last = line.split(|byte| *byte == b'\n').zip(1..).last();
+        let is_at_end = last.is_some_and(|(text, count)| error.line() == count && error.column() >= text.len());
+        error.is_eof() || (is_at_end && !line.ends_with(b"}"))
+    };
+    serde_json::from_slice(line).map_err(|error| {
+        // An indented object has several lines.
+        let within = number + error.line().saturating_sub(1);
+        match error.classify() {
+            _ if line.windows(3).any(|bytes| bytes == b"}\r{") => {
+                at(number, "its lines end with CR alone: save it with LF or CRLF")
+            }
+            _ if stops_early(&error) => at(number, "it is cut short in the middle of its JSON"),
+            serde_json::error::Category::Data => at(within, without_position(&error)),
+            _ => at(within, format!("it is not JSON: {} in column {}", without_position(&error), error.column())),
+        }
+    })
 }

@@ -8,7 +8,8 @@ use envelope::json::Json;
 use envelope::{Metadata, RawMessage, Subject, Timestamp, headers, ids};
 use uuid::Uuid;
 
-use super::read::{Flows, parse};
+use super::flows::Flows;
+use super::line::parse;
 use super::text::Records;
 use super::{FileError, at, in_full};
 use crate::{Capture, StoredEvent};

@@ -7,8 +7,8 @@ use std::time::Duration;
 use async_nats::{Client, RequestError, RequestErrorKind};
 
 use super::apply::Applied;
-use super::config::Routes;
 use super::links::Links;
+use super::routes::Routes;
 use super::{Launcher, Nats, NatsOptions, apply, disk, keys, program};
 use crate::error::{Error, Result};
 use crate::port::Port;

@@ -1,5 +1,7 @@
 //! Starts and restarts a nats-server.
 
+pub(super) mod config;
+
 use std::fs;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,9 +10,9 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 use tokio::time::Instant;
 
-use super::config::{self, Routes};
 use super::keys::Identity;
 use super::monitor;
+use super::routes::Routes;
 use crate::disk::SmallDisk;
 use crate::error::{Error, Result};
 use crate::install::NatsServerProgram;

@@ -1,6 +1,6 @@
 //! Proxies between the nodes of a cluster, for network partitions.
 
-use super::config::NOWHERE;
+use super::routes::NOWHERE;
 use crate::error::Result;
 use crate::port::Port;
 use crate::proxy::{Direction, Proxy};

@@ -174,3 +174,8 @@ impl NatsUser {
         self
     }
 }
+
+/// The permission for exactly these subjects. An empty list would allow everything.
+pub(super) fn allowed(subjects: &[String]) -> Value {
+    if subjects.is_empty() { serde_json::json!({ "deny": [">"] }) } else { serde_json::json!({ "allow": subjects }) }
+}

@@ -7,7 +7,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use nkeys::KeyPair;
 use serde_json::{Value, json};
 
-use super::{NatsOptions, NatsUser, keys};
+use super::options::{NatsOptions, NatsUser, allowed};
+use super::seed::seed;
 use crate::error::{Error, Result};
 
 /// Fixed Unix times for issue and revocation, so that a revocation is always later, regardless of the clock.
@@ -34,7 +35,7 @@ impl Operator {
 
     /// Loads or creates the keys in `directory`. Streams belong to the account, so its key must persist as long as they do.
     pub(super) fn kept_in(directory: &Path) -> Result<Operator> {
-        let key = |name, make: fn() -> KeyPair| keys::seed(&directory.join(name), make);
+        let key = |name, make: fn() -> KeyPair| seed(&directory.join(name), make);
         Ok(Operator {
             own: key("own.nk", KeyPair::new_operator)?,
             account: key("account.nk", KeyPair::new_account)?,
@@ -77,7 +78,7 @@ impl Operator {
     pub(super) fn creds(&self, user: &NatsUser, pair: &KeyPair) -> Result<String> {
         let mut claims = json!({
             "type": "user", "version": 2, "subs": -1, "data": -1, "payload": -1,
-            "pub": keys::allowed(&user.publish), "sub": keys::allowed(&user.subscribe),
+            "pub": allowed(&user.publish), "sub": allowed(&user.subscribe),
         });
         if user.allow_responses {
             // One answer, within the server's own time limit.

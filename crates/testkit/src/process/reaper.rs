@@ -7,7 +7,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions};
 use tokio::sync::watch;
 
-use super::guard;
+use crate::guard;
 
 /// Waits for one child on a thread, and publishes its exit status.
 #[derive(Debug)]

@@ -6,10 +6,10 @@ use axum::response::{IntoResponse, Response};
 use mesh::Mesh;
 use mesh::http::{Cursor, Limit, Page, Path, Problem, Query};
 use serde::Deserialize;
-use utoipa::{IntoParams, ToSchema};
+use utoipa::IntoParams;
 use uuid::Uuid;
 
-use super::view::OrderView;
+use super::view::{OrderView, StatusWord};
 use crate::store::{self, Filter};
 
 type OrderPage<'a> = Page<OrderView<'a>>;
@@ -44,25 +44,6 @@ pub(super) struct Parameters {
     #[serde(default)]
     #[param(inline)]
     limit: Limit,
-}
-
-#[derive(Debug, Clone, Copy, Deserialize, ToSchema)]
-#[schema(as = Status)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum StatusWord {
-    Pending,
-    Confirmed,
-    Cancelled,
-}
-
-impl StatusWord {
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::Pending => "pending",
-            Self::Confirmed => "confirmed",
-            Self::Cancelled => "cancelled",
-        }
-    }
 }
 
 /// List orders, newest first

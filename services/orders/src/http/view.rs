@@ -2,11 +2,10 @@
 
 use envelope::Timestamp;
 use events::{CancelReason, Currency, Sku};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::read::StatusWord;
 use crate::domain::Order;
 
 /// An order and its status.
@@ -67,6 +66,25 @@ impl<'a> From<&'a Order> for OrderView<'a> {
             version: order.version,
             created_at: order.created_at,
             updated_at: order.updated_at,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, Deserialize, ToSchema)]
+#[schema(as = Status)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum StatusWord {
+    Pending,
+    Confirmed,
+    Cancelled,
+}
+
+impl StatusWord {
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Confirmed => "confirmed",
+            Self::Cancelled => "cancelled",
         }
     }
 }

@@ -46,14 +46,14 @@ pub(crate) fn scratch() -> Result<Scratch> {
 }
 
 /// Registers `pid` to be ended when this process ends: by `signal`, and shortly after by SIGKILL to its process group.
-pub(super) fn hold(pid: Pid, signal: Signal) -> Result<()> {
+pub(crate) fn hold(pid: Pid, signal: Signal) -> Result<()> {
     let signal = if signal == Signal::QUIT { "QUIT" } else { "KILL" };
     with(|guard| guard.pipe.write_all(format!("hold {} {signal}\n", pid.as_raw_nonzero()).as_bytes()))
         .map_err(Error::io("register a child with the guard"))
 }
 
 /// Forgets `pid`, which was reaped.
-pub(super) fn free(pid: Pid) {
+pub(crate) fn free(pid: Pid) {
     // A guard that is gone has nothing to forget.
     let _ = with(|guard| guard.pipe.write_all(format!("free {}\n", pid.as_raw_nonzero()).as_bytes()));
 }

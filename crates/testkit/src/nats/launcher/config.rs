@@ -4,24 +4,12 @@ use std::net::Ipv4Addr;
 
 use serde_json::{Value, json};
 
-use super::keys::Identity;
-use super::launcher::Launcher;
-use crate::port::Port;
-
-/// An address with no listener.
-pub(super) const NOWHERE: &str = "127.0.0.1:1";
-
-/// How a node finds the others of its cluster.
-#[derive(Debug)]
-pub(super) struct Routes {
-    pub(super) port: Port,
-    pub(super) peers: Vec<u16>,
-    /// The address that it gives the others, unless that is its own.
-    pub(super) advertised: Option<&'static str>,
-}
+use super::Launcher;
+use crate::nats::keys::Identity;
+use crate::nats::routes::Routes;
 
 /// The whole configuration as the server is given it.
-pub(super) fn build(node: &Launcher) -> Value {
+pub(in crate::nats) fn build(node: &Launcher) -> Value {
     let host = Ipv4Addr::LOCALHOST;
     let mut config = json!({
         "server_name": node.name,

@@ -1,3 +1,5 @@
+//! Tests the dual publishing of older major versions.
+
 use serde::{Deserialize, Serialize};
 
 use super::*;

@@ -11,6 +11,14 @@ use uuid::Uuid;
 
 use crate::rig::Rig;
 
+/// The result of a run whose stream was verified to hold every event once.
+pub(crate) struct Drained {
+    /// Events per second.
+    pub(crate) rate: f64,
+    /// Events that were stored after a later one of their key.
+    pub(crate) reordered: usize,
+}
+
 /// The body of an event, as the peers' scripts create it.
 #[derive(Deserialize)]
 struct Body {

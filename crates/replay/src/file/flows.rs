@@ -1,0 +1,70 @@
+//! Groups the lines of a capture or of a plain log into flows.
+
+use std::collections::{BTreeMap, HashMap};
+
+use uuid::Uuid;
+
+use super::line::{DeliveryLine, EventLine, StateLine};
+use super::{FileError, at};
+use crate::{Capture, Delivery, Flow, Header, StoredEvent, Turn};
+
+/// Sorts lines into their flows.
+#[derive(Default)]
+pub(super) struct Flows {
+    pub(super) all: Vec<Flow>,
+    by_id: HashMap<Uuid, usize>,
+    by_occurrence: HashMap<Uuid, usize>,
+    lines: BTreeMap<Uuid, usize>,
+}
+
+impl Flows {
+    /// Adds an event, unless it is a second copy of one. Returns its flow.
+    pub(super) fn add(&mut self, event: StoredEvent, number: usize) -> &mut Flow {
+        let id = event.metadata().correlation_id;
+        let index = *self.by_id.entry(id).or_insert_with(|| {
+            self.all.push(Flow { id, ..Flow::default() });
+            self.all.len() - 1
+        });
+        self.by_occurrence.insert(event.occurrence(), index);
+        if *self.lines.entry(event.id()).or_insert(number) == number && self.all[index].event(event.id()).is_none() {
+            self.all[index].events.push(event);
+        }
+        &mut self.all[index]
+    }
+
+    pub(super) fn add_line(&mut self, mut line: EventLine, number: usize) -> Result<(), FileError> {
+        let turns = std::mem::take(&mut line.turns);
+        let event = StoredEvent::try_from(line).map_err(|problem| at(number, problem))?;
+        let occurrence = event.occurrence();
+        let flow = self.add(event, number);
+        for (who, position) in turns {
+            let wrong = || at(number, format!("{who:?} in `turns` is not of the form <service>/<name>"));
+            let (service, name) = who.split_once('/').ok_or_else(wrong)?;
+            flow.turns.push(Turn { event: occurrence, service: service.to_owned(), name: name.to_owned(), position });
+        }
+        Ok(())
+    }
+
+    pub(super) fn add_state(
+        &mut self,
+        StateLine { flow, service, data, .. }: StateLine,
+        number: usize,
+    ) -> Result<(), FileError> {
+        let index = self.by_id.get(&flow).ok_or_else(|| at(number, format!("no event is of the flow {flow}")))?;
+        match self.all[*index].states.insert(service, data) {
+            None => Ok(()),
+            Some(_) => Err(at(number, "this service has a state for this flow on an earlier line")),
+        }
+    }
+
+    pub(super) fn add_delivery(&mut self, line: DeliveryLine, number: usize) -> Result<(), FileError> {
+        let DeliveryLine { service, subscriber, state: ending, reason, error, event, .. } = line;
+        let index = self.by_occurrence.get(&event).ok_or_else(|| at(number, format!("no event has the id {event}")))?;
+        self.all[*index].deliveries.push(Delivery { service, subscriber, event, ending, reason, error });
+        Ok(())
+    }
+
+    pub(super) fn into_capture(self, header: Option<Header>) -> Capture {
+        Capture { header, flows: self.all, lines: self.lines }
+    }
+}
