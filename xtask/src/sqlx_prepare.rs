@@ -122,10 +122,15 @@ async fn migrations(folder: &str) -> anyhow::Result<Migrator> {
 /// Compiles the package against the database, and returns the metadata that its macros wrote.
 fn described(package: Package, database: &str) -> anyhow::Result<Metadata> {
     let written = testkit::scratch::dir("sqlx")?;
-    let variable = format!("SCHEMA_{}_DATABASE_URL", package.name.to_uppercase());
+    let variable = match package.name {
+        "mesh" => "DATABASE_URL".to_owned(),
+        // The service's `sqlx.toml` names it.
+        service => format!("SCHEMA_{}_DATABASE_URL", service.to_uppercase()),
+    };
     // Cargo reruns the macros only if a source file looks modified.
     let touched = Touched::new(&tree::root().join(package.folder).join("src/lib.rs"))?;
     let mut check = tree::cargo(&["check", "--quiet", "--workspace", "--bin", package.program]);
+    check.args(["--features", "mesh/prepare-queries"]).env_remove("DATABASE_URL");
     check.env("SQLX_OFFLINE", "false").env("SQLX_OFFLINE_DIR", written.path()).env(variable, database);
     tree::run(&mut check)?;
     touched.restore()?;

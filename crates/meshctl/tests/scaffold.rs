@@ -3,6 +3,7 @@
 
 mod browser;
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -37,18 +38,22 @@ impl Project {
         let output = output.current_dir(parent).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let project = Self(parent.join(name));
-        project.assert_profiles_name_only_dependencies();
+        project.check_dependencies();
         project.share_dependencies();
         project
     }
 
-    /// Checks that profile overrides name only dependencies, since Cargo warns otherwise. The build cannot show this, because
-    /// `share_dependencies` adds packages.
-    fn assert_profiles_name_only_dependencies(&self) {
+    /// Checks the number of dependencies, and that profile overrides name no other package, since Cargo warns then. The build
+    /// cannot show this, because `share_dependencies` adds packages.
+    fn check_dependencies(&self) {
         // Cargo drops the unused packages from the lock file, and the next step needs their versions.
         let lock = self.read("Cargo.lock");
         let tree = self.run(0, "cargo tree --workspace --prefix none");
+        let built = self.run(0, "cargo tree --workspace --prefix none --edges normal,build");
         fs::write(self.0.join("Cargo.lock"), lock).unwrap();
+        let is_dependency = |line: &&str| !line.is_empty() && !line.contains("/services/");
+        let packages: BTreeSet<_> = built.lines().filter(is_dependency).map(|line| line.split(" (").next()).collect();
+        assert!(packages.len() < 240, "a service compiles itself and {} other packages", packages.len());
         let manifest: toml::Table = self.read("Cargo.toml").parse().unwrap();
         for package in manifest["profile"]["dev"]["package"].as_table().unwrap().keys().filter(|name| *name != "*") {
             assert!(tree.contains(&format!("\n{package} v")), "the project does not depend on {package}");
@@ -67,6 +72,7 @@ impl Project {
                 manifest.push_str(&format!("{name} = {dependency}\n"));
             }
         }
+        manifest.push_str(&format!("shared-features.path = {:?}\n", checkout().join("crates/shared-features")));
         manifest.push_str("mesh = { workspace = true, features = [\"testing\"] }\n");
         let package = self.0.join("services/same-features");
         fs::create_dir(&package).unwrap();
@@ -105,7 +111,14 @@ impl Project {
         let output = command.envs(self.environment()).args(words).current_dir(&self.0).output().unwrap();
         let (printed, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         assert_eq!(output.status.code(), Some(code), "{line}:\n{printed}\n{stderr}");
-        let warnings = ["warning: unused", "warning: profile", "warning: `travel-", "warning: `billing-"];
+        let warnings = [
+            "warning: unused",
+            "warning: profile",
+            "warning: `mesh`",
+            "warning: `testkit`",
+            "warning: `travel-",
+            "warning: `billing-",
+        ];
         assert!(!warnings.iter().any(|warning| stderr.contains(warning)), "{line}:\n{stderr}");
         if code == 0 { printed.into_owned() } else { format!("{printed}{stderr}") }
     }

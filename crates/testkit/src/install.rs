@@ -23,32 +23,42 @@ use tokio::sync::OnceCell;
 use crate::error::{Error, Result};
 
 pub(crate) mod cache;
+#[cfg(feature = "tools")]
 mod charts;
+#[cfg(feature = "tools")]
 mod chromium;
 mod conda;
 mod debian;
 mod distribution;
 mod files;
+#[cfg(feature = "tools")]
 mod kubernetes;
+#[cfg(feature = "tools")]
 mod node;
 mod origin;
 mod path_search;
 mod pypi;
+#[cfg(feature = "tools")]
 mod python;
 mod release;
 mod version;
 
+#[cfg(feature = "tools")]
 pub use charts::{HelmMajor, buildah, hadolint, helm, kubectl, promtool};
+#[cfg(feature = "tools")]
 pub use chromium::chromium;
 use conda::Forge;
 use distribution::Packaged;
 pub use distribution::Tool;
 pub use files::files;
+#[cfg(feature = "tools")]
 pub use kubernetes::{KubernetesPrograms, kubernetes};
+#[cfg(feature = "tools")]
 pub use node::{node, node_packages};
 use origin::Origin;
 use path_search::Found;
 use pypi::Package;
+#[cfg(feature = "tools")]
 pub use python::python_packages;
 pub use version::Version;
 

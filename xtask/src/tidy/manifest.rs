@@ -23,7 +23,8 @@ pub(super) fn check(tree: &Tree, graph: &Graph) -> Vec<Finding> {
             findings.push(Finding::new(ROOT, entry.line, format!("nothing depends on `{}`", entry.name)));
         }
     }
-    for member in graph.members() {
+    // `shared-features` has no code: its dependencies exist only to select features.
+    for member in graph.members().filter(|member| member.name != "shared-features") {
         findings.extend(check_member(tree, member, &shared));
     }
     findings

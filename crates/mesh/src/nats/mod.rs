@@ -237,7 +237,16 @@ impl Broker {
 
 /// The servers of a cluster, separated by commas.
 fn servers(urls: &str) -> Result<Vec<ServerAddr>, BrokerError> {
-    let address = |url: &str| url.parse().map_err(|source| BrokerError::Address { url: without_secret(url), source });
+    let supported = |server: ServerAddr| {
+        // The client would open a plain connection instead, even for `wss://`.
+        if server.is_websocket() && !cfg!(feature = "websockets") {
+            return Err(std::io::Error::other("this program was built without the feature `websockets` of `mesh`"));
+        }
+        Ok(server)
+    };
+    let address = |url: &str| {
+        url.parse().and_then(supported).map_err(|source| BrokerError::Address { url: without_secret(url), source })
+    };
     urls.split(',').map(str::trim).filter(|url| !url.is_empty()).map(address).collect()
 }
 

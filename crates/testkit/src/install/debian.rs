@@ -30,6 +30,7 @@ impl Apt {
     }
 
     /// With lists that are fetched now, which needs no root. The machine's may name a version that the archive has replaced.
+    #[cfg(feature = "tools")]
     pub(super) fn fresh() -> Result<Apt, String> {
         let lists = tempfile::tempdir().map_err(|error| format!("no directory for the lists of packages: {error}"))?;
         let apt = Apt { own_lists: Some(lists) };

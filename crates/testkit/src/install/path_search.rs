@@ -36,11 +36,13 @@ pub(super) fn nats_server(oldest: Version) -> Found {
 }
 
 /// The first program of one of these names that is new enough.
+#[cfg(feature = "tools")]
 pub(super) fn any_of(programs: &[&str], oldest: Version) -> Found {
     first_usable(programs.iter().flat_map(|program| links_on_path(program)).collect(), oldest, |_, _| None)
 }
 
 /// A program of the same major version as `oldest`. `arguments` make it print its version.
+#[cfg(feature = "tools")]
 pub(super) fn same_major(program: &str, arguments: &[&str], oldest: Version) -> Found {
     let ask = |path: &Path| {
         let mut command = Command::new(path);

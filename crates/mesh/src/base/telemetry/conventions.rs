@@ -15,6 +15,7 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 /// Process-wide, like the `tracing` subscriber.
 static IS_EXPORTED: AtomicBool = AtomicBool::new(false);
 
+#[cfg(feature = "otlp")]
 pub(super) fn spans_are_exported() {
     IS_EXPORTED.store(true, Ordering::Relaxed);
 }

@@ -54,7 +54,12 @@ impl Telemetry {
         otlp_endpoint: Option<&str>,
     ) -> Result<Self, TelemetryError> {
         let filter = EnvFilter::try_new(filter)?;
-        let endpoint = traces_endpoint(otlp_endpoint, &of_the_process);
+        let endpoint = match traces_endpoint(otlp_endpoint, &of_the_process) {
+            Ok(Some(_)) if !cfg!(feature = "otlp") => {
+                Err("this program was built without the feature `otlp` of `mesh`")
+            }
+            endpoint => endpoint,
+        };
         let url = endpoint.as_ref().ok().and_then(Option::as_deref);
         let provider = otlp::provider(url, resource(context, &of_the_process))?;
         tracing_subscriber::registry().with(lines(format).with_filter(filter)).with(spans(&provider)).try_init()?;

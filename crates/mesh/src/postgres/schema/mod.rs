@@ -7,6 +7,7 @@
 mod owner;
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use sqlx::migrate::{Migrate, MigrateError, Migration, Migrator};
@@ -16,7 +17,12 @@ use sqlx::{Connection, PgConnection};
 pub(crate) use owner::{Tables, owner};
 
 /// The runtime's own tables.
-pub(crate) static MESH: Migrator = sqlx::migrate!("../../migrations/mesh");
+pub(crate) static MESH: LazyLock<Migrator> = LazyLock::new(|| {
+    let mut migrator = sqlx::migrate!("../../migrations/mesh");
+    migrator.create_schema("mesh");
+    migrator.dangerous_set_table_name("mesh._sqlx_migrations");
+    migrator
+});
 
 /// Namespace of the advisory lock that serialises migrations.
 const LOCK: &str = "mesh/migrate";
@@ -97,7 +103,7 @@ pub(crate) async fn migrate(options: &PgConnectOptions, service: &Migrator) -> R
     }
     // Backslashes in the runtime's migrations are literal. The service's own are written for the database's setting.
     let strings = ["set standard_conforming_strings = on", "reset standard_conforming_strings"];
-    for (migrator, strings) in [&MESH, service].into_iter().zip(strings) {
+    for (migrator, strings) in [&*MESH, service].into_iter().zip(strings) {
         // Even with nothing to apply, the library would create a history in the first schema of the path.
         if pending(&mut connection, migrator).await?.is_empty() {
             continue;

@@ -3,6 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
+use toml_edit::{DocumentMut, Item};
+
 use super::{fill, template};
 use crate::base::outcome::Failure;
 use crate::project::source::{self, Source};
@@ -55,30 +57,29 @@ impl Origin {
             Self::Git { url, revision: None } => format!("git = {}", quoted(url)),
             Self::Git { url, revision: Some(revision) } => format!("git = {}, rev = {}", quoted(url), quoted(revision)),
         };
-        format!("{name} = {{ {place} }}")
+        let features = if name == "contracts" { "" } else { ", default-features = false" };
+        format!("{name} = {{ {place}{features} }}")
     }
 }
 
 pub(super) fn of(project: &str, origin: &Origin) -> String {
-    let ours = OURS.replace("\r\n", "\n");
-    let is_wanted = |line: &&str| line.split_once(" = ").is_some_and(|(name, _)| THIRD_PARTY.contains(&name));
-    let lines = table(&ours, "[workspace.dependencies]").filter(is_wanted);
-    let mut dependencies: Vec<&str> = lines.map(|line| line.split(" # ").next().unwrap_or(line).trim_end()).collect();
-    dependencies.sort_unstable();
-    let profile = ["[profile.dev]", "[profile.dev.package]"].map(|header| {
-        let settings = table(&ours, header)
-            .filter(|line| !line.is_empty() && !line.starts_with('#') && !line.starts_with(SHOP_ONLY));
-        [header].into_iter().chain(settings).collect::<Vec<_>>().join("\n")
-    });
-    let profile = profile.join("\n\n# Debug builds optimise only the dependencies that an event passes through.\n");
+    // Cargo has parsed this text to build the program.
+    let mut ours: DocumentMut = OURS.parse().unwrap_or_default();
+    let shared = &ours["workspace"]["dependencies"];
+    let line = |name| Some(format!("{name} = {}", shared[name].as_value()?.clone().decorated("", "")));
+    let dependencies: Vec<String> = THIRD_PARTY.into_iter().filter_map(line).collect();
+    ours["profile"]["dev"]["package"][SHOP_ONLY] = Item::None;
+    ours["profile"]["release"] = Item::None;
+    ours.retain(|table, _| table == "profile");
+    let profile = ours.to_string();
     let mesh = MESH_CRATES.map(|name| origin.dependency(name)).join("\n");
     fill(
         template!("project/Cargo.toml.in"),
-        &[("project", project), ("dependencies", &dependencies.join("\n")), ("profile", &profile), ("mesh", &mesh)],
+        &[
+            ("project", project),
+            ("dependencies", &dependencies.join("\n")),
+            ("profile", profile.trim()),
+            ("mesh", &mesh),
+        ],
     )
-}
-
-/// The lines of one table. They are copied as text, since a TOML writer would reorder their keys.
-fn table<'a>(manifest: &'a str, header: &'a str) -> impl Iterator<Item = &'a str> {
-    manifest.lines().skip_while(move |line| *line != header).skip(1).take_while(|line| !line.starts_with('['))
 }

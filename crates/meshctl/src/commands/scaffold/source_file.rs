@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::Context;
+use proc_macro2::{Group, TokenStream, TokenTree};
 
 use crate::base::outcome::Failure;
 use crate::base::{json, text};
@@ -48,16 +49,22 @@ fn crate_roots(folder: &Path) -> Vec<PathBuf> {
 
 /// The offset just after the call `Service::new("name", ...)`.
 fn constructor_end(text: &str, service: &str) -> Option<usize> {
-    let calls = ["Service::new(", "Service::without_database("];
-    let mut opened = calls.iter().flat_map(|call| text.match_indices(call)).map(|(at, call)| at + call.len());
-    let is_code = |at: usize| !text[..at].rsplit('\n').next().unwrap_or_default().contains("//");
-    let start = opened.find(|at| is_code(*at) && text[*at..].trim_start().starts_with(&format!("\"{service}\"")))?;
-    let mut depth = 1;
-    let closes = |character: char| {
-        depth += i32::from(character == '(') - i32::from(character == ')');
-        depth == 0
-    };
-    text[start..].find(closes).map(|length| start + length + 1)
+    constructor_arguments(text.parse().ok()?, service).map(|arguments| arguments.span().byte_range().end)
+}
+
+/// Searches tokens rather than a syntax tree, so that a call in a macro or in an unfinished function is found too.
+fn constructor_arguments(tokens: TokenStream, service: &str) -> Option<Group> {
+    let mut before = String::new();
+    tokens.into_iter().find_map(|token| {
+        let TokenTree::Group(group) = token else {
+            before += &token.to_string();
+            return None;
+        };
+        let is_constructor = before.ends_with("Service::new") || before.ends_with("Service::without_database");
+        before.clear();
+        let is_its = is_constructor && group.stream().to_string().starts_with(&format!("{service:?}"));
+        if is_its { Some(group) } else { constructor_arguments(group.stream(), service) }
+    })
 }
 
 /// Adds a builder call, such as `.subscribe(A)`, after the service's constructor.
@@ -101,4 +108,16 @@ pub(super) fn formatted(root: &Path, text: &str) -> Option<String> {
     let output =
         rustfmt.args(["--edition", "2024"]).current_dir(root).stdin(input).stderr(Stdio::null()).output().ok()?;
     String::from_utf8(output.stdout).ok().filter(|_| output.status.success())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comments_and_strings_do_not_move_the_end_of_the_constructor() {
+        let call = "\u{feff}/* Größe: Service::new(\"trips\") */\r\nfn f() { Service::new(\"trips\", \":-)\", g())";
+        assert_eq!(add_call(&format!("{call} }}"), "trips", ".a()").unwrap(), format!("{call}\n        .a() }}"));
+        assert_eq!(constructor_end(&format!("{call} }}"), "trip"), None);
+    }
 }

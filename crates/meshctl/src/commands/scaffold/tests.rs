@@ -185,7 +185,11 @@ fn a_project_names_the_mesh_by_git_and_has_our_features_and_profile() {
     for (name, dependency) in dependencies {
         match name.as_str() {
             "events" => assert_eq!(dependency["path"].as_str(), Some("events")),
-            "contracts" | "mesh" | "testkit" => {
+            "mesh" | "testkit" => {
+                let expected = r#"{ default-features = false, git = "ssh://git@example.org/mesh.git", rev = "0a1b" }"#;
+                assert_eq!(dependency.to_string(), expected);
+            }
+            "contracts" => {
                 assert_eq!(dependency.to_string(), r#"{ git = "ssh://git@example.org/mesh.git", rev = "0a1b" }"#);
             }
             _ => assert_eq!(*dependency, ours["workspace"]["dependencies"][name]),
