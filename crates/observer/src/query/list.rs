@@ -25,7 +25,8 @@ impl Observer {
     /// When the database is unavailable.
     pub async fn flows(&self, caller: &Caller, filter: &FlowFilter) -> Result<FlowPage, Error> {
         let (status, now) = (self.status(), clock::now());
-        let categories = self.store.categories().await?;
+        let mut snapshot = self.store.snapshot().await?;
+        let categories = snapshot.categories().await?;
         let matching = || categories.iter().filter(|counted| filter.matches(&counted.category));
         let since = filter.since.map_or(clock::at(i64::MIN), |since| since.before(now));
         let until = match filter.until {
@@ -36,9 +37,10 @@ impl Observer {
         let limit = filter.limit.unwrap_or(PAGE);
         let ids: Vec<i64> = matching().map(|counted| counted.id).collect();
         let mut flows = match &filter.context {
-            Some(pair) => self.store.page_in_context(pair, &ids, since, before, i64::from(limit) + 1).await?,
-            None => self.store.page(&ids, since, before, i64::from(limit) + 1).await?,
+            Some(pair) => snapshot.page_in_context(pair, &ids, since, before, i64::from(limit) + 1).await?,
+            None => snapshot.page(&ids, since, before, i64::from(limit) + 1).await?,
         };
+        drop(snapshot);
         let has_more = flows.len() > usize::from(limit);
         flows.truncate(usize::from(limit));
         let last = flows.last().filter(|_| has_more);

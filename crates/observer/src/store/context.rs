@@ -6,7 +6,8 @@ use envelope::{FlowContext, Timestamp};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::{FlowRecord, Message, Position, Store};
+use super::read::Snapshot;
+use super::{FlowRecord, Message, Position};
 
 /// Records the context of these messages. Their flows must have been derived.
 pub(super) async fn insert(connection: &mut PgConnection, messages: &[Message]) -> sqlx::Result<()> {
@@ -31,10 +32,10 @@ pub(super) async fn insert(connection: &mut PgConnection, messages: &[Message]) 
     insert.bind(flows).bind(pairs).execute(connection).await.map(drop)
 }
 
-impl Store {
-    /// Like [`Store::page`], for the flows that have this `name=value`. With rare categories it may read all such flows.
+impl Snapshot {
+    /// Like [`Snapshot::page`], for the flows that have this `name=value`. With rare categories it may read all such flows.
     pub(crate) async fn page_in_context(
-        &self,
+        &mut self,
         pair: &str,
         categories: &[i64],
         since: Timestamp,
@@ -53,7 +54,7 @@ impl Store {
         .bind(before.started_at.as_offset())
         .bind(before.flow_id)
         .bind(limit)
-        .fetch_all(&self.pool)
+        .fetch_all(&mut *self.0)
         .await
     }
 }

@@ -3,7 +3,7 @@
 use envelope::Timestamp;
 use flows::Kinds;
 use futures_util::TryStreamExt;
-use sqlx::PgExecutor;
+use sqlx::{PgExecutor, PgTransaction};
 use uuid::Uuid;
 
 use super::{Activity, Counted, Derived, FlowRecord, Row, Store, derive, events, storable};
@@ -15,14 +15,19 @@ pub(crate) struct Position {
     pub(crate) flow_id: Uuid,
 }
 
-impl Store {
-    pub(crate) async fn categories(&self) -> sqlx::Result<Vec<Counted>> {
-        sqlx::query_as("select * from observer.category where flows > 0").fetch_all(&self.pool).await
+const CATEGORIES: &str = "select * from observer.category where flows > 0";
+
+/// The read model at one instant. Without it, a list would miss a flow that moves to a new category between two queries.
+pub(crate) struct Snapshot(pub(super) PgTransaction<'static>);
+
+impl Snapshot {
+    pub(crate) async fn categories(&mut self) -> sqlx::Result<Vec<Counted>> {
+        sqlx::query_as(CATEGORIES).fetch_all(&mut *self.0).await
     }
 
     /// The newest flows of these categories that started at `since` or later and come before `before`.
     pub(crate) async fn page(
-        &self,
+        &mut self,
         categories: &[i64],
         since: Timestamp,
         before: Position,
@@ -45,8 +50,22 @@ impl Store {
         .bind(before.started_at.as_offset())
         .bind(before.flow_id)
         .bind(limit)
-        .fetch_all(&self.pool)
+        .fetch_all(&mut *self.0)
         .await
+    }
+}
+
+impl Store {
+    pub(crate) async fn snapshot(&self) -> sqlx::Result<Snapshot> {
+        // In a task of its own: a request that is dropped during BEGIN would leave the transaction open in the pool.
+        let pool = self.pool.clone();
+        let begun =
+            tokio::spawn(async move { pool.begin_with("begin isolation level repeatable read, read only").await });
+        begun.await.map_err(std::io::Error::other)?.map(Snapshot)
+    }
+
+    pub(crate) async fn categories(&self) -> sqlx::Result<Vec<Counted>> {
+        sqlx::query_as(CATEGORIES).fetch_all(&self.pool).await
     }
 
     pub(crate) async fn flows(&self, ids: &[Uuid]) -> sqlx::Result<Vec<FlowRecord>> {
