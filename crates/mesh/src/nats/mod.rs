@@ -11,6 +11,7 @@ mod events;
 mod fit;
 mod marked_tls;
 pub(crate) mod method;
+pub(crate) mod replies;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use envelope::{RawMessage, Timestamp};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -12,6 +10,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::serde::rfc3339;
 
+use crate::nats::replies::{ConsumerInfo, MessageReply};
 use crate::nats::{Broker, STREAM};
 
 /// JetStream's error codes for a missing consumer and a missing message.
@@ -98,7 +97,7 @@ impl Stream {
             first_stored_at: (state.messages > 0).then_some(state.first_ts),
             last_sequence: state.last_seq,
             last_stored_at: state.last_ts,
-            consumer: consumer.map(|consumer| consumer.position()),
+            consumer: consumer.as_ref().map(Position::of),
         })
     }
 
@@ -178,15 +177,11 @@ impl Stream {
     }
 
     async fn message(&self, request: Value) -> Result<Option<Message>, StreamError> {
-        let answer = self.ask::<MessageAnswer>(format!("STREAM.MSG.GET.{STREAM}"), request).await?;
-        Ok(answer.map(|MessageAnswer { message }| Message {
-            raw: RawMessage {
-                subject: message.subject,
-                headers: headers(&BASE64_STANDARD.decode(message.hdrs).unwrap_or_default()),
-                body: BASE64_STANDARD.decode(message.data).unwrap_or_default(),
-            },
+        let answer = self.ask::<MessageReply>(format!("STREAM.MSG.GET.{STREAM}"), request).await?;
+        Ok(answer.map(|MessageReply { message }| Message {
             sequence: message.seq,
             stored_at: Timestamp::from_offset(message.time),
+            raw: message.into_raw(),
         }))
     }
 
@@ -212,13 +207,6 @@ impl Stream {
     }
 }
 
-/// Parses a header block by hand: the client's parser expects blocks that the server has validated.
-fn headers(block: &[u8]) -> Vec<(String, String)> {
-    let block = String::from_utf8_lossy(block);
-    let pairs = block.lines().skip(1).filter_map(|line| line.split_once(':'));
-    pairs.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect()
-}
-
 #[derive(Deserialize)]
 struct StreamInfo {
     #[serde(with = "rfc3339")]
@@ -240,52 +228,19 @@ struct StreamState {
     last_ts: OffsetDateTime,
 }
 
-#[derive(Deserialize)]
-struct ConsumerInfo {
-    #[serde(with = "rfc3339")]
-    created: OffsetDateTime,
-    config: Value,
-    ack_floor: Sequences,
-    delivered: Sequences,
-    num_ack_pending: u64,
-    num_pending: u64,
-}
-
-#[derive(Deserialize)]
-struct Sequences {
-    stream_seq: u64,
-}
-
-impl ConsumerInfo {
+impl Position {
     /// The server's floor is 0 until the first acknowledgement, also for a consumer that began in the middle of the stream.
-    fn position(&self) -> Position {
-        let (floor, delivered) = (self.ack_floor.stream_seq, self.delivered.stream_seq);
-        let is_floor_known = floor > 0 || self.num_ack_pending == 0 || self.config["deliver_policy"] == "all";
-        let acknowledged = if self.num_ack_pending > 0 && is_floor_known { floor } else { delivered };
-        Position {
-            created: self.created,
+    fn of(info: &ConsumerInfo) -> Self {
+        let (floor, delivered) = (info.ack_floor.stream_seq, info.delivered.stream_seq);
+        let is_floor_known = floor > 0 || info.num_ack_pending == 0 || info.config["deliver_policy"] == "all";
+        let acknowledged = if info.num_ack_pending > 0 && is_floor_known { floor } else { delivered };
+        Self {
+            created: info.created,
             acknowledged,
             is_floor_known,
             delivered,
-            in_flight: self.num_ack_pending,
-            waiting: self.num_pending,
+            in_flight: info.num_ack_pending,
+            waiting: info.num_pending,
         }
     }
-}
-
-#[derive(Deserialize)]
-struct MessageAnswer {
-    message: StoredMessage,
-}
-
-#[derive(Deserialize)]
-struct StoredMessage {
-    subject: String,
-    seq: u64,
-    #[serde(default)]
-    hdrs: String,
-    #[serde(default)]
-    data: String,
-    #[serde(with = "rfc3339")]
-    time: OffsetDateTime,
 }

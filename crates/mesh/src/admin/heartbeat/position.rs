@@ -7,11 +7,8 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
-
 use crate::base::clock::Clock;
+use crate::nats::replies::ConsumerInfo;
 use crate::nats::{Connection, STREAM};
 
 /// How long a heartbeat waits for the consumer info.
@@ -30,19 +27,6 @@ pub(super) struct Position {
     pub(super) clock_offset_ms: Option<i64>,
 }
 
-#[derive(Deserialize)]
-struct Info {
-    ack_floor: Floor,
-    num_pending: u64,
-    num_ack_pending: u64,
-    ts: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Floor {
-    stream_seq: u64,
-}
-
 /// Fetches the position of the durable consumer `name`; `None` if the request fails.
 pub(super) async fn look(connection: &Connection, name: &str, clock: &dyn Clock) -> Option<Position> {
     let asked_at = clock.now().unix_millis();
@@ -53,9 +37,8 @@ pub(super) async fn look(connection: &Connection, name: &str, clock: &dyn Clock)
 }
 
 fn read(answer: &[u8], asked_at: i64, answered_at: i64) -> Option<Position> {
-    let info: Info = serde_json::from_slice(answer).ok()?;
-    let server = info.ts.as_deref().and_then(|ts| OffsetDateTime::parse(ts, &Rfc3339).ok());
-    let server_ms = server.and_then(|server| i64::try_from(server.unix_timestamp_nanos() / 1_000_000).ok());
+    let info: ConsumerInfo = serde_json::from_slice(answer).ok()?;
+    let server_ms = info.ts.and_then(|server| i64::try_from(server.unix_timestamp_nanos() / 1_000_000).ok());
     Some(Position {
         watermark: info.ack_floor.stream_seq,
         pending: info.num_pending,
@@ -71,6 +54,7 @@ mod tests {
     #[test]
     fn the_floor_is_the_watermark_and_half_a_round_trip_is_taken_off_the_offset() {
         let answer = br#"{"type":"io.nats.jetstream.api.v1.consumer_info_response","stream_name":"EVT","name":"orders",
+            "created":"2026-01-01T00:00:00Z","config":{},
             "delivered":{"consumer_seq":9,"stream_seq":40},"ack_floor":{"consumer_seq":6,"stream_seq":31},
             "num_ack_pending":3,"num_redelivered":1,"num_waiting":1,"num_pending":2,"ts":"2026-01-31T09:30:00.5Z"}"#;
         // 2026-01-31T09:30:00Z

@@ -3,18 +3,15 @@
 
 use std::time::Duration;
 
+use async_nats::jetstream::ErrorCode;
+use async_nats::jetstream::response::Response;
 use async_nats::jetstream::stream::{DiscardPolicy, RetentionPolicy};
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
-use serde::Deserialize;
 use serde_json::json;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use crate::nats::replies::{self, MessageReply};
 use crate::nats::{Broker, Connection, STREAM};
-
-/// JetStream's error code for a sequence without a message.
-const NO_MESSAGE_FOUND: u64 = 10_037;
 
 /// A snapshot of the stream's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,28 +61,6 @@ fn in_microseconds(instant: OffsetDateTime) -> OffsetDateTime {
     instant.truncate_to_microsecond()
 }
 
-/// The reply to a request for one message.
-#[derive(Debug, Deserialize)]
-struct Answer {
-    message: Option<Message>,
-    error: Option<ApiError>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Message {
-    /// The header block, in base64.
-    #[serde(default)]
-    hdrs: String,
-}
-
-#[derive(Debug, Deserialize)]
-struct ApiError {
-    #[serde(default)]
-    err_code: u64,
-    #[serde(default)]
-    description: String,
-}
-
 /// The id of the message at a sequence. `None` if there is no message, or if it is not an event.
 pub(super) async fn id_at(connection: &Connection, sequence: i64) -> Result<Option<Uuid>, StreamReadError> {
     let failed = |why: String| StreamReadError::Message { sequence, why };
@@ -93,29 +68,24 @@ pub(super) async fn id_at(connection: &Connection, sequence: i64) -> Result<Opti
     let subject = connection.api.route(format!("$JS.API.STREAM.MSG.GET.{STREAM}"));
     let answer = connection.client.request(subject, request.into()).await;
     let answer = answer.map_err(|error| failed(error.to_string()))?;
-    let answer: Answer = serde_json::from_slice(&answer.payload).map_err(|error| failed(error.to_string()))?;
-    match (answer.message, answer.error) {
-        (Some(message), _) => Ok(id_in(&message.hdrs)),
-        (None, Some(error)) if error.err_code == NO_MESSAGE_FOUND => Ok(None),
-        (None, Some(error)) => Err(failed(format!("{} ({})", error.description, error.err_code))),
-        (None, None) => Err(failed("the reply has neither a message nor an error".to_owned())),
+    match serde_json::from_slice(&answer.payload).map_err(|error| failed(error.to_string()))? {
+        Response::Ok(MessageReply { message }) => Ok(id_in(&message.hdrs)),
+        Response::Err { error } if error.error_code() == ErrorCode::NO_MESSAGE_FOUND => Ok(None),
+        Response::Err { error } => Err(failed(error.to_string())),
     }
 }
 
-/// Extracts the id from a header block. It is parsed by hand: the client's parser expects blocks that the server has validated,
-/// and this message may have been stored another way.
+/// Extracts the id from a header block in base64.
 fn id_in(headers: &str) -> Option<Uuid> {
-    let block = BASE64_STANDARD.decode(headers).ok()?;
-    let block = String::from_utf8_lossy(&block);
-    let mut ids = block.lines().filter_map(|line| {
-        let (name, value) = line.split_once(':')?;
-        name.trim().eq_ignore_ascii_case(envelope::headers::NATS_MSG_ID).then(|| value.trim().parse().ok())?
-    });
-    ids.next()
+    let is_id = |name: &str| name.trim().eq_ignore_ascii_case(envelope::headers::NATS_MSG_ID);
+    replies::headers(headers).iter().filter(|(name, _)| is_id(name)).find_map(|(_, value)| value.parse().ok())
 }
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine;
+    use base64::prelude::BASE64_STANDARD;
+
     use super::*;
 
     #[test]
