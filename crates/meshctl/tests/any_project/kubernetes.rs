@@ -87,20 +87,24 @@ impl Platform {
 #[tokio::test]
 async fn each_release_installs_only_its_own_consumer_and_contracts() {
     let mut mesh = Platform::start().await;
-    let [trips, flights] = ["trips", "flights"].map(|name| mesh.service(name, "replicaCount=1"));
+    let [trips, flights, hotels] = ["trips", "flights", "hotels"].map(|name| mesh.service(name, "replicaCount=1"));
     let early = mesh.desk.start(job(&trips, true), "streams");
     let observer = mesh.desk.start(mesh.release.the("Deployment", "mesh-observer"), "wait");
     logged(&early, "waiting: there is no stream EVT yet", 1).await;
     logged(&observer, "waiting: the streams and consumers have not been applied", 1).await;
     mesh.provision().await;
     ended(0, &observer).await;
-    for log in [ended(0, &early).await, mesh.desk.job(0, job(&flights, true)).await] {
+    for log in [
+        ended(0, &early).await,
+        mesh.desk.job(0, job(&flights, true)).await,
+        mesh.desk.job(0, job(&hotels, true)).await,
+    ] {
         assert!(log.contains(": create") && log.contains(": installed") && !log.contains("warning"), "{log}");
     }
 
     let operator = mesh.desk.as_user("keys/operator.nk");
     let graph = mesh.desk.expect(0, &format!("graph --check {operator}")).await;
-    assert!(graph.out.contains("2 services") && graph.err.is_empty(), "{graph:?}");
+    assert!(graph.out.contains("3 services") && graph.err.is_empty(), "{graph:?}");
     let in_checkout = format!("--project {}", checkout("").display());
     let found = tokio::join!(mesh.findings(""), mesh.findings("--project travel"), mesh.findings(&in_checkout));
     assert_eq!([found.0, found.1, found.2].concat(), [Value::Null; 0]);
@@ -249,7 +253,10 @@ async fn a_team_does_not_choose_its_permissions() {
             .map(|it| &it["name"])
             .collect()
     };
-    assert_eq!(in_namespace("travel"), ["flights-nats", "trips-nats", "flights-deploy-nats", "trips-deploy-nats"]);
+    assert_eq!(
+        in_namespace("travel"),
+        ["flights-nats", "hotels-nats", "trips-nats", "flights-deploy-nats", "hotels-deploy-nats", "trips-deploy-nats"]
+    );
     // The names that the values for the official NATS chart refer to.
     assert_eq!(in_namespace("nats"), ["mesh-users", "nats-tls", "nats-routes"]);
     assert_eq!(desk.value("trips-nats", "url"), b"tls://nats.nats.svc:4222");
