@@ -12,6 +12,7 @@ mod fit;
 mod marked_tls;
 pub(crate) mod method;
 pub(crate) mod replies;
+pub(crate) mod stream;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::serde::rfc3339;
 
-use super::stream::{Look, Position};
 use crate::delivery::Registry;
+use crate::nats::stream::{Look, Position};
 
 /// Stored as JSON in `mesh.history`, so later builds must be able to read it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,11 +8,11 @@ use time::OffsetDateTime;
 use super::checkpoint::Checkpoint;
 use super::redo::Redoer;
 use super::sent::Fence;
-use super::stream::{Look, StreamError};
 use super::survey::{Missed, Survey};
 use super::{Recovery, RecoveryError, order, record};
 use crate::base::history::Standing;
 use crate::handler::tx::Worker;
+use crate::nats::stream::{Look, StreamError};
 use crate::postgres::task_lease::TaskLease;
 
 impl Recovery {

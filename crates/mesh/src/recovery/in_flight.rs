@@ -8,9 +8,9 @@ use super::checkpoint::Checkpoint;
 use super::compare::deliver_in_order;
 use super::record::{self, Record};
 use super::sent::Fence;
-use super::stream::Look;
 use super::{Recovery, RecoveryError};
 use crate::handler::tx::Worker;
+use crate::nats::stream::Look;
 use crate::postgres::task_lease::{self, Task};
 
 impl Recovery {

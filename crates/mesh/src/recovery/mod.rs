@@ -14,7 +14,6 @@ mod record;
 mod redo;
 mod restore;
 mod sent;
-mod stream;
 mod survey;
 
 use std::sync::Arc;
@@ -35,13 +34,13 @@ use crate::handler::mesh::Mesh;
 use crate::handler::replayable::ErasedReplay;
 use crate::handler::tx::{Database, Worker};
 use crate::nats::Broker;
+use crate::nats::stream::{Consumption, Stream, StreamError};
 use crate::outbox::held;
 use crate::postgres::task_lease::{self, Task, TaskLease};
 use crate::store::postgres::SqlInbox;
 use record::Record;
 use redo::Redoer;
 use sent::Fence;
-use stream::{Consumption, Stream, StreamError};
 use survey::Surveyor;
 
 /// The interval between checkpoints. A database restart costs one lookup for each event since the last checkpoint.

@@ -10,8 +10,8 @@ use uuid::Uuid;
 
 use super::RecoveryError;
 use super::checkpoint::Checkpoint;
-use super::stream::{Look, Message, Position, Stream};
 use crate::delivery::{Incoming, Registry};
+use crate::nats::stream::{Look, Message, Position, Stream};
 use crate::store::postgres::claims;
 
 /// Messages that one statement looks up.

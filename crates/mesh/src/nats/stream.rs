@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::serde::rfc3339;
 
-use crate::nats::replies::{ConsumerInfo, MessageReply};
-use crate::nats::{Broker, STREAM};
+use super::replies::{ConsumerInfo, MessageReply};
+use super::{Broker, STREAM};
 
 /// JetStream's error codes for a missing consumer and a missing message.
 const NOT_FOUND: [u64; 2] = [10_014, 10_037];
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum StreamError {
+pub(crate) enum StreamError {
     #[error("the stream {STREAM} cannot be read ({0})")]
     Away(String),
     #[error("the service may not read the stream {STREAM} ({0}); give its user what `meshctl nats permissions` lists")]
@@ -28,7 +28,7 @@ pub(super) enum StreamError {
 
 /// The party that pulls from the service's durable consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Consumption {
+pub(crate) enum Consumption {
     Nobody,
     Subscribers,
     /// The program beside `meshctl relay`, if it consumes at all.
@@ -37,58 +37,58 @@ pub(super) enum Consumption {
 
 /// A snapshot of the stream and the service's consumer.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Look {
-    pub(super) created: OffsetDateTime,
-    pub(super) first_sequence: u64,
+pub(crate) struct Look {
+    pub(crate) created: OffsetDateTime,
+    pub(crate) first_sequence: u64,
     /// None for an empty stream.
-    pub(super) first_stored_at: Option<OffsetDateTime>,
-    pub(super) last_sequence: u64,
-    pub(super) last_stored_at: OffsetDateTime,
-    pub(super) consumer: Option<Position>,
+    pub(crate) first_stored_at: Option<OffsetDateTime>,
+    pub(crate) last_sequence: u64,
+    pub(crate) last_stored_at: OffsetDateTime,
+    pub(crate) consumer: Option<Position>,
 }
 
 /// A consumer's position, in stream sequences.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Position {
-    pub(super) created: OffsetDateTime,
+pub(crate) struct Position {
+    pub(crate) created: OffsetDateTime,
     /// Everything up to here is acknowledged, or precedes the consumer's start.
-    pub(super) acknowledged: u64,
+    pub(crate) acknowledged: u64,
     /// False while the server reports no floor. `acknowledged` is then only an upper bound.
-    pub(super) is_floor_known: bool,
-    pub(super) delivered: u64,
+    pub(crate) is_floor_known: bool,
+    pub(crate) delivered: u64,
     /// The number of unacknowledged messages between `acknowledged` and `delivered`.
-    pub(super) in_flight: u64,
+    pub(crate) in_flight: u64,
     /// How many messages have not been delivered yet.
-    pub(super) waiting: u64,
+    pub(crate) waiting: u64,
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Message {
-    pub(super) raw: RawMessage,
-    pub(super) sequence: u64,
-    pub(super) stored_at: Timestamp,
+pub(crate) struct Message {
+    pub(crate) raw: RawMessage,
+    pub(crate) sequence: u64,
+    pub(crate) stored_at: Timestamp,
 }
 
 #[derive(Debug)]
-pub(super) struct Stream {
+pub(crate) struct Stream {
     broker: Arc<Broker>,
     service: &'static str,
-    pub(super) consumption: Consumption,
+    pub(crate) consumption: Consumption,
     /// Set after a refusal, since the server logs each one: the NATS user of a publish-only external program may not look up a
     /// consumer.
     is_consumer_refused: AtomicBool,
 }
 
 impl Stream {
-    pub(super) fn new(broker: Arc<Broker>, service: &'static str, consumption: Consumption) -> Self {
+    pub(crate) fn new(broker: Arc<Broker>, service: &'static str, consumption: Consumption) -> Self {
         Self { broker, service, consumption, is_consumer_refused: AtomicBool::new(false) }
     }
 
-    pub(super) fn is_consumed_externally(&self) -> bool {
+    pub(crate) fn is_consumed_externally(&self) -> bool {
         self.consumption == Consumption::External
     }
 
-    pub(super) async fn look(&self) -> Result<Look, StreamError> {
+    pub(crate) async fn look(&self) -> Result<Look, StreamError> {
         let consumer = self.consumer().await?;
         let StreamInfo { created, state } = self.info(json!({})).await?;
         Ok(Look {
@@ -102,7 +102,7 @@ impl Stream {
     }
 
     /// The subject filters of the consumer; none if it does not exist.
-    pub(super) async fn filters(&self) -> Result<Vec<String>, StreamError> {
+    pub(crate) async fn filters(&self) -> Result<Vec<String>, StreamError> {
         let Some(ConsumerInfo { config, .. }) = self.consumer().await? else { return Ok(Vec::new()) };
         let filters = config["filter_subjects"].as_array().into_iter().flatten().chain([&config["filter_subject"]]);
         let filters: Vec<String> = filters.filter_map(Value::as_str).map(str::to_owned).collect();
@@ -110,7 +110,7 @@ impl Stream {
     }
 
     /// Makes the consumer deliver again from `sequence` on.
-    pub(super) async fn rewind(&self, sequence: u64) -> Result<(), StreamError> {
+    pub(crate) async fn rewind(&self, sequence: u64) -> Result<(), StreamError> {
         let reset = format!("CONSUMER.RESET.{STREAM}.{}", self.service);
         self.ask::<Value>(reset, json!({ "seq": sequence })).await.map(drop)
     }
@@ -118,7 +118,7 @@ impl Stream {
     /// The first message at or after `from` whose subject matches `filter`.
     ///
     /// JetStream answers "no message found" to any failure to load one, so the end has to be confirmed.
-    pub(super) async fn next(&self, filter: &str, from: u64) -> Result<Option<Message>, StreamError> {
+    pub(crate) async fn next(&self, filter: &str, from: u64) -> Result<Option<Message>, StreamError> {
         // The second try finds a message that was stored between the two requests.
         for _ in 0..2 {
             let found = self.message(json!({ "seq": from.max(1), "next_by_subj": filter })).await?;
@@ -139,13 +139,13 @@ impl Stream {
     }
 
     /// Reads a message that is known to have existed a moment ago.
-    pub(super) async fn at(&self, sequence: u64) -> Result<Message, StreamError> {
+    pub(crate) async fn at(&self, sequence: u64) -> Result<Message, StreamError> {
         let found = self.message(json!({ "seq": sequence })).await?;
         found.ok_or_else(|| StreamError::Away(format!("message {sequence} is gone")))
     }
 
     /// The first sequence that was not stored before `time`.
-    pub(super) async fn find(&self, look: &Look, time: OffsetDateTime) -> Result<u64, StreamError> {
+    pub(crate) async fn find(&self, look: &Look, time: OffsetDateTime) -> Result<u64, StreamError> {
         let (mut low, mut high, time) = (look.first_sequence, look.last_sequence + 1, Timestamp::from_offset(time));
         while low < high {
             let middle = low.midpoint(high);
