@@ -154,7 +154,9 @@ async fn a_locked_row_ends_the_batch_which_commits_its_earlier_work() {
         .collect();
     let entries = subscriber.entries();
     let (before, after) = entries.split_at(gave_up);
-    let batch_transaction = &transactions[&before.last().unwrap().event_id];
+    // If the event began its batch, the entry before it is its own first try.
+    let previous = before.iter().rfind(|entry| Some(&entry.n) != hot.get()).unwrap();
+    let batch_transaction = &transactions[&previous.event_id];
     assert!(
         after.iter().all(|entry| transactions[&entry.event_id] != *batch_transaction),
         "nothing more was begun after the row"
