@@ -34,7 +34,7 @@ const ELSEWHERE: [(&str, &str, &str); 27] = [
     ("crates/mesh/src/outbox/held.rs", "Diverged", "the detail of a dead letter `diverged`"),
     ("crates/mesh/src/recovery/redo.rs", "Unrepeatable", "part of the detail of a dead letter `diverged`"),
     ("crates/mesh/src/recovery/mod.rs", "RecoveryError", "transient"),
-    ("crates/mesh/src/recovery/stream.rs", "StreamError", "transient, or names its remedy"),
+    ("crates/mesh/src/nats/stream.rs", "StreamError", "transient, or names its remedy"),
     ("crates/mesh/src/nats/acks.rs", "AckConnectionError", "a cause, documented with the pull that it prevents"),
     ("crates/mesh/src/base/errors.rs", "Refused", "carries the text of another error"),
     ("crates/mesh/src/base/config/check.rs", "ConfigErrors", "its problems are rows of the page"),
