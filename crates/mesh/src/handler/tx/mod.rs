@@ -125,9 +125,9 @@ impl Tx {
     /// Ids are derived from the cause. A timer that publishes in a flow more than once must pass the event that it published
     /// last: a second event with the same cause is treated as a duplicate of the first.
     ///
-    /// A [`Cause`] carries no context, so call [`Tx::set_context`] for each flow that has one.
+    /// A [`Cause`] carries no context, so the context starts empty. Call [`Tx::set_context`] afterwards if the flow has one.
     pub fn continue_flow(&mut self, cause: Cause) {
-        let context = self.origin.context().clone();
+        let context = envelope::FlowContext::new();
         self.origin = Origin::Reaction { occurrence: cause.event_id, cause, context, due_time: None };
     }
 
