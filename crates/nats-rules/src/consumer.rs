@@ -9,6 +9,23 @@ use crate::{Config, Violation, duration, flag, limit, list, text};
 /// A service sends in-progress acknowledgements often enough for this `ack_wait`, but not for a shorter one.
 const ACK_WAIT_MIN: Duration = Duration::from_secs(10);
 
+/// The key in a consumer's metadata that says where order per key holds. Without it, order holds within each replica.
+pub const ORDER: &str = "mesh.order";
+
+/// The value of [`ORDER`] with which the replicas divide the keys among themselves.
+pub const ACROSS_REPLICAS: &str = "across_replicas";
+
+const WITHIN_REPLICA: &str = "within_replica";
+
+/// Whether the replicas divide the keys among themselves. A pinned consumer leaves all keys to one replica instead.
+pub fn is_ordered_across_replicas(config: &Config) -> bool {
+    order(config).is_some_and(|order| order == ACROSS_REPLICAS) && list(config, "priority_groups").is_empty()
+}
+
+fn order(config: &Config) -> Option<&Value> {
+    config.get("metadata")?.get(ORDER)
+}
+
 /// The violations that prevent a service from using this consumer.
 pub fn consumer(config: &Config) -> Vec<Violation> {
     let mut found = Vec::new();
@@ -30,6 +47,12 @@ pub fn consumer(config: &Config) -> Vec<Violation> {
             "priority_policy",
             format!("is {policy} with {groups} groups, not none, or pinned_client with one group"),
         )),
+    }
+    if let Some(order) = order(config).filter(|order| *order != ACROSS_REPLICAS && *order != WITHIN_REPLICA) {
+        found.push(Violation::new(
+            "metadata",
+            format!("has {ORDER} {order}, not {ACROSS_REPLICAS} or {WITHIN_REPLICA}"),
+        ));
     }
     if flag(config, "headers_only") {
         found.push(Violation::new("headers_only", "is set, so no event has a body"));

@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 
 pub use api::Api;
 pub use bucket::{bucket, forgets_at_restart};
-pub use consumer::{consumer, covers};
+pub use consumer::{ACROSS_REPLICAS, ORDER, consumer, covers, is_ordered_across_replicas};
 
 /// The reply subject with which `meshctl doctor` verifies that services may not reply to arbitrary subjects. A service expects
 /// that permission error.

@@ -60,6 +60,7 @@ pub(crate) struct History {
 struct State {
     incarnation: Option<String>,
     standing: Standing,
+    changes: u64,
 }
 
 impl Standing {
@@ -85,7 +86,8 @@ impl History {
                 return false;
             }
             replaces = state.incarnation.is_some();
-            *state = State { incarnation: Some(incarnation.to_owned()), standing: Standing::Unverified };
+            let changes = state.changes + u64::from(replaces);
+            *state = State { incarnation: Some(incarnation.to_owned()), standing: Standing::Unverified, changes };
             true
         });
         replaces
@@ -97,6 +99,11 @@ impl History {
             state.incarnation.as_deref() == Some(incarnation)
                 && std::mem::replace(&mut state.standing, standing) != standing
         });
+    }
+
+    /// How often one incarnation has replaced another.
+    pub(crate) fn changes(&self) -> u64 {
+        self.state.borrow().changes
     }
 
     pub(crate) fn standing(&self) -> Standing {

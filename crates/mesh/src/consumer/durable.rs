@@ -1,6 +1,6 @@
 //! Verifies the service's durable consumer. `meshctl streams apply` creates it; a service never does.
 
-use async_nats::jetstream::consumer::PullConsumer;
+use async_nats::jetstream::consumer::{Config, PullConsumer};
 use async_nats::jetstream::context::{ConsumerInfoError, ConsumerInfoErrorKind};
 use nats_rules::covers;
 
@@ -50,12 +50,20 @@ fn lookup_failed(name: &'static str, error: &(dyn std::error::Error + Send + Syn
     }
 }
 
+/// The subjects that the consumer delivers.
+pub(super) fn filters(config: &Config) -> Vec<&str> {
+    match (&config.filter_subjects[..], config.filter_subject.as_str()) {
+        ([], "") => vec!["evt.>"],
+        ([], single) => vec![single],
+        (several, _) => several.iter().map(String::as_str).collect(),
+    }
+}
+
 /// Lists the fields that differ from what the runtime relies on.
-fn differences<Context>(config: &async_nats::jetstream::consumer::Config, registry: &Registry<Context>) -> Vec<String> {
+fn differences<Context>(config: &Config, registry: &Registry<Context>) -> Vec<String> {
     let violations = serde_json::json!(config).as_object().map(nats_rules::consumer).unwrap_or_default();
     let mut found: Vec<String> = violations.into_iter().map(|violation| violation.why).collect();
-    let single = (!config.filter_subject.is_empty()).then_some(&config.filter_subject);
-    let filters: Vec<&String> = config.filter_subjects.iter().chain(single).collect();
+    let filters = filters(config);
     let wanted =
         registry.iter().flat_map(|subscriber| subscriber.reads().into_iter().map(move |wanted| (subscriber, wanted)));
     for (subscriber, wanted) in wanted {
@@ -63,7 +71,7 @@ fn differences<Context>(config: &async_nats::jetstream::consumer::Config, regist
             let subject = format!("evt.{}.{}.v{}.{bucket}", wanted.domain, wanted.name, wanted.major);
             filters.iter().any(|filter| covers(filter, &subject))
         };
-        if !filters.is_empty() && !(0..envelope::BUCKETS).all(is_covered) {
+        if !(0..envelope::BUCKETS).all(is_covered) {
             found.push(format!("no filter for all of {wanted}, which `{}` reads", subscriber.name()));
         }
     }

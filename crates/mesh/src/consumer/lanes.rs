@@ -142,19 +142,30 @@ impl<M> Lanes<M> {
     /// Empties the lanes in which nothing runs. Messages behind a running one stay, since another replica could handle them out
     /// of order.
     pub(super) fn drain(&mut self) -> Vec<M> {
-        self.ready.clear();
-        self.alone.clear();
-        self.backing_off.clear();
-        self.held = 0;
+        self.drain_if(|_| true)
+    }
+
+    /// Like [`Lanes::drain`], for the lanes whose first message is selected.
+    pub(super) fn drain_if(&mut self, is_selected: impl Fn(&M) -> bool) -> Vec<M> {
+        let is_drained = |lane: &Lane<M>| lane.state != State::Running && lane.queue.front().is_some_and(&is_selected);
         let mut drained = Vec::new();
-        self.lanes.retain(|_, lane| {
-            let is_running = lane.state == State::Running;
-            if !is_running {
-                drained.extend(lane.queue.drain(..));
+        for (_, lane) in self.lanes.extract_if(|_, lane| is_drained(lane)) {
+            if lane.state == State::BackingOff {
+                self.held = self.held.saturating_sub(lane.queue.len());
             }
-            is_running
-        });
+            drained.extend(lane.queue);
+        }
+        if !drained.is_empty() {
+            self.ready.retain(|key| self.lanes.contains_key(key));
+            self.alone.retain(|key| self.lanes.contains_key(key));
+            self.backing_off.retain(|Reverse((_, key))| self.lanes.contains_key(key));
+        }
         drained
+    }
+
+    /// The queued messages of one key.
+    pub(super) fn queued(&mut self, key: &str) -> impl Iterator<Item = &mut M> {
+        self.lanes.get_mut(key).into_iter().flat_map(|lane| lane.queue.iter_mut())
     }
 
     pub(super) fn running(&self) -> usize {

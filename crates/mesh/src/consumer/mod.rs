@@ -3,13 +3,15 @@
 //!
 //! Every message in flight is kept alive with progress acknowledgements. A message that must be retried waits here, at the head
 //! of its lane, so that the retry preserves order per key; it returns to the broker only when the process stops. Messages from
-//! a pull that has ended are not acknowledged ([`Source`]).
+//! a pull that has ended are not acknowledged ([`Source`]). [`ordering`] extends the order to all replicas.
 
 mod batching;
 mod durable;
 mod gate;
 mod lanes;
 mod message;
+mod ordering;
+mod peers;
 mod pin;
 mod puller;
 mod pulling;
@@ -21,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::jetstream;
+use futures_util::future::OptionFuture;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
@@ -33,6 +36,7 @@ use batching::Sharing;
 use gate::Gate;
 use lanes::Lanes;
 use message::Pending;
+use ordering::Share;
 use pin::Pin;
 use puller::Source;
 use pulling::{NextStep, Pull, next};
@@ -69,6 +73,8 @@ pub(crate) struct Consumer<I: Inbox> {
     pull: Pull,
     /// The pin of the previous pull.
     pin: Option<Pin>,
+    /// Present if order holds across replicas.
+    share: Option<Share<I>>,
     last_message: Instant,
     /// The number of consecutive pulls that failed before yielding a message.
     empty_pulls: u32,
@@ -100,6 +106,7 @@ impl<I: Inbox> Consumer<I> {
             sharing,
             pull: Pull::Closed { failures: 0, due: Instant::now() },
             pin: None,
+            share: None,
             last_message: Instant::now(),
             empty_pulls: 0,
             is_paused: false,
@@ -114,7 +121,9 @@ impl<I: Inbox> Consumer<I> {
         watchdog.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let context = Arc::clone(&self.delivery.context);
         while !soft.is_cancelled() {
-            let (now, is_verified) = (Instant::now(), context.history.is_verified());
+            let is_verified = context.history.is_verified();
+            self.update_share(false).await;
+            let (now, wants_more) = (Instant::now(), self.wants_more());
             let warm_at = self.lanes.release_due(now);
             self.delivery.held.are(self.lanes.held());
             self.start_workers();
@@ -123,7 +132,8 @@ impl<I: Inbox> Consumer<I> {
             self.delivery.context.ops.in_flight(self.lanes.running() as u64);
             tokio::select! {
                 () = soft.cancelled() => {}
-                next = next(&mut self.pull, &self.broker), if !self.is_paused => self.follow(next).await,
+                next = next(&mut self.pull, &self.broker, wants_more), if !self.is_paused => self.follow(next).await,
+                Some(()) = OptionFuture::from(self.share.as_mut().map(|share| share.changed(&mut self.lanes))) => {}
                 Some(ended) = self.workers.next() => self.finish_worker(ended, &soft).await,
                 () = sleep_until(warm_at.into_iter().chain(due).min()) => {}
                 () = self.gate.opened(), if !self.gate.is_open() => {}
@@ -136,12 +146,21 @@ impl<I: Inbox> Consumer<I> {
                 _ = watchdog.tick() => self.watch().await,
             }
         }
-        self.shut_down(&soft).await;
+        if self.share.as_ref().is_some_and(Share::has_available_peer) {
+            self.hand_over(&soft).await;
+        } else {
+            self.shut_down(&soft).await;
+        }
+        self.update_share(true).await;
+        self.leave_pull().await;
     }
 
     async fn follow(&mut self, next: NextStep) {
         match next {
             NextStep::Message(message, source) => self.take(*message, source),
+            NextStep::Announcement(announcement) => {
+                self.share.iter_mut().for_each(|share| share.receive(&announcement));
+            }
             NextStep::Trouble(trouble) => self.rebuild(&trouble),
             NextStep::BuildDue => self.build().await,
             NextStep::Built(built, failures) => self.built(built, failures),
@@ -152,16 +171,24 @@ impl<I: Inbox> Consumer<I> {
     fn take(&mut self, message: jetstream::Message, source: Source) {
         self.last_message = Instant::now();
         self.empty_pulls = 0;
-        let registry = &self.registry;
-        let subscribed = |incoming: &crate::delivery::Incoming| {
-            incoming.subject_type().map(|event_type| registry.subscribed(&event_type)).unwrap_or_default()
-        };
-        match Pending::new(message, source, subscribed) {
-            Ok(pending) => {
-                let key = pending.incoming.key().to_owned();
-                self.lanes.push(&key, pending);
-            }
-            Err(error) => tracing::error!(%error, "ignored a message that is not from the durable consumer"),
+        if self.share.as_mut().is_some_and(|share| !share.accepts(&message)) {
+            return;
+        }
+        match (Pending::new(message, source, &self.registry), &mut self.share) {
+            (Ok(pending), Some(share)) => share.admit(pending, &mut self.lanes),
+            (Ok(pending), None) => pending.queue(&mut self.lanes),
+            (Err(error), _) => tracing::error!(%error, "ignored a message that is not from the durable consumer"),
+        }
+    }
+
+    /// Takes over and releases buckets, and tells the other replicas.
+    async fn update_share(&mut self, is_stopping: bool) {
+        let Some(share) = &mut self.share else { return };
+        let announcement = share.update(&mut self.lanes, self.workers.in_work().map(|it| it.position), is_stopping);
+        if let (Some(announcement), Pull::Open(puller)) = (announcement, &self.pull)
+            && let Some(peers) = &puller.peers
+        {
+            peers.announce(announcement).await;
         }
     }
 
@@ -178,7 +205,20 @@ impl<I: Inbox> Consumer<I> {
         }
     }
 
-    async fn shut_down(mut self, soft: &CancellationToken) {
+    /// Leaves each bucket to the other replicas as soon as its running deliveries have ended.
+    async fn hand_over(&mut self, soft: &CancellationToken) {
+        let mut progress = interval(PROGRESS_EVERY);
+        while self.lanes.running() > 0 {
+            self.update_share(true).await;
+            tokio::select! {
+                Some(ended) = self.workers.next() => self.finish_worker(ended, soft).await,
+                Some(()) = OptionFuture::from(self.share.as_mut().map(|share| share.changed(&mut self.lanes))) => {}
+                _ = progress.tick() => self.keep_alive().await,
+            }
+        }
+    }
+
+    async fn shut_down(&mut self, soft: &CancellationToken) {
         // End the pull first, or it would receive the returned messages again.
         self.finish_pull().await;
         let is_pinned = matches!(&self.pull, Pull::Open(puller) if puller.pin.is_some());
@@ -201,7 +241,6 @@ impl<I: Inbox> Consumer<I> {
             }
         }
         self.hand_back().await;
-        self.leave_pull().await;
     }
 
     /// Releases the pin and flushes the clients, whose buffers would otherwise be lost when the process exits.
@@ -231,6 +270,9 @@ impl<I: Inbox> Consumer<I> {
                     pending.acknowledge().await;
                     continue;
                 }
+            }
+            if let Some(share) = &mut self.share {
+                share.lost(pending.position());
             }
             pending.hand_back(HAND_BACK_DELAY).await;
         }

@@ -1,4 +1,4 @@
-//! Supports pinned consumers, which deliver to one replica at a time, for services that need order per key across replicas.
+//! Supports pinned consumers, which deliver to one replica at a time. The others stand by.
 //!
 //! The server sends the pinned replica an id with each message, and expects it in each pull request. The other replicas keep a
 //! request open, and take over when the pinned one has made none for the consumer's `priority_timeout`.

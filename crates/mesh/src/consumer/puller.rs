@@ -2,6 +2,9 @@
 //!
 //! The client's own message stream is not used, because it can only be dropped, not drained. The server would keep sending for
 //! an open request until it notices, and those messages would be redelivered only after `ack_wait`.
+//!
+//! With order across replicas the pull is *shared*: it also receives what the other replicas request. A message does not say
+//! which request it answers, so a shared pull has one request open at a time, until the server reports its end.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -9,11 +12,14 @@ use std::time::Duration;
 use async_nats::jetstream::consumer::PullConsumer;
 use async_nats::jetstream::consumer::pull::BatchConfig;
 use async_nats::{Client, StatusCode, Subject, Subscriber, jetstream};
+use bytes::Bytes;
 use futures_util::StreamExt;
+use futures_util::future::OptionFuture;
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
+use super::peers::Peers;
 use super::pin::Pin;
 use crate::nats::{AckConnection, BrokerEvents, Connection, STREAM};
 
@@ -27,6 +33,10 @@ const SILENCE_MAX: Duration = Duration::from_secs(4);
 /// Messages per request, unless the consumer allows fewer. The next request is sent when half of them have arrived.
 const REQUEST_MESSAGES: usize = 256;
 
+/// Messages and bytes per request of a shared pull, unless the consumer allows fewer. The acknowledgement window is the real
+/// limit. The server reports the end of a fulfilled request only if that names a number of bytes.
+const SHARED_REQUEST: (usize, usize) = (100_000, 1 << 30);
+
 /// How long draining a pull may take: enough for the last request to expire and for the server to report that.
 const FINISH_MAX: Duration = Duration::from_secs(2);
 
@@ -36,6 +46,12 @@ pub(super) struct Trouble {
     /// The metric label.
     pub(super) reason: &'static str,
     pub(super) detail: String,
+}
+
+/// What a pull receives.
+pub(super) enum Pulled {
+    Message(Box<jetstream::Message>),
+    Announcement(Bytes),
 }
 
 /// The body of a pull request.
@@ -73,11 +89,14 @@ pub(super) struct Puller {
     pub(super) consumer: PullConsumer,
     /// Present if the consumer delivers to one replica at a time.
     pub(super) pin: Option<Pin>,
+    /// Present if the pull is shared.
+    pub(super) peers: Option<Peers>,
     client: Client,
     jetstream: jetstream::Context,
     api: nats_rules::Api,
     /// The size and expiry of a request, within the consumer's limits, which a server may impose by default.
     batch: usize,
+    max_bytes: usize,
     expires: Duration,
     subscriber: Subscriber,
     inbox: Subject,
@@ -96,27 +115,39 @@ impl Puller {
     pub(super) async fn begin(
         connection: &Connection,
         acks: AckConnection,
-        consumer: PullConsumer,
+        mut consumer: PullConsumer,
         disconnects: u64,
         pin: Option<Pin>,
-    ) -> Result<Self, async_nats::SubscribeError> {
+        peers: Option<Peers>,
+    ) -> anyhow::Result<Self> {
         let config = &consumer.cached_info().config;
         let pin = Pin::wanted(config, pin);
-        let batch = usize::try_from(config.max_batch).ok().filter(|most| (1..REQUEST_MESSAGES).contains(most));
+        let (batch, max_bytes) = if peers.is_some() { SHARED_REQUEST } else { (REQUEST_MESSAGES, 0) };
+        let (batch, max_bytes) = (within(config.max_batch, batch), within(config.max_bytes, max_bytes));
         let expires = if config.max_expires.is_zero() { EXPIRES } else { config.max_expires.min(EXPIRES) };
         let (client, jetstream) = (connection.client.clone(), connection.jetstream.clone());
-        let inbox = Subject::from(client.new_inbox());
-        let subscriber = client.subscribe(inbox.clone()).await?;
+        let own = client.new_inbox();
+        let (inbox, subscribed) = match own.rsplit_once('.').filter(|_| peers.is_some()) {
+            Some((prefix, unique)) => (format!("{prefix}.deliveries.{unique}"), format!("{prefix}.deliveries.*")),
+            None => (own.clone(), own),
+        };
+        let subscriber = client.subscribe(subscribed).await?;
+        if peers.is_some() {
+            // Every delivery after this position reaches the subscription.
+            consumer.info().await?;
+        }
         Ok(Self {
             consumer,
             pin,
+            peers,
             client,
             jetstream,
             api: connection.api.clone(),
-            batch: batch.unwrap_or(REQUEST_MESSAGES),
+            batch,
+            max_bytes,
             expires,
             subscriber,
-            inbox,
+            inbox: inbox.into(),
             outstanding: 0,
             last_activity: Instant::now(),
             disconnects,
@@ -129,36 +160,42 @@ impl Puller {
         Source { acks: Arc::downgrade(&self.acks), events: Arc::clone(events), disconnects: self.disconnects }
     }
 
-    /// Waits for the next message. Nothing is lost when the wait is cancelled.
-    pub(super) async fn next(&mut self, events: &BrokerEvents) -> Result<jetstream::Message, Trouble> {
+    /// Waits for the next message, and requests more if `wants_more`. Nothing is lost when the wait is cancelled.
+    pub(super) async fn next(&mut self, events: &BrokerEvents, wants_more: bool) -> Result<Pulled, Trouble> {
         loop {
             // Drain the requested messages first. Otherwise they would be redelivered after newer messages of their keys.
             match (self.acks.is_ending(), self.outstanding) {
-                (false, _) => self.request().await?,
+                (false, _) if wants_more => self.request().await?,
                 (true, 0) => {
                     self.acks.flush().await;
                     return Err(trouble("disconnected", "the connection for acknowledgements has ended"));
                 }
-                (true, _) => {}
+                _ => {}
             }
             let silent_at = self.last_activity + SILENCE_MAX;
             let received = tokio::select! {
                 // Read buffered messages before acting on a disconnection or a timeout.
                 biased;
+                Some(Some(announcement)) = OptionFuture::from(self.peers.as_mut().map(Peers::next)) => {
+                    return Ok(Pulled::Announcement(announcement));
+                }
                 received = self.subscriber.next() => received,
                 () = events.disconnected_since(self.disconnects) => {
                     return Err(trouble("disconnected", "the connection was lost, and the requests with it"));
                 }
-                () = tokio::time::sleep_until(silent_at) => {
+                () = tokio::time::sleep_until(silent_at), if self.outstanding > 0 => {
                     return Err(trouble("missing_heartbeat", "the server did not respond to the pull requests"));
                 }
             };
             let Some(message) = received else {
                 return Err(trouble("ended", "the subscription ended, which means that the client is gone"));
             };
-            self.last_activity = Instant::now();
+            // The other replicas' messages do not show that this one's request is alive.
+            if self.peers.is_none() {
+                self.last_activity = Instant::now();
+            }
             if let Some(message) = self.take(message)? {
-                return Ok(message);
+                return Ok(Pulled::Message(Box::new(message)));
             }
         }
     }
@@ -171,6 +208,7 @@ impl Puller {
         let pin = self.pin.as_ref();
         let batch = BatchConfig {
             batch: self.batch,
+            max_bytes: self.max_bytes,
             expires: Some(self.expires),
             group: pin.map(|pin| pin.group().to_owned()),
             ..BatchConfig::default()
@@ -189,13 +227,21 @@ impl Puller {
     /// Separates stream messages from the server's status messages about requests.
     fn take(&mut self, message: async_nats::Message) -> Result<Option<jetstream::Message>, Trouble> {
         let said = message.description.clone().unwrap_or_default();
+        let is_shared = self.peers.is_some();
         match message.status {
             None | Some(StatusCode::OK) => {
-                self.outstanding = self.outstanding.saturating_sub(1);
+                if !is_shared {
+                    self.outstanding = self.outstanding.saturating_sub(1);
+                }
                 if let Some(pin) = &mut self.pin {
                     pin.received(message.headers.as_ref());
                 }
                 return Ok(Some(jetstream::Message { message, context: self.jetstream.clone() }));
+            }
+            Some(_) if is_shared && message.subject != self.inbox => {}
+            Some(StatusCode::TIMEOUT | StatusCode::NOT_FOUND) if is_shared => self.outstanding = 0,
+            Some(StatusCode::REQUEST_TERMINATED) if said == "Batch Completed" || said.ends_with("Exceeds MaxBytes") => {
+                self.outstanding = 0;
             }
             // The request has expired, or this replica has lost the pin. A header gives the number of undelivered messages.
             Some(status @ (StatusCode::TIMEOUT | StatusCode::NOT_FOUND | StatusCode::PIN_ID_MISMATCH)) => {
@@ -242,6 +288,11 @@ impl Puller {
             tracing::debug!(%error, "the pin was not released; the next replica waits for it to expire");
         }
     }
+}
+
+/// Lowers `wanted` to a consumer's limit, where 0 is no limit.
+fn within(limit: i64, wanted: usize) -> usize {
+    usize::try_from(limit).ok().filter(|limit| (1..wanted).contains(limit)).unwrap_or(wanted)
 }
 
 fn trouble(reason: &'static str, detail: &str) -> Trouble {

@@ -7,10 +7,13 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::durable::{DurableError, verify};
+use super::ordering::Share;
+use super::peers::Peers;
 use super::pin::Pin;
-use super::puller::{Puller, Source, Trouble};
+use super::puller::{Pulled, Puller, Source, Trouble};
 use super::{Consumer, REBUILD, REBUILDS_BEFORE_CLIENT, WATCHDOG_EVERY};
 use crate::base::clock::jittered;
+use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Check;
 use crate::base::metrics;
 use crate::delivery::{Inbox, Registry};
@@ -36,16 +39,18 @@ type Built = Result<Box<Puller>, DurableError>;
 /// The next thing that the consumer loop must handle for the pull.
 pub(super) enum NextStep {
     Message(Box<jetstream::Message>, Source),
+    Announcement(bytes::Bytes),
     Trouble(Trouble),
     BuildDue,
     /// The result of opening a pull, and the number of earlier failures.
     Built(Built, u32),
 }
 
-pub(super) async fn next(pull: &mut Pull, broker: &Broker) -> NextStep {
+pub(super) async fn next(pull: &mut Pull, broker: &Broker, wants_more: bool) -> NextStep {
     match pull {
-        Pull::Open(puller) => match puller.next(broker.events()).await {
-            Ok(message) => NextStep::Message(Box::new(message), puller.source(broker.events())),
+        Pull::Open(puller) => match puller.next(broker.events(), wants_more).await {
+            Ok(Pulled::Message(message)) => NextStep::Message(message, puller.source(broker.events())),
+            Ok(Pulled::Announcement(announcement)) => NextStep::Announcement(announcement),
             Err(trouble) => NextStep::Trouble(trouble),
         },
         Pull::Closed { due, .. } => {
@@ -60,14 +65,17 @@ pub(super) async fn next(pull: &mut Pull, broker: &Broker) -> NextStep {
 }
 
 /// Verifies the durable consumer and begins a pull, which sends no request until it is polled.
-async fn begin<C>(name: &'static str, broker: Arc<Broker>, registry: Registry<C>, pin: Option<Pin>) -> Built {
+async fn begin<C>(context: Arc<ServiceContext>, broker: Arc<Broker>, registry: Registry<C>, pin: Option<Pin>) -> Built {
+    let name = context.name;
     let failed = |why| DurableError::Pull { name, why };
     let disconnects = broker.events().disconnects();
     let connection = broker.connection();
     let consumer = verify(&connection, name, &registry).await?;
     let acks = AckConnection::open(&broker, name).await;
     let acks = acks.map_err(|error| failed(format!("no connection for acknowledgements: {error}")))?;
-    let begun = Puller::begin(&connection, acks, consumer, disconnects, pin).await;
+    let peers = Peers::join(&broker, &context, &consumer.cached_info().config).await;
+    let peers = peers.map_err(|error| failed(error.to_string()))?;
+    let begun = Puller::begin(&connection, acks, consumer, disconnects, pin, peers).await;
     begun.map(Box::new).map_err(|error| failed(error.to_string()))
 }
 
@@ -115,7 +123,8 @@ impl<I: Inbox> Consumer<I> {
                 tracing::warn!(error = &error as &dyn std::error::Error, "the NATS client could not be replaced");
             }
         }
-        let task = tokio::spawn(begin(self.name, Arc::clone(&self.broker), self.registry.clone(), self.pin.clone()));
+        let context = Arc::clone(&self.delivery.context);
+        let task = tokio::spawn(begin(context, Arc::clone(&self.broker), self.registry.clone(), self.pin.clone()));
         self.pull = Pull::Opening { failures, task: AbortOnDropHandle::new(task) };
     }
 
@@ -126,6 +135,7 @@ impl<I: Inbox> Consumer<I> {
                 self.readiness.holds(Check::Consumer);
                 self.last_message = Instant::now();
                 self.empty_pulls = self.empty_pulls.saturating_add(1);
+                self.resume_share(&puller);
                 self.pull = Pull::Open(puller);
             }
             Err(error) => {
@@ -136,24 +146,48 @@ impl<I: Inbox> Consumer<I> {
         }
     }
 
-    /// Rebuilds a stalled pull: one that receives nothing although the server reports pending messages.
+    /// Keeps, starts or ends this replica's share of the buckets, as the new pull requires.
+    fn resume_share(&mut self, puller: &Puller) {
+        let info = puller.consumer.cached_info();
+        if puller.peers.is_some() {
+            self.share
+                .get_or_insert_with(|| Share::new(&self.broker, &self.delivery, &self.registry, info))
+                .resume(info);
+        } else if self.share.take().is_some() {
+            metrics::consumer_buckets(0);
+        }
+    }
+
+    /// Whether this replica has a use for more messages.
+    pub(super) fn wants_more(&self) -> bool {
+        !self.is_paused && self.share.as_ref().is_none_or(Share::owns_buckets)
+    }
+
+    /// Rebuilds a pull that receives nothing although the server reports pending messages, or whose consumer now asks for
+    /// another order.
     pub(super) async fn watch(&mut self) {
         let Pull::Open(puller) = &self.pull else { return };
-        let (waiting, is_expected) = match puller.consumer.get_info().await {
-            // No messages are expected while another replica fills the acknowledgement window or holds the pin.
-            Ok(info) => {
-                let has_room = (info.num_ack_pending as i64) < info.config.max_ack_pending;
-                let is_elsewhere = puller.pin.as_ref().is_some_and(|pin| pin.is_elsewhere(&info));
-                (info.num_pending, has_room && !is_elsewhere)
-            }
+        let info = match puller.consumer.get_info().await {
+            Ok(info) => info,
             // The pull's heartbeats will show whether it is still alive.
             Err(error) => return tracing::debug!(%error, "the durable consumer's info could not be read"),
         };
+        let waiting = info.num_pending;
         metrics::consumer_pending(waiting);
         // The request timeout ends this task.
         tokio::spawn(puller.acks.probe(self.name));
+        // No messages are expected while another replica fills the acknowledgement window or holds the pin.
+        let has_room = (info.num_ack_pending as i64) < info.config.max_ack_pending;
+        let is_expected = has_room && !puller.pin.as_ref().is_some_and(|pin| pin.is_elsewhere(&info));
         let silent = self.last_message.elapsed() >= WATCHDOG_EVERY && self.lanes.len() == 0;
-        if waiting > 0 && is_expected && silent && !self.is_paused {
+        let has_order_changed = match puller.peers {
+            Some(_) => !Peers::are_needed(&info.config),
+            None => matches!(Peers::join(&self.broker, &self.delivery.context, &info.config).await, Ok(Some(_))),
+        };
+        if has_order_changed {
+            self.finish_pull().await;
+            self.rebuild(&Trouble { reason: "reconfigured", detail: format!("{} has changed", nats_rules::ORDER) });
+        } else if waiting > 0 && is_expected && silent && self.wants_more() {
             let detail = format!("{waiting} messages are pending at the server, but none is arriving");
             self.rebuild(&Trouble { reason: "stalled", detail });
         }

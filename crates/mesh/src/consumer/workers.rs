@@ -55,7 +55,7 @@ impl<Context: 'static> Workers<Context> {
     }
 
     /// The messages that workers are handling.
-    pub(super) fn in_work(&self) -> impl Iterator<Item = &KeepAlive> {
+    pub(super) fn in_work(&self) -> impl Iterator<Item = &KeepAlive> + Clone {
         self.work.values().flatten().map(|(_, message)| message)
     }
 
@@ -169,8 +169,11 @@ impl<I: Inbox> Consumer<I> {
             Err(error) => {
                 // Nothing was acknowledged, so the broker redelivers the messages.
                 tracing::error!(%error, "a delivery worker ended unexpectedly");
-                for (key, _) in self.workers.ended(error.id()) {
+                for (key, message) in self.workers.ended(error.id()) {
                     self.lanes.settled(&key);
+                    if let Some(share) = &mut self.share {
+                        share.lost(message.position);
+                    }
                 }
             }
         }

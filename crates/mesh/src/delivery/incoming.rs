@@ -48,6 +48,11 @@ impl Incoming {
         Some(Self { raw: self.raw.clone(), metadata, id, unscoped_id: None, ..*self })
     }
 
+    /// Sets [`is_redelivery`](Self::is_redelivery).
+    pub(crate) fn redelivered(self, redelivered: bool) -> Self {
+        Self { redelivered, ..self }
+    }
+
     pub(crate) fn raw(&self) -> &RawMessage {
         &self.raw
     }

@@ -10,6 +10,7 @@ mod late;
 mod order;
 mod pinned;
 mod poison;
+mod replicas;
 mod restored;
 mod shared;
 mod slow;

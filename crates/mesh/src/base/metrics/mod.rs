@@ -186,6 +186,11 @@ pub(crate) fn consumer_in_flight(count: u64) {
     set(Metric::ConsumerInFlight, exact(count));
 }
 
+/// Sets how many buckets this replica owns.
+pub(crate) fn consumer_buckets(count: u64) {
+    set(Metric::ConsumerBuckets, exact(count));
+}
+
 /// Counts a replacement of the pull consumer or its client.
 pub(crate) fn consumer_rebuilt(reason: &'static str) {
     counter!(Metric::ConsumerRebuilds.definition().name, "reason" => reason).increment(1);

@@ -79,6 +79,8 @@ metrics! {
         "Events in the stream that are for this service and were not delivered yet";
     ConsumerInFlight: Gauge "consumer_in_flight" []
         "Deliveries that this process is handling";
+    ConsumerBuckets: Gauge "consumer_buckets" []
+        "Buckets of keys that this process owns, of 64, with order across replicas";
     ConsumerRebuilds: Counter "consumer_rebuilds_total" ["reason"]
         "Times that the pull consumer or its client was replaced";
     Verdicts: Counter "verdicts_total" ["verdict", "subscriber"]

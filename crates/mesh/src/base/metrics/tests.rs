@@ -62,6 +62,7 @@ fn every_metric_is_measured_with_its_labels() {
         sequence_gap("charge-customer");
         consumer_pending(9);
         consumer_in_flight(1);
+        consumer_buckets(32);
         consumer_rebuilt("no_heartbeat");
         dead_letters(1, 5, 2);
         redriven("charge-customer");

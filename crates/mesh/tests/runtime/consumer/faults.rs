@@ -37,7 +37,7 @@ async fn publish_all(running: &Running, events: &[Opened]) {
 }
 
 /// Asserts that every event had exactly one effect.
-async fn assert_one_effect_each(world: &World, expected: i64) {
+pub(super) async fn assert_one_effect_each(world: &World, expected: i64) {
     assert_eq!(world.count("select count(*) from effect").await, expected);
     assert_eq!(world.count("select count(distinct n) from effect").await, expected);
     assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0);

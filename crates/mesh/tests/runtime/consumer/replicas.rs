@@ -1,0 +1,199 @@
+//! With order across replicas, every replica works, and a key's events commit in stream order whatever happens to them.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use serde_json::{Value, json};
+use testkit::{NatsOptions, NatsUser, wait};
+use uuid::Uuid;
+
+use super::faults::{assert_one_effect_each, until_entered};
+use crate::crash::Replica;
+use crate::probe::{Act, AnswerOpened, Opened, SERVICE, service};
+use crate::world::{PATIENCE, World, durable, stream};
+
+const KEYS: u32 = 40;
+
+/// No redelivery comes by itself within a test, so only a takeover can bring a message back.
+fn ordered() -> Value {
+    let mut ordered = durable();
+    ordered["metadata"] = json!({ "mesh.order": "across_replicas" });
+    ordered["ack_wait"] = json!(600_000_000_000_u64);
+    ordered
+}
+
+/// Adds the setting to the existing consumer.
+async fn turn_on(world: &World) {
+    let stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+    let mut config = stream.consumer_info(SERVICE).await.unwrap().config;
+    config.metadata.insert("mesh.order".to_owned(), "across_replicas".to_owned());
+    stream.update_consumer(config).await.unwrap();
+}
+
+fn opened(n: u32) -> Opened {
+    Opened { id: Uuid::from_u128(u128::from(n % KEYS) + 1), n }
+}
+
+fn slow() -> AnswerOpened {
+    AnswerOpened::script(|_| Act::Linger(Duration::from_millis(10)))
+}
+
+/// Keeps a backlog of several events per key while `faults` runs. Returns the number of events.
+async fn under_load<T>(world: &World, faults: impl Future<Output = T>) -> (i64, T) {
+    let (publisher, is_over) = (world.run(service()).await, AtomicBool::new(false));
+    let load = async {
+        let mut published = 0;
+        while !is_over.load(Ordering::Relaxed) {
+            let next = (published..published + 3 * KEYS).map(opened);
+            publisher.publish(&next.collect::<Vec<_>>()).await.unwrap();
+            published += 3 * KEYS;
+            wait::until("the backlog to shrink", PATIENCE, || async {
+                let backlog = i64::from(published) - world.count("select count(*) from effect").await;
+                if backlog <= i64::from(3 * KEYS) { Ok(()) } else { Err(backlog) }
+            })
+            .await
+            .unwrap();
+        }
+        i64::from(published)
+    };
+    let (published, kept) = tokio::join!(load, async { (faults.await, is_over.store(true, Ordering::Relaxed)).0 });
+    world.until_count("select count(*) from effect", published).await;
+    publisher.stop().await.unwrap();
+    (published, kept)
+}
+
+async fn assert_in_order(world: &World) {
+    let overtaken = "select count(*) from (select n, lag(n) over (partition by key order by position) from effect) e
+                     where n <= lag";
+    assert_eq!(world.count(overtaken).await, 0);
+}
+
+async fn until_progress(subscriber: &AnswerOpened) {
+    until_entered(subscriber, subscriber.entries().len() + 20).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scaling_from_one_replica_to_four_and_back_keeps_order_and_uses_no_attempt() {
+    let world = World::declared(&stream(), &ordered()).await;
+    let subscribers = [slow(), slow(), slow(), slow()];
+    let (events, mut replicas) = under_load(&world, async {
+        let mut replicas = Vec::new();
+        for subscriber in &subscribers {
+            replicas.push(world.run(service().subscribe(subscriber.clone())).await);
+            until_entered(subscriber, 20).await;
+        }
+        while replicas.len() > 1 {
+            replicas.remove(0).stop().await.unwrap();
+            until_progress(&subscribers[3]).await;
+        }
+        replicas
+    })
+    .await;
+    assert_one_effect_each(&world, events).await;
+    assert_in_order(&world).await;
+    assert!(subscribers.iter().flat_map(AnswerOpened::entries).all(|entry| entry.attempt == 1));
+    replicas.remove(0).stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn order_holds_when_a_replica_crashes_and_the_broker_restarts() {
+    // A small limit on requests, as a hosted NATS may impose.
+    let mut limited = ordered();
+    limited["max_batch"] = json!(10);
+    // The crash loses acknowledgements, and only their redelivery frees the window.
+    limited["ack_wait"] = durable()["ack_wait"].clone();
+    let world = World::declared(&stream(), &limited).await;
+    let subscribers = [slow(), slow(), slow()];
+    let (_, replicas) = under_load(&world, async {
+        let mut replicas = Vec::new();
+        for subscriber in &subscribers {
+            replicas.push(Replica::start(service().subscribe(subscriber.clone()), world.config()).await);
+            until_entered(subscriber, 20).await;
+        }
+        replicas.remove(0).crash();
+        until_entered(&subscribers[2], subscribers[2].entries().len() + 300).await;
+        world.nats.kill9().await;
+        world.nats.restart().await.unwrap();
+        until_entered(&subscribers[2], subscribers[2].entries().len() + 200).await;
+        replicas
+    })
+    .await;
+    assert_in_order(&world).await;
+    drop(replicas);
+}
+
+/// A replica of an earlier release pulls like this client.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_delivery_that_went_elsewhere_is_read_from_the_stream_before_later_ones() {
+    let world = World::declared(&stream(), &ordered()).await;
+    let subscriber = slow();
+    let running = world.run(service().subscribe(subscriber.clone())).await;
+    let client = world.nats.admin().await.unwrap();
+    let mut elsewhere = client.subscribe("elsewhere").await.unwrap();
+    under_load(&world, async {
+        for _ in 0..3 {
+            until_progress(&subscriber).await;
+            client.publish_with_reply("$JS.API.CONSUMER.MSG.NEXT.EVT.probe", "elsewhere", "1".into()).await.unwrap();
+            tokio::time::timeout(PATIENCE, elsewhere.next()).await.unwrap();
+        }
+        until_progress(&subscriber).await;
+    })
+    .await;
+    assert_in_order(&world).await;
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failing_event_changes_owner_with_its_attempts_and_ahead_of_its_key() {
+    let world = World::declared(&stream(), &ordered()).await;
+    let failing = AnswerOpened::script(|_| Act::Fail("in this build")).waiting(Duration::from_secs(200));
+    let old = world.run(service().subscribe(failing.clone())).await;
+    let events: Vec<_> = (0..2 * KEYS).map(opened).collect();
+    old.publish(&events).await.unwrap();
+    world.until_count("select count(*) from mesh.delivery_attempt", KEYS.into()).await;
+
+    let fixed = AnswerOpened::always();
+    let new = world.run(service().subscribe(fixed.clone())).await;
+    until_entered(&fixed, 1).await;
+    old.stop().await.unwrap();
+    world.until_count("select count(*) from effect", (2 * KEYS).into()).await;
+    assert_one_effect_each(&world, (2 * KEYS).into()).await;
+    assert_in_order(&world).await;
+    assert!(fixed.entries().iter().all(|entry| entry.attempt == if entry.n < KEYS { 2 } else { 1 }));
+    new.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_running_service_changes_to_order_across_replicas_under_load() {
+    let world = World::start().await;
+    let sluggish = || service().subscribe(AnswerOpened::script(|_| Act::Linger(Duration::from_millis(200))));
+    let replicas = [world.run(sluggish()).await, world.run(sluggish()).await];
+    let mut announcements = world.nats.admin().await.unwrap().subscribe("mesh.replicas.probe").await.unwrap();
+    let (events, ()) = under_load(&world, async {
+        world.until_count("select least(count(*), 20) from effect", 20).await;
+        turn_on(&world).await;
+        let mut halves = std::collections::HashSet::new();
+        while halves.len() < 2 {
+            let announced = tokio::time::timeout(PATIENCE, announcements.next()).await.unwrap().unwrap();
+            let announced: Value = serde_json::from_slice(&announced.payload).unwrap_or_default();
+            halves.extend(announced["held"].as_u64().filter(|held| held.count_ones() == 32));
+        }
+    })
+    .await;
+    assert_one_effect_each(&world, events).await;
+    for replica in replicas {
+        replica.stop().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_nats_user_without_the_permission_keeps_working() {
+    let user = NatsUser::new(SERVICE).publish(["evt.>", "$JS.>", "mesh.wake.probe"]).subscribe([">"]);
+    let world = World::with(NatsOptions::new().users([user])).await;
+    turn_on(&world).await;
+    let running = world.run(service().subscribe(AnswerOpened::always())).await;
+    running.publish(&[opened(1)]).await.unwrap();
+    world.until_count("select count(*) from effect", 1).await;
+    running.stop().await.unwrap();
+}
