@@ -254,7 +254,7 @@ autoscaling:
   mode: none
   # -- Minimum pods, at least 1: timers, parked retries and the outbox need a pod even when no event arrives.
   minReplicas: 2
-  # -- Maximum pods.
+  # -- Maximum pods. With order across replicas, at most 64 handle events.
   maxReplicas: 8
   # -- `behavior` of the HorizontalPodAutoscaler.
   behavior:

@@ -6,6 +6,7 @@ mod dead_letters;
 mod examine;
 mod expected;
 mod finding;
+mod order;
 mod replies;
 mod route;
 

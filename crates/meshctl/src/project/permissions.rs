@@ -1,7 +1,7 @@
 //! The least permissions that each NATS user needs, derived from the catalogue.
 //!
 //! A service may publish its own events, check that the stream still holds them, pull from and acknowledge on its own
-//! durable consumer, wake its own replicas, use its own buckets and answer requests. It may not create a consumer, read
+//! durable consumer, reach its own replicas, use its own buckets and answer requests. It may not create a consumer, read
 //! another's, or publish another's events. The operator reads everything and administers JetStream, but may not publish
 //! events.
 //!
@@ -108,9 +108,8 @@ fn service<'a>(entry: &ServiceEntry, stream: &str, buckets: impl Iterator<Item =
         // The relay uses the stream's creation time to detect a replaced stream. The janitor uses its maximum age to know how
         // long a handled event can be redelivered.
         publish.push(format!("$JS.API.STREAM.INFO.{stream}"));
-    }
-    if has_outbox {
-        // To compare its database with the stream, in both directions. `nats/README.md` explains why nothing narrower works.
+        // To compare its database with the stream, and to read the unsettled events of keys that a replica takes over.
+        // `nats/README.md` explains why nothing narrower works.
         publish.push(format!("$JS.API.STREAM.MSG.GET.{stream}"));
     }
     publish.extend(buckets);
@@ -131,6 +130,10 @@ fn service<'a>(entry: &ServiceEntry, stream: &str, buckets: impl Iterator<Item =
     if has_outbox {
         publish.push(format!("mesh.wake.{name}"));
         subscribe.push(format!("mesh.wake.{name}"));
+    }
+    if !entry.reactions.is_empty() {
+        publish.push(format!("mesh.replicas.{name}"));
+        subscribe.push(format!("mesh.replicas.{name}"));
     }
     publish.push(format!("mesh.ops.{name}"));
     publish.push(format!("mesh.ops.{name}.events"));

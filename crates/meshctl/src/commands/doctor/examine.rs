@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::checks::{self, Load, Status};
 use super::expected::{Expected, Local};
-use super::{Check, Finding, State, certificates, dead_letters, replies, route};
+use super::{Check, Finding, State, certificates, dead_letters, order, replies, route};
 use crate::base::outcome::Failure;
 use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
 use crate::client::control;
@@ -183,8 +183,9 @@ async fn pulling(broker: &Broker, stream: &str, service: &str, config: &Config) 
 }
 
 async fn examine_service(broker: &Broker, service: &str, endpoints: &Verbs, probe: bool) -> Vec<Check> {
-    let replicas = match control::ask_all::<Status>(broker, service, Endpoint::Status.name()).await {
-        Ok(answers) => checks::replicas(service, &answers),
+    let answers = control::ask_all::<Status>(broker, service, Endpoint::Status.name()).await;
+    let replicas = match &answers {
+        Ok(answers) => checks::replicas(service, answers),
         Err(error) => {
             let remedy = "use a meshctl of the same release";
             Check::failed(Finding::ServiceUnreadable, format!("service {service}"), error.to_string(), remedy)
@@ -192,6 +193,7 @@ async fn examine_service(broker: &Broker, service: &str, endpoints: &Verbs, prob
     };
     let has_failed = replicas.state == State::Failed;
     let mut found = vec![replicas];
+    found.extend(order::check(broker, service, answers.map_or(0, |answers| answers.len())).await);
     if endpoints.contains(Endpoint::DeadList.name()) {
         found.push(dead_letters::check(broker, service).await);
     }

@@ -91,6 +91,7 @@ fn consumer(plan: &mut Plan, project: &Project, entry: &ServiceEntry, is_describ
                 "max_ack_pending": 1000,
                 "max_waiting": 64,
                 "num_replicas": 0,
+                "metadata": { nats_rules::ORDER: nats_rules::ACROSS_REPLICAS },
                 "filter_subjects": filters,
             });
             plan.set_json(path, &config)

@@ -45,15 +45,15 @@ fn a_user_is_limited_to_its_own_event_subjects_and_inbox() {
 }
 
 #[test]
-fn only_a_service_with_a_database_may_read_events_by_their_sequence() {
+fn only_a_service_that_publishes_or_subscribes_may_read_events_by_their_sequence() {
     let may_read = |entry: ServiceEntry| {
         let user = users(&[entry], "EVT", &["inbox_notifications".to_owned()]).users.swap_remove(0);
         user.permissions.publish.allow.iter().any(|subject| subject == "$JS.API.STREAM.MSG.GET.EVT")
     };
     for entry in events::catalogue::services().unwrap() {
-        let has_database = entry.service != "notifications";
-        assert_eq!(may_read(entry.clone()), has_database, "{}", entry.service);
-        assert_eq!(may_read(ServiceEntry { facts: Vec::new(), ..entry }), has_database, "it may have lost deliveries");
+        assert!(may_read(entry.clone()), "{}", entry.service);
+        assert!(may_read(ServiceEntry { facts: Vec::new(), ..entry.clone() }), "it may have missed deliveries");
+        assert!(!may_read(ServiceEntry { facts: Vec::new(), reactions: Vec::new(), ..entry }));
     }
 }
 
