@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use acceptance::checker::{Evidence, Report};
+use acceptance::checker::{Evidence, Report, Stored};
 use acceptance::shop::{End, Placed, Service, Shop};
 use anyhow::Result;
 use serde_json::Value;
 use testkit::{NatsCluster, wait};
 
-use crate::driver::{self, History};
+use crate::driver::{self, Commits, History};
 use crate::outcome::CheckStats;
 
 /// The invariants that each check of the acceptance checker verifies.
@@ -29,9 +29,8 @@ pub(crate) const UNCHECKED: [(&str, &str); 2] = [
     ("I15", "the shop of this suite runs no observer"),
     ("I16", "one nats-server has no replicas that could disagree"),
 ];
-/// The most connections that a service may have. Each of its two replicas has sixteen for requests and handlers, four for the
-/// relay, and one sentinel.
-const CONNECTIONS_MAX: i64 = 2 * (16 + 4 + 1);
+/// The most connections that a replica may have: sixteen for requests and handlers, four for the relay, and one sentinel.
+const CONNECTIONS_MAX: i64 = 16 + 4 + 1;
 /// The size limit for tables with short-lived rows: what a few hundred orders and their retries leave before any cleanup, plus
 /// a margin. A process that writes needlessly exceeds it.
 const BLOAT_MAX: i64 = 64 << 20;
@@ -159,9 +158,32 @@ pub(crate) fn handled_once(logs: impl Iterator<Item = String>) -> Own {
     check
 }
 
+/// Checks that each service committed the events of a key in stream order, across its subscribers and replicas.
+pub(crate) fn order(stream: &[Stored], commits: &[(Service, Commits)]) -> Own {
+    let mut check = Own { name: "order", invariants: &["I9"], ..Own::default() };
+    for (service, commits) in commits {
+        // Of several copies of an event, the first has the effect.
+        let (mut unseen, mut previous) = (commits.clone(), BTreeMap::new());
+        for event in stream {
+            let Some((first, last)) = event.occurrence().and_then(|id| unseen.remove(&id)) else { continue };
+            let Some((earlier, committed)) = previous.insert(event.key(), (event.kind(), last)) else { continue };
+            check.items += 1;
+            if first < committed {
+                check.violations.push(format!(
+                    "{service} handled {} of {} before {earlier}",
+                    event.kind(),
+                    event.key()
+                ));
+            }
+        }
+    }
+    check
+}
+
 /// Checks that no resources leak: no unsent rows, lock waits, sessions beyond the pools, long-open transactions or table bloat.
 pub(crate) async fn bounded(shop: &Shop) -> Result<Own> {
-    const QUESTIONS: [(&str, &str, i64); 6] = [
+    let replicas = i64::try_from(shop.replicas(Service::Orders).len())?;
+    let questions = [
         ("unsent events", "select count(*) from mesh.outbox", 0),
         ("events that the relay dead-lettered", "select count(*) from mesh.outbox_dead", 0),
         (
@@ -178,7 +200,7 @@ pub(crate) async fn bounded(shop: &Shop) -> Result<Own> {
         (
             "sessions",
             "select count(*) from pg_stat_activity where datname = current_database() and usename <> 'postgres'",
-            CONNECTIONS_MAX,
+            replicas * CONNECTIONS_MAX,
         ),
         (
             "bytes in tables that hold next to nothing at rest",
@@ -191,7 +213,7 @@ pub(crate) async fn bounded(shop: &Shop) -> Result<Own> {
     ];
     let mut check = Own { name: "bounded", invariants: &["I14"], ..Own::default() };
     for service in Service::ALL {
-        for (what, sql, most) in QUESTIONS {
+        for (what, sql, most) in questions {
             check.items += 1;
             let count = shop.servers().count(service, sql).await?;
             if count > most {

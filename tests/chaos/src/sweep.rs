@@ -35,6 +35,7 @@ pub(crate) fn all(profile: Profile) -> Vec<Schedule> {
         ("flushes of PostgreSQL fail", Fault::DatabaseFlushesFail { service: Service::Payments, millis: 3_000 }),
     ];
     lists.extend(flushes.map(|(name, fault)| (name.to_owned(), vec![at(15, fault)])));
+    order::across_replicas(&mut lists);
     numbered(SEEDS, profile, lists)
 }
 
@@ -281,9 +282,9 @@ mod tests {
         let names = |all: &[(String, Profile)]| all.iter().map(|(name, _)| name.clone()).collect::<Vec<_>>();
         assert_eq!(names(&small), names(&full));
         let larger = small.iter().filter(|(_, profile)| *profile == Profile::Full).count();
-        // Four faults for each of two kinds of node, one damaged store, two rollbacks, seven kills of notifications, and seven
-        // mail server failures.
-        assert_eq!(larger, 8 + 1 + 2 + 7 + 7);
+        // Four faults for each of two kinds of node, one damaged store, two rollbacks, seven kills of notifications, seven mail
+        // server failures, and a killed node while replicas change.
+        assert_eq!(larger, 8 + 1 + 2 + 7 + 7 + 1);
     }
 
     #[test]

@@ -21,7 +21,7 @@ const NOT_CAUGHT: u8 = 9;
 const SEEDS: u64 = 1 << 41;
 
 /// The mutations of the runtime, by the names that the mutated build accepts.
-const RUNTIME_MUTATIONS: [&str; 15] = [
+const RUNTIME_MUTATIONS: [&str; 16] = [
     "no-inbox",
     "ack-before-commit",
     "mark-before-publish",
@@ -37,6 +37,7 @@ const RUNTIME_MUTATIONS: [&str; 15] = [
     "attempts-in-memory",
     "cursor-without-epoch",
     "redrive-by-stream",
+    "no-fence",
 ];
 /// The mutations of services. They are applied as SQL, so that the services' source contains none.
 const SERVICE_MUTATIONS: [(&str, Service, &str); 2] = [
@@ -138,6 +139,8 @@ fn targeted_schedules(mutation: &str, profile: Profile) -> Vec<Schedule> {
         // The new stream reuses sequence numbers.
         "cursor-without-epoch" => vec![at(30, 0, Fault::StreamRecreated)],
         "redrive-by-stream" => vec![at(5, 0, Fault::Redriven)],
+        // The other replica takes over orders whose first events the paused one has received.
+        "no-fence" => vec![at(10, 0, Fault::Pause { process: Process::new(Service::Inventory, 0), millis: 8_000 })],
         "letters-dropped" => {
             vec![at(15, 0, Fault::Poison { heard_by: PoisonTarget::PaymentsAndInventory, how: Corruption::NoJson })]
         }

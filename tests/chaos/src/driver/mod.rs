@@ -3,6 +3,7 @@
 mod books;
 mod broker;
 mod cluster;
+mod commits;
 mod database;
 mod disk;
 mod histories;
@@ -20,5 +21,6 @@ mod tally;
 mod topology;
 
 pub(crate) use cluster::agree;
+pub(crate) use commits::Commits;
 pub(crate) use histories::History;
 pub(crate) use run::{Bench, Versions, run};

@@ -12,7 +12,7 @@ use testkit::wait;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::broker::{BROKER, STREAM};
+use super::broker::{BROKER, STREAM, declare};
 use super::run::{Run, hold};
 use crate::schedule::{End, Service};
 
@@ -78,7 +78,12 @@ impl Run<'_> {
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
         let stream = jetstream::new(self.shop.nats().admin().await?).get_stream(STREAM).await?;
-        let durable = stream.get_consumer(service.of_shop().name()).await.map_err(|error| anyhow!(error))?;
+        let durable: PullConsumer =
+            stream.get_consumer(service.of_shop().name()).await.map_err(|error| anyhow!(error))?;
+        // Otherwise the replicas would read the missing events from the stream. They see the change when they reconnect.
+        let mut unordered = durable.cached_info().config.clone();
+        unordered.metadata.remove("mesh.order");
+        declare(&stream, unordered).await?;
         let mut taken = Taken::new();
         self.without(&[(service, End::Nats)], take(&durable, &mut taken)).await?;
         let mut overtaken = 0;

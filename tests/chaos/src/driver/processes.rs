@@ -9,6 +9,9 @@ use futures_util::future::{try_join, try_join_all};
 use super::run::{Run, hold};
 use crate::schedule::{Action, End, Fault, Process, Service};
 
+/// How long a service works between two changes of its replicas.
+const STEP_MILLIS: u64 = 1_500;
+
 impl Run<'_> {
     /// Injects a fault, and then heals it.
     pub(super) async fn inject(&self, fault: &Fault) -> Result<()> {
@@ -29,6 +32,7 @@ impl Run<'_> {
                 let _held = lock.lock().await;
                 self.replica(*process).term().await.map(drop)
             }
+            Fault::Rescaled { service } => self.rescale(*service).await,
             Fault::Pause { process, millis } => self.pause(*process, *millis).await,
             Fault::Clock { process, seconds, millis } => self.wrong_clock(*process, *seconds, *millis).await,
             Fault::FilesLimited { process, millis } => self.limit_files(*process, *millis).await,
@@ -88,8 +92,23 @@ impl Run<'_> {
         try_join(self.replica(first).kill9(), self.replica(second).kill9()).await.map(drop)
     }
 
+    async fn rescale(&self, service: Service) -> Result<()> {
+        let replicas = self.shop.replicas(service.of_shop());
+        try_join_all(replicas[2..].iter().map(Replica::down)).await?;
+        hold(STEP_MILLIS).await;
+        replicas[2..].iter().for_each(Replica::up);
+        for (index, replica) in replicas.iter().enumerate() {
+            hold(STEP_MILLIS).await;
+            let lock = self.lock(&Process::new(service, index).to_string());
+            let _held = lock.lock().await;
+            replica.ready().await?;
+            replica.term().await?;
+        }
+        Ok(())
+    }
+
     pub(super) fn replica(&self, process: Process) -> &Replica {
-        // Every service was started with two.
+        // Every service was started with at least two.
         &self.shop.replicas(process.service.of_shop())[process.replica]
     }
 

@@ -14,11 +14,11 @@ use futures_util::future::try_join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use super::{books, histories, keep, load, tally, topology};
+use super::{books, commits, histories, keep, load, tally, topology};
 use crate::coverage;
 use crate::invariants::{self, Own};
 use crate::outcome::{Fired, Outcome, Tally, Verdict};
-use crate::schedule::{Event, Schedule};
+use crate::schedule::{Event, Fault, Schedule};
 
 /// The timeout of a run: several times the duration of its load, faults and recovery.
 const RUN_LIMIT: Duration = Duration::from_secs(420);
@@ -184,7 +184,13 @@ impl Run<'_> {
         books.look(self.shop).await;
         let mut own = vec![ends, bounded, books, invariants::answers(&self.shop.answers(), panics)];
         own.push(invariants::processes(self.shop.all_replicas().count(), &seen.tally.crashes, panics));
-        own.push(invariants::handled_once(self.logs_with_intact_inbox()));
+        // A delivery whose commit a failover has lost is rightly handled, and logged, a second time.
+        if !self.schedule.events.iter().any(|event| matches!(event.what, Fault::DatabaseFailover { .. })) {
+            own.push(invariants::handled_once(self.logs_with_intact_inbox()));
+        }
+        if self.schedule.events.iter().all(|event| event.what.keeps_order()) {
+            own.push(invariants::order(&evidence.stream, &commits::of_each_service(self.shop).await?));
+        }
         tally::of_evidence(&mut seen.tally, &evidence);
         tally::of_durables(&mut seen.tally, self.shop, &evidence).await?;
         tally::of_metrics(&mut seen.tally, self.shop).await?;

@@ -8,7 +8,7 @@ use testkit::{NatsOptions, PostgresOptions};
 use super::run::Bench;
 use crate::schedule::{Fault, Profile, Schedule};
 
-/// The minimum that services accept. A killed process's in-flight messages are redelivered after this time.
+/// The minimum that services accept. A message whose acknowledgement was lost is redelivered after this time.
 const ACK_WAIT: Duration = Duration::from_secs(10);
 const REPLICAS: usize = 2;
 /// The size of the broker's disk in a run that fills it: enough for what `nats/` reserves.
@@ -38,6 +38,10 @@ pub(super) fn builder(bench: &Bench, schedule: &Schedule) -> ShopBuilder {
     if has(|fault| matches!(fault, Fault::DatabaseClock { .. })) {
         postgres = postgres.adjustable_clock();
     }
+    let mut replicas = REPLICAS;
+    if has(|fault| matches!(fault, Fault::Rescaled { .. })) {
+        (replicas, postgres) = (4, postgres.setting("max_connections", "400"));
+    }
     let mut builder = Shop::builder(bench.bed, format!("chaos-{}", schedule.seed)).nats(nats).postgres(postgres);
     if has(|fault| matches!(fault, Fault::DatabaseDiskSlow { .. } | Fault::DatabaseFlushesFail { .. })) {
         builder = builder.durable();
@@ -46,7 +50,7 @@ pub(super) fn builder(bench: &Bench, schedule: &Schedule) -> ShopBuilder {
         builder = builder.machine_clocks();
     }
     let builder = bench.environment.iter().fold(builder, |builder, (name, value)| builder.env(name, value));
-    let builder = builder.replicas(REPLICAS).linked().ack_wait(ACK_WAIT);
+    let builder = builder.replicas(replicas).linked().ack_wait(ACK_WAIT);
     match schedule.profile {
         Profile::Small => builder,
         Profile::Full => builder.own_postgres().clustered().mailing(REPLICAS),

@@ -85,6 +85,8 @@ pub(crate) enum Fault {
     MailServer { how: SmtpFailure, millis: u64 },
     /// SIGTERM, as in a deployment.
     Terminate { process: Process },
+    /// A service of four replicas is scaled down to two and up again, and then restarted one replica at a time.
+    Rescaled { service: Service },
     /// SIGSTOP, and SIGCONT later.
     Pause { process: Process, millis: u64 },
     /// A network fault between both processes of a service and one of their servers.
@@ -152,7 +154,7 @@ pub(crate) enum Fault {
     FlushesFail { millis: u64 },
     /// The stream rejects `OrderCreated` for a while, but accepts every later event type.
     FirstFactsRefused { millis: u64 },
-    /// A service receives the events of some orders in reverse.
+    /// A service without order across replicas receives the events of some orders in reverse.
     Reversed { service: Service },
     /// Events that the seed selects are stored again under their ids.
     Duplicates { copies: u32 },
@@ -182,6 +184,21 @@ impl Fault {
     /// Whether a handler panics.
     pub(crate) fn panics(&self) -> bool {
         matches!(self, Fault::FailPoint { action: Action::Panic, .. })
+    }
+
+    /// Whether services must commit a key's events in the order that the stream has at the end. A republished event gets a new
+    /// place in the stream, and a dead letter holds back its own subscriber only.
+    pub(crate) fn keeps_order(&self) -> bool {
+        !matches!(
+            self,
+            Fault::StoreRolledBack { .. }
+                | Fault::NodesRolledBack { .. }
+                | Fault::FactsDeleted { .. }
+                | Fault::StreamRecreated
+                | Fault::Poison { .. }
+                | Fault::Redriven
+                | Fault::Reversed { .. }
+        )
     }
 
     /// The service and the fail-point that this fault arms, if any.

@@ -1,7 +1,7 @@
 //! The sweep's schedules in which later events overtake earlier ones.
 
 use super::{Lists, at};
-use crate::schedule::{Fault, Service};
+use crate::schedule::{Break, End, Fault, Process, Service};
 
 /// Adds reordering at the commit, the publish and the delivery.
 pub(super) fn all(lists: &mut Lists) {
@@ -21,4 +21,22 @@ pub(super) fn all(lists: &mut Lists) {
     for service in [Service::Payments, Service::Inventory] {
         alone(format!("{} consumes the events of an order in reverse", service.of_shop()), Fault::Reversed { service });
     }
+}
+
+/// Adds faults that strike while the replicas of inventory come and go. It consumes several events of each order.
+pub(super) fn across_replicas(lists: &mut Lists) {
+    let (service, process) = (Service::Inventory, Process::new(Service::Inventory, 1));
+    let faults = [
+        ("a backlog", Fault::Link { service, end: End::Nats, how: Break::Refused, millis: 3_000 }),
+        ("SIGKILL", Fault::Kill { process }),
+        ("a pause", Fault::Pause { process, millis: 8_000 }),
+        ("a restart of the broker", Fault::BrokerRestart),
+        ("the death of the leading node", Fault::NodeKill { leads: true, millis: 3_000 }),
+        ("a failover", Fault::DatabaseFailover { service, millis: 2_000 }),
+    ];
+    let rescaled = at(5, Fault::Rescaled { service });
+    lists.extend(
+        faults
+            .map(|(name, fault)| (format!("two to four replicas, and {name}"), vec![rescaled.clone(), at(15, fault)])),
+    );
 }

@@ -15,6 +15,7 @@ impl fmt::Display for Fault {
             Fault::MailerKill { replica } => write!(out, "SIGKILL notifications#{replica}"),
             Fault::MailersDie { point, hit } => write!(out, "notifications#* at hit {hit} of {point}: Kill"),
             Fault::MailServer { how, millis } => write!(out, "for {millis} ms the mail server {how}"),
+            Fault::Rescaled { service } => write!(out, "{} is scaled down, up and restarted", service.of_shop()),
             Fault::Terminate { process } => write!(out, "SIGTERM {process}"),
             Fault::Pause { process, millis } => write!(out, "SIGSTOP {process} for {millis} ms"),
             Fault::Link { service, end, how, millis } => {
