@@ -3,6 +3,7 @@
 
 mod bare;
 mod broker;
+mod ceiling;
 mod consume;
 mod cores;
 mod drain;
@@ -22,6 +23,7 @@ mod plot;
 mod pure;
 mod raw;
 mod replay;
+mod replicas;
 mod report;
 mod rig;
 mod saga_state;
@@ -112,6 +114,13 @@ enum Benchmark {
     Filled(growth::Filled),
     /// Relay against outboxes of other projects, goal: ahead of every one; needs Python 3.11 and Node.js 20
     P9,
+    /// Four replicas against one, goals: 3.4 times the events; a takeover in 1 s after SIGTERM and in 10 s after SIGKILL
+    Replicas,
+    /// One process of `replicas`
+    #[command(hide = true)]
+    Replica(replicas::Replica),
+    /// The most that one stream stores and delivers, on one server and on three
+    Stream,
     /// Sagas, overload, and P1 to P10
     All,
     /// Whole flows at 70 % of capacity for 20 minutes, goal: no leaks
@@ -152,6 +161,7 @@ async fn run() -> anyhow::Result<()> {
         Benchmark::Page => return page::write(),
         Benchmark::Filled(filled) => return filled.measure().await,
         Benchmark::Trial(child) => return child.run().await,
+        Benchmark::Replica(replica) => return replica.run().await,
         Benchmark::All => {
             for one in
                 [Benchmark::P1, Benchmark::P1Replicated, Benchmark::P2, Benchmark::P3, Benchmark::P4, Benchmark::P5]
@@ -190,6 +200,8 @@ impl Benchmark {
             Self::P7 => snapshot::held(report, runs, rows).await,
             Self::P8 => growth::against_size(report, runs).await,
             Self::P9 => peers::against_peers(report, runs, rows).await,
+            Self::Replicas => replicas::measure(report, runs).await,
+            Self::Stream => ceiling::of_one_stream(report, runs, rows).await,
             Self::Soak(soak) => soak.run(report).await,
             Self::Replay(size) => size.measure(report, runs).await,
             Self::Observer(size) => size.measure(report, runs).await,
@@ -197,7 +209,7 @@ impl Benchmark {
             Self::Scheduled(size) => size.measure(report, runs, rows).await,
             Self::Criterion => pure::measured(report),
             // These are not benchmarks themselves.
-            Self::All | Self::Filled(_) | Self::Trial(_) | Self::Page => Ok(()),
+            Self::All | Self::Filled(_) | Self::Trial(_) | Self::Replica(_) | Self::Page => Ok(()),
         }
     }
 }

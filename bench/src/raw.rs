@@ -15,7 +15,7 @@ use uuid::Uuid;
 use crate::rig::Rig;
 
 /// Messages of a batch: the server's limit.
-const BATCH: usize = 1_000;
+pub(crate) const BATCH: usize = 1_000;
 
 /// A body and headers of the size that the relay sends.
 struct Message {

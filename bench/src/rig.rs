@@ -100,12 +100,13 @@ impl Rig {
         Ok(subject)
     }
 
+    /// The database URL for the service's role.
+    pub(crate) fn database_url(&self) -> String {
+        self.postgres.url_for(DATABASE, DATABASE)
+    }
+
     fn config(&self, relay: RelayMode) -> anyhow::Result<Config> {
-        let url = self.postgres.url_for(DATABASE, DATABASE);
-        let mut config = Config::new(url.parse().map_err(anyhow::Error::msg)?, self.nats.url());
-        config.process.listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        config.relay = relay;
-        Ok(config)
+        config(&self.database_url(), self.nats.url(), relay)
     }
 
     /// Starts the service with an in-process relay.
@@ -155,6 +156,7 @@ impl Rig {
             filter_subject: "evt.bench.happened.v1.*".to_owned(),
             max_ack_pending: 1_000,
             max_waiting: 64,
+            metadata: [("mesh.order".to_owned(), "across_replicas".to_owned())].into(),
             ..pull::Config::default()
         };
         Ok(stream.create_consumer(config).await?)
@@ -169,6 +171,14 @@ impl Rig {
     pub(crate) async fn is_drained(&self) -> anyhow::Result<bool> {
         Ok(!sqlx::query_scalar::<_, bool>("select exists (select from mesh.outbox)").fetch_one(&self.pool).await?)
     }
+}
+
+/// The default configuration, on a free port.
+pub(crate) fn config(database_url: &str, nats_url: String, relay: RelayMode) -> anyhow::Result<Config> {
+    let mut config = Config::new(database_url.parse().map_err(anyhow::Error::msg)?, nats_url);
+    config.process.listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    config.relay = relay;
+    Ok(config)
 }
 
 fn service() -> Service {
