@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::base::clock::{SharedClock, jittered};
@@ -15,28 +16,35 @@ use crate::delivery::{ErasedSubscriber, Inbox, Outage, Registry};
 /// The interval between probes. Jitter shortens it by up to half, so a replica probes once or twice per second.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 
+/// An outage that lasts this long is more than a restart of the dependency.
+const LASTING_AFTER: Duration = Duration::from_secs(3);
+
 /// Whether deliveries may run.
 #[derive(Debug)]
 pub(super) struct Gate {
-    open: watch::Sender<bool>,
+    closed_at: watch::Sender<Option<Instant>>,
 }
 
 impl Gate {
     pub(super) fn new() -> Self {
-        Self { open: watch::channel(true).0 }
+        Self { closed_at: watch::Sender::new(None) }
     }
 
     pub(super) fn is_open(&self) -> bool {
-        *self.open.borrow()
+        self.closed_at.borrow().is_none()
+    }
+
+    pub(super) fn is_outage_lasting(&self) -> bool {
+        self.closed_at.borrow().is_some_and(|at| at.elapsed() >= LASTING_AFTER)
     }
 
     /// Closes the gate. Returns true if it was open, in which case the caller starts the probe.
     pub(super) fn close(&self) -> bool {
-        self.open.send_replace(false)
+        self.closed_at.send_if_modified(|at| at.replace(at.unwrap_or_else(Instant::now)).is_none())
     }
 
     pub(super) async fn opened(&self) {
-        let _ = self.open.subscribe().wait_for(|open| *open).await;
+        let _ = self.closed_at.subscribe().wait_for(Option::is_none).await;
     }
 
     /// Probes until every dependency is available, then opens the gate.
@@ -58,7 +66,7 @@ impl Gate {
             match answered.unwrap_or_else(|_| Err(Outage("the probe panicked".to_owned()))) {
                 Ok(()) => {
                     tracing::info!("deliveries resumed: all dependencies are available");
-                    self.open.send_replace(true);
+                    self.closed_at.send_replace(None);
                     return;
                 }
                 Err(why) => tracing::warn!(%why, "deliveries paused: a dependency is unavailable"),

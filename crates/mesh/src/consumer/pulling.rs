@@ -151,7 +151,7 @@ impl<I: Inbox> Consumer<I> {
         let info = puller.consumer.cached_info();
         if puller.peers.is_some() {
             self.share
-                .get_or_insert_with(|| Share::new(&self.broker, &self.delivery, &self.registry, info))
+                .get_or_insert_with(|| Share::new(&self.broker, &self.delivery, &self.registry, &self.gate, info))
                 .resume(info);
         } else if self.share.take().is_some() {
             metrics::consumer_buckets(0);

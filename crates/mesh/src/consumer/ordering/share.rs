@@ -16,6 +16,7 @@ use super::group::{Announcement, BEAT_EVERY, Group};
 use super::intake::Intake;
 use crate::base::context::ServiceContext;
 use crate::base::metrics;
+use crate::consumer::gate::Gate;
 use crate::consumer::lanes::Lanes;
 use crate::consumer::message::{Pending, Position, bucket_of};
 use crate::delivery::{Delivery, Inbox, Registry};
@@ -47,6 +48,7 @@ enum Role {
 pub(in crate::consumer) struct Share<I: Inbox> {
     context: Arc<ServiceContext>,
     catch_up: Arc<CatchUp<I>>,
+    gate: Arc<Gate>,
     group: Group,
     intake: Intake,
     role: Role,
@@ -70,12 +72,14 @@ impl<I: Inbox> Share<I> {
         broker: &Arc<Broker>,
         delivery: &Delivery<I>,
         registry: &Registry<I::Context>,
+        gate: &Arc<Gate>,
         info: &Info,
     ) -> Self {
         let (context, now) = (Arc::clone(&delivery.context), Instant::now());
         let (broker, inbox, registry) = (Arc::clone(broker), delivery.inbox.clone(), registry.clone());
         Self {
             catch_up: Arc::new(CatchUp { name: context.name, broker, inbox, registry }),
+            gate: Arc::clone(gate),
             group: Group::new(context.instance),
             intake: Intake::new(info.delivered.stream_sequence),
             role: if info.num_waiting > 0 { Role::Listening(now + LISTEN_FOR) } else { Role::Resting },
@@ -190,7 +194,11 @@ impl<I: Inbox> Share<I> {
         // A failover may have lost the commits of events that have already left the lanes.
         let changes = history.changes();
         let is_database_new = std::mem::replace(&mut self.database_changes, changes) != changes;
-        let can_work = !is_stopping && history.is_verified() && !self.context.links.is_unavailable();
+        // Another replica may reach the dependency, such as the program beside its own sidecar. Without a database, the claims
+        // that a replica left behind would each cost an attempt.
+        let yields =
+            I::SHARES && self.gate.is_outage_lasting() && (self.has_available_peer() || self.role == Role::Resting);
+        let can_work = !is_stopping && !yields && history.is_verified() && !self.context.links.is_unavailable();
         match self.role {
             Role::Listening(until) if now < until => self.role,
             _ if is_database_new => Role::StartingOver,

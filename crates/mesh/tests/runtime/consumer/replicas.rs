@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use mesh::prelude::*;
 use serde_json::{Value, json};
 use testkit::{NatsOptions, NatsUser, wait};
 use uuid::Uuid;
@@ -162,6 +163,33 @@ async fn a_failing_event_changes_owner_with_its_attempts_and_ahead_of_its_key() 
     assert_in_order(&world).await;
     assert!(fixed.entries().iter().all(|entry| entry.attempt == if entry.n < KEYS { 2 } else { 1 }));
     new.stop().await.unwrap();
+}
+
+struct CutOff;
+
+impl Subscriber for CutOff {
+    type Event = Opened;
+    const NAME: &'static str = AnswerOpened::NAME;
+
+    async fn handle(&self, _: &mut Tx, _: Received<Opened>) -> Result<Handled, Failure> {
+        Err(Failure::Outage(anyhow::anyhow!("no route")))
+    }
+
+    async fn probe(&self) -> anyhow::Result<()> {
+        anyhow::bail!("no route")
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_cannot_reach_a_dependency_leaves_its_keys_to_another() {
+    let world = World::declared(&stream(), &ordered()).await;
+    let cut_off = world.run(service().subscribe(CutOff)).await;
+    cut_off.publish(&(0..2 * KEYS).map(opened).collect::<Vec<_>>()).await.unwrap();
+    let healthy = world.run(service().subscribe(AnswerOpened::always())).await;
+    world.until_count("select count(*) from effect", (2 * KEYS).into()).await;
+    assert_in_order(&world).await;
+    cut_off.stop().await.unwrap();
+    healthy.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
