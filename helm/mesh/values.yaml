@@ -83,6 +83,9 @@ authorization:
   publicKeys: {}
   # -- Teams' users, as `meshctl nats permissions --catalogue` prints them. Each needs a key.
   users: []
+  # -- `separate` gives each of these services its own NATS account; choose it for a new mesh. With `shared`, a compromised service can
+  # delete the streams. They do not move when this changes: see UPGRADING.md.
+  accounts: shared
   # -- Namespace of that ConfigMap, which must be the NATS server's. Defaults to the release's.
   namespace: ""
 

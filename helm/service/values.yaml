@@ -274,7 +274,7 @@ autoscaling:
     monitoringEndpoint: ""
     # -- Whether that endpoint uses TLS.
     useHttps: false
-    # -- NATS account.
+    # -- NATS account of the stream: `MESH` where each service has its own account, as in a new mesh of `meshctl secrets`.
     account: $G
     # -- Durable consumer, as declared in `nats/consumers/`. Defaults to the service's name.
     durable: ""

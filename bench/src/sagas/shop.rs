@@ -11,8 +11,8 @@ use anyhow::{Context, ensure};
 use async_nats::jetstream;
 use meshctl::dev::servers::nats_users;
 use meshctl::permissions::{self, OBSERVER, OPERATOR};
-use meshctl::project::Project;
 use meshctl::project::programs::{self, CommandLine, Launch};
+use meshctl::project::{Project, accounts};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -75,7 +75,11 @@ impl Shop {
         let mut declaration = project.declaration()?;
         declaration.users.retain(|user| user.name != OBSERVER);
         declaration.users.push(permissions::observer(mesh::STREAM));
-        let nats = Nats::start(NatsOptions::new().users(nats_users(&declaration.users)).tokens()).await?;
+        let mut options = NatsOptions::new().users(nats_users(&declaration.users)).tokens();
+        if system != Kind::ShopOneAccount {
+            options = options.accounts(accounts::of_users(&declaration.users));
+        }
+        let nats = Nats::start(options).await?;
         let names = BUSINESS.into_iter().chain(is_full.then_some(OBSERVER_PART)).collect();
         let databases = Databases::start(names, replicas > 1, statements).await?;
         let (jetstream, files) = (jetstream::new(nats.admin().await?), testkit::scratch::dir("shop")?);

@@ -15,6 +15,8 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 pub(super) enum Kind {
     /// Orders, payments and inventory: the same work as the orchestrators do
     Shop,
+    /// The shop with all services in one NATS account; runs only when it is named
+    ShopOneAccount,
     /// The shop with mails and observer
     ShopFull,
     /// One Restate server and a Node.js application
@@ -25,11 +27,12 @@ pub(super) enum Kind {
 
 impl Kind {
     /// In the order of a run. Restate is between the two that are compared with it, to keep them close in time.
-    pub(super) const ALL: [Self; 4] = [Self::Shop, Self::Restate, Self::ShopFull, Self::Dbos];
+    pub(super) const ALL: [Self; 5] = [Self::ShopOneAccount, Self::Shop, Self::Restate, Self::ShopFull, Self::Dbos];
 
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Shop => "shop",
+            Self::ShopOneAccount => "shop in one account",
             Self::ShopFull => "shop with mails and observer",
             Self::Restate => "Restate",
             Self::Dbos => "DBOS",
@@ -37,7 +40,7 @@ impl Kind {
     }
 
     pub(super) fn is_shop(self) -> bool {
-        matches!(self, Self::Shop | Self::ShopFull)
+        matches!(self, Self::Shop | Self::ShopOneAccount | Self::ShopFull)
     }
 }
 

@@ -1,5 +1,6 @@
 //! A project: the folder with `mesh.toml`, and the services, contracts and NATS declarations that it names.
 
+pub mod accounts;
 mod built_in;
 pub mod catalogue;
 pub(crate) mod contracts;

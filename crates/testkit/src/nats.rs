@@ -34,6 +34,7 @@ use crate::scratch::Home;
 use crate::tls::TlsFiles;
 use crate::wait;
 
+mod accounts;
 mod apply;
 mod cluster;
 mod keys;
@@ -78,7 +79,7 @@ impl Nats {
         let program = program(&options).await?;
         let home = Home::open(options.home.as_deref(), "nats")?;
         let keys = home.path().join("keys");
-        let signer = options.tokens.then(|| Operator::kept_in(&keys.join("signer"))).transpose()?;
+        let signer = options.tokens.then(|| Operator::kept_in(&keys.join("signer"), &options)).transpose()?;
         let identities = keys::identities(&options.users, &keys, signer.as_ref())?;
         let options = match &signer {
             Some(signer) => signer.of(options)?,

@@ -6,6 +6,7 @@ the values. A user without a key cannot connect.
 {{- $keys := .Values.authorization.publicKeys -}}
 {{- $known := list -}}
 {{- $users := list -}}
+{{- $admitted := list -}}
 {{- $all := .Values.authorization.users -}}
 {{- range .Values.authorization.users -}}
 {{- if not (get $keys .name) -}}
@@ -24,8 +25,13 @@ the values. A user without a key cannot connect.
 {{- end -}}
 {{- $known = append $known .name -}}
 {{- $permissions := include "mesh.inDomain" (dict "root" $ "permissions" .permissions) | fromJson -}}
+{{- $entries := list -}}
 {{- range get $keys .name | default list -}}
-{{- $users = append $users (dict "nkey" . "permissions" $permissions) -}}
+{{- $entries = append $entries (dict "nkey" . "permissions" $permissions) -}}
+{{- end -}}
+{{- if $entries -}}
+{{- $users = concat $users $entries -}}
+{{- $admitted = append $admitted (dict "name" .name "permissions" $permissions "entries" $entries) -}}
 {{- end -}}
 {{- end -}}
 {{- range $name, $_ := $keys -}}
@@ -33,7 +39,11 @@ the values. A user without a key cannot connect.
 {{- fail (printf "%s: authorization.publicKeys has a key for %s, which is no user: add it to authorization.users, as `meshctl nats permissions --catalogue` prints it" $.Chart.Name $name) -}}
 {{- end -}}
 {{- end -}}
-{{- dict "authorization" (dict "users" $users) | toPrettyJson | replace "\\u003e" ">" -}}
+{{- $config := dict "authorization" (dict "users" $users) -}}
+{{- if eq (toString .Values.authorization.accounts) "separate" -}}
+{{- $config = dict "accounts" (include "mesh.accounts" $admitted | fromJson) -}}
+{{- end -}}
+{{- $config | toPrettyJson | replace "\\u003e" ">" -}}
 {{- end }}
 
 {{/* Permissions with what they need in the JetStream domain of `nats.url`, as `meshctl nats permissions --domain` adds it. */}}

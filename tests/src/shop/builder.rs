@@ -83,6 +83,13 @@ impl ShopBuilder {
         self
     }
 
+    /// Gives each service a NATS account of its own.
+    #[must_use]
+    pub fn separate_accounts(mut self) -> ShopBuilder {
+        self.layout.separate_accounts = true;
+        self
+    }
+
     /// Starts the nats-server with these options; the users are those of the shop.
     #[must_use]
     pub fn nats(mut self, options: NatsOptions) -> ShopBuilder {

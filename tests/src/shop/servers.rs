@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use futures_util::future::try_join_all;
+use meshctl::declaration::Declaration;
+use meshctl::project::accounts;
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tempfile::TempDir;
@@ -24,6 +26,8 @@ pub(super) struct Layout {
     pub(super) own_postgres: bool,
     /// Three nats-servers instead of one.
     pub(super) clustered: bool,
+    /// A NATS account for each service.
+    pub(super) separate_accounts: bool,
     /// Proxies between each service and its servers.
     pub(super) linked: bool,
     /// Mutual TLS on every connection.
@@ -320,7 +324,10 @@ async fn databases(layout: &Layout) -> Result<BTreeMap<Service, Arc<Postgres>>> 
 }
 
 async fn broker(layout: &Layout, users: Vec<NatsUser>, declared: &Path) -> Result<Broker> {
-    let options = layout.nats.clone().users(users);
+    let mut options = layout.nats.clone().users(users);
+    if layout.separate_accounts {
+        options = options.accounts(accounts::of_users(&Declaration::load(declared)?.users));
+    }
     let options = if layout.secured { options.mutual_tls() } else { options };
     let broker = Broker::start(options, layout.clustered).await?;
     broker.apply(declared).await?;

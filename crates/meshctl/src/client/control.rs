@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::time::Duration;
 
-use async_nats::StatusCode;
+use async_nats::{Message, StatusCode};
 use futures_util::StreamExt;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -84,6 +84,11 @@ pub async fn ask_all<A: DeserializeOwned>(
 /// # Errors
 /// As [`ask_all`].
 pub async fn ask_everybody<A: DeserializeOwned>(broker: &Broker, subject: &str) -> Result<Vec<A>, RequestError> {
+    replies(broker, subject).await?.iter().map(|reply| read(subject, &reply.payload)).collect()
+}
+
+/// Like [`ask_everybody`], with the replies as they were received.
+pub(crate) async fn replies(broker: &Broker, subject: &str) -> Result<Vec<Message>, RequestError> {
     let lost = |why: String| RequestError::NoAnswer { subject: subject.to_owned(), why };
     let inbox = broker.client.new_inbox();
     let mut replies = broker.client.subscribe(inbox.clone()).await.map_err(|error| lost(error.to_string()))?;
@@ -98,7 +103,7 @@ pub async fn ask_everybody<A: DeserializeOwned>(broker: &Broker, subject: &str) 
         if let Some(error) = service_error(&message) {
             return Err(error);
         }
-        answers.push(read(subject, &message.payload)?);
+        answers.push(message);
         deadline = Instant::now() + STRAGGLERS_WITHIN;
     }
     Ok(answers)

@@ -1,5 +1,6 @@
 //! `doctor`: checks a running mesh and suggests fixes.
 
+mod accounts;
 mod certificates;
 mod checks;
 mod dead_letters;

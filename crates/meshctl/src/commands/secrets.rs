@@ -14,6 +14,7 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::{Args, Subcommand, ValueEnum};
+use serde::{Deserialize, Serialize};
 
 use crate::base::outcome::{Failure, Outcome};
 use crate::client::selection::Selection;
@@ -72,6 +73,13 @@ pub(crate) enum Verb {
         /// The user
         user: String,
     },
+    /// Give each service its own NATS account, or all the same one; streams do not move with that, see helm/UPGRADING.md
+    Accounts {
+        #[command(flatten)]
+        folder: Folder,
+        /// The layout
+        accounts: Accounts,
+    },
     /// Print the objects without changing anything
     Print {
         #[command(flatten)]
@@ -95,6 +103,17 @@ pub(crate) enum Step {
     Switch,
     /// Stop accepting the old one
     Finish,
+}
+
+/// How users are spread over NATS accounts. Streams belong to an account, so a folder keeps its layout until it is told otherwise.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Accounts {
+    /// All users and streams are in the server's default account
+    #[default]
+    Shared,
+    /// Each service has its own account, and the streams are in the account MESH
+    Separate,
 }
 
 /// A key of a Secret.
@@ -150,6 +169,11 @@ impl Verb {
             Self::Revoke { folder, user } => {
                 let mut keyring = Keyring::open(folder.keys)?;
                 keyring.revoke(&user)?;
+                Ok(keyring)
+            }
+            Self::Accounts { folder, accounts } => {
+                let keyring = Keyring { accounts, ..Keyring::open(folder.keys)? };
+                keyring.save()?;
                 Ok(keyring)
             }
             Self::Print { folder } => Keyring::open(folder.keys),

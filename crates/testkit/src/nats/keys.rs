@@ -78,6 +78,10 @@ impl Identity {
         Ok(Identity { user: user.clone(), secret })
     }
 
+    pub(super) fn name(&self) -> &str {
+        &self.user.name
+    }
+
     /// The file with the seed, or the `.creds` file.
     pub(super) fn file(&self) -> Result<&Path> {
         match &self.secret {

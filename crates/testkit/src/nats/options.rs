@@ -52,6 +52,12 @@ impl NatsOptions {
         self
     }
 
+    /// Sets the `accounts` section of the configuration, without users. Each [user](Self::users) joins the account of its
+    /// own name, or else the one with JetStream. With [tokens](Self::tokens), only that one may export.
+    pub fn accounts(self, section: Value) -> NatsOptions {
+        self.setting(super::accounts::SECTION, section)
+    }
+
     /// Authenticates users by signed JWTs in standard `.creds` files. A cluster ignores this option.
     pub fn tokens(mut self) -> NatsOptions {
         self.tokens = true;

@@ -1,5 +1,6 @@
 //! JWT authentication: users present a signed token from a `.creds` file instead of being listed in the configuration.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use base64::Engine;
@@ -7,6 +8,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use nkeys::KeyPair;
 use serde_json::{Value, json};
 
+use super::accounts;
 use super::options::{NatsOptions, NatsUser, allowed};
 use super::seed::seed;
 use crate::error::{Error, Result};
@@ -18,36 +20,55 @@ const REVOKED: u64 = 1_700_000_001;
 /// The configuration field that holds the account JWTs, including their revocations.
 const ACCOUNTS: &str = "resolver_preload";
 
-/// A NATS operator with one account for all users and a system account.
+/// A NATS operator with a system account, an account with JetStream, and any that import from that one.
 #[derive(Debug)]
 pub struct Operator {
     own: KeyPair,
     account: KeyPair,
     system: KeyPair,
+    /// The export claims of `account`.
+    exports: Vec<Value>,
+    /// The other accounts by name, with their import claims.
+    importers: BTreeMap<String, (KeyPair, Vec<Value>)>,
 }
 
 impl Operator {
     /// An operator with new keys.
     #[must_use]
     pub fn generate() -> Operator {
-        Operator { own: KeyPair::new_operator(), account: KeyPair::new_account(), system: KeyPair::new_account() }
+        Operator {
+            own: KeyPair::new_operator(),
+            account: KeyPair::new_account(),
+            system: KeyPair::new_account(),
+            exports: Vec::new(),
+            importers: BTreeMap::new(),
+        }
     }
 
     /// Loads or creates the keys in `directory`. Streams belong to the account, so its key must persist as long as they do.
-    pub(super) fn kept_in(directory: &Path) -> Result<Operator> {
-        let key = |name, make: fn() -> KeyPair| seed(&directory.join(name), make);
-        Ok(Operator {
-            own: key("own.nk", KeyPair::new_operator)?,
-            account: key("account.nk", KeyPair::new_account)?,
-            system: key("system.nk", KeyPair::new_account)?,
-        })
+    pub(super) fn kept_in(directory: &Path, options: &NatsOptions) -> Result<Operator> {
+        let key = |name: &str, make: fn() -> KeyPair| seed(&directory.join(name), make);
+        let account = key("account.nk", KeyPair::new_account)?;
+        let section = options.settings.get(accounts::SECTION).unwrap_or(&Value::Null);
+        let (mut exports, mut importers) = (Vec::new(), BTreeMap::new());
+        for (name, declared) in section.as_object().into_iter().flatten() {
+            if accounts::hub(section) == Some(name) {
+                exports = accounts::exports(declared);
+            } else {
+                let pair = key(&format!("account-{name}.nk"), KeyPair::new_account)?;
+                importers.insert(name.clone(), (pair, accounts::imports(declared, &account.public_key())));
+            }
+        }
+        let (own, system) = (key("own.nk", KeyPair::new_operator)?, key("system.nk", KeyPair::new_account)?);
+        Ok(Operator { own, account, system, exports, importers })
     }
 
     /// Configures a server to admit only the users that this operator has signed.
     ///
     /// # Errors
     /// [`Error::Nats`] when a token cannot be signed.
-    pub fn of(&self, options: NatsOptions) -> Result<NatsOptions> {
+    pub fn of(&self, mut options: NatsOptions) -> Result<NatsOptions> {
+        options.settings.remove(accounts::SECTION);
         let own = sign(&self.own, &self.own.public_key(), "testkit", &json!({ "type": "operator", "version": 2 }))?;
         Ok(options
             .setting("operator", json!(own))
@@ -84,7 +105,8 @@ impl Operator {
             // One answer, within the server's own time limit.
             claims["resp"] = json!({ "max": 1, "ttl": 0 });
         }
-        let token = sign(&self.account, &pair.public_key(), &user.name, &claims)?;
+        let account = self.importers.get(&user.name).map_or(&self.account, |(account, _)| account);
+        let token = sign(account, &pair.public_key(), &user.name, &claims)?;
         let seed = pair.seed().map_err(Error::nats("write a seed"))?;
         Ok(format!(
             "-----BEGIN NATS USER JWT-----\n{token}\n------END NATS USER JWT------\n\n\
@@ -102,11 +124,17 @@ impl Operator {
         for storage in ["mem_storage", "disk_storage", "streams", "consumer"] {
             everybody["limits"][storage] = json!(-1);
         }
+        everybody["exports"] = json!(self.exports);
         let (account, of_system) = (self.account.public_key(), self.system.public_key());
-        Ok(json!({
+        let mut tokens = json!({
             &account: sign(&self.own, &account, "everybody", &everybody)?,
             &of_system: sign(&self.own, &of_system, "system", &system)?,
-        }))
+        });
+        for (name, (account, imports)) in &self.importers {
+            let claims = json!({ "type": "account", "version": 2, "limits": limits, "imports": imports });
+            tokens[account.public_key()] = sign(&self.own, &account.public_key(), name, &claims)?.into();
+        }
+        Ok(tokens)
     }
 }
 

@@ -17,9 +17,9 @@ use crate::client::broker::Broker;
 use crate::client::target::{DevRecord, NatsRecord, Target};
 use crate::commands::streams::{self, Folders};
 use crate::declarations::{Submission, store};
-use crate::project::Project;
 use crate::project::permissions::{self, OBSERVER, OPERATOR};
 use crate::project::programs::{self, Launch};
+use crate::project::{Project, accounts};
 
 /// How to run a mesh.
 #[derive(Debug, Clone)]
@@ -83,7 +83,7 @@ impl DevMesh {
             users.push(permissions::observer(submission.declaration.stream_name()));
         }
         let (nats, postgres) = tokio::try_join!(
-            Nats::start(nats_options.users(nats_users(&users)).tokens()),
+            Nats::start(nats_options.users(nats_users(&users)).accounts(accounts::of_users(&users)).tokens()),
             Postgres::start(postgres_options),
         )?;
         let operator_creds = nats.creds_file(OPERATOR)?.to_owned();

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::checks::{self, Load, Status};
 use super::expected::{Expected, Local};
-use super::{Check, Finding, State, certificates, dead_letters, order, replies, route};
+use super::{Check, Finding, State, accounts, certificates, dead_letters, order, replies, route};
 use crate::base::outcome::Failure;
 use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
 use crate::client::control;
@@ -63,7 +63,8 @@ pub(super) async fn all(
         found.push(Check::bad(Finding::PermissionsUntried, State::Skipped, "permissions", detail, remedy));
     } else {
         found.push(permissions(&broker, declaration).await);
-        found.extend(replies::check(&broker).await);
+        let (replies, accounts) = tokio::join!(replies::check(&broker), accounts::check(&broker));
+        found.extend(replies.into_iter().chain(accounts));
     }
     if is_there {
         found.extend(assets(&broker, &expected).await);

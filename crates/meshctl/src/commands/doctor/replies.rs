@@ -12,12 +12,12 @@ use crate::client::broker::Broker;
 use crate::client::control;
 
 const NAME: &str = "replies";
-const PING: &str = "$SRV.PING";
+pub(super) const PING: &str = "$SRV.PING";
 
 /// The answer to [`PING`].
 #[derive(Debug, Deserialize)]
-struct Pong {
-    name: String,
+pub(super) struct Pong {
+    pub(super) name: String,
 }
 
 /// Pings all services with a reply subject that is not an inbox. Returns `None` if no service runs or the ping fails.

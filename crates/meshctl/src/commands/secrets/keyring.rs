@@ -9,7 +9,7 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
 use super::users::Admitted;
-use super::{Entry, Step};
+use super::{Accounts, Entry, Step};
 use crate::base::json;
 use crate::base::outcome::Failure;
 use crate::client::seeds::{Key, Seeds, write_private};
@@ -35,6 +35,8 @@ pub(super) struct Keyring {
     pub(super) folder: PathBuf,
     #[serde(flatten)]
     pub(super) place: Place,
+    #[serde(default)]
+    pub(super) accounts: Accounts,
     pub(super) users: Vec<Admitted>,
 }
 
@@ -54,7 +56,10 @@ impl Keyring {
 
     pub(super) fn open_or_start(folder: PathBuf, place: Place) -> anyhow::Result<Self> {
         if !folder.join(FILE).exists() {
-            return Ok(Self { folder, place, users: Vec::new() });
+            // Keys of `meshctl nats keys` belong to a mesh that may have streams in the shared account.
+            let has_keys = folder.is_dir() && !Seeds(&folder).users()?.is_empty();
+            let accounts = if has_keys { Accounts::Shared } else { Accounts::Separate };
+            return Ok(Self { folder, place, accounts, users: Vec::new() });
         }
         let keyring = Self::open(folder)?;
         if keyring.place == place {
@@ -185,7 +190,7 @@ impl Keyring {
         visible(&self.folder.join(VALUES))?.into_iter().map(|(name, secret)| Ok((name, data(&secret)?))).collect()
     }
 
-    fn save(&self) -> anyhow::Result<()> {
+    pub(super) fn save(&self) -> anyhow::Result<()> {
         write_private(&self.folder.join(FILE), format!("{}\n", serde_json::to_string_pretty(self)?).as_bytes())
     }
 }

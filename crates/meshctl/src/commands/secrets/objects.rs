@@ -8,10 +8,11 @@ use serde_json::{Value, json};
 
 use super::certificates::{FOR_CLIENTS, FOR_ROUTES};
 use super::keyring::{Data, Keyring, Place};
-use super::renewal;
+use super::{Accounts, renewal};
 use crate::base::json::read_bytes;
 use crate::base::outcome::Failure;
 use crate::client::seeds::Key;
+use crate::project::accounts;
 
 /// Renders all objects as one `List`.
 pub(super) fn list(keyring: &Keyring) -> anyhow::Result<Value> {
@@ -45,14 +46,28 @@ pub(super) fn list(keyring: &Keyring) -> anyhow::Result<Value> {
     Ok(json!({ "apiVersion": "v1", "kind": "List", "items": items }))
 }
 
-/// The `authorization` section of the servers' configuration: each user's keys and permissions.
+/// The part of the servers' configuration with each user's keys, permissions and account.
 fn authorization(keyring: &Keyring) -> anyhow::Result<String> {
-    let mut users = Vec::new();
+    let mut by_account: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     for user in &keyring.users {
+        let account = match keyring.accounts {
+            Accounts::Shared => accounts::HUB,
+            Accounts::Separate => accounts::account_of(&user.name, &user.permissions),
+        };
         let keys = keyring.seeds().public_keys(&user.name)?;
-        users.extend(keys.iter().map(|key| json!({ "nkey": key, "permissions": user.permissions })));
+        let entries = keys.iter().map(|key| json!({ "nkey": key, "permissions": user.permissions }));
+        by_account.entry(account).or_default().extend(entries);
     }
-    Ok(format!("{:#}\n", json!({ "authorization": { "users": users } })))
+    let config = match keyring.accounts {
+        Accounts::Shared => json!({ "authorization": { "users": Vec::from_iter(by_account.values().flatten()) } }),
+        Accounts::Separate => {
+            let mut section =
+                accounts::section(keyring.users.iter().map(|user| (user.name.as_str(), &user.permissions)));
+            by_account.into_iter().for_each(|(account, users)| section[account]["users"] = users.into());
+            json!({ "accounts": section })
+        }
+    };
+    Ok(format!("{config:#}\n"))
 }
 
 fn secret(namespace: &str, name: &str, data: &Data) -> Value {

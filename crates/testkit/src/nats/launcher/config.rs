@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use serde_json::{Value, json};
 
 use super::Launcher;
+use crate::nats::accounts;
 use crate::nats::keys::Identity;
 use crate::nats::routes::Routes;
 
@@ -59,5 +60,23 @@ pub(in crate::nats) fn build(node: &Launcher) -> Value {
             None => config[name] = value.clone(),
         }
     }
+    move_to_accounts(&mut config, &node.identities);
     config
+}
+
+/// Moves the users from the default account to those that the configuration declares, if it does.
+fn move_to_accounts(config: &mut Value, identities: &[Identity]) {
+    let Some(section) = config.get(accounts::SECTION).cloned() else { return };
+    for identity in identities {
+        let Some((account, entry)) = accounts::of_user(&section, identity.name()).zip(identity.entry()) else {
+            continue;
+        };
+        match &mut config[accounts::SECTION][account]["users"] {
+            Value::Array(users) => users.push(entry),
+            none => *none = json!([entry]),
+        }
+        if let Some(authorization) = config["authorization"].as_object_mut() {
+            authorization.remove("users");
+        }
+    }
 }

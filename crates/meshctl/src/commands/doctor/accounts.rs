@@ -1,0 +1,30 @@
+//! Checks whether services share the NATS account of the streams, which they could then delete through reply subjects.
+
+use std::collections::BTreeSet;
+
+use super::replies::{PING, Pong};
+use super::{Check, State};
+use crate::client::broker::Broker;
+use crate::client::control;
+
+const NAME: &str = "accounts";
+
+/// The server adds this header to a message that comes from another account.
+const FROM_ANOTHER_ACCOUNT: &str = "Nats-Request-Info";
+
+/// Returns `None` if no service runs or the ping fails.
+pub(super) async fn check(broker: &Broker) -> Option<Check> {
+    let mut replies = control::replies(broker, PING).await.ok().filter(|replies| !replies.is_empty())?;
+    replies.retain(|reply| reply.headers.as_ref().is_none_or(|headers| headers.get(FROM_ANOTHER_ACCOUNT).is_none()));
+    let pongs = replies.iter().filter_map(|reply| serde_json::from_slice::<Pong>(&reply.payload).ok());
+    let sharing: BTreeSet<String> = pongs.map(|pong| pong.name).collect();
+    if sharing.is_empty() {
+        return Some(Check::ok(NAME, "no service is in the account of the streams"));
+    }
+    let names = Vec::from_iter(sharing).join(", ");
+    Some(Check {
+        state: State::Warning,
+        remedy: Some("follow \"An account for each service\" in helm/UPGRADING.md".to_owned()),
+        ..Check::ok(NAME, format!("in the account of the streams, and able to delete them if compromised: {names}"))
+    })
+}
