@@ -2,6 +2,7 @@
 //!
 //! Every test ends by running the checker (`acceptance::checker`) over the resulting state.
 
+mod accounts;
 mod arrows;
 mod bad_requests;
 mod bodies;
@@ -12,6 +13,7 @@ mod clocks;
 mod database_outage;
 mod documents;
 mod duplicates;
+mod erasure;
 mod flows;
 mod hostile;
 mod idempotency;

@@ -13,6 +13,7 @@ use crate::commands::capture::Capture;
 use crate::commands::demo::Demo;
 use crate::commands::dev::Dev;
 use crate::commands::doctor::Doctor;
+use crate::commands::erase::Erase;
 use crate::commands::graph::Draw;
 use crate::commands::reconcile::Reconcile;
 use crate::commands::relay::Relay;
@@ -80,6 +81,8 @@ enum Verb {
     /// Inspect, redrive and discard dead letters
     #[command(subcommand)]
     Dead(dead::Verb),
+    /// Erase a personal value or a flow from the streams, the runtime's tables, the buckets and the observer
+    Erase(Erase),
     /// Compare the published events with the stream, and republish those that it lost; exits 1 if any were lost or a
     /// comparison failed
     Reconcile(Reconcile),
@@ -143,6 +146,7 @@ impl Cli {
             Verb::Relay(relay) => relay.run(),
             Verb::Outbox(command) => outbox::run(command, &selection.resolve()?, format).await,
             Verb::Dead(command) => dead::run(command, &selection.resolve()?, format).await,
+            Verb::Erase(erase) => erase.run(&selection, format).await,
             Verb::Reconcile(reconcile) => reconcile.run(&selection.resolve()?, format).await,
             Verb::Flows(command) => command.run_in(&selection.resolve()?, selection.project()?.as_ref(), format).await,
             Verb::Observer(config) => crate::commands::observer::run(&config, &selection, format).await,

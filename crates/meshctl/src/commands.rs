@@ -6,6 +6,7 @@ pub mod dead;
 pub mod demo;
 pub(crate) mod dev;
 pub mod doctor;
+pub(crate) mod erase;
 pub mod flows;
 pub mod graph;
 pub mod nats;

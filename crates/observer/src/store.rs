@@ -3,6 +3,7 @@
 mod activity;
 mod context;
 mod derive;
+mod erasure;
 mod events;
 mod flow;
 mod page;

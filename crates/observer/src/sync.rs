@@ -1,5 +1,6 @@
 //! The background tasks that keep the read model current. Each outlasts any outage of NATS or PostgreSQL.
 
+mod erasure;
 mod ingest;
 mod reader;
 
@@ -43,6 +44,9 @@ pub(crate) fn spawn(observer: &Observer, retention: Duration) -> JoinSet<()> {
     tasks.spawn(repeat(observer.clone(), "read the declarations", every(5_000), reload_declarations));
     tasks.spawn(repeat(observer.clone(), "apply changed declarations", every(1_000), rederive));
     tasks.spawn(repeat(observer.clone(), "expire flows", every(5_000), move |observer| expire(observer, retention)));
+    tasks.spawn(repeat(observer.clone(), "answer erasures", every(1_000), |observer| async move {
+        erasure::serve(&observer).await.map(|()| false)
+    }));
     tasks
 }
 

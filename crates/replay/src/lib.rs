@@ -7,6 +7,7 @@
 
 mod capture;
 mod compare;
+pub mod erasure;
 mod escape;
 mod event;
 mod expectation;

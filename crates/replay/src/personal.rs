@@ -1,6 +1,7 @@
 //! Finds the values of personal fields wherever a flow quotes them. Pseudonyms and the observer's masking share it.
 
 mod mask;
+mod needle;
 mod reading;
 pub(crate) mod tokens;
 
@@ -11,6 +12,7 @@ use std::ops::Range;
 use envelope::headers;
 use uuid::Uuid;
 
+pub use needle::{BadValue, Needle};
 use reading::{Reading, folded, is_space};
 use tokens::Kind;
 

@@ -28,7 +28,8 @@ impl Shop {
             client.request(subject.clone(), request.to_string().into()).await.map_err(|error| error.to_string())
         })
         .await?;
-        ensure!(reply.headers.is_none(), "{endpoint} is refused: {:?}", reply.headers);
+        let error = reply.headers.as_ref().and_then(|headers| headers.get("Nats-Service-Error"));
+        ensure!(error.is_none(), "{endpoint} is refused: {error:?}");
         serde_json::from_slice(&reply.payload).with_context(|| format!("an answer of {service}"))
     }
 

@@ -1,5 +1,6 @@
 //! The NATS interface for tools: control endpoints, heartbeats, capture and replay.
 
 pub(crate) mod control;
+pub(crate) mod erasure;
 pub(crate) mod heartbeat;
 pub(crate) mod replay;

@@ -12,7 +12,7 @@ use super::RecoveryError;
 use super::checkpoint::Checkpoint;
 use crate::delivery::{Incoming, Registry};
 use crate::nats::stream::{Look, Message, Position, Stream};
-use crate::store::postgres::claims;
+use crate::store::postgres::{claims, erasure};
 
 /// Messages that one statement looks up.
 const PAGE: usize = 512;
@@ -117,7 +117,8 @@ impl Surveyor<'_> {
                     rest.filter(|at| (now.acknowledged + 1..=now.delivered).contains(at)).collect();
                 rest.len() as u64 <= now.in_flight
             });
-        let unchecked_until = unchecked_until.max(checkpoint.gap_until(&look, is_restart, self.now));
+        let unerased = Look { first_sequence: erasure::unexpired_from(self.pool, look.first_sequence).await?, ..look };
+        let unchecked_until = unchecked_until.max(checkpoint.gap_until(&unerased, is_restart, self.now));
         Ok(Survey { lost, missed, shows_loss, is_rest_in_flight, unchecked_until, look })
     }
 
@@ -293,6 +294,7 @@ async fn known(pool: &PgPool, events: &[StoredEvent]) -> sqlx::Result<HashMap<Uu
         select event_id as "event_id!", payload as "payload?" from mesh.outbox where event_id = any ($1)
         union all select event_id, payload from mesh.outbox_dead where event_id = any ($1)
         union all select event_id, null from mesh.outbox_sent where event_id = any ($1)
+        union all select event_id, null from mesh.erased_event where event_id = any ($1)
         "#,
         &ids,
     );

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::cli::{self, Invocation};
 use super::kv_service::KvService;
 use super::startup::{BROKER_TIMEOUT, Backend, Parts, Process, Role};
+use crate::admin::erasure::Erasures;
 use crate::admin::replay::Replayer;
 use crate::base::config::ProcessConfig;
 use crate::base::context::ServiceContext;
@@ -18,6 +19,7 @@ use crate::maintenance::kv_upkeep;
 use crate::nats::Broker;
 use crate::store::kv::KvInbox;
 use crate::store::kv::declared::{Buckets, DeclaredError};
+use crate::store::kv::erasure::KvEraser;
 use crate::store::kv::redrive::KvRedriver;
 
 impl Backend for KvService {
@@ -82,6 +84,8 @@ impl Backend for KvService {
         let buckets = Buckets::of(self.name, &self.buckets);
         let upkeep = kv_upkeep::run(buckets, inbox.clone(), Arc::clone(broker), lifecycle.clone());
         lifecycle.spawn_essential("upkeep", upkeep);
+        let erasures = Erasures::new(KvEraser::new(inbox.clone(), &self.buckets), context, &self.registry);
+        lifecycle.spawn_essential("erasures", erasures.run(Arc::clone(broker), lifecycle.soft().clone()));
         let replayer = Replayer::new(inbox.clone(), context, self.registry, in_sandbox);
         Parts { inbox, replayer, mesh: None, routes: axum::Router::new(), openapi: None }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::cli::{self, Invocation};
 use super::service::Service;
 use super::startup::{Backend, DefinitionError, Parts, Process, Role};
+use crate::admin::erasure::Erasures;
 use crate::admin::replay::sandbox;
 use crate::base::config::{Config, DatabaseUrl, IDLE_IN_TRANSACTION, ProcessConfig, RelayMode};
 use crate::base::context::ServiceContext;
@@ -29,6 +30,7 @@ use crate::postgres::{schema, stranded};
 use crate::recovery::Recovery;
 use crate::store::postgres::SqlInbox;
 use crate::store::postgres::dead_letter::Redriver;
+use crate::store::postgres::erasure::SqlEraser;
 
 impl Backend for Service {
     type Config = Config;
@@ -140,6 +142,8 @@ impl Backend for Service {
         lifecycle.spawn_essential("upkeep", upkeep::run(mesh.clone(), Arc::clone(broker), tables));
         let replayer = self.replayer(&mesh, *role == Role::Sandbox);
         if *role == Role::Serve {
+            let erasures = Erasures::new(SqlEraser(pools.work.clone()), context, &self.registry);
+            lifecycle.spawn_essential("erasures", erasures.run(Arc::clone(broker), soft.clone()));
             self.timers.into_iter().for_each(|start| start(&mesh));
         }
         let routes = if *role == Role::Relay { axum::Router::new() } else { self.routes };

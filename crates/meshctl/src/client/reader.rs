@@ -50,6 +50,7 @@ struct Position {
 
 struct Reader {
     broker: Broker,
+    stream: String,
     filter: String,
     /// Where to start while there is no `last`.
     start: DeliverPolicy,
@@ -70,7 +71,16 @@ impl Scan {
     /// # Errors
     /// When there is no stream or it cannot be read.
     pub(crate) async fn open(broker: &Broker, filter: &str, start: DeliverPolicy) -> anyhow::Result<Self> {
-        let (mut reader, began) = (Reader::new(broker, filter, start, None), Instant::now());
+        Self::start(Reader::new(broker, filter, start, None)).await
+    }
+
+    /// Like [`Scan::open`], for all messages of any stream.
+    pub(crate) async fn whole(broker: &Broker, stream: &str) -> anyhow::Result<Self> {
+        Self::start(Reader { stream: stream.to_owned(), ..Reader::new(broker, "", DeliverPolicy::All, None) }).await
+    }
+
+    async fn start(mut reader: Reader) -> anyhow::Result<Self> {
+        let began = Instant::now();
         loop {
             match reader.connect().await {
                 Ok(total) => return Ok(Self { reader, total, read: 0, is_at_end: total == 0 }),
@@ -121,7 +131,7 @@ impl Following {
     /// # Errors
     /// When there is no stream or it cannot be read.
     pub(crate) async fn from_now_on(broker: &Broker, filter: &str) -> anyhow::Result<Self> {
-        let last = Position::deserialize(state(broker).await.map_err(unreadable)?);
+        let last = Position::deserialize(state(broker, STREAM).await.map_err(unreadable)?);
         Self::after(broker, filter, Some(last.with_context(|| format!("cannot read the stream {STREAM}"))?)).await
     }
 
@@ -157,7 +167,7 @@ impl Following {
 
 impl Reader {
     fn new(broker: &Broker, filter: &str, start: DeliverPolicy, last: Option<Position>) -> Self {
-        Self { broker: broker.clone(), filter: filter.to_owned(), start, last, pull: None }
+        Self { broker: broker.clone(), stream: STREAM.to_owned(), filter: filter.to_owned(), start, last, pull: None }
     }
 
     /// The next message; `None` when the server confirms that there is none for now. After an error, the next call resumes.
@@ -167,7 +177,7 @@ impl Reader {
                 self.connect().await?;
                 continue;
             };
-            let next = pull.next(&self.broker).await;
+            let next = pull.next(&self.broker, &self.stream).await;
             let Some((message, position)) = next.inspect_err(|_| self.pull = None)? else { return Ok(None) };
             // A consumer can start before the sequence that it was given, and a start time is not exact.
             if self.last.is_none_or(|last| position.sequence > last.sequence || position.stored_at > last.stored_at) {
@@ -182,7 +192,7 @@ impl Reader {
         let config = pull::Config {
             filter_subject: self.filter.clone(),
             deliver_policy: match self.last {
-                Some(last) => last.resume(&self.broker).await?,
+                Some(last) => last.resume(&self.broker, &self.stream).await?,
                 None => self.start,
             },
             ack_policy: AckPolicy::None,
@@ -191,24 +201,28 @@ impl Reader {
             num_replicas: 1,
             ..pull::Config::default()
         };
-        let subject = format!("CONSUMER.CREATE.{STREAM}");
-        let request = json!({ "stream_name": STREAM, "config": config.clone().into_consumer_config() });
+        let subject = format!("CONSUMER.CREATE.{}", self.stream);
+        let request = json!({ "stream_name": self.stream, "config": config.clone().into_consumer_config() });
         let info = Info::deserialize(self.broker.api(&subject, &request).await?)
             .map_err(|error| RequestError::Unreadable { subject, why: error.to_string() })?;
         let (name, pending) = (info.name.clone(), info.num_pending);
         let consumer = Consumer::new(config, info, self.broker.jetstream.clone());
-        let messages = consumer.stream().messages().await.map_err(|error| lost(&name, &anyhow::Error::new(error)))?;
+        let messages = consumer
+            .stream()
+            .messages()
+            .await
+            .map_err(|error| lost(&self.stream, &name, &anyhow::Error::new(error)))?;
         self.pull = Some(Pull { consumer: name, messages, delivered: 0 });
         Ok(pending)
     }
 }
 
 impl Pull {
-    async fn next(&mut self, broker: &Broker) -> Result<Option<(Message, Position)>, RequestError> {
+    async fn next(&mut self, broker: &Broker, stream: &str) -> Result<Option<(Message, Position)>, RequestError> {
         let Self { consumer, messages, delivered } = self;
         let check = async {
             sleep(CHECK_AFTER).await;
-            broker.api(&format!("CONSUMER.INFO.{STREAM}.{consumer}"), &json!({})).await
+            broker.api(&format!("CONSUMER.INFO.{stream}.{consumer}"), &json!({})).await
         };
         let message = tokio::select! {
             biased;
@@ -228,21 +242,21 @@ impl Pull {
             let position = Position { sequence: info.stream_sequence, stored_at: info.published.into() };
             Ok((message, position))
         });
-        located.map(Some).map_err(|error| lost(consumer, &error))
+        located.map(Some).map_err(|error| lost(stream, consumer, &error))
     }
 }
 
 impl Position {
     /// Resumes by sequence, unless a restored or recreated stream uses that sequence again. Time is the second choice
     /// because the clocks of a cluster's leaders differ.
-    async fn resume(self, broker: &Broker) -> Result<DeliverPolicy, RequestError> {
+    async fn resume(self, broker: &Broker, stream: &str) -> Result<DeliverPolicy, RequestError> {
         let Self { sequence, stored_at } = self;
         let is_same_stream = sequence == 0
-            || match broker.api(&format!("STREAM.MSG.GET.{STREAM}"), &json!({ "seq": sequence })).await {
+            || match broker.api(&format!("STREAM.MSG.GET.{stream}"), &json!({ "seq": sequence })).await {
                 Ok(found) => Timestamp::deserialize(&found["message"]["time"]).is_ok_and(|time| time == stored_at),
                 // The message has expired, unless the stream ends before its sequence.
                 Err(RequestError::Api { code: NO_MESSAGE_FOUND, .. }) => {
-                    state(broker).await?["last_seq"].as_u64() >= Some(sequence)
+                    state(broker, stream).await?["last_seq"].as_u64() >= Some(sequence)
                 }
                 Err(error) => return Err(error),
             };
@@ -261,7 +275,7 @@ impl Position {
 pub(crate) async fn holds_older(broker: &Broker, time: Timestamp) -> anyhow::Result<bool> {
     let began = Instant::now();
     let state = loop {
-        match state(broker).await {
+        match state(broker, STREAM).await {
             Ok(state) => break state,
             Err(error) => wait_if_transient(error, began).await?,
         }
@@ -269,8 +283,8 @@ pub(crate) async fn holds_older(broker: &Broker, time: Timestamp) -> anyhow::Res
     Ok(state["messages"] != 0 && Timestamp::deserialize(&state["first_ts"]).is_ok_and(|first| first < time))
 }
 
-async fn state(broker: &Broker) -> Result<Value, RequestError> {
-    Ok(broker.api(&format!("STREAM.INFO.{STREAM}"), &json!({})).await?["state"].take())
+async fn state(broker: &Broker, stream: &str) -> Result<Value, RequestError> {
+    Ok(broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await?["state"].take())
 }
 
 async fn wait_if_transient(error: RequestError, began: Instant) -> anyhow::Result<()> {
@@ -293,8 +307,8 @@ async fn wait_if_transient(error: RequestError, began: Instant) -> anyhow::Resul
     Ok(())
 }
 
-fn lost(consumer: &str, why: &anyhow::Error) -> RequestError {
-    RequestError::NoAnswer { subject: format!("CONSUMER.MSG.NEXT.{STREAM}.{consumer}"), why: format!("{why:#}") }
+fn lost(stream: &str, consumer: &str, why: &anyhow::Error) -> RequestError {
+    RequestError::NoAnswer { subject: format!("CONSUMER.MSG.NEXT.{stream}.{consumer}"), why: format!("{why:#}") }
 }
 
 fn unreadable(error: RequestError) -> anyhow::Error {

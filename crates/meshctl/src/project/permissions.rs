@@ -6,7 +6,7 @@
 //! events.
 //!
 //! NATS does not check reply subjects, so the server itself can be made to publish where a user may not:
-//! `docs/security.md` describes the consequences.
+//! an account for each service prevents that.
 
 use contracts::catalogue::ServiceEntry;
 use nats_rules::Api;
@@ -17,7 +17,7 @@ use crate::project::nats::{Permissions, Rule, User, Users};
 pub const OPERATOR: &str = "operator";
 
 /// The user of `meshctl observer`. No service can have this name.
-pub const OBSERVER: &str = "mesh-observer";
+pub const OBSERVER: &str = replay::erasure::OBSERVER;
 
 /// The users of a mesh of these services on the stream `stream`. A bucket belongs to the service that ends its name,
 /// `inbox_<service>` for instance.
@@ -91,7 +91,10 @@ pub fn observer(stream: &str) -> User {
     let mut publish: Vec<String> = reads.chain(consumers).map(|request| format!("$JS.API.{request}")).collect();
     publish.extend(endpoints.map(|endpoint| format!("mesh.ctl.*.{endpoint}")));
     publish.extend(["$SRV.INFO", "$SRV.INFO.*"].map(str::to_owned));
-    user(OBSERVER, publish, vec![format!("{}.>", inbox_prefix(OBSERVER)), "mesh.ops.*".to_owned()])
+    // It answers `meshctl erase`.
+    publish.push(format!("{}.>", inbox_prefix(OPERATOR)));
+    let inbox = format!("{}.>", inbox_prefix(OBSERVER));
+    user(OBSERVER, publish, vec![inbox, "mesh.ops.*".to_owned(), replay::erasure::subject(OBSERVER)])
 }
 
 fn service<'a>(entry: &ServiceEntry, stream: &str, buckets: impl Iterator<Item = &'a String>) -> User {

@@ -237,6 +237,35 @@ async fn a_change_that_would_lock_a_user_out_is_refused_without_output() {
 }
 
 #[tokio::test]
+async fn services_reach_jetstream_from_their_own_accounts_after_a_reload() {
+    let mut mesh = Platform::start().await;
+    mesh.provision().await;
+    let trips = mesh.connect("keys/trips.nk", "trips").await.unwrap();
+    mesh.change(&admit_loyalty()).await;
+    let config: Value = serde_json::from_slice(mesh.desk.value("mesh-users", "users.conf")).unwrap();
+    for (name, service) in [("trips", trips), ("loyalty", mesh.connect("keys/loyalty.nk", "loyalty").await.unwrap())] {
+        assert_eq!(config["accounts"][name]["users"].as_array().unwrap().len(), 1);
+        // Several, because an error from the service's own account would race with the answer.
+        for _ in 0..20 {
+            service.api("STREAM.INFO.EVT", &json!({})).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_folder_of_an_earlier_release_keeps_one_account_until_it_is_told() {
+    let mut desk = Desk::new().await;
+    desk.secrets(CREATE).await;
+    let file = desk.path("keys/mesh.json");
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace(r#""accounts": "separate","#, "")).unwrap();
+    for (line, section) in [(CREATE, "authorization"), ("accounts keys separate", "accounts"), (CREATE, "accounts")] {
+        desk.secrets(line).await;
+        let config: Value = serde_json::from_slice(desk.value("mesh-users", "users.conf")).unwrap();
+        assert_eq!(Vec::from_iter(config.as_object().unwrap().keys()), [section], "{line}");
+    }
+}
+
+#[tokio::test]
 async fn a_team_does_not_choose_its_permissions() {
     let mut desk = Desk::new().await;
     desk.secrets("create keys --namespace shop --nats-namespace nats").await;

@@ -18,7 +18,7 @@ async fn a_reply_subject_gives_a_service_no_right_to_publish() {
     assert_eq!(operator.api("STREAM.INFO.EVT", &json!({})).await.unwrap()["state"]["messages"], 0);
 }
 
-/// The limitation in `docs/security.md`: the server can be made to reply on any subject, but without an event's headers.
+/// In a shared account, the server can be made to reply on any subject, but without an event's headers.
 #[tokio::test]
 async fn a_server_reply_on_an_event_subject_has_no_event_headers() {
     let (nats, operator) = server(&declared()).await;

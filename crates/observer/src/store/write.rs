@@ -155,23 +155,29 @@ impl Writer {
     /// Deletes some flows that are not open and had their last event before `cutoff`. Returns whether more may be left.
     pub(crate) async fn expire(&mut self, cutoff: Timestamp) -> sqlx::Result<bool> {
         let expired: Vec<Uuid> = sqlx::query_scalar(
-            "with gone as (
-                 delete from observer.flow where flow_id = any (array(
-                     select f.flow_id from observer.category c cross join lateral (
-                         select flow_id from observer.flow
-                         where category = c.id and started_at < $1 and started_at + duration_ms * interval '1 ms' < $1
-                         order by started_at limit $2
-                     ) f where not c.is_open limit $2
-                 )) returning flow_id, category
-             ), counted as (
-                 update observer.category c set flows = c.flows - g.flows
-                 from (select category, count(*) as flows from gone group by category) g where c.id = g.category
-             )
-             select flow_id from gone",
+            "select f.flow_id from observer.category c cross join lateral (
+                 select flow_id from observer.flow
+                 where category = c.id and started_at < $1 and started_at + duration_ms * interval '1 ms' < $1
+                 order by started_at limit $2
+             ) f where not c.is_open limit $2",
         )
         .bind(cutoff.as_offset())
         .bind(FLOWS_AT_ONCE)
         .fetch_all(&mut *self.transaction)
+        .await?;
+        self.delete(&expired).await?;
+        Ok(signed(expired.len() as u64) == FLOWS_AT_ONCE)
+    }
+
+    /// Deletes these flows with their events, and the counts that are no longer shown.
+    pub(crate) async fn delete(&mut self, flows: &[Uuid]) -> sqlx::Result<()> {
+        sqlx::query(
+            "with gone as (delete from observer.flow where flow_id = any ($1) returning category)
+             update observer.category c set flows = c.flows - g.flows
+             from (select category, count(*) as flows from gone group by category) g where c.id = g.category",
+        )
+        .bind(flows)
+        .execute(&mut *self.transaction)
         .await?;
         sqlx::query(
             "with events as (delete from observer.event where flow_id = any ($1)),
@@ -180,13 +186,12 @@ impl Writer {
                   minutes as (delete from observer.activity where minute <= $2)
              delete from observer.category where flows = 0",
         )
-        .bind(&expired)
+        .bind(flows)
         .bind(minute_of(self.now) - MINUTES_KEPT)
         .execute(&mut *self.transaction)
         .await?;
-        let is_full = signed(expired.len() as u64) == FLOWS_AT_ONCE;
-        self.changes.flows.extend(expired);
-        Ok(is_full)
+        self.changes.flows.extend(flows);
+        Ok(())
     }
 }
 

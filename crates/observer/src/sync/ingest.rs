@@ -73,7 +73,8 @@ async fn follow(observer: &Observer) -> anyhow::Result<()> {
         }
         let Continuity::Same { last_sequence, .. } = reader.check(&checkpoint).await? else { return Ok(()) };
         // If the stream is ahead once, an event may have just arrived. If it is ahead twice in a row, the last delivery was lost.
-        let is_ahead = last_sequence > checkpoint.stream_sequence;
+        let is_ahead =
+            last_sequence > checkpoint.stream_sequence && reader.has_after(checkpoint.stream_sequence).await?;
         if is_ahead && was_ahead || !same_position(&observer.store.checkpoint().await?, &checkpoint) {
             return Ok(());
         }

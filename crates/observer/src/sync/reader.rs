@@ -79,9 +79,9 @@ impl Reader {
         let is_same = sequence == 0
             || match self.stream.get_raw_message(sequence).await {
                 Ok(message) => nanos(message.time) == checkpoint.stored_at_ns,
-                // It may have expired.
+                // It may have expired, or been erased.
                 Err(error) if error.kind() == RawMessageErrorKind::NoMessageFound => {
-                    !is_recreated && sequence < info.state.first_sequence
+                    !is_recreated && sequence <= info.state.last_sequence
                 }
                 Err(error) => return Err(error).with_context(|| format!("cannot read message {sequence} of {STREAM}")),
             };
@@ -90,6 +90,15 @@ impl Reader {
             (false, true) => Continuity::Broken { reason: "stream_recreated" },
             (false, false) => Continuity::Broken { reason: "stream_restored" },
         })
+    }
+
+    /// Whether the stream holds a message after `sequence`. Its last sequence does not tell, since messages can be erased.
+    pub(super) async fn has_after(&self, sequence: u64) -> anyhow::Result<bool> {
+        match self.stream.raw_message_builder().sequence(sequence + 1).next_by_subject(">").send().await {
+            Ok(_) => Ok(true),
+            Err(error) if error.kind() == RawMessageErrorKind::NoMessageFound => Ok(false),
+            Err(error) => Err(error).with_context(|| format!("cannot read the stream {STREAM}")),
+        }
     }
 
     /// The next messages; none when a second passes without any.

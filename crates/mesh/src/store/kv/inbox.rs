@@ -398,6 +398,12 @@ impl KvInbox {
         .await
     }
 
+    /// Settles a delivery of an erased event, whether or not it has begun.
+    pub(super) async fn settle_erased(&self, subscriber: &str, event_id: Uuid) -> Result<(), KvError> {
+        let erased = Entry::settled(0, self.context.instance, Some("erased"));
+        self.change(&entry_key(event_id, subscriber), |_| (Some(erased.clone()), ())).await
+    }
+
     /// Returns a delivery's state; `None` if it has not begun or has expired.
     pub(in crate::store::kv) async fn state(&self, event_id: Uuid, subscriber: &str) -> Result<Option<State>, KvError> {
         Ok(self.entry(event_id, subscriber).await?.map(|entry| entry.state))

@@ -16,6 +16,7 @@
 pub(crate) mod dead_letters;
 pub(crate) mod declared;
 mod entry;
+pub(crate) mod erasure;
 pub(crate) mod explain;
 pub(crate) mod inbox;
 pub(crate) mod redrive;

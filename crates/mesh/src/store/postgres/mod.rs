@@ -14,6 +14,7 @@ pub(crate) mod batch;
 mod calls;
 pub(crate) mod claims;
 pub(crate) mod dead_letter;
+pub(crate) mod erasure;
 pub(crate) mod explain;
 mod held;
 pub(crate) mod inbox;

@@ -1,0 +1,75 @@
+//! Answers the requests of `meshctl erase`.
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use async_nats::Client;
+use futures_util::StreamExt;
+use replay::erasure::{self, Reply, Request, Search};
+use tokio_util::sync::CancellationToken;
+
+use crate::base::context::ServiceContext;
+use crate::delivery::Registry;
+use crate::nats::Broker;
+use crate::store::erasure::Eraser;
+
+/// The endpoint of one process.
+pub(crate) struct Erasures<E> {
+    store: E,
+    context: Arc<ServiceContext>,
+    subscribers: Vec<&'static str>,
+}
+
+impl<E: Eraser> Erasures<E> {
+    pub(crate) fn new<C: Send + 'static>(store: E, context: &Arc<ServiceContext>, registry: &Registry<C>) -> Self {
+        Self { store, context: Arc::clone(context), subscribers: registry.iter().map(|it| it.name()).collect() }
+    }
+
+    /// Answers over the broker's current client, until the process stops. No store opens a transaction for a request, so
+    /// one may be cancelled at any point.
+    pub(crate) async fn run(self, broker: Arc<Broker>, soft: CancellationToken) {
+        while !soft.is_cancelled() {
+            let connection = broker.connection();
+            let serving = async {
+                if let Err(error) = self.serve(&connection.client).await {
+                    tracing::warn!(%error, "erasures are not answered until the NATS client is replaced");
+                }
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                () = serving => {}
+                () = broker.replaced(connection.generation) => {}
+                () = soft.cancelled() => {}
+            }
+        }
+    }
+
+    async fn serve(&self, client: &Client) -> anyhow::Result<()> {
+        let mut requests = client.queue_subscribe(erasure::subject(self.context.name), "any".to_owned()).await?;
+        while let Some(request) = requests.next().await {
+            let Some(inbox) = request.reply else { continue };
+            let reply = self.context.links.bound(self.answer(&request.payload)).await;
+            let reply = reply.unwrap_or_else(|error| Reply::Error(format!("{error:#}")));
+            if let Err(error) = client.publish(inbox, serde_json::to_vec(&reply)?.into()).await {
+                tracing::warn!(%error, "an erasure could not be answered");
+            }
+        }
+        Ok(())
+    }
+
+    async fn answer(&self, body: &[u8]) -> anyhow::Result<Reply> {
+        let request: Request = serde_json::from_slice(body).context("the request cannot be read")?;
+        let mut search = Search::new(&request)?;
+        if let (Some(order), None) = (&request.order, &request.cursor) {
+            self.store.record(order, &request.query.events).await?;
+            tracing::info!(erasure = %order.id, who = order.who, reason = order.reason, "an erasure was requested");
+            if order.force {
+                for subscriber in &self.subscribers {
+                    self.store.settle(subscriber, &request.query.events).await?;
+                }
+            }
+        }
+        let next = self.store.page(&mut search).await?;
+        Ok(Reply::Page { found: search.found, next })
+    }
+}

@@ -1,0 +1,122 @@
+//! Finds and erases personal data in the tables of the schema `mesh`.
+//!
+//! No index finds a value in any spelling, so the tables are read whole, a few blocks at a time. That needs no key and
+//! holds no snapshot for long. A row that an update moves can be missed, so `meshctl erase` searches again at the end.
+
+mod tables;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::Context;
+use envelope::ids;
+use futures_util::TryStreamExt;
+use replay::erasure::{Order, Record, Search};
+use sqlx::{AssertSqlSafe, PgPool};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::store::erasure::Eraser;
+use tables::{TABLES, Table};
+
+/// The blocks that one statement reads, of each partition.
+const BLOCKS: i64 = 32;
+/// A page ends after this time, well within the timeout of a request.
+const PAGE_TIME: Duration = Duration::from_millis(500);
+/// A page also ends when it has found this many events, so that its reply stays small.
+const PAGE_EVENTS: usize = 1_000;
+/// Identifies one version of a row, so that another row that has taken its position is not erased.
+const ROW_VERSION: &str = "concat(t.tableoid, t.ctid, t.xmin)";
+const IN_BLOCKS: &str = "t.ctid >= $1::text::tid and t.ctid < $2::text::tid";
+
+/// The sequence at which a stream that starts at `first` would start if nothing had been erased from it.
+pub(crate) async fn unexpired_from(pool: &PgPool, first: u64) -> sqlx::Result<u64> {
+    let select = sqlx::query_scalar::<_, i64>(
+        "select lower(head) from unnest((select range_agg(stream_head) from mesh.erasure)) as head where head @> ($1 - 1)",
+    );
+    Ok(select.bind(first.cast_signed()).fetch_optional(pool).await?.map_or(first, i64::unsigned_abs))
+}
+
+/// The tables of one service.
+#[derive(Debug)]
+pub(crate) struct SqlEraser(pub(crate) PgPool);
+
+impl Eraser for SqlEraser {
+    async fn record(&self, order: &Order, events: &BTreeSet<Uuid>) -> anyhow::Result<()> {
+        let insert = sqlx::query(
+            "with events as (insert into mesh.erased_event (event_id) select unnest($5::uuid[]) on conflict do nothing)
+             insert into mesh.erasure (erasure_id, requested_by, reason, forced, stream_head)
+             values ($1, $2, $3, $4, int8range($6, greatest($6, $7))) on conflict do nothing",
+        );
+        let insert = insert.bind(order.id).bind(&order.who).bind(&order.reason).bind(order.force);
+        let [from, until] = [order.head.start, order.head.end].map(u64::cast_signed);
+        insert.bind(Vec::from_iter(events)).bind(from).bind(until).execute(&self.0).await?;
+        Ok(())
+    }
+
+    async fn settle(&self, subscriber: &str, events: &BTreeSet<Uuid>) -> anyhow::Result<()> {
+        let insert = sqlx::query(
+            "insert into mesh.inbox (event_id, subscriber, no_effect) select unnest($1::uuid[]), $2, 'erased'
+             on conflict do nothing",
+        );
+        insert.bind(Vec::from_iter(events)).bind(subscriber).execute(&self.0).await?;
+        Ok(())
+    }
+
+    async fn page(&self, search: &mut Search<'_>) -> anyhow::Result<Option<String>> {
+        let cursor = search.request.cursor.as_deref().unwrap_or("[0,0]");
+        let (first, mut block): (usize, i64) = serde_json::from_str(cursor).context("the request cannot be read")?;
+        let began = Instant::now();
+        for (index, table) in TABLES.iter().enumerate().skip(first) {
+            let end = self.blocks_of(table).await?;
+            while block < end {
+                self.visit(table, block, search).await.with_context(|| format!("mesh.{}", table.name))?;
+                block += BLOCKS;
+                if began.elapsed() > PAGE_TIME || search.found.events.len() > PAGE_EVENTS {
+                    return Ok(Some(serde_json::to_string(&(index, block))?));
+                }
+            }
+            block = 0;
+        }
+        Ok(None)
+    }
+}
+
+impl SqlEraser {
+    /// The length of a table, or of its longest partition.
+    async fn blocks_of(&self, table: &Table) -> sqlx::Result<i64> {
+        let select = sqlx::query_scalar(
+            "select greatest(pg_relation_size($1::regclass), max(pg_relation_size(relid))) / current_setting('block_size')::bigint
+             from pg_partition_tree($1::regclass)",
+        );
+        select.bind(format!("mesh.{}", table.name)).fetch_one(&self.0).await
+    }
+
+    /// Searches the blocks from `block` on, and erases the selected rows if the request has an order.
+    async fn visit(&self, table: &Table, block: i64, search: &mut Search<'_>) -> sqlx::Result<()> {
+        let Table { name, texts, bytes, flow, about, is_open, filter, blank } = table;
+        let [from, until] = [block, block + BLOCKS].map(|block| format!("({block},0)"));
+        let select = format!(
+            "select {ROW_VERSION}, ({flow})::text, ({about})::text, {is_open},
+                    convert_to(concat_ws(chr(1), {texts}, ''), 'UTF8') || coalesce({bytes}, ''::bytea)
+             from mesh.{name} t where {IN_BLOCKS} and {filter}"
+        );
+        let select =
+            sqlx::query_as::<_, (String, Option<String>, Option<String>, bool, Vec<u8>)>(AssertSqlSafe(select));
+        let (mut rows, mut selected) = (select.bind(&from).bind(&until).fetch(&self.0), Vec::new());
+        while let Some((version, flow, about, is_open, text)) = rows.try_next().await? {
+            let (flow, about) = (flow.as_deref().map(ids::flow), Vec::from_iter(about.as_deref().map(ids::flow)));
+            if search.selects(name, &Record { flow, about, is_open, text: &text }) {
+                selected.push(version);
+            }
+        }
+        drop(rows);
+        if search.request.order.is_some() && !selected.is_empty() {
+            let action =
+                blank.map_or(format!("delete from mesh.{name} t"), |set| format!("update mesh.{name} t set {set}"));
+            let erase = AssertSqlSafe(format!("{action} where {IN_BLOCKS} and {ROW_VERSION} = any ($3)"));
+            sqlx::query(erase).bind(&from).bind(&until).bind(selected).execute(&self.0).await?;
+        }
+        Ok(())
+    }
+}

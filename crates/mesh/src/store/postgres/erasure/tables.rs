@@ -1,0 +1,97 @@
+//! Lists the tables that can hold personal data, and how each is searched and erased.
+
+/// One search of a table. The fields after `name` are SQL over its row `t`.
+#[derive(Debug)]
+pub(super) struct Table {
+    /// The table, in the schema `mesh`.
+    pub(super) name: &'static str,
+    /// The columns that are searched as text.
+    pub(super) texts: &'static str,
+    /// The bytes that are searched.
+    pub(super) bytes: &'static str,
+    /// The flow, if the row is a copy of an event.
+    pub(super) flow: &'static str,
+    /// The id of the event, or the key of the flow, that the row is about.
+    pub(super) about: &'static str,
+    pub(super) is_open: &'static str,
+    /// The rows that are searched.
+    pub(super) filter: &'static str,
+    /// The assignments that blank a row which has to stay. Other rows are deleted.
+    pub(super) blank: Option<&'static str>,
+}
+
+const IS_UNSETTLED: &str =
+    "(select true from mesh.inbox i where (i.event_id, i.subscriber) = (t.event_id, t.subscriber)) is null";
+
+const PLAIN: Table = Table {
+    name: "",
+    texts: "",
+    bytes: "''",
+    flow: "null",
+    about: "null",
+    is_open: "false",
+    filter: "true",
+    blank: None,
+};
+
+const EVENT: Table = Table {
+    bytes: "payload",
+    flow: r#"substring(headers from '"ce-correlationid", ?"([^"]+)"')"#,
+    about: "event_id",
+    is_open: "true",
+    ..PLAIN
+};
+
+/// In the order in which an event passes through them, so that one that moves during a search is not missed.
+pub(super) const TABLES: &[Table] = &[
+    Table {
+        name: "scheduled",
+        texts: "partition_key, array_to_string(headers, ' ')",
+        bytes: r"(select string_agg(payload, '\x00') from unnest(payloads) as payload)",
+        flow: "flow_id",
+        about: "event_ids[1]",
+        ..EVENT
+    },
+    Table { name: "outbox", texts: "partition_key, headers, last_error", ..EVENT },
+    Table { name: "outbox_dead", texts: "partition_key, headers, error", ..EVENT },
+    Table { name: "outbox_sent", texts: "partition_key, headers", is_open: "false", ..EVENT },
+    Table { name: "delivery_attempt", texts: "history", about: "event_id", is_open: IS_UNSETTLED, ..PLAIN },
+    Table {
+        name: "dead_letter",
+        texts: "partition_key, subject, headers, detail, history, discard_reason",
+        flow: "correlation_id",
+        is_open: "state <> 'discarded'",
+        ..EVENT
+    },
+    // The dead letter of a held event says whether it is open.
+    Table { name: "held_event", texts: "partition_key", bytes: "payload", about: "event_id", ..PLAIN },
+    Table { name: "call", texts: "result, rejection", about: "event_id", is_open: IS_UNSETTLED, ..PLAIN },
+    Table { name: "saga_state", texts: "key, state", about: "key", is_open: "quiet_from is null", ..PLAIN },
+    Table { name: "saga_step", texts: "key, state", about: "event_id", ..PLAIN },
+    // A request's key stays unless it holds the value. Otherwise a client's retry would do the work again.
+    Table { name: "idempotency", texts: "key", ..PLAIN },
+    Table {
+        name: "idempotency",
+        texts: "headers",
+        bytes: "body",
+        about: "root_id",
+        filter: "(status, headers, body) <> (410, '[]', '')",
+        blank: Some("status = 410, headers = '[]', body = ''"),
+        ..PLAIN
+    },
+    Table { name: "key_version", texts: "partition_key", ..PLAIN },
+    Table {
+        name: "operation",
+        texts: "reason, stop_reason, last_signature",
+        blank: Some("reason = '', stop_reason = null, last_signature = null"),
+        ..PLAIN
+    },
+    Table {
+        name: "operation_item",
+        texts: "detail",
+        about: "event_id",
+        filter: "detail is not null",
+        blank: Some("detail = null"),
+        ..PLAIN
+    },
+];

@@ -1,0 +1,115 @@
+//! Finds the messages to erase in the event stream, tells whether their flows are open, and deletes them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use anyhow::bail;
+use flows::{Kinds, RecordedEvent, Timeline};
+use replay::erasure::{self, Record, Search};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use crate::base::clock;
+use crate::base::output::Progress;
+use crate::client::broker::{Broker, RequestError};
+use crate::client::reader::Scan;
+use crate::client::{STREAM, consumers};
+
+/// The selected messages of the stream.
+#[derive(Default)]
+pub(super) struct Events {
+    /// From the stream's first sequence to that of the first message that stays.
+    pub(super) head: Range<u64>,
+    messages: Vec<Selected>,
+    flows: BTreeMap<Uuid, Vec<RecordedEvent>>,
+}
+
+struct Selected {
+    sequence: u64,
+    subject: String,
+    holds_value: bool,
+}
+
+impl Events {
+    pub(super) async fn find(broker: &Broker, search: &mut Search<'_>) -> anyhow::Result<Self> {
+        let info = broker.api(&format!("STREAM.INFO.{STREAM}"), &json!({})).await;
+        let info = info.map_err(|error| error.during(format!("cannot read the stream {STREAM}")))?;
+        if info["config"]["deny_delete"] == true {
+            bail!("the stream {STREAM} has deny_delete, so no event can be erased from it");
+        }
+        let (mut scan, mut events, mut read) = (Scan::whole(broker, STREAM).await?, Self::default(), 0);
+        let [first, last] = ["first_seq", "last_seq"].map(|end| info["state"][end].as_u64().unwrap_or_default());
+        events.head = first..last + 1;
+        let mut progress = Progress::new("searching the stream", scan.total());
+        while let Some(message) = scan.next().await?.filter(|_| !search.found.is_too_large()) {
+            read += 1;
+            progress.at(read);
+            let (event, text) = (RecordedEvent::read(&message).ok(), erasure::text_of(&flows::raw_message(&message)));
+            let flow = event.as_ref().map(|event| event.metadata.correlation_id);
+            let about = event.iter().flat_map(|event| [event.metadata.id, event.metadata.occurrence()]).collect();
+            let sequence = message.info().map_err(anyhow::Error::from_boxed)?.stream_sequence;
+            // A flow that is new to the query is collected by the next search, from its start.
+            if !search.selects(STREAM, &Record { flow, about, is_open: false, text: &text })
+                || flow.is_some_and(|flow| !search.request.query.flows.contains(&flow))
+            {
+                events.head.end = events.head.end.min(sequence);
+                continue;
+            }
+            let (subject, holds_value) = (message.subject.to_string(), search.is_quoted_in(&text));
+            events.messages.push(Selected { sequence, subject, holds_value });
+            if let Some((flow, event)) = flow.zip(event) {
+                events.flows.entry(flow).or_default().push(event.without_body());
+            }
+        }
+        // The messages that hold the value are deleted last, so that an interrupted erasure finds its flows again.
+        events.messages.sort_by_key(|message| message.holds_value);
+        Ok(events)
+    }
+
+    /// Describes the flows that expect more events, and the consumers that may still need some of the messages.
+    pub(super) async fn open(&self, broker: &Broker, kinds: &Kinds) -> anyhow::Result<Vec<String>> {
+        let flows = self.flows.iter().filter_map(|(id, events)| Timeline::of(*id, events.clone(), kinds, clock::now()));
+        let flows = flows.filter(|flow| flow.state.is_open());
+        let mut open: Vec<String> = flows.map(|flow| format!("flow {} is {}", flow.flow_id, flow.state)).collect();
+        for consumer in consumers::list(broker, STREAM).await? {
+            if let Some(name) = consumer["config"]["durable_name"].as_str()
+                && self.messages.iter().any(|message| message.may_wait_for(&consumer))
+            {
+                open.push(format!("{name} has not acknowledged everything up to these events"));
+            }
+        }
+        Ok(open)
+    }
+
+    pub(super) async fn delete(&self, broker: &Broker) -> anyhow::Result<()> {
+        let mut progress = Progress::new("erasing from the stream", self.messages.len() as u64);
+        for (message, done) in self.messages.iter().zip(1..) {
+            delete_message(broker, STREAM, message.sequence).await?;
+            progress.at(done);
+        }
+        Ok(())
+    }
+}
+
+impl Selected {
+    fn may_wait_for(&self, consumer: &Value) -> bool {
+        let config = &consumer["config"];
+        let filters = config["filter_subjects"].as_array().into_iter().flatten().chain([&config["filter_subject"]]);
+        let filters: Vec<&str> = filters.filter_map(Value::as_str).collect();
+        let done = if consumer["num_ack_pending"] == 0 { "delivered" } else { "ack_floor" };
+        consumer[done]["stream_seq"].as_u64() < Some(self.sequence)
+            && (filters.is_empty() || filters.iter().any(|filter| nats_rules::covers(filter, &self.subject)))
+    }
+}
+
+/// Deletes a message, which the server also overwrites on its disk. One that is gone already is no error.
+pub(super) async fn delete_message(broker: &Broker, stream: &str, sequence: u64) -> anyhow::Result<()> {
+    const NO_MESSAGE_FOUND: u64 = 10_037;
+    let request = json!({ "seq": sequence });
+    let Err(error) = broker.api(&format!("STREAM.MSG.DELETE.{stream}"), &request).await else { return Ok(()) };
+    // A deletion has one error code for a missing message and for other failures.
+    match broker.api(&format!("STREAM.MSG.GET.{stream}"), &request).await {
+        Err(RequestError::Api { code: NO_MESSAGE_FOUND, .. }) => Ok(()),
+        _ => Err(error.during(format!("cannot erase message {sequence} of {stream}"))),
+    }
+}

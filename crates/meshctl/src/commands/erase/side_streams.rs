@@ -1,0 +1,65 @@
+//! Searches the operational events and the services' buckets, and erases from them.
+
+use anyhow::Context;
+use envelope::ids;
+use replay::erasure::{Found, Record, Search};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::events::delete_message;
+use crate::client::broker::Broker;
+use crate::client::reader::Scan;
+use crate::client::services::Asked;
+
+/// The stream of operational events, which quote keys and errors. A mesh need not have it.
+const OPS: &str = "OPS";
+
+/// Searches them all, and erases what it selects if the request has an order.
+pub(super) async fn visit(broker: &Broker, services: &Asked<Found>, search: &mut Search<'_>) -> anyhow::Result<()> {
+    if !broker.api(&format!("STREAM.INFO.{OPS}"), &json!({})).await.is_err_and(|error| error.is_not_found()) {
+        operational_events(broker, search).await.context(OPS)?;
+    }
+    for (service, found) in &services.answered {
+        // A service must not direct the operator to the buckets of another.
+        for name in found.buckets.iter().filter(|name| name.ends_with(&format!("_{service}"))) {
+            // Inbox entries have to outlive their events, and the service itself finds the dead letters of a flow.
+            let is_handlers = ["inbox", "dead"].iter().all(|runtime| *name != format!("{runtime}_{service}"));
+            bucket(broker, name, is_handlers, search).await.with_context(|| name.clone())?;
+        }
+    }
+    Ok(())
+}
+
+async fn operational_events(broker: &Broker, search: &mut Search<'_>) -> anyhow::Result<()> {
+    let mut scan = Scan::whole(broker, OPS).await?;
+    while let Some(message) = scan.next().await? {
+        let event: Value = serde_json::from_slice(&message.payload).unwrap_or_default();
+        let about = ["event_id", "flow_id"].iter().filter_map(|field| event[field].as_str()?.parse().ok()).collect();
+        let record = Record { about, text: &message.payload, ..Record::default() };
+        if search.selects(OPS, &record) && search.request.order.is_some() {
+            delete_message(broker, OPS, message.info().map_err(anyhow::Error::from_boxed)?.stream_sequence).await?;
+        }
+    }
+    Ok(())
+}
+
+/// With `by_key`, an entry belongs to the flow or event that its key, or one token of it, names.
+async fn bucket(broker: &Broker, name: &str, by_key: bool, search: &mut Search<'_>) -> anyhow::Result<()> {
+    let (stream, prefix) = (format!("KV_{name}"), format!("$KV.{name}."));
+    let mut scan = Scan::whole(broker, &stream).await?;
+    while let Some(message) = scan.next().await? {
+        let key = message.subject.strip_prefix(&prefix).unwrap_or_default();
+        let about: Vec<Uuid> = key.split('.').chain([key]).filter(|_| by_key).map(ids::flow).collect();
+        let text = [key.as_bytes(), &message.payload].join(&0);
+        if search.selects(&stream, &Record { about, text: &text, ..Record::default() })
+            && search.request.order.is_some()
+        {
+            // A delete marker would keep the key. The sequence spares a later revision.
+            let sequence = message.info().map_err(anyhow::Error::from_boxed)?.stream_sequence;
+            let purge = json!({ "filter": message.subject, "seq": sequence + 1 });
+            let purged = broker.api(&format!("STREAM.PURGE.{stream}"), &purge).await;
+            purged.map_err(|error| error.during(format!("cannot erase message {sequence} of {stream}")))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,34 @@
+//! Searches the stored events for `meshctl erase`. The observer may hold flows that the stream has dropped.
+
+use anyhow::Context;
+use futures_util::TryStreamExt;
+use replay::erasure::{Record, Search};
+use uuid::Uuid;
+
+use super::Store;
+
+const PAGE_EVENTS: i64 = 5_000;
+
+const ALL: &str = r"select flow_id, stream_sequence, event_id, headers || '\x00'::bytea || body from observer.event
+    where (flow_id, stream_sequence) > ($1, $2) order by flow_id, stream_sequence limit $3";
+const OF_FLOWS: &str = "select flow_id, stream_sequence, event_id, ''::bytea from observer.event
+    where flow_id = any ($4) and (flow_id, stream_sequence) > ($1, $2) order by flow_id, stream_sequence limit $3";
+
+impl Store {
+    /// Searches one page, and returns the cursor of the next.
+    pub(crate) async fn search_page(&self, search: &mut Search<'_>) -> anyhow::Result<Option<String>> {
+        let request = search.request;
+        let cursor = request.cursor.as_deref().map(serde_json::from_str).transpose();
+        let mut last: (Uuid, i64) = cursor.context("the request cannot be read")?.unwrap_or_default();
+        let page =
+            |sql| sqlx::query_as::<_, (Uuid, i64, Uuid, Vec<u8>)>(sql).bind(last.0).bind(last.1).bind(PAGE_EVENTS);
+        let finds_flows = request.query.value.is_some() && request.order.is_none();
+        let select = if finds_flows { page(ALL) } else { page(OF_FLOWS).bind(Vec::from_iter(&request.query.flows)) };
+        let (mut rows, mut read) = (select.fetch(&self.pool), 0);
+        while let Some((flow, sequence, event, text)) = rows.try_next().await? {
+            search.selects("event", &Record { flow: Some(flow), about: vec![event], is_open: false, text: &text });
+            (last, read) = ((flow, sequence), read + 1);
+        }
+        Ok((read == PAGE_EVENTS).then(|| serde_json::to_string(&last)).transpose()?)
+    }
+}

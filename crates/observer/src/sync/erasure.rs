@@ -1,0 +1,31 @@
+//! Answers the requests of `meshctl erase`.
+
+use anyhow::Context;
+use futures_util::StreamExt;
+use replay::erasure::{self, OBSERVER, Reply, Request, Search};
+
+use crate::state::Observer;
+
+pub(super) async fn serve(observer: &Observer) -> anyhow::Result<()> {
+    let nats = observer.mesh.nats();
+    let mut requests = nats.queue_subscribe(erasure::subject(OBSERVER), "any".to_owned()).await?;
+    while let Some(request) = requests.next().await {
+        let Some(inbox) = request.reply else { continue };
+        let reply = answer(observer, &request.payload).await.unwrap_or_else(|error| Reply::Error(format!("{error:#}")));
+        nats.publish(inbox, serde_json::to_vec(&reply)?.into()).await?;
+    }
+    Ok(())
+}
+
+async fn answer(observer: &Observer, body: &[u8]) -> anyhow::Result<Reply> {
+    let request: Request = serde_json::from_slice(body).context("the request cannot be read")?;
+    let mut search = Search::new(&request)?;
+    let next = observer.store.search_page(&mut search).await?;
+    if let (Some(order), None) = (&request.order, &next) {
+        tracing::info!(erasure = %order.id, who = order.who, reason = order.reason, "an erasure was requested");
+        let mut writer = observer.store.write().await?;
+        writer.delete(&Vec::from_iter(request.query.flows.iter().copied())).await?;
+        observer.announce(writer.commit().await?);
+    }
+    Ok(Reply::Page { found: search.found, next })
+}

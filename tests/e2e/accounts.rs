@@ -1,0 +1,37 @@
+//! The unchanged services work when each has its own NATS account, and `doctor` tells the two layouts apart.
+
+use acceptance::shop::{Service, Shop, Workload};
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use crate::erasure::meshctl;
+use crate::{in_shared_shop, run, shop};
+
+async fn accounts_check(shop: &Shop) -> Result<Value> {
+    let ran = meshctl(shop, "doctor").await?;
+    let mut checks = ran.json["checks"].as_array().into_iter().flatten();
+    checks.find(|check| check["name"] == "accounts").cloned().with_context(|| format!("{ran:?}"))
+}
+
+#[test]
+fn sagas_buckets_and_control_endpoints_work_across_accounts_in_a_cluster() -> Result<()> {
+    run(async {
+        let shop = shop("accounts").separate_accounts().clustered().replicas(2).mailing(1).start().await?;
+        let workload = Workload::prepare(&shop).await?;
+        shop.end(&workload.place_many(&shop, 32, 32).await?).await?;
+        ensure!(shop.dead_letters(Service::Payments, &serde_json::json!({})).await?.is_empty());
+        ensure!(accounts_check(&shop).await?["state"] == "ok");
+        let stream = shop.stream().await?;
+        ensure!(stream.iter().all(|event| event.header("Nats-Request-Info").is_none()), "an import changed an event");
+        shop.finish().await
+    })
+}
+
+#[test]
+fn doctor_points_a_shared_account_to_the_upgrade() -> Result<()> {
+    in_shared_shop(async |shop| {
+        let check = accounts_check(shop).await?;
+        ensure!(check["state"] == "warning" && check["remedy"].to_string().contains("UPGRADING.md"), "{check}");
+        Ok(())
+    })
+}
