@@ -30,6 +30,7 @@ fn sagas_buckets_and_control_endpoints_work_across_accounts_in_a_cluster() -> Re
 #[test]
 fn doctor_points_a_shared_account_to_the_upgrade() -> Result<()> {
     in_shared_shop(async |shop| {
+        shop.end(&Workload::prepare(shop).await?.place_each(shop).await?).await?;
         let check = accounts_check(shop).await?;
         ensure!(check["state"] == "warning" && check["remedy"].to_string().contains("UPGRADING.md"), "{check}");
         Ok(())

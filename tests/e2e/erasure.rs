@@ -103,7 +103,7 @@ fn an_erased_value_is_in_no_store_and_nothing_brings_it_back() -> Result<()> {
         let sku = shop.stocked(10).await?;
         shop.ends(shop.place(bob, "EUR", &[(&sku, 1, 100)]).await?, End::Confirmed).await?;
         shop.quiet().await?;
-        let (of_bob, events_of_bob) = (holders(&shop, bob).await?, shop.stream().await?.len());
+        let of_bob = holders(&shop, bob).await?;
 
         shop.mails()?.refuse(Some(&format!("550 no mailbox {ann}")))?;
         let request = order_request(ann, "EUR", &[(&sku, 1, 100)]).key("the-order-of-ann");
@@ -139,7 +139,8 @@ fn an_erased_value_is_in_no_store_and_nothing_brings_it_back() -> Result<()> {
 
         let left = holders(&shop, ann).await?;
         ensure!(left.is_empty(), "the value is still in {left:?}");
-        ensure!(holders(&shop, bob).await? == of_bob && shop.stream().await?.len() == events_of_bob);
+        let stream = jetstream::new(shop.nats().admin().await?).get_stream("EVT").await?;
+        ensure!(holders(&shop, bob).await? == of_bob && stream.cached_info().state.messages == 4);
         ensure!(shop.servers().count(Service::Orders, "select count(*) from mesh.saga_state").await? == 2_970);
         let recorded = "select count(*) from mesh.erasure where (requested_by, reason) = ('kim', 'ticket-7')";
         ensure!(shop.servers().count(Service::Payments, recorded).await? == 2);

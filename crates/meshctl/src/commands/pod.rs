@@ -94,7 +94,7 @@ async fn reload(pid_file: &Path, files: &[PathBuf]) {
     loop {
         let current = Some(contents());
         if current != loaded {
-            match send_sighup(pid_file) {
+            match reload_twice(pid_file).await {
                 Ok(()) => {
                     say("the server was told to reload");
                     (loaded, reported) = (current, String::new());
@@ -104,6 +104,13 @@ async fn reload(pid_file: &Path, files: &[PathBuf]) {
         }
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+/// The imports of an account that a reload has added work only after the next reload, as of nats-server 2.15.1.
+async fn reload_twice(pid_file: &Path) -> anyhow::Result<()> {
+    send_sighup(pid_file)?;
+    tokio::time::sleep(PAUSE).await;
+    send_sighup(pid_file)
 }
 
 fn send_sighup(pid_file: &Path) -> anyhow::Result<()> {

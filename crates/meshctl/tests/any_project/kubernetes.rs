@@ -58,7 +58,8 @@ impl Platform {
     async fn change(&mut self, line: &str) {
         self.desk.secrets(line).await;
         self.desk.mount(self.release.the("StatefulSet", "nats"), "nats");
-        self.reloads += 1;
+        // The reloader signals twice for each change.
+        self.reloads += 2;
         logged(&self.server, RELOADED, self.reloads).await;
     }
 

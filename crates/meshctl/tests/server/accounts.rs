@@ -86,7 +86,7 @@ async fn try_table(nodes: &[Nats], expected: &[&str]) {
     let shown = wait::until("the expected damage", ANSWER, || async {
         let mut done = damage(&operator).await;
         done.extend(is_forged.then_some("control request"));
-        if done == expected.iter().copied().collect() { Ok(()) } else { Err(done) }
+        if done == expected.iter().copied().collect() { Ok(()) } else { Err(format!("{done:?}")) }
     });
     shown.await.unwrap();
 }
