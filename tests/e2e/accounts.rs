@@ -18,7 +18,10 @@ fn sagas_buckets_and_control_endpoints_work_across_accounts_in_a_cluster() -> Re
     run(async {
         let shop = shop("accounts").separate_accounts().clustered().replicas(2).mailing(1).start().await?;
         let workload = Workload::prepare(&shop).await?;
-        shop.end(&workload.place_many(&shop, 32, 32).await?).await?;
+        // The other replica takes over the keys, which needs most of a service's imports.
+        let (placed, _) = tokio::try_join!(workload.place_many(&shop, 32, 32), shop.replica(Service::Payments).term())?;
+        shop.end(&placed).await?;
+        shop.ready().await?;
         ensure!(shop.dead_letters(Service::Payments, &serde_json::json!({})).await?.is_empty());
         ensure!(accounts_check(&shop).await?["state"] == "ok");
         let stream = shop.stream().await?;
