@@ -238,6 +238,10 @@ impl<I: Inbox> Delivery<I> {
             }
             Ended::Failed(failure) => {
                 let error = failure.to_string();
+                if let Some(delay) = failure.requested_delay() {
+                    let outcome = Outcome::Postponed(delay, error);
+                    return self.dead_letter(name, incoming, attempt.saturating_sub(1), &outcome).await;
+                }
                 tracing::warn!(subscriber = name, event = %metadata.id, attempt, %error, "the handler failed");
                 self.failed(subscriber, incoming, attempt, &error).await
             }
@@ -302,6 +306,7 @@ impl<I: Inbox> Delivery<I> {
         };
         match self.inbox.keep(&letter).await {
             Ok(false) => Verdict::Duplicate,
+            Ok(true) if matches!(outcome, Outcome::Postponed(..)) => outcome.verdict(),
             Ok(true) => {
                 reporting::kept(&self.context, &letter, incoming);
                 outcome.verdict()

@@ -15,6 +15,8 @@ pub(super) enum Outcome {
     Dead(DeadReason, String),
     /// The delivery's key is held. Applications match on [`DeadReason`] exhaustively, so they see this as a rejection.
     Diverged(String),
+    /// The delivery waits for this long, though nothing has failed.
+    Postponed(Duration, String),
 }
 
 impl Outcome {
@@ -34,6 +36,7 @@ impl Outcome {
             Self::Parked(reason, detail) => (State::Parked, reason.code(), detail),
             Self::Dead(reason, detail) => (State::Dead, reason.code(), detail),
             Self::Diverged(detail) => (State::Dead, DIVERGED, detail),
+            Self::Postponed(delay, detail) => (State::Parked, ParkReason::Retrying(*delay).code(), detail),
         }
     }
 
@@ -43,6 +46,7 @@ impl Outcome {
             Self::Parked(reason, _) => Verdict::Parked(reason.clone()),
             Self::Dead(reason, _) => Verdict::Dead(*reason),
             Self::Diverged(_) => Verdict::Dead(DeadReason::Rejected),
+            Self::Postponed(delay, _) => Verdict::Parked(ParkReason::Retrying(*delay)),
         }
     }
 
@@ -57,7 +61,7 @@ impl Outcome {
     /// The delay before the automatic retry.
     pub(super) fn retry_after(&self) -> Option<Duration> {
         match self {
-            Self::Parked(ParkReason::Retrying(after), _) => Some(*after),
+            Self::Parked(ParkReason::Retrying(after), _) | Self::Postponed(after, _) => Some(*after),
             _ => None,
         }
     }

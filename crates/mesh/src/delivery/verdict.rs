@@ -63,7 +63,7 @@ pub enum ParkReason {
     /// The flow exceeded the hop limit.
     Loop,
     /// It has attempts left and is retried after this delay. The delay is too long to hold it in the process, or too many
-    /// other deliveries are waiting there for a retry.
+    /// other deliveries are waiting there for a retry, or the delivery was postponed without failing.
     Retrying(Duration),
 }
 

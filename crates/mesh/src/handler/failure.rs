@@ -1,6 +1,7 @@
 //! The error type of handlers, which decides whether a delivery is retried or dead-lettered.
 
 use std::fmt;
+use std::time::Duration;
 
 use crate::nats::bucket::KvError;
 use crate::outbox::PublishError;
@@ -29,7 +30,8 @@ use crate::postgres::errors::{database_error, is_cancelled, is_conflict, is_outa
 /// ```
 #[derive(Debug)]
 pub enum Failure {
-    /// Retry after a back-off. Counts as an attempt unless the cause is a database outage.
+    /// Retry after a back-off. Counts as an attempt unless the cause is a database outage, or it comes from
+    /// [`Failure::retry_after`].
     Retry(anyhow::Error),
     /// Retry soon, because another transaction changed the same aggregate. Does not count as an attempt.
     Conflict(anyhow::Error),
@@ -40,7 +42,50 @@ pub enum Failure {
     Reject(anyhow::Error),
 }
 
+/// The shortest requested delay. It keeps a handler that always asks for a retry from running in a tight loop.
+const DELAY_MIN: Duration = Duration::from_millis(100);
+
+/// The longest requested delay. It bounds what a provider's faulty `Retry-After` can do.
+const DELAY_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+/// Marks a retry that uses no attempt. It travels as the error, because applications match on [`Failure`] exhaustively.
+#[derive(Debug, thiserror::Error)]
+#[error("{why}")]
+pub(crate) struct Postponed {
+    pub(crate) delay: Duration,
+    pub(crate) why: String,
+}
+
 impl Failure {
+    /// Asks for a retry after `delay` that uses no attempt, as a provider's `Retry-After` calls for.
+    ///
+    /// The handler's work is rolled back and the delivery is parked, so the wait survives a restart. Later events of its key wait
+    /// behind it; other keys and subscribers continue. The delay is clamped to between 100 ms and a day, and the retry may come
+    /// about a second late.
+    ///
+    /// # Examples
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// let failure = mesh::Failure::retry_after(Duration::from_secs(30), "the provider answered 429");
+    /// assert_eq!(failure.requested_delay(), Some(Duration::from_secs(30)));
+    /// ```
+    #[must_use]
+    pub fn retry_after(delay: Duration, why: impl fmt::Display) -> Self {
+        Postponed { delay: delay.clamp(DELAY_MIN, DELAY_MAX), why: format!("{why:#}") }.into()
+    }
+
+    /// The delay of a failure that comes from [`Failure::retry_after`].
+    #[must_use]
+    pub fn requested_delay(&self) -> Option<Duration> {
+        self.postponed().map(|postponed| postponed.delay)
+    }
+
+    pub(crate) fn postponed(&self) -> Option<&Postponed> {
+        let Self::Retry(error) = self else { return None };
+        error.downcast_ref()
+    }
+
     /// The underlying error.
     pub(crate) fn error(&self) -> &anyhow::Error {
         let (Self::Retry(error) | Self::Conflict(error) | Self::Outage(error) | Self::Reject(error)) = self;

@@ -4,6 +4,7 @@ pub(crate) mod asking;
 mod discard;
 mod exact_set;
 mod failing;
+mod postponed;
 mod redrive;
 mod release;
 mod suspects;

@@ -59,6 +59,8 @@ pub(crate) enum Act {
     /// Fails permanently, without retries.
     Reject,
     Panic,
+    /// Asks for a retry after this time.
+    RetryAfter(Duration),
     /// Fails with an outage: a dependency is unavailable.
     Outage,
     /// Never returns.
@@ -148,6 +150,7 @@ impl Subscriber for AnswerOpened {
             Act::Answer => {}
             Act::Fail(why) => return Err(anyhow::anyhow!(why).into()),
             Act::Reject => return Err(Failure::Reject(anyhow::anyhow!("not now, not ever"))),
+            Act::RetryAfter(delay) => return Err(Failure::retry_after(delay, "too many requests")),
             Act::Panic => panic!("as scripted"),
             Act::Outage => return Err(Failure::Outage(anyhow::anyhow!("nobody answers"))),
             Act::Hang => std::future::pending().await,

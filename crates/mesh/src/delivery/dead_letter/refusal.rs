@@ -68,6 +68,12 @@ pub(crate) fn is_spent(reason: &str, attempts: u32, policy: Policy) -> bool {
     auto_retried(reason).is_some() && attempts > policy.attempts_max
 }
 
+/// The attempts that a dead letter has used after execution number `attempt` was postponed. One is always left, so that a
+/// redrive of an exhausted delivery still runs when its time comes.
+pub(crate) fn used_before(attempt: u32, policy: Policy) -> u32 {
+    attempt.min(policy.attempts_max).saturating_sub(1)
+}
+
 #[cfg(test)]
 mod tests {
     use anyhow::anyhow;

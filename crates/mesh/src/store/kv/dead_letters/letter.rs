@@ -9,8 +9,10 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::{Message, name_of};
+use crate::delivery::ParkReason;
 use crate::delivery::dead_letter::refusal::Failed;
 use crate::delivery::dead_letter::{DeadLetter, State};
+use crate::handler::failure::Postponed;
 use crate::nats::bucket::StoredEntry;
 use crate::store::kv::entry::{self, FailedAttempt};
 
@@ -149,6 +151,21 @@ impl StoredEntry<Letter> {
         letter.detail = shortened(&failed.detail);
         letter.retry_after_millis = failed.retry_after.map(millis);
         letter
+    }
+
+    /// Returns the dead letter parked for an automatic retry, with `attempts` used. A discarded one stays as it is.
+    pub(in crate::store::kv) fn postponed(&self, postponed: &Postponed, attempts: u32) -> Letter {
+        if self.value.is_discarded() {
+            return self.again();
+        }
+        Letter {
+            state: State::Parked.as_str().to_owned(),
+            reason: ParkReason::Retrying(postponed.delay).code().to_owned(),
+            detail: shortened(&postponed.why),
+            attempts,
+            retry_after_millis: Some(millis(postponed.delay)),
+            ..self.again()
+        }
     }
 
     /// Returns the dead letter after a discard.

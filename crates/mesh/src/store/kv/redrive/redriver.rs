@@ -22,12 +22,12 @@ use super::operations::Operations;
 use crate::base::clock::jittered;
 use crate::base::ops::OpsEvent;
 use crate::base::{failpoints, metrics};
-use crate::delivery::dead_letter::refusal::{Failed, Refusal, SPENT, is_spent};
+use crate::delivery::dead_letter::refusal::{Failed, Refusal, SPENT, is_spent, used_before};
 use crate::delivery::dead_letter::signature::signature;
 use crate::delivery::{
     Attempts, DeadReason, Delivery, Ended, ErasedSubscriber, Incoming, ParkReason, Registry, Verdict,
 };
-use crate::handler::failure::Failure;
+use crate::handler::failure::{Failure, Postponed};
 use crate::handler::kv::Kv;
 use crate::nats::bucket::{KvError, StoredEntry};
 use crate::store::kv::KvInbox;
@@ -240,6 +240,9 @@ impl KvRedriver {
                 self.failed(run, read_as, Refusal::Parked(reason, crate::base::errors::describe(&error))).await
             }
             Ended::Failed(failure) => {
+                if let Some(postponed) = failure.postponed() {
+                    return self.postpone(run, read_as, postponed).await;
+                }
                 // A timed-out handler continues for up to a minute, and may still settle the delivery. Without an operation,
                 // whose lease shows other processes that this one is alive, they would take the claim as abandoned. In that
                 // case the failure is recorded now.
@@ -459,17 +462,25 @@ impl KvRedriver {
             build: Some(context.build.to_owned()),
             operation,
         };
-        self.write_failure(&letter.name(), &failure, &failed).await?;
+        self.change_letter(&letter.name(), |held| held.failed(failure.clone(), &failed)).await?;
         self.inbox().release_claim(name, read_as, run.attempt, run.attempt).await?;
         self.emit(OpsEvent::redrive_failed(name, letter.event_id, operation, &failed.detail));
         Ok(End::Outcome(Outcome::Failed { detail: failed.detail, signature: failed.signature }))
     }
 
-    /// Records a failure in the dead letter, rereading it first: it may have been discarded meanwhile.
-    async fn write_failure(&self, name: &str, failure: &FailedAttempt, failed: &Failed) -> Result<(), KvError> {
+    /// Parks the dead letter for an automatic retry, and gives its attempt back.
+    async fn postpone(&self, run: &Run<'_>, read_as: Uuid, postponed: &Postponed) -> Result<End, KvError> {
+        let attempts = used_before(run.attempt, run.subscriber.policy());
+        self.change_letter(&run.held.value.name(), |held| held.postponed(postponed, attempts)).await?;
+        self.inbox().release_claim(run.subscriber.name(), read_as, run.attempt, attempts).await?;
+        Ok(End::Outcome(Outcome::Waits(postponed.why.clone())))
+    }
+
+    /// Changes a dead letter, rereading it first: it may have been discarded meanwhile.
+    async fn change_letter(&self, name: &str, change: impl Fn(&StoredEntry<Letter>) -> Letter) -> Result<(), KvError> {
         let mut races = 0;
         while let Some(held) = self.letters().find(name).await? {
-            match self.letters().rewrite(&held, &held.failed(failure.clone(), failed)).await {
+            match self.letters().rewrite(&held, &change(&held)).await {
                 Err(KvError::Conflict { .. }) if races < RACES_MAX => races += 1,
                 written => return written,
             }

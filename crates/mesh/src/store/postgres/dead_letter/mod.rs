@@ -41,13 +41,13 @@ pub(crate) async fn keep(executor: impl PgExecutor<'_>, letter: &DeadLetter<'_>)
         )
         insert into mesh.dead_letter
             (subscriber, event_id, event_type, partition_key, correlation_id, state, reason, detail, attempts, history,
-             behind_event, subject, headers, payload, stream_sequence, build, retry_at)
+             behind_event, subject, headers, payload, stream_sequence, build, retry_at, retry_delay)
         select $1, event_id, $3, $4, $5, $6, $7, $8,
                -- An execution that was counted and did not begin is not in the history.
                greatest($9, (select max((entry ->> 'attempt')::integer)
                              from attempted, jsonb_array_elements(history) entry)),
                coalesce((select history from attempted), '[]'),
-               $10, $11, $12, $13, $14, $15, clock_timestamp() + make_interval(secs => $16)
+               $10, $11, $12, $13, $14, $15, clock_timestamp() + make_interval(secs => $16), $16
         from claimed
         -- A letter may outlive its row in the inbox.
         on conflict (event_id, subscriber) do nothing

@@ -7,6 +7,15 @@ use uuid::Uuid;
 
 use super::claim::{Item, Letter};
 use crate::delivery::dead_letter::refusal::{AUTO_RETRIED, FAILURES_IN_ROW_MAX, Failed};
+use crate::handler::failure::Postponed;
+
+/// A discarded or diverged dead letter must not become an automatic retry, so it stays as it is. Without a delay, a parked one
+/// keeps its place in the queue.
+const POSTPONE: &str = "
+    update mesh.dead_letter
+    set state = 'parked', reason = 'retrying', detail = $2, attempts = $3, retry_delay = $4,
+        retry_at = case when $4 > 0 then clock_timestamp() + make_interval(secs => $4) else retry_at end
+    where id = $1 and state <> 'discarded' and reason <> 'diverged'";
 
 /// A dead letter with its original message, loaded for its next execution.
 #[derive(Debug)]
@@ -67,7 +76,7 @@ impl Letter {
                   and ($4::uuid is not null
                        or d.state = 'parked' and d.reason = any ($6)
                           and not coalesce(d.retry_at, '-infinity') between clock_timestamp()
-                                                                        and clock_timestamp() + make_interval(secs => $7))
+                                  and clock_timestamp() + make_interval(secs => greatest($7, 2 * d.retry_delay)))
                 for update of d skip locked
             ), begun as (
                 update mesh.operation_item i set begun_at = clock_timestamp()
@@ -163,6 +172,14 @@ impl Letter {
         .fetch_one(pool)
         .await?;
         Ok(recorded)
+    }
+
+    /// Parks the dead letter for an automatic retry, with `attempts` used.
+    pub(super) async fn postpone(self, pool: &PgPool, postponed: &Postponed, attempts: u32) -> sqlx::Result<()> {
+        let (why, attempts) = (plain(&postponed.why), i32::try_from(attempts).unwrap_or(i32::MAX));
+        let update = sqlx::query(POSTPONE).bind(self.id).bind(&why).bind(attempts);
+        update.bind(postponed.delay.as_secs_f64()).execute(pool).await?;
+        self.conclude(pool, "waits", Some(&why)).await
     }
 
     /// Removes a dead letter and its inbox row if the delivery turned out to be settled, under either its stored id or the id

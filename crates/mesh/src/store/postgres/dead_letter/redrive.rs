@@ -24,7 +24,7 @@ use super::{preview, read};
 use crate::base::clock::jittered;
 use crate::base::metrics;
 use crate::base::ops::OpsEvent;
-use crate::delivery::dead_letter::refusal::{Failed, Refusal, SPENT, is_spent};
+use crate::delivery::dead_letter::refusal::{Failed, Refusal, SPENT, is_spent, used_before};
 use crate::delivery::dead_letter::signature::signature;
 use crate::delivery::{
     Attempts, DeadReason, Delivery, Ended, ErasedSubscriber, Incoming, ParkReason, Registry, Turn, Verdict,
@@ -53,7 +53,7 @@ pub(crate) struct Redriver {
 pub(super) enum End {
     /// It is settled.
     Settled,
-    /// It stays, with its new failure.
+    /// It stays, with its new failure or retry time.
     Failed,
     /// It was not run: an earlier dead letter must go first, or this build lacks its subscriber.
     Stays,
@@ -173,6 +173,10 @@ impl Redriver {
                 self.failed(letter, kept, (subscriber.name(), subscriber.policy()), refusal).await
             }
             Ended::Failed(failure) => {
+                if let Some(postponed) = failure.postponed() {
+                    letter.postpone(&self.pool, postponed, used_before(attempt, subscriber.policy())).await?;
+                    return Ok(if postponed.delay.is_zero() { End::Stays } else { End::Failed });
+                }
                 // A timed-out handler still locks the dead letter, and may yet settle it. Wait for it: until then the failure
                 // cannot be recorded, and the dead letter would be rerun repeatedly without being counted.
                 if !self.delivery.until_ended(incoming, subscriber.name()).await {

@@ -117,7 +117,8 @@ impl Redriver {
                    coalesce((d.history -> -1 ->> 'attempt')::integer, 0) as "ended!", true as "is_free!"
             from mesh.dead_letter d
             where d.reason in ('behind', 'retrying') and d.state = 'parked' and d.subscriber = any ($1)
-              and not coalesce(d.retry_at, '-infinity') between clock_timestamp() and clock_timestamp() + make_interval(secs => $3)
+              and not coalesce(d.retry_at, '-infinity') between clock_timestamp()
+                      and clock_timestamp() + make_interval(secs => greatest($3, 2 * d.retry_delay))
               and not exists (select from mesh.dead_letter e
                               where e.subscriber = d.subscriber and e.partition_key = d.partition_key
                                 and e.state <> 'discarded' and (e.stream_sequence, e.id) < (d.stream_sequence, d.id))
@@ -143,7 +144,7 @@ impl Redriver {
                    coalesce((d.history -> -1 ->> 'attempt')::integer, 0) as "ended!",
                    d.reason = any ($3)
                    and not coalesce(d.retry_at, '-infinity') between clock_timestamp()
-                                                                 and clock_timestamp() + make_interval(secs => $4)
+                           and clock_timestamp() + make_interval(secs => greatest($4, 2 * d.retry_delay))
                    and not exists (select from mesh.operation_item i join mesh.operation o on o.operation_id = i.operation_id
                                    where i.member = d.id and i.outcome is null and o.state = 'running'
                                      and o.action = 'redrive') as "is_free!"
