@@ -9,6 +9,7 @@
 pub mod dead;
 mod endpoint;
 pub mod explain;
+mod extension;
 pub mod heartbeat;
 pub mod operation;
 pub mod outbox;
@@ -16,6 +17,7 @@ pub mod saga;
 pub mod status;
 
 pub use endpoint::Endpoint;
+pub use extension::Extension;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

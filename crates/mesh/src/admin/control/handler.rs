@@ -8,7 +8,7 @@ use control::explain::{ASKED_MAX, ExplainRequest, Explained};
 use control::operation::{self, Action, Operations, StopRequest};
 use control::saga::SagasRequest;
 use control::status::{CheckReport, Status};
-use control::{Endpoint, Reply};
+use control::{Endpoint, Extension, Reply};
 use replay::protocol::{CaptureRequest, FLOWS_MAX};
 use serde::Serialize;
 
@@ -72,6 +72,10 @@ impl<S: DeadLetterStore> Control<S> {
             Endpoint::Replay if self.replayer.in_sandbox => encode(&self.replayer.step_and_publish(read(body)?).await),
             Endpoint::Replay => Err(Refused::NotFound("this process is not in a sandbox".to_owned())),
         }
+    }
+
+    pub(super) async fn answer_extension(&self, extension: Extension, _body: &[u8]) -> Result<Bytes, Refused> {
+        Err(Refused::NotFound(format!("this service has no endpoint {}", extension.name())))
     }
 
     fn reply(&self, content: impl Serialize) -> Result<Bytes, Refused> {

@@ -12,7 +12,7 @@ use async_nats::Client;
 use async_nats::service::endpoint::Endpoint as Requests;
 use async_nats::service::{Request, Service, ServiceExt, error};
 use bytes::Bytes;
-use control::Endpoint;
+use control::{Endpoint, Extension};
 use futures_util::StreamExt;
 pub(crate) use handler::Control;
 use request::Refused;
@@ -23,6 +23,13 @@ use crate::store::DeadLetterStore;
 
 /// The pause before the endpoints are subscribed to again.
 const RESUBSCRIBE_AFTER: Duration = Duration::from_secs(2);
+
+/// An endpoint of either kind.
+#[derive(Debug, Clone, Copy)]
+enum Route {
+    Endpoint(Endpoint),
+    Extension(Extension),
+}
 
 /// Answers requests over the broker's current client, until the process stops.
 pub(crate) async fn run<S: DeadLetterStore>(control: Arc<Control<S>>, broker: Arc<Broker>) {
@@ -49,7 +56,7 @@ async fn serve<S: DeadLetterStore>(client: Client, control: Arc<Control<S>>) {
             return;
         }
     };
-    let answering = endpoints.into_iter().map(|(endpoint, requests)| answer_all(endpoint, requests, &control, &client));
+    let answering = endpoints.into_iter().map(|(route, requests)| answer_all(route, requests, &control, &client));
     futures_util::future::join_all(answering).await;
     if let Err(error) = service.stop().await {
         tracing::debug!(error, "the control endpoints could not be stopped; they end with the connection");
@@ -59,7 +66,7 @@ async fn serve<S: DeadLetterStore>(client: Client, control: Arc<Control<S>>) {
 async fn subscribe<S: DeadLetterStore>(
     client: &Client,
     control: &Control<S>,
-) -> Result<(Service, Vec<(Endpoint, Requests)>), async_nats::Error> {
+) -> Result<(Service, Vec<(Route, Requests)>), async_nats::Error> {
     let context = &control.context;
     let metadata = [("instance", context.instance.to_string()), ("build", context.build.to_owned())];
     let service = client
@@ -73,8 +80,13 @@ async fn subscribe<S: DeadLetterStore>(
         if control.mesh.is_some() || !endpoint.needs_outbox() {
             let builder = service.endpoint_builder().name(endpoint.service_api_name());
             let builder = builder.queue_group(endpoint.queue_group(context.instance));
-            endpoints.push((endpoint, builder.add(endpoint.subject(context.name)).await?));
+            endpoints.push((Route::Endpoint(endpoint), builder.add(endpoint.subject(context.name)).await?));
         }
+    }
+    for &extension in Extension::ALL {
+        let builder = service.endpoint_builder().name(extension.name().replace('.', "-")).queue_group("any");
+        let subject = format!("mesh.ctl.{}.{}", context.name, extension.name());
+        endpoints.push((Route::Extension(extension), builder.add(subject).await?));
     }
     Ok((service, endpoints))
 }
@@ -91,7 +103,7 @@ fn semantic(build: &str) -> String {
 
 /// Answers one endpoint's requests in turn, so that a flood of them delays no other endpoint.
 async fn answer_all<S: DeadLetterStore>(
-    endpoint: Endpoint,
+    route: Route,
     mut requests: Requests,
     control: &Arc<Control<S>>,
     client: &Client,
@@ -100,16 +112,22 @@ async fn answer_all<S: DeadLetterStore>(
     while let Some(Some(request)) = lifecycle.soft().run_until_cancelled(requests.next()).await {
         let (control, body) = (Arc::clone(control), request.message.payload.clone());
         // This future is dropped with its client, and a transaction must not be dropped half-way.
-        let answering = async move { control.context.links.bound(control.answer(endpoint, &body)).await };
+        let answering = async move {
+            let links = &control.context.links;
+            match route {
+                Route::Endpoint(endpoint) => links.bound(control.answer(endpoint, &body)).await,
+                Route::Extension(extension) => links.bound(control.answer_extension(extension, &body)).await,
+            }
+        };
         let answered = lifecycle.spawn("control request", answering).await;
         let answer = answered.unwrap_or_else(|error| Err(Refused::failed(&error)));
-        respond(&request, answer.and_then(|answer| bounded(endpoint, answer, client))).await;
+        respond(&request, answer.and_then(|answer| bounded(route, answer, client))).await;
     }
 }
 
 /// Truncates a reply to fit `max_payload`. Capture and replay replies must be exact, so they fail instead.
-fn bounded(endpoint: Endpoint, answer: Bytes, client: &Client) -> Result<Bytes, Refused> {
-    if matches!(endpoint, Endpoint::Capture | Endpoint::Replay) && answer.len() > client.max_payload() {
+fn bounded(route: Route, answer: Bytes, client: &Client) -> Result<Bytes, Refused> {
+    if matches!(route, Route::Endpoint(Endpoint::Capture | Endpoint::Replay)) && answer.len() > client.max_payload() {
         return Err(Refused::too_large(client.max_payload()));
     }
     fit(answer, client).map_err(Refused::too_large)
