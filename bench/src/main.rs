@@ -17,11 +17,13 @@ mod memory;
 mod observer;
 mod occupancy;
 mod orders;
+mod pacing;
 mod page;
 mod peers;
 mod plot;
 mod pure;
 mod raw;
+mod rebuild;
 mod replay;
 mod replicas;
 mod report;
@@ -133,6 +135,10 @@ enum Benchmark {
     Scheduled(scheduled::Size),
     /// A saga's step against a subscriber with one statement, goal: 80 % of its speed, also with a million states
     SagaState(saga_state::Size),
+    /// Rebuilding a subscriber from a million events, goal: 80 % of the speed of consuming them
+    Rebuild(rebuild::Size),
+    /// A paused subscriber with a backlog of --rows, and its rate limit on two replicas, goal: within 10 %
+    Pacing,
     /// Import the latest results of `pure` into the results file
     Criterion,
     /// Write the tables of docs/performance.md, and docs/performance/details.md with its plots, from docs/performance/results.json
@@ -207,6 +213,8 @@ impl Benchmark {
             Self::Observer(size) => size.measure(report, runs).await,
             Self::SagaState(size) => saga_state::measure(report, runs, size).await,
             Self::Scheduled(size) => size.measure(report, runs, rows).await,
+            Self::Rebuild(size) => size.measure(report, runs).await,
+            Self::Pacing => pacing::measure(report, runs, rows).await,
             Self::Criterion => pure::measured(report),
             // These are not benchmarks themselves.
             Self::All | Self::Filled(_) | Self::Trial(_) | Self::Replica(_) | Self::Page => Ok(()),

@@ -97,8 +97,8 @@ provisioning:
   nackAccount: ""
   # -- Replicas of the stream and buckets: 1, 3 or 5. Defaults to `nats/`. A stream that has more keeps them.
   streamReplicas: null
-  # -- Days that the stream keeps events. Defaults to `nats/`. The inboxes in `nats/buckets/` then keep entries at least twice as long; one
-  # in `buckets` must set its own `max_age`.
+  # -- Days that the stream keeps events; 0 is without a limit. Defaults to `nats/`. The inboxes in `nats/buckets/` then keep entries at
+  # least twice as long; one in `buckets` must set its own `max_age`.
   maxAgeDays: null
   # -- Size limit of the stream in bytes, beyond which it refuses events. Defaults to `nats/`. The Job refuses to remove a limit, or to set
   # one that is nearly reached.

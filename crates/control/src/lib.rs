@@ -13,8 +13,11 @@ mod extension;
 pub mod heartbeat;
 pub mod operation;
 pub mod outbox;
+pub mod rebuild;
+pub mod rehearsal;
 pub mod saga;
 pub mod status;
+pub mod subscriber;
 
 pub use endpoint::Endpoint;
 pub use extension::Extension;

@@ -5,6 +5,7 @@ mod text;
 use std::borrow::Borrow;
 
 use contracts::catalogue::{Reaction, ServiceEntry};
+use control::subscriber::PAUSED;
 use envelope::Timestamp;
 use serde::Serialize;
 use uuid::Uuid;
@@ -22,8 +23,15 @@ pub struct Why {
     /// Any of these settles it, `<domain>.<event>`.
     pub expect: Vec<String>,
     /// The cause.
-    #[serde(flatten)]
+    #[serde(flatten, serialize_with = "with_code")]
     pub cause: Cause,
+}
+
+/// Tags a cause with its [code](Cause::code). A pause has no variant, because programs match on [`Cause`] exhaustively.
+fn with_code<S: serde::Serializer>(cause: &Cause, serializer: S) -> Result<S::Ok, S::Error> {
+    let mut fields = serde_json::to_value(cause).map_err(serde::ser::Error::custom)?;
+    fields["cause"] = cause.code().into();
+    fields.serialize(serializer)
 }
 
 /// The reason why a step is open.
@@ -70,7 +78,7 @@ pub enum Cause {
         /// The earlier event.
         behind: Uuid,
     },
-    /// The delivery was dead-lettered.
+    /// The delivery was dead-lettered, or is parked with the reason `paused` because its subscriber is.
     DeadLetter {
         /// The subscriber.
         subscriber: String,
@@ -236,6 +244,10 @@ fn from_service(known: &Delivered, waits: Option<&Retry>) -> Cause {
     let attempt = known.attempts.unwrap_or_default().unsigned_abs();
     let error = known.error.clone().unwrap_or_default();
     match (known.state.as_str(), known.behind) {
+        // A postponed delivery has not failed, and needs nobody.
+        ("parked", _) if attempt == 0 && known.reason.as_deref() == Some("retrying") => {
+            Cause::Retrying { subscriber, attempt, attempts_max: None, next_at: None, error }
+        }
         ("parked", Some(behind)) => Cause::ParkedBehind { subscriber, behind },
         ("parked" | "dead" | "discarded", _) => Cause::DeadLetter {
             subscriber,
@@ -257,7 +269,7 @@ fn from_service(known: &Delivered, waits: Option<&Retry>) -> Cause {
 }
 
 impl Cause {
-    /// Every value of [`Cause::code`].
+    /// The code of each variant. [`Cause::codes`] also has that of a pause.
     pub const CODES: [&str; 9] = [
         "not_published",
         "not_reached",
@@ -270,6 +282,11 @@ impl Cause {
         "unknown",
     ];
 
+    /// Every value of [`Cause::code`].
+    pub fn codes() -> Vec<&'static str> {
+        [&Self::CODES[..], &[PAUSED]].concat()
+    }
+
     /// Its name in JSON, filters and metrics.
     pub fn code(&self) -> &'static str {
         match self {
@@ -278,6 +295,7 @@ impl Cause {
             Self::SubscriberDown => "subscriber_down",
             Self::Retrying { .. } => "retrying",
             Self::ParkedBehind { .. } => "parked_behind",
+            Self::DeadLetter { reason, .. } if reason == PAUSED => PAUSED,
             Self::DeadLetter { .. } => "dead_letter",
             Self::NothingEmitted { .. } => "nothing_emitted",
             Self::NoSubscriber { .. } => "no_subscriber",

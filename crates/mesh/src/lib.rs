@@ -126,6 +126,7 @@ pub use handler::call::{Call, CallSubscriber};
 pub use handler::failure::{Failure, OrReject};
 pub use handler::kv::Kv;
 pub use handler::mesh::Mesh;
+pub use handler::rate::Rate;
 pub use handler::replayable::{Redo, Replay};
 pub use handler::saga::definition::Saga;
 pub use handler::saga::effects::{AnyEvent, Effects};
@@ -225,6 +226,8 @@ pub use contracts_derive::saga;
 /// | `"book-flight"` | [`Subscriber::NAME`]. It is stored, so it is spelled out and survives a rename of the function |
 /// | `publishes![A, B]` | [`Subscriber::PUBLISHES`]; optional |
 /// | `shares_transactions = false` | [`Subscriber::SHARES_TRANSACTIONS`]; optional |
+/// | `rate_limit = Rate::per_second(50)` | [`Subscriber::rate_limit`]; optional |
+/// | `reset = clear` | [`Subscriber::reset`], to the `async fn clear(tx: &mut Tx) -> Result<(), Failure>`; optional |
 ///
 /// A subscriber that needs fields, a [`Policy`] or a probe implements the trait.
 ///
@@ -253,7 +256,7 @@ pub mod prelude {
     pub use crate::http::{NoBody, Operation, Problem, Reply, RequestHead};
     pub use crate::{
         Backoff, BatchSubscriber, Call, CallSubscriber, ContextKey, Due, Effects, Failure, FlowContext, Handled, Kv,
-        KvService, OrReject, Policy, Progress, Publishes, Received, Saga, Service, Subscriber, Timer, Tx, publishes,
-        saga, subscriber,
+        KvService, OrReject, Policy, Progress, Publishes, Rate, Received, Saga, Service, Subscriber, Timer, Tx,
+        publishes, saga, subscriber,
     };
 }

@@ -24,7 +24,7 @@ use crate::commands::shop::load::Load;
 #[cfg(feature = "shop")]
 use crate::commands::shop::order::PlaceOrder;
 use crate::commands::sync::SyncFiles;
-use crate::commands::{contracts, dead, flows, nats, outbox, pod, secrets, streams};
+use crate::commands::{contracts, dead, flows, nats, outbox, pod, secrets, streams, subscribers};
 
 /// Create, run and operate event-driven services on PostgreSQL and NATS JetStream
 #[derive(Debug, Parser)]
@@ -83,6 +83,9 @@ enum Verb {
     Dead(dead::Verb),
     /// Erase a personal value or a flow from the streams, the runtime's tables, the buckets and the observer
     Erase(Erase),
+    /// List, pause, resume and rebuild subscribers
+    #[command(subcommand)]
+    Subscribers(subscribers::Verb),
     /// Compare the published events with the stream, and republish those that it lost; exits 1 if any were lost or a
     /// comparison failed
     Reconcile(Reconcile),
@@ -147,6 +150,7 @@ impl Cli {
             Verb::Outbox(command) => outbox::run(command, &selection.resolve()?, format).await,
             Verb::Dead(command) => dead::run(command, &selection.resolve()?, format).await,
             Verb::Erase(erase) => erase.run(&selection, format).await,
+            Verb::Subscribers(command) => command.run(&selection.resolve()?, format).await,
             Verb::Reconcile(reconcile) => reconcile.run(&selection.resolve()?, format).await,
             Verb::Flows(command) => command.run_in(&selection.resolve()?, selection.project()?.as_ref(), format).await,
             Verb::Observer(config) => crate::commands::observer::run(&config, &selection, format).await,

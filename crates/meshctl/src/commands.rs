@@ -21,4 +21,5 @@ pub(crate) mod secrets;
 #[cfg(feature = "shop")]
 pub(crate) mod shop;
 pub mod streams;
+pub(crate) mod subscribers;
 pub mod sync;

@@ -3,6 +3,8 @@
 
 #[path = "verbs/dead_letters.rs"]
 mod dead_letters;
+#[path = "verbs/subscribers.rs"]
+mod subscribers;
 
 use std::path::Path;
 use std::process::Stdio;

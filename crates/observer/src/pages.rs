@@ -5,6 +5,7 @@ mod format;
 mod graph;
 mod page;
 mod plot;
+mod subscriber;
 mod timeline;
 mod web;
 
@@ -35,6 +36,7 @@ pub(crate) fn router(observer: Observer) -> Router {
         .route("/graph", get(graph))
         .route("/services", get(services))
         .merge(dead::routes())
+        .merge(subscriber::routes())
         .route("/assets/{name}", get(web::asset))
         .fallback(unknown)
         .with_state(observer)

@@ -8,6 +8,7 @@ mod mask;
 mod overview;
 mod paging;
 mod services;
+mod subscriber;
 
 pub use filter::{DeadFilter, FlowFilter};
 pub(crate) use filter::{parameter, parse};

@@ -5,6 +5,7 @@
 mod dead;
 mod flow;
 mod mesh;
+mod subscriber;
 
 use envelope::Timestamp;
 use serde::Serialize;
@@ -13,6 +14,7 @@ use utoipa::ToSchema;
 pub use dead::*;
 pub use flow::*;
 pub use mesh::*;
+pub use subscriber::*;
 
 /// An instant in RFC 3339, in UTC and with milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]

@@ -43,12 +43,12 @@ Rendered as JSON: callers take it apart with `fromJson`.
 {{- if $provisioning.maxBytes -}}
 {{- $_ := set (get $files "stream.json") "max_bytes" (int64 $provisioning.maxBytes) -}}
 {{- end -}}
-{{- if $provisioning.maxAgeDays -}}
+{{- if not (kindIs "invalid" $provisioning.maxAgeDays) -}}
 {{- $age := mul (int64 $provisioning.maxAgeDays) 86400000000000 -}}
 {{- $_ := set (get $files "stream.json") "max_age" $age -}}
 {{- /* A fact may come again for twice that time, and a service does not start on an inbox that forgets earlier. 0 is for ever. */ -}}
 {{- range $name, $config := $files -}}
-{{- if and (hasPrefix "buckets/inbox_" $name) $config.max_age (not (kindIs "string" $config.max_age)) (lt (int64 $config.max_age) (mul 2 $age)) -}}
+{{- if and (hasPrefix "buckets/inbox_" $name) $config.max_age (not (kindIs "string" $config.max_age)) (or (eq $age 0) (lt (int64 $config.max_age) (mul 2 $age))) -}}
 {{- $_ := set $config "max_age" (mul 2 $age) -}}
 {{- end -}}
 {{- end -}}

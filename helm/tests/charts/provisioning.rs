@@ -82,6 +82,10 @@ fn inbox_retention_is_at_least_twice_the_age_of_the_stream() {
     let inbox = |set: &[&str]| mounted(&mesh(set))["buckets/inbox_notifications.json"]["max_age"].clone();
     assert_eq!(inbox(&["provisioning.maxAgeDays=30"]), 60 * DAY);
     assert_eq!(inbox(&["provisioning.maxAgeDays=7"]), 30 * DAY, "as declared, which is longer");
+    let unlimited = mounted(&mesh(&["provisioning.maxAgeDays=0"]));
+    for file in ["stream.json", "buckets/inbox_notifications.json"] {
+        assert_eq!(unlimited[file]["max_age"], 0, "{file}");
+    }
 }
 
 #[test]

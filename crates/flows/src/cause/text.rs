@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use control::subscriber::PAUSED;
 use terminal::{Escaped, seconds};
 
 use super::{Cause, Why};
@@ -29,6 +30,12 @@ impl fmt::Display for Cause {
                 write!(f, "not reached: {subscriber} has not received it")
             }
             Self::SubscriberDown => f.write_str("subscriber down: no process of the service answers"),
+            Self::Retrying { subscriber, attempt: 0, attempts_max: None, error, .. } => {
+                write!(f, "postponed: {subscriber} handles it later: {}", Escaped(error))
+            }
+            Self::DeadLetter { subscriber, reason, error, .. } if reason == PAUSED => {
+                write!(f, "paused: {subscriber} is {}", Escaped(error))
+            }
             Self::Retrying { subscriber, attempt, attempts_max, next_at, error } => {
                 write!(f, "retrying: {subscriber} failed {attempt} times")?;
                 attempts_max.iter().try_for_each(|most| write!(f, " of {most}"))?;

@@ -3,4 +3,5 @@
 pub(crate) mod control;
 pub(crate) mod erasure;
 pub(crate) mod heartbeat;
+pub(crate) mod rebuild;
 pub(crate) mod replay;

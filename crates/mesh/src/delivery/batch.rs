@@ -8,7 +8,8 @@ use std::time::Duration;
 use envelope::HOPS_MAX;
 
 use super::execution::abort_late;
-use super::{BatchError, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Unit, Verdict};
+use super::pacing::{Source, bounded};
+use super::{BatchError, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Outage, Outcome, Unit, Verdict};
 
 /// The maximum number of savepoints per transaction. A backend caches 64 subtransaction ids in shared memory; beyond that,
 /// visibility checks across the server must look them up.
@@ -38,8 +39,42 @@ impl<I: Inbox> Delivery<I> {
             && !self.running.contains(incoming.id(), subscriber.name())
     }
 
-    /// Delivers the units in one transaction. Returns `None` for each that must be delivered alone.
+    /// Delivers the units in one transaction, and parks those that may not start in another. Returns `None` for each that must be
+    /// delivered alone.
     pub(crate) async fn deliver_batch(&self, units: Vec<Unit<I::Context>>) -> Vec<Option<Verdict>> {
+        let mut verdicts = vec![None; units.len()];
+        let (mut to_run, mut to_park) = (Vec::new(), Vec::new());
+        for (index, unit) in units.into_iter().enumerate() {
+            match self.known_obstacle(&*unit.subscriber, Source::Broker).await {
+                Ok(Some(why)) => to_park.push((index, (unit, Outcome::Postponed(Duration::ZERO, why)))),
+                // It reserves its start when it runs alone.
+                Ok(None) if unit.subscriber.rate_limit().is_some() => {}
+                Ok(None) => to_run.push((index, unit)),
+                Err(error) => return vec![Some(self.unavailable(&error)); verdicts.len()],
+            }
+        }
+        let mut fill = |indexes: Vec<usize>, ended: Vec<Option<Verdict>>| {
+            indexes.into_iter().zip(ended).for_each(|(index, verdict)| verdicts[index] = verdict);
+        };
+        if !to_run.is_empty() {
+            let (indexes, units) = to_run.into_iter().unzip();
+            fill(indexes, self.run_batch(units).await);
+        }
+        if !to_park.is_empty() {
+            let (indexes, units) = to_park.into_iter().unzip();
+            fill(indexes, self.park_batch(units).await);
+        }
+        verdicts
+    }
+
+    async fn park_batch(&self, units: Vec<(Unit<I::Context>, Outcome)>) -> Vec<Option<Verdict>> {
+        let count = units.len();
+        let task = tokio::spawn(self.inbox.clone().park_batch(units));
+        let parked = bounded(async { task.await.map_err(|panicked| Outage(panicked.to_string()))? }).await;
+        parked.unwrap_or_else(|error| alone(count, &error))
+    }
+
+    async fn run_batch(&self, units: Vec<Unit<I::Context>>) -> Vec<Option<Verdict>> {
         let count = units.len();
         let running: Vec<_> =
             units.iter().map(|unit| self.running.enter(unit.incoming.id(), unit.subscriber.name())).collect();

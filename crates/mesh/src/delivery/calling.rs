@@ -12,6 +12,7 @@ use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Reg
 use super::{Incoming, Outage};
 use crate::handler::call::{Call, CallSubscriber};
 use crate::handler::failure::{Failure, OrReject};
+use crate::handler::rate::Rate;
 use crate::handler::subscriber::{Handled, Policy, Received};
 use crate::handler::tx::Tx;
 
@@ -48,6 +49,10 @@ impl<S: CallSubscriber> ErasedSubscriber for Calling<S> {
 
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared>, DecodeError> {
         Ok(Box::new(PendingCall { calling: self, received: received(incoming, attempt)?, result: None }))
+    }
+
+    fn rate_limit(&self) -> Option<Rate> {
+        self.subscriber.rate_limit()
     }
 
     fn call_permits(&self) -> Option<&Semaphore> {

@@ -3,7 +3,9 @@
 use std::fmt::Debug;
 use std::future::Future;
 use std::sync::Arc;
+use std::time::Duration;
 
+use control::subscriber::Pause;
 use envelope::DecodeError;
 use tracing::Span;
 use uuid::Uuid;
@@ -12,8 +14,9 @@ use super::content::Content;
 use super::dead_letter::DeadLetter;
 use super::registry::Prepared;
 use super::verdict::Outage;
-use super::{Attempts, ErasedSubscriber, Incoming, Next, Verdict};
+use super::{Attempts, ErasedSubscriber, Incoming, Next, Outcome, Verdict};
 use crate::handler::failure::Failure;
+use crate::handler::rate::Rate;
 use crate::handler::tx::Tx;
 
 /// The store of a service's deliveries: claims, attempts and dead letters. Clones share it.
@@ -96,6 +99,25 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Vec<Option<Verdict>>, BatchError>> + Send {
         std::future::ready(Ok(vec![None; units.len()]))
     }
+
+    /// Parks several first deliveries with one commit. Returns `None` for each that must be delivered alone.
+    fn park_batch(
+        self,
+        units: Vec<(Unit<Self::Context>, Outcome)>,
+    ) -> impl Future<Output = Result<Vec<Option<Verdict>>, Outage>> + Send {
+        std::future::ready(Ok(vec![None; units.len()]))
+    }
+
+    /// The subscriber's pause, if it has one. An operator's comes before that of a rebuild.
+    fn pause(&self, subscriber: &str) -> impl Future<Output = Result<Option<Pause>, Outage>> + Send;
+
+    /// Reserves the subscriber's next start if it is due `within` this time, and returns the wait for it.
+    fn reserve_start(
+        &self,
+        subscriber: &str,
+        rate: Rate,
+        within: Duration,
+    ) -> impl Future<Output = Result<Option<Duration>, Outage>> + Send;
 
     /// Checks that the store is available.
     fn probe(&self) -> impl Future<Output = Result<(), Outage>> + Send;

@@ -12,6 +12,7 @@ mod inbox;
 mod incoming;
 mod order;
 mod outcome;
+pub(crate) mod pacing;
 mod poison;
 pub(crate) mod registry;
 mod reporting;
@@ -30,10 +31,9 @@ use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 use crate::base::errors::describe;
 use crate::handler::failure::Failure;
-use dead_letter::DeadLetter;
 use execution::execute;
 use order::KeyOrder;
-use outcome::Outcome;
+use pacing::{Pacing, Source};
 use poison::{Admission, Suspects};
 use running::{Executions, RUNNING_DELAY};
 
@@ -41,6 +41,7 @@ pub(crate) use attempts::{Attempts, Next};
 pub(crate) use held::Held;
 pub(crate) use inbox::{BatchError, Begun, Ended, Execution, Inbox, Unit};
 pub(crate) use incoming::Incoming;
+pub(crate) use outcome::Outcome;
 pub(crate) use poison::Turn;
 pub(crate) use registry::{ErasedSubscriber, Prepared, Registry};
 pub(crate) use verdict::Outage;
@@ -71,6 +72,7 @@ pub(crate) struct Delivery<I> {
     pub(crate) held: Held,
     /// The sequence numbers that this process has settled, for detecting gaps.
     pub(crate) order: KeyOrder,
+    pub(crate) pacing: Pacing,
 }
 
 impl<I: Inbox> Delivery<I> {
@@ -78,7 +80,7 @@ impl<I: Inbox> Delivery<I> {
         let (running, suspects) = (Executions::default(), Suspects::default());
         let (held, order) = (Held::default(), KeyOrder::default());
         let soft = CancellationToken::new();
-        Self { inbox, context, newer_version_wait, running, soft, suspects, held, order }
+        Self { inbox, context, newer_version_wait, running, soft, suspects, held, order, pacing: Pacing::default() }
     }
 
     /// Delivers one message to one subscriber.
@@ -163,6 +165,9 @@ impl<I: Inbox> Delivery<I> {
         if self.is_running(incoming, subscriber.name()) {
             return Ended::Elsewhere;
         }
+        if let Err(ended) = self.pace(&**subscriber, Source::Parked).await {
+            return ended;
+        }
         let Some(_permit) = self.call_permit(&**subscriber).await else { return Ended::Elsewhere };
         execute(self, subscriber, incoming, attempt, Some(letter)).await
     }
@@ -192,7 +197,10 @@ impl<I: Inbox> Delivery<I> {
             Ok(metadata) => metadata,
             Err(error) => return self.undecodable(subscriber, incoming, attempt, error).await,
         };
-        let ended = execute(self, subscriber, incoming, attempt, None).await;
+        let ended = match self.pace(&**subscriber, Source::Broker).await {
+            Ok(()) => execute(self, subscriber, incoming, attempt, None).await,
+            Err(ended) => ended,
+        };
         self.conclude(subscriber, incoming, metadata, attempt, ended).await
     }
 
@@ -287,23 +295,8 @@ impl<I: Inbox> Delivery<I> {
         attempt: u32,
         outcome: &Outcome,
     ) -> Verdict {
-        let (state, reason, detail) = outcome.dead_letter_fields();
-        let letter = DeadLetter {
-            subscriber,
-            event_id: incoming.id(),
-            event_type: &incoming.event_type_text(),
-            key: incoming.key(),
-            correlation_id: incoming.metadata().ok().map(|metadata| metadata.correlation_id),
-            state,
-            reason,
-            detail,
-            attempts: attempt,
-            behind: outcome.behind(),
-            retry_after: outcome.retry_after(),
-            raw: incoming.raw(),
-            stream_sequence: incoming.stream_sequence(),
-            build: self.context.build,
-        };
+        let event_type = incoming.event_type_text();
+        let letter = outcome.letter(subscriber, incoming, &event_type, attempt, self.context.build);
         match self.inbox.keep(&letter).await {
             Ok(false) => Verdict::Duplicate,
             Ok(true) if matches!(outcome, Outcome::Postponed(..)) => outcome.verdict(),

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::dead_letter::{DIVERGED, State};
-use super::{DeadReason, ParkReason, Verdict};
+use super::dead_letter::{DIVERGED, DeadLetter, State};
+use super::{DeadReason, Incoming, ParkReason, Verdict};
 use crate::handler::failure::{is_diverged, publish_error};
 use crate::outbox::PublishError;
 
 /// The outcome of a delivery that ends as a dead letter, with the error text to store.
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     Parked(ParkReason, String),
     Dead(DeadReason, String),
     /// The delivery's key is held. Applications match on [`DeadReason`] exhaustively, so they see this as a rejection.
@@ -30,8 +30,36 @@ impl Outcome {
         }
     }
 
+    /// The dead letter of a delivery that ends like this.
+    pub(crate) fn letter<'a>(
+        &'a self,
+        subscriber: &'a str,
+        incoming: &'a Incoming,
+        event_type: &'a str,
+        attempts: u32,
+        build: &'a str,
+    ) -> DeadLetter<'a> {
+        let (state, reason, detail) = self.dead_letter_fields();
+        DeadLetter {
+            subscriber,
+            event_id: incoming.id(),
+            event_type,
+            key: incoming.key(),
+            correlation_id: incoming.metadata().ok().map(|metadata| metadata.correlation_id),
+            state,
+            reason,
+            detail,
+            attempts,
+            behind: self.behind(),
+            retry_after: self.retry_after(),
+            raw: incoming.raw(),
+            stream_sequence: incoming.stream_sequence(),
+            build,
+        }
+    }
+
     /// The dead letter's state, reason and detail.
-    pub(super) fn dead_letter_fields(&self) -> (State, &'static str, &str) {
+    fn dead_letter_fields(&self) -> (State, &'static str, &str) {
         match self {
             Self::Parked(reason, detail) => (State::Parked, reason.code(), detail),
             Self::Dead(reason, detail) => (State::Dead, reason.code(), detail),
@@ -41,7 +69,7 @@ impl Outcome {
     }
 
     /// The delivery's verdict.
-    pub(super) fn verdict(&self) -> Verdict {
+    pub(crate) fn verdict(&self) -> Verdict {
         match self {
             Self::Parked(reason, _) => Verdict::Parked(reason.clone()),
             Self::Dead(reason, _) => Verdict::Dead(*reason),
@@ -51,7 +79,7 @@ impl Outcome {
     }
 
     /// The dead letter that the delivery waits behind.
-    pub(super) fn behind(&self) -> Option<Uuid> {
+    fn behind(&self) -> Option<Uuid> {
         match self {
             Self::Parked(ParkReason::Behind(event), _) => Some(*event),
             _ => None,
@@ -59,7 +87,7 @@ impl Outcome {
     }
 
     /// The delay before the automatic retry.
-    pub(super) fn retry_after(&self) -> Option<Duration> {
+    fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Parked(ParkReason::Retrying(after), _) | Self::Postponed(after, _) => Some(*after),
             _ => None,

@@ -11,7 +11,8 @@ use super::{Incoming, Outage, Verdict};
 use crate::base::metrics;
 use crate::handler::call::Call;
 use crate::handler::failure::Failure;
-use crate::handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber};
+use crate::handler::rate::Rate;
+use crate::handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber, no_reset_hook};
 use crate::handler::tx::Tx;
 
 /// A subscriber with its event type erased. Its handler receives a `Context`.
@@ -40,6 +41,19 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
     /// The limit on concurrent calls, for a subscriber that calls another system.
     fn call_permits(&self) -> Option<&Semaphore> {
         None
+    }
+
+    fn rate_limit(&self) -> Option<Rate> {
+        None
+    }
+
+    /// Whether it has a reset hook.
+    fn rebuilds(&self) -> bool {
+        false
+    }
+
+    fn reset<'a>(&'a self, _: &'a mut Context) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async { Err(no_reset_hook()) })
     }
 
     /// Checks that the handler's dependencies are available.
@@ -133,6 +147,18 @@ impl<S: Subscriber<Context>, Context: Send + 'static> ErasedSubscriber<Context> 
         S::SHARES_TRANSACTIONS
     }
 
+    fn rate_limit(&self) -> Option<Rate> {
+        self.0.rate_limit()
+    }
+
+    fn rebuilds(&self) -> bool {
+        S::REBUILDS
+    }
+
+    fn reset<'a>(&'a self, context: &'a mut Context) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(self.0.reset(context))
+    }
+
     fn probe(&self) -> BoxFuture<'_, Result<(), Outage>> {
         Box::pin(async { self.0.probe().await.map_err(|error| Outage(format!("{}: {error:#}", S::NAME))) })
     }
@@ -170,6 +196,14 @@ impl<S: BatchSubscriber> ErasedSubscriber for TypedBatch<S> {
         let readable = decoded.iter().map(Option::is_some).collect();
         let received = decoded.into_iter().flatten().collect();
         Some((Box::new(PendingBatch { subscriber: self, received }), readable))
+    }
+
+    fn rebuilds(&self) -> bool {
+        S::REBUILDS
+    }
+
+    fn reset<'a>(&'a self, tx: &'a mut Tx) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(self.0.reset(tx))
     }
 
     fn takes_batches(&self) -> bool {
@@ -274,6 +308,10 @@ impl<Context> Registry<Context> {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<dyn ErasedSubscriber<Context>>> {
         self.subscribers.iter()
+    }
+
+    pub(crate) fn named(&self, name: &str) -> Option<&Arc<dyn ErasedSubscriber<Context>>> {
+        self.iter().find(|subscriber| subscriber.name() == name)
     }
 
     /// Makes the counters of every subscriber visible at 0.

@@ -6,7 +6,7 @@ use super::{Delivery, Inbox, Incoming, Outage};
 
 impl<I: Inbox> Delivery<I> {
     /// The message under its unscoped id, if the subscriber has settled or attempted it under that id.
-    pub(super) async fn as_recorded(
+    pub(crate) async fn as_recorded(
         &self,
         subscriber: &'static str,
         incoming: &Incoming,

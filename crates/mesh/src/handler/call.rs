@@ -11,6 +11,7 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::failure::Failure;
+use super::rate::Rate;
 use super::subscriber::{Handled, Policy, Received};
 use super::tx::Tx;
 
@@ -79,6 +80,11 @@ pub trait CallSubscriber: Send + Sync + 'static {
     /// towards `MESH_CONCURRENCY`, so a slow system takes no worker from the other subscribers.
     fn concurrency(&self) -> NonZeroUsize {
         NonZeroUsize::MIN.saturating_add(7)
+    }
+
+    /// The limit on calls across replicas; see [`Subscriber::rate_limit`](crate::Subscriber::rate_limit).
+    fn rate_limit(&self) -> Option<Rate> {
+        None
     }
 
     /// Makes the call. Return an error whenever its outcome is unknown, so that it is made again under the same key.

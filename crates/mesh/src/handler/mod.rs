@@ -6,6 +6,7 @@ pub(crate) mod cron;
 pub(crate) mod failure;
 pub(crate) mod kv;
 pub(crate) mod mesh;
+pub(crate) mod rate;
 pub(crate) mod replayable;
 pub(crate) mod saga;
 pub(crate) mod subscriber;

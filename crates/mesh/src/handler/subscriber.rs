@@ -7,6 +7,7 @@ use contracts::Publishes;
 use envelope::{Event, Metadata};
 
 use super::failure::Failure;
+use super::rate::Rate;
 use super::tx::Tx;
 use crate::base::backoff::Backoff;
 
@@ -67,9 +68,24 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
     /// - a notification for each delivery, since PostgreSQL merges equal ones within a transaction.
     const SHARES_TRANSACTIONS: bool = true;
 
+    /// Whether `meshctl subscribers rebuild` may call [`reset`](Self::reset) and deliver the whole stream again. Set it only
+    /// for a handler that does nothing but write to its own tables.
+    const REBUILDS: bool = false;
+
     /// The retry and timeout policy.
     fn policy(&self) -> Policy {
         Policy::default()
+    }
+
+    /// The limit on how often the handler starts, across replicas; none by default. Deliveries over it are parked and use no
+    /// attempt, so the service's other subscribers continue.
+    fn rate_limit(&self) -> Option<Rate> {
+        None
+    }
+
+    /// Removes everything that the handler has written, before a rebuild. It needs [`REBUILDS`](Self::REBUILDS).
+    fn reset(&self, _context: &mut Context) -> impl Future<Output = Result<(), Failure>> + Send {
+        std::future::ready(Err(no_reset_hook()))
     }
 
     /// Handles one event.
@@ -133,9 +149,17 @@ pub trait BatchSubscriber: Send + Sync + 'static {
     /// The events that the handler may publish; see [`Subscriber::PUBLISHES`].
     const PUBLISHES: Publishes = Publishes::UNSTATED;
 
+    /// See [`Subscriber::REBUILDS`].
+    const REBUILDS: bool = false;
+
     /// The retry and timeout policy.
     fn policy(&self) -> Policy {
         Policy::default()
+    }
+
+    /// See [`Subscriber::reset`].
+    fn reset(&self, _tx: &mut Tx) -> impl Future<Output = Result<(), Failure>> + Send {
+        std::future::ready(Err(no_reset_hook()))
     }
 
     /// Handles every event of `batch` and returns one result for each, in the same order. Publish with [`Tx::publish_for`],
@@ -145,6 +169,10 @@ pub trait BatchSubscriber: Send + Sync + 'static {
         tx: &mut Tx,
         batch: &[Received<Self::Event>],
     ) -> impl Future<Output = Result<Vec<Handled>, Failure>> + Send;
+}
+
+pub(crate) fn no_reset_hook() -> Failure {
+    Failure::Reject(anyhow::anyhow!("the subscriber does not implement `reset`"))
 }
 
 /// An event as a handler receives it.

@@ -138,6 +138,12 @@ impl Stream {
         Ok(self.message(json!({ "last_by_subj": filter })).await?.is_some_and(|last| last.sequence < from))
     }
 
+    /// The number of messages whose subject matches `filter`.
+    pub(crate) async fn count(&self, filter: &str) -> Result<u64, StreamError> {
+        let StreamInfo { state, .. } = self.info(json!({ "subjects_filter": filter })).await?;
+        Ok(state.subjects.as_object().into_iter().flatten().filter_map(|(_, count)| count.as_u64()).sum())
+    }
+
     /// Reads a message that is known to have existed a moment ago.
     pub(crate) async fn at(&self, sequence: u64) -> Result<Message, StreamError> {
         let found = self.message(json!({ "seq": sequence })).await?;

@@ -21,8 +21,8 @@ const DEAD_LETTERS_MAX: i64 = 100_000;
 /// events, no age is reported for the group.
 const FIRST_MAX: i64 = 1_000;
 
-/// Reads the gauges. A group's oldest row is its first that is not blocked by a failed event. Dead letters are counted from two
-/// indexes, one by state and one of the automatically retried, so discarded ones and payloads cost nothing.
+/// Reads the gauges. A group's oldest row is its first that is not blocked by a failed event. Dead letters are counted from an
+/// index for each kind, so discarded ones and payloads cost nothing.
 pub(crate) async fn gauges(pool: &PgPool) -> sqlx::Result<Gauges> {
     let mut tx = pool.begin().await?;
     sqlx::query("set local statement_timeout = '4s'").execute(&mut *tx).await?;
@@ -38,12 +38,12 @@ pub(crate) async fn gauges(pool: &PgPool) -> sqlx::Result<Gauges> {
                (select count(*) from mesh.outbox_dead) as "failed!",
                (select count(*) from (select from mesh.dead_letter
                                       where reason in ('behind', 'retrying') and state = 'parked' limit $2) g) as "going_on!",
-               (select count(*) from (select from mesh.dead_letter where state = 'parked' limit $3) p) as "parked!",
+               (select count(*) from (select from mesh.dead_letter
+                                      where reason not in ('behind', 'retrying') and state = 'parked' limit $2) p) as "parked!",
                (select count(*) from (select from mesh.dead_letter where state = 'dead' limit $2) d) as "dead!"
         "#,
         FIRST_MAX,
         DEAD_LETTERS_MAX,
-        2 * DEAD_LETTERS_MAX,
     )
     .fetch_one(&mut *tx)
     .await?;
@@ -52,7 +52,7 @@ pub(crate) async fn gauges(pool: &PgPool) -> sqlx::Result<Gauges> {
         pending: pending.unsigned_abs(),
         oldest: Duration::try_from_secs_f64(row.oldest).unwrap_or_default(),
         failed: row.failed.unsigned_abs(),
-        parked: (row.parked - row.going_on).unsigned_abs(),
+        parked: row.parked.unsigned_abs(),
         going_on: row.going_on.unsigned_abs(),
         dead: row.dead.unsigned_abs(),
     })

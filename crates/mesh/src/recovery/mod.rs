@@ -250,7 +250,7 @@ impl Recovery {
         let inbox = SqlInbox::new(database.clone(), Arc::clone(&self.context));
         Redoer {
             database,
-            delivery: Delivery::new(inbox, Arc::clone(&self.context), self.newer_version_wait),
+            delivery: Delivery::new(inbox, Arc::clone(&self.context), self.newer_version_wait).paced(true),
             stream: &self.stream,
             registry: &self.registry,
             replay: self.replay.clone(),

@@ -87,6 +87,6 @@ impl Backend for KvService {
         let erasures = Erasures::new(KvEraser::new(inbox.clone(), &self.buckets), context, &self.registry);
         lifecycle.spawn_essential("erasures", erasures.run(Arc::clone(broker), lifecycle.soft().clone()));
         let replayer = Replayer::new(inbox.clone(), context, self.registry, in_sandbox);
-        Parts { inbox, replayer, mesh: None, routes: axum::Router::new(), openapi: None }
+        Parts { inbox, replayer, mesh: None, rebuilder: None, routes: axum::Router::new(), openapi: None }
     }
 }

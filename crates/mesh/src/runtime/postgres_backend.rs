@@ -7,6 +7,7 @@ use super::cli::{self, Invocation};
 use super::service::Service;
 use super::startup::{Backend, DefinitionError, Parts, Process, Role};
 use crate::admin::erasure::Erasures;
+use crate::admin::rebuild::Rebuilder;
 use crate::admin::replay::sandbox;
 use crate::base::config::{Config, DatabaseUrl, IDLE_IN_TRANSACTION, ProcessConfig, RelayMode};
 use crate::base::context::ServiceContext;
@@ -141,14 +142,18 @@ impl Backend for Service {
         let tables = schema::Tables::of(self.name, &self.migrations);
         lifecycle.spawn_essential("upkeep", upkeep::run(mesh.clone(), Arc::clone(broker), tables));
         let replayer = self.replayer(&mesh, *role == Role::Sandbox);
+        let inbox = SqlInbox::new(database, Arc::clone(context)).replaying(*role == Role::Sandbox);
+        let rebuilder = Rebuilder::new(inbox.clone(), self.registry.clone(), broker);
         if *role == Role::Serve {
             let erasures = Erasures::new(SqlEraser(pools.work.clone()), context, &self.registry);
             lifecycle.spawn_essential("erasures", erasures.run(Arc::clone(broker), soft.clone()));
+            lifecycle.spawn_essential("rebuild", Arc::clone(&rebuilder).run(soft.clone()));
             self.timers.into_iter().for_each(|start| start(&mesh));
         }
         let routes = if *role == Role::Relay { axum::Router::new() } else { self.routes };
         Parts {
-            inbox: SqlInbox::new(database, Arc::clone(context)).replaying(*role == Role::Sandbox),
+            inbox,
+            rebuilder: Some(rebuilder),
             replayer,
             routes: http::guard(routes.with_state(mesh.clone()), context),
             openapi: self.openapi.filter(|_| *role == Role::Serve),

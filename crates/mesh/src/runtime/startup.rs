@@ -14,6 +14,7 @@ use tokio::net::TcpListener;
 use super::cli::{self, Invocation};
 use crate::admin::control::{self, Control};
 use crate::admin::heartbeat::{self, Beat};
+use crate::admin::rebuild::Rebuilder;
 use crate::admin::replay::{Replayer, sandbox};
 use crate::base::config::{DatabaseUrl, IDLE_IN_TRANSACTION, ProcessConfig};
 use crate::base::context::ServiceContext;
@@ -24,6 +25,7 @@ use crate::base::telemetry::Telemetry;
 use crate::consumer::{self, Consumer, DurableError};
 use crate::delivery::{Delivery, Inbox, Registry};
 use crate::handler::mesh::Mesh;
+use crate::handler::rate::Rate;
 use crate::http;
 use crate::nats::{Broker, BrokerOptions};
 use crate::store::DeadLetterStore;
@@ -125,6 +127,7 @@ pub(crate) struct Parts<S: DeadLetterStore> {
     pub(super) inbox: S::Inbox,
     pub(super) replayer: Replayer<S::Inbox>,
     pub(super) mesh: Option<Mesh>,
+    pub(super) rebuilder: Option<Arc<Rebuilder>>,
     pub(super) routes: Router,
     pub(super) openapi: Option<serde_json::Value>,
 }
@@ -224,6 +227,9 @@ pub(super) async fn connect<B: Backend>(
     if let Some(name) = service.registry().duplicate_name() {
         return Err(DefinitionError::DuplicateSubscriber(name).into());
     }
+    if let Some(stopped) = service.registry().iter().find(|it| it.rate_limit().is_some_and(Rate::is_zero)) {
+        return Err(DefinitionError::ZeroRate(stopped.name()).into());
+    }
     service.validate()?;
     metrics::build_info(context.name, context.build, context.instance.to_string());
     service.registry().declare_metrics();
@@ -238,7 +244,7 @@ pub(super) async fn connect<B: Backend>(
 
 /// Spawns the tasks that every process of its role has. Each ends at the lifecycle's soft token.
 pub(super) fn spawn<S: DeadLetterStore>(
-    Parts { inbox, replayer, mesh, .. }: Parts<S>,
+    Parts { inbox, replayer, mesh, rebuilder, .. }: Parts<S>,
     registry: Registry<HandlerContext<S>>,
     config: &ProcessConfig,
     Process { role, context, lifecycle }: &Process,
@@ -254,11 +260,13 @@ pub(super) fn spawn<S: DeadLetterStore>(
     if *role == Role::Relay {
         return;
     }
-    let delivery = Delivery::new(inbox, Arc::clone(context), config.newer_version_wait).until(soft);
+    let delivery =
+        Delivery::new(inbox, Arc::clone(context), config.newer_version_wait).until(soft).paced(*role == Role::Serve);
     let store = S::new(registry, delivery.clone());
     lifecycle.spawn_essential("operations", Arc::clone(&store).run_operations(soft.clone()));
     lifecycle.spawn_essential("releases", Arc::clone(&store).run_releases(soft.clone()));
-    let handler = Control { context: Arc::clone(context), lifecycle: lifecycle.clone(), store, replayer, mesh };
+    let handler =
+        Control { context: Arc::clone(context), lifecycle: lifecycle.clone(), store, replayer, mesh, rebuilder };
     lifecycle.spawn_essential("control", control::run(Arc::new(handler), Arc::clone(broker)));
     if !consumed.is_empty() {
         let (readiness, concurrency) = (lifecycle.readiness().clone(), config.concurrency as usize);
@@ -310,6 +318,8 @@ pub(crate) async fn check<B: Backend>(service: &B, config: &B::Config) -> anyhow
 pub(crate) enum DefinitionError {
     #[error("two subscribers are named `{0}`; the inbox could not tell them apart")]
     DuplicateSubscriber(&'static str),
+    #[error("subscriber `{0}` has a rate limit of 0: raise it, or pause the subscriber")]
+    ZeroRate(&'static str),
     #[error(
         "subscriber `{name}` may take {timeout:?}, and the database ends a transaction that stands still for {}s: lower the \
          timeout of its policy, and do what takes longer outside of the handler", IDLE_IN_TRANSACTION.as_secs()

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use control::dead::{Details, Filter, Page, Preview};
 use control::explain::Delivered;
 use control::operation::{Action, Overview, Progress, StartRequest};
+use control::rehearsal::Rehearsal;
+use control::subscriber::Pause;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -22,6 +24,16 @@ pub(crate) trait Records: Inbox {
         subscribers: &HashSet<&'static str>,
     ) -> impl Future<Output = anyhow::Result<Vec<Delivered>>> + Send;
 
+    /// Pauses a subscriber, or resumes it with `None`.
+    fn set_pause(
+        &self,
+        subscriber: &str,
+        pause: Option<&Pause>,
+    ) -> impl Future<Output = Result<(), OperationError>> + Send;
+
+    /// Counts a subscriber's parked deliveries.
+    fn parked(&self, subscriber: &str) -> impl Future<Output = Result<u64, OperationError>> + Send;
+
     /// The service's database, if it has one.
     fn pool(&self) -> Option<&PgPool>;
 }
@@ -33,6 +45,13 @@ pub(crate) trait DeadLetterStore: Send + Sync + 'static {
 
     /// A redrive runs the handlers in `registry` through `delivery`, which the consumer shares.
     fn new(registry: Registry<<Self::Inbox as Inbox>::Context>, delivery: Delivery<Self::Inbox>) -> Arc<Self>;
+
+    fn registry(&self) -> &Registry<<Self::Inbox as Inbox>::Context>;
+
+    fn records(&self) -> &Self::Inbox;
+
+    /// Runs the redrive of these dead letters and rolls it back. Must run in a task that nothing cancels.
+    fn rehearse(&self, filter: &Filter) -> impl Future<Output = Result<Rehearsal, OperationError>> + Send;
 
     /// Works on recorded operations until `soft` is cancelled.
     fn run_operations(self: Arc<Self>, soft: CancellationToken) -> impl Future<Output = ()> + Send;

@@ -7,6 +7,7 @@ mod discard;
 mod exact_set;
 mod explain;
 mod failing;
+mod paced;
 mod redrive;
 mod release;
 

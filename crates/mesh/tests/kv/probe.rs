@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use envelope::Event;
-use mesh::{Backoff, Failure, Handled, Kv, KvService, Policy, Received, Service, Subscriber};
+use mesh::{Backoff, Failure, Handled, Kv, KvService, Policy, Rate, Received, Service, Subscriber};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -38,6 +38,8 @@ pub(crate) enum Act {
     Nothing,
     Fail(&'static str),
     Reject,
+    /// Asks for a retry after this time.
+    RetryAfter(Duration),
     /// Fails with an outage: a dependency is unavailable.
     Outage,
     /// Never returns.
@@ -64,6 +66,7 @@ type Script = dyn Fn(&Received<Happened>) -> Act + Send + Sync;
 pub(crate) struct SendNote {
     script: Arc<Script>,
     policy: Policy,
+    rate_limit: Option<Rate>,
     notes: watch::Sender<Vec<Note>>,
     inside: Arc<Mutex<(u32, u32)>>,
 }
@@ -76,7 +79,13 @@ impl SendNote {
     pub(crate) fn script(script: impl Fn(&Received<Happened>) -> Act + Send + Sync + 'static) -> Self {
         let backoff = Backoff { first: Duration::from_millis(50), longest: Duration::from_millis(200) };
         let policy = Policy { attempts_max: 3, backoff, timeout: Duration::from_secs(5) };
-        Self { script: Arc::new(script), policy, notes: watch::Sender::default(), inside: Arc::default() }
+        Self {
+            script: Arc::new(script),
+            policy,
+            rate_limit: None,
+            notes: watch::Sender::default(),
+            inside: Arc::default(),
+        }
     }
 
     /// A subscriber with another script that shares these notes.
@@ -97,6 +106,10 @@ impl SendNote {
     /// Allows a single attempt, with this timeout.
     pub(crate) fn once_within(self, timeout: Duration) -> Self {
         Self { policy: Policy { attempts_max: 1, timeout, ..self.policy }, ..self }
+    }
+
+    pub(crate) fn limited(self, rate: Rate) -> Self {
+        Self { rate_limit: Some(rate), ..self }
     }
 
     /// Every note so far, in order.
@@ -123,6 +136,10 @@ impl Subscriber<Kv> for SendNote {
         self.policy
     }
 
+    fn rate_limit(&self) -> Option<Rate> {
+        self.rate_limit
+    }
+
     async fn handle(&self, _: &mut Kv, received: Received<Happened>) -> Result<Handled, Failure> {
         {
             let mut inside = self.inside.lock().unwrap();
@@ -137,13 +154,14 @@ impl Subscriber<Kv> for SendNote {
             Act::Linger(time) => crate::world::elapse(time).await,
             Act::Hang => std::future::pending().await,
             Act::Panic => panic!("as scripted"),
-            Act::Done | Act::Nothing | Act::Fail(_) | Act::Reject | Act::Outage => {}
+            Act::Done | Act::Nothing | Act::Fail(_) | Act::Reject | Act::RetryAfter(_) | Act::Outage => {}
         }
         self.inside.lock().unwrap().0 -= 1;
         match (self.script)(&received) {
             Act::Fail(why) => Err(anyhow::anyhow!(why).into()),
             Act::Reject => Err(Failure::Reject(anyhow::anyhow!("not now, not ever"))),
             Act::Outage => Err(Failure::Outage(anyhow::anyhow!("the dependency is unavailable"))),
+            Act::RetryAfter(delay) => Err(Failure::retry_after(delay, "too many requests")),
             Act::Nothing => Ok(Handled::NoEffect("no_need")),
             _ => Ok(Handled::Effect),
         }

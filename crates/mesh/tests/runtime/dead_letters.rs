@@ -4,8 +4,10 @@ pub(crate) mod asking;
 mod discard;
 mod exact_set;
 mod failing;
+mod paced;
 mod postponed;
 mod redrive;
+mod rehearsal;
 mod release;
 mod suspects;
 

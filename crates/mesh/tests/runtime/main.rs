@@ -24,6 +24,7 @@ mod ops;
 mod outbox;
 mod pooler;
 mod probe;
+mod rebuild;
 mod reconcile;
 mod relay;
 mod renewals;

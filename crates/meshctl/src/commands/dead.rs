@@ -4,6 +4,7 @@ mod act;
 mod list;
 mod preview;
 mod record;
+mod rehearse;
 mod select;
 mod show;
 

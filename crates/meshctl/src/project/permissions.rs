@@ -87,6 +87,9 @@ pub fn observer(stream: &str) -> User {
         "dead.redrive",
         "dead.discard",
         "operation.show",
+        "subscriber.list",
+        "subscriber.pause",
+        "subscriber.resume",
     ];
     let mut publish: Vec<String> = reads.chain(consumers).map(|request| format!("$JS.API.{request}")).collect();
     publish.extend(endpoints.map(|endpoint| format!("mesh.ctl.*.{endpoint}")));

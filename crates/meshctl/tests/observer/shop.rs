@@ -160,6 +160,7 @@ async fn the_observer_survives_a_kill_a_broker_restart_and_a_recreated_stream() 
     a_flow_is_shown_and_captured(&rebuilt, &order).await;
     a_handler_that_skips_shows_in_the_metrics(&shop, &rebuilt, &order).await;
     a_dead_letter_is_redriven_and_discarded(&shop, &rebuilt).await;
+    a_pause_is_the_cause_of_a_flow_until_it_is_resumed(&shop, &rebuilt).await;
 }
 
 async fn a_flow_is_shown_and_captured(api: &Api, order: &str) {
@@ -229,4 +230,24 @@ async fn a_dead_letter_is_redriven_and_discarded(shop: &Shop, api: &Api) {
         assert_eq!((&ended["outcomes"], &ended["reason"]), (&json!({ outcome: 1 }), &json!("a test")));
     }
     assert_eq!(api.get(&list).await["total"], 0);
+}
+
+async fn a_pause_is_the_cause_of_a_flow_until_it_is_resumed(shop: &Shop, api: &Api) {
+    let (path, page) = ("subscribers/payments/charge-customer", "/services/payments/charge-customer");
+    let pause = json!({ "paused": true, "reason": "<b>audit</b>" });
+    assert_eq!(api.viewer().post(path, &pause).await.0, 403);
+    assert_eq!(api.post(path, &json!({ "paused": true })).await.0, 400);
+    assert_eq!(api.post(path, &pause).await.1["state"], "paused");
+    let order = Uuid::from_u128(3).to_string();
+    Event::created(&order, 121).publish(&shop.connect("orders").await).await;
+    api.until("flows?cause=paused", |list| list["flows"][0]["key"] == order).await;
+    assert_eq!(shop.run(&["flows", "show", &order], &[0]).await["why"][0]["cause"], "paused");
+    assert!(api.text(&format!("/flows/{order}")).await.contains("charge-customer is paused by"));
+    let html = api.text(page).await;
+    assert!(html.contains("&lt;b&gt;audit") && html.contains(">Resume<"), "{html}");
+
+    let form = api.request(reqwest::Method::POST, page).header("content-type", "application/x-www-form-urlencoded");
+    form.body("paused=false").send().await.unwrap().error_for_status().unwrap();
+    assert!(api.text(page).await.contains(">Pause<"));
+    api.until(&format!("flows/{order}"), |flow| flow["why"][0]["cause"] != "paused").await;
 }

@@ -20,7 +20,7 @@ impl Subscriber for MeetHeldKey {
     }
 }
 
-async fn place(running: &Running) -> Uuid {
+pub(super) async fn place(running: &Running) -> Uuid {
     let lines = json!([{ "sku": "pot", "quantity": 1, "unit_price": 1999 }]);
     let draft = json!({ "customer_id": Uuid::from_u128(1), "currency": "EUR", "lines": lines });
     let reply = reqwest::Client::new().post(format!("http://{}/orders", running.address())).json(&draft).send().await;
@@ -29,7 +29,7 @@ async fn place(running: &Running) -> Uuid {
 }
 
 /// Publishes that the order's payment was declined, with another body if one is given.
-async fn decline(nats: &Nats, order_id: Uuid, body: Option<&str>) {
+pub(super) async fn decline(nats: &Nats, order_id: Uuid, body: Option<&str>) {
     let declined = json!({
         "order_id": order_id, "customer_id": Uuid::from_u128(1), "amount": { "minor": 1999, "scale": 2, "currency": "EUR" },
         "reason": "insufficient_funds",

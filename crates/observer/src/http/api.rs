@@ -19,8 +19,8 @@ use crate::prefix::PathPrefix;
 use crate::query::{DeadFilter, FlowFilter, Paging, parameter, parse};
 use crate::state::Observer;
 use crate::view::{
-    Action, ActionRequest, DeadLetterDetail, DeadLetters, FlowPage, Graph, Lookup, Operation, Preview, PreviewRequest,
-    Problem, Services, Status, Summary, TimelinePage,
+    Action, ActionRequest, DeadLetterDetail, DeadLetters, FlowPage, Graph, Lookup, Operation, PauseRequest, Preview,
+    PreviewRequest, Problem, Services, Status, SubscriberState, Summary, TimelinePage,
 };
 
 type Reply<T> = Result<Json<T>, Error>;
@@ -31,7 +31,7 @@ type Who = Extension<Caller>;
     info(title = "Observer", description = "The flows, services and dead letters of a mesh."),
     paths(
         status, summary, flows, flow, capture, lookup, graph, services, dead, dead_letter, preview, redrive, discard,
-        operation, live::live
+        operation, subscriber, set_paused, live::live
     ),
     components(schemas(Problem)),
     security((), ("token" = [])),
@@ -68,6 +68,7 @@ pub(super) fn router() -> Router<Observer> {
         .route("/lookup", get(lookup))
         .route("/graph", get(graph))
         .route("/services", get(services))
+        .route("/subscribers/{service}/{name}", get(subscriber).post(set_paused))
         .route("/dead", get(dead))
         .route("/dead/{service}/{id}", get(dead_letter))
         .route("/dead/preview", post(preview))
@@ -149,6 +150,29 @@ async fn graph(State(observer): State<Observer>) -> Reply<Graph> {
 #[utoipa::path(get, path = "/services", responses((status = OK, description = "The services", body = Services)))]
 async fn services(State(observer): State<Observer>) -> Json<Services> {
     Json(observer.services())
+}
+
+/// Returns whether a subscriber is running, paused or being rebuilt
+#[utoipa::path(get, path = "/subscribers/{service}/{name}", params(("service" = String, Path), ("name" = String, Path)),
+    responses((status = OK, description = "The subscriber", body = SubscriberState)))]
+async fn subscriber(
+    State(observer): State<Observer>,
+    Path((service, name)): Path<(String, String)>,
+) -> Reply<SubscriberState> {
+    observer.subscriber(&service, &name).await.map(Json)
+}
+
+/// Pauses or resumes a subscriber; for operators
+#[utoipa::path(post, path = "/subscribers/{service}/{name}", params(("service" = String, Path), ("name" = String, Path)),
+    request_body = PauseRequest, responses((status = OK, description = "The subscriber", body = SubscriberState)))]
+async fn set_paused(
+    State(observer): State<Observer>,
+    caller: Who,
+    Path((service, name)): Path<(String, String)>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Reply<SubscriberState> {
+    observer.set_paused(&caller, &service, &name, &request(&caller, &headers, &body)?).await.map(Json)
 }
 
 /// Lists dead letters, grouped by error

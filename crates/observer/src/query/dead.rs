@@ -147,7 +147,12 @@ impl Observer {
         self.is_connected().then_some(()).ok_or_else(|| Error::Unavailable("NATS is down".to_owned()))
     }
 
-    async fn ask<A: DeserializeOwned>(&self, service: &str, endpoint: &str, request: &Value) -> Result<A, Error> {
+    pub(super) async fn ask<A: DeserializeOwned>(
+        &self,
+        service: &str,
+        endpoint: &str,
+        request: &Value,
+    ) -> Result<A, Error> {
         let service = service_name(service)?;
         self.require_nats()?;
         let reply = self.mesh.control(service, endpoint, request).await.map_err(|error| match error {

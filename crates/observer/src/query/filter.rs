@@ -77,7 +77,7 @@ impl FlowFilter {
                         filter.state.push(one_of(&name, word.trim(), FlowState::ALL, FlowState::as_str)?);
                     }
                 }
-                "cause" => filter.cause = Some(one_of(&name, &value, Cause::CODES, |code| code)?.to_owned()),
+                "cause" => filter.cause = Some(one_of(&name, &value, Cause::codes(), |code| code)?.to_owned()),
                 "kind" => filter.kind = Some(value),
                 "service" => filter.service = Some(value),
                 "type" => filter.event = Some(value),
@@ -178,14 +178,11 @@ pub(super) fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
     pairs.map(|(name, value)| (name.into_owned(), value.trim().to_owned())).filter(|(_, value)| !value.is_empty())
 }
 
-fn one_of<T: Copy, const N: usize>(
-    name: &str,
-    value: &str,
-    all: [T; N],
-    word: fn(T) -> &'static str,
-) -> Result<T, Error> {
-    let unusable = || Error::invalid(name, format!("{value:?} is none of {}", all.map(word).join(", ")));
-    all.into_iter().find(|one| word(*one) == value).ok_or_else(unusable)
+fn one_of<T: Copy>(name: &str, value: &str, all: impl AsRef<[T]>, word: fn(T) -> &'static str) -> Result<T, Error> {
+    let all = || all.as_ref().iter().copied();
+    let unusable =
+        || Error::invalid(name, format!("{value:?} is none of {}", Vec::from_iter(all().map(word)).join(", ")));
+    all().find(|one| word(*one) == value).ok_or_else(unusable)
 }
 
 fn unknown(name: &str, known: &str) -> Error {

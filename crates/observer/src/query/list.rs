@@ -123,7 +123,7 @@ fn choices(categories: &[Counted]) -> Choices {
     Choices {
         states: FlowState::ALL.map(|state| state.as_str().to_owned()).into(),
         kinds: distinct(all().filter_map(|category| category.kind.as_ref())),
-        causes: Cause::CODES.map(str::to_owned).into(),
+        causes: Cause::codes().into_iter().map(str::to_owned).collect(),
         events: distinct(all().flat_map(|category| &category.events)),
         services: distinct(all().filter_map(|category| category.service.as_ref())),
     }

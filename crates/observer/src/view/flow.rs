@@ -137,7 +137,7 @@ pub struct Why {
     /// The events of which one settles it.
     pub expect: Vec<String>,
     /// `not_published`, `not_reached`, `subscriber_down`, `retrying`, `parked_behind`, `dead_letter`, `nothing_emitted`,
-    /// `no_subscriber` or `unknown`.
+    /// `no_subscriber`, `paused` or `unknown`.
     pub cause: String,
     /// The cause as `meshctl flows show` words it.
     pub text: String,

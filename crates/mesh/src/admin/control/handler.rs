@@ -6,6 +6,7 @@ use bytes::Bytes;
 use control::dead::{self, Details, LIMIT_MAX, ListRequest, Page, Preview, PreviewRequest};
 use control::explain::{ASKED_MAX, ExplainRequest, Explained};
 use control::operation::{self, Action, Operations, StopRequest};
+use control::rehearsal::RehearseRequest;
 use control::saga::SagasRequest;
 use control::status::{CheckReport, Status};
 use control::{Endpoint, Extension, Reply};
@@ -13,7 +14,8 @@ use replay::protocol::{CaptureRequest, FLOWS_MAX};
 use serde::Serialize;
 
 use super::request::{Refused, read};
-use super::{outbox, sagas};
+use super::{outbox, rebuild, sagas, subscribers};
+use crate::admin::rebuild::Rebuilder;
 use crate::admin::replay::Replayer;
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
@@ -32,6 +34,8 @@ pub(crate) struct Control<S: DeadLetterStore> {
     pub(crate) replayer: Replayer<S::Inbox>,
     /// None without a database. Such a service has no outbox.
     pub(crate) mesh: Option<Mesh>,
+    /// None without a database.
+    pub(crate) rebuilder: Option<Arc<Rebuilder>>,
 }
 
 impl<S: DeadLetterStore> Control<S> {
@@ -74,8 +78,22 @@ impl<S: DeadLetterStore> Control<S> {
         }
     }
 
-    pub(super) async fn answer_extension(&self, extension: Extension, _body: &[u8]) -> Result<Bytes, Refused> {
-        Err(Refused::NotFound(format!("this service has no endpoint {}", extension.name())))
+    pub(super) async fn answer_extension(&self, extension: Extension, body: &[u8]) -> Result<Bytes, Refused> {
+        let store = &*self.store;
+        let no_tables = || Refused::Bad("a service without a database has no tables to rebuild".to_owned());
+        let rebuilder = || self.rebuilder.as_deref().ok_or_else(no_tables);
+        match extension {
+            Extension::SubscriberList => self.reply(subscribers::list(store).await?),
+            Extension::SubscriberPause => {
+                self.reply(subscribers::pause(store, read(body)?, self.context.clock.now()).await?)
+            }
+            Extension::SubscriberResume => self.reply(subscribers::resume(store, read(body)?).await?),
+            Extension::RebuildPreview => self.reply(rebuild::preview(rebuilder()?, read(body)?).await?),
+            Extension::RebuildStart => self.reply(rebuild::start(rebuilder()?, read(body)?).await?),
+            Extension::RebuildShow => self.reply(rebuild::show(rebuilder()?, read(body)?).await?),
+            Extension::DeadRehearse => self.reply(store.rehearse(&read::<RehearseRequest>(body)?.filter).await?),
+            _ => Err(Refused::NotFound(format!("this service has no endpoint {}", extension.name()))),
+        }
     }
 
     fn reply(&self, content: impl Serialize) -> Result<Bytes, Refused> {
@@ -109,7 +127,8 @@ impl<S: DeadLetterStore> Control<S> {
         if events.len() + keys.len() > ASKED_MAX {
             return Err(Refused::Bad(format!("at most {ASKED_MAX} events and keys in one request")));
         }
-        let deliveries = self.store.deliveries(&events).await.map_err(|error| Refused::failed(&*error))?;
+        let mut deliveries = self.store.deliveries(&events).await.map_err(|error| Refused::failed(&*error))?;
+        subscribers::explain_pauses(&*self.store, &mut deliveries).await?;
         let (unpublished, scheduled) = match self.mesh.as_ref().map(Mesh::pool) {
             Some(pool) => (report::unpublished(pool, &keys).await?, schedule::of_flows(pool, &keys).await?),
             None => (Vec::new(), Vec::new()),

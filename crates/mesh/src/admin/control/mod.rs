@@ -2,8 +2,10 @@
 
 mod handler;
 mod outbox;
+mod rebuild;
 mod request;
 mod sagas;
+mod subscribers;
 
 use std::sync::Arc;
 use std::time::Duration;

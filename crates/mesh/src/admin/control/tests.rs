@@ -49,7 +49,7 @@ async fn replica(client: &Client, pool: &PgPool) -> (Lifecycle, Uuid, JoinHandle
     let replayer = Replayer::new(inbox.clone(), mesh.context(), Registry::default(), false);
     let delivery = Delivery::new(inbox, Arc::clone(mesh.context()), Duration::ZERO);
     let (context, store) = (Arc::clone(mesh.context()), Redriver::new(Registry::default(), delivery));
-    let control = Control { context, lifecycle: lifecycle.clone(), store, replayer, mesh: Some(mesh) };
+    let control = Control { context, lifecycle: lifecycle.clone(), store, replayer, mesh: Some(mesh), rebuilder: None };
     let serving = lifecycle.spawn("control", serve(client.clone(), Arc::new(control)));
     (lifecycle, instance, serving)
 }

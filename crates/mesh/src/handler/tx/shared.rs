@@ -7,6 +7,7 @@ use sqlx::AssertSqlSafe;
 use super::clean_up::CleanUp;
 use super::{Database, Origin, Tx, begin};
 use crate::base::context::ServiceContext;
+use crate::outbox::StagedEvent;
 
 impl Tx {
     /// Begins a transaction for several handlers. Statements before [`Tx::begin_parts`] belong to all of them.
@@ -54,6 +55,17 @@ impl Tx {
         let statements = format!("{}; release savepoint part; savepoint part", clean_up.as_str());
         sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut *self.inner).await?;
         Ok(())
+    }
+
+    /// Whether the current handler has published or scheduled an event.
+    pub(crate) fn has_published(&self) -> bool {
+        !self.told.is_empty()
+    }
+
+    /// Removes the staged events, from a transaction that will be rolled back.
+    pub(crate) fn take_staged(&mut self) -> Vec<StagedEvent> {
+        self.staged_before = 0;
+        std::mem::take(&mut self.staged)
     }
 
     /// Rolls the open part back to its savepoint, which also undoes its settings.

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use control::explain::Delivered;
+use control::subscriber::Pause;
 use sqlx::PgPool;
 use uuid::Uuid;
 
@@ -11,6 +12,7 @@ use super::dead_letters::Letter;
 use super::entry::{Entry, State};
 use crate::nats::bucket::{KvError, StoredEntry};
 use crate::store::Records;
+use crate::store::operation::OperationError;
 
 /// Returns every known delivery of these events to these subscribers. A missing one has not begun, or is still in its first
 /// execution.
@@ -43,6 +45,14 @@ async fn explain(
 impl Records for KvInbox {
     async fn explain(&self, events: &[Uuid], subscribers: &HashSet<&'static str>) -> anyhow::Result<Vec<Delivered>> {
         Ok(explain(self, events, subscribers).await?)
+    }
+
+    async fn set_pause(&self, subscriber: &str, pause: Option<&Pause>) -> Result<(), OperationError> {
+        Ok(self.pacing.set_pause(subscriber, pause).await?)
+    }
+
+    async fn parked(&self, subscriber: &str) -> Result<u64, OperationError> {
+        Ok(self.letters().bucket().count(&format!("parked.{subscriber}.*.*")).await?)
     }
 
     fn pool(&self) -> Option<&PgPool> {

@@ -4,10 +4,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use control::subscriber::Pause;
 use uuid::Uuid;
 
 use super::dead_letters::Letters;
 use super::entry::{self, Begin, Claim, Entry, FailedAttempt, Redrive, Requeue, State};
+use super::pacing::KvPacing;
 use super::standing::RevisionAges;
 use super::{DEAD, INBOX};
 use crate::base::context::ServiceContext;
@@ -16,6 +18,7 @@ use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
 use crate::delivery::{Attempts, Begun, Ended, Execution, Inbox, Next, Outage, Prepared, Verdict};
 use crate::handler::kv::Kv;
+use crate::handler::rate::Rate;
 use crate::handler::subscriber::Handled;
 use crate::nats::Broker;
 use crate::nats::bucket::writes::Writes;
@@ -34,6 +37,7 @@ pub(crate) struct KvInbox {
     context: Arc<ServiceContext>,
     entries: Bucket,
     letters: Letters,
+    pub(super) pacing: KvPacing,
     /// The longest timeout of any subscriber. An older claim is abandoned.
     execution_max: Duration,
     memory: Arc<Mutex<Memory>>,
@@ -53,7 +57,8 @@ impl KvInbox {
         let bucket = |name| Bucket::new(Arc::clone(&broker), &bucket_name(name, context.name));
         let entries = bucket(INBOX).together(Arc::clone(&context.clock));
         let letters = Letters::new(bucket(DEAD));
-        Self { broker, context, entries, letters, execution_max, memory: Arc::default() }
+        let pacing = KvPacing::new(bucket(DEAD));
+        Self { broker, context, entries, letters, pacing, execution_max, memory: Arc::default() }
     }
 
     pub(crate) fn context(&self) -> &ServiceContext {
@@ -275,6 +280,14 @@ impl Inbox for KvInbox {
             }
             Err(failure) => Ended::Failed(failure),
         }
+    }
+
+    async fn pause(&self, subscriber: &str) -> Result<Option<Pause>, Outage> {
+        Ok(self.pacing.pause(subscriber).await?)
+    }
+
+    async fn reserve_start(&self, subscriber: &str, rate: Rate, within: Duration) -> Result<Option<Duration>, Outage> {
+        Ok(self.pacing.reserve_start(subscriber, rate, within).await?)
     }
 
     async fn probe(&self) -> Result<(), Outage> {

@@ -19,6 +19,7 @@ mod entry;
 pub(crate) mod erasure;
 pub(crate) mod explain;
 pub(crate) mod inbox;
+mod pacing;
 pub(crate) mod redrive;
 mod standing;
 

@@ -34,7 +34,7 @@ pub(crate) async fn claim(
         select $1, $2, $4
         where not exists (
             select from mesh.dead_letter where subscriber = $2 and partition_key = $3 and state <> 'discarded'
-        )
+        ) and not exists (select from mesh.rebuild where subscriber = $2 and state in ('resetting', 'feeding'))
         on conflict do nothing
         "#,
         event_id,
@@ -68,9 +68,16 @@ async fn why_not(connection: &mut PgConnection, event_id: Uuid, subscriber: &str
     match (row.settled, row.last_kept) {
         (true, _) => Ok(Claim::Duplicate),
         (false, Some(event)) => Ok(Claim::Behind(event)),
-        // The dead letter that was in the way has just been redriven or discarded.
+        // The dead letter that was in the way has just been redriven or discarded, or a rebuild has just begun.
         (false, None) => Ok(Claim::Elsewhere),
     }
+}
+
+/// Whether the subscriber is being rebuilt, so that none of its deliveries may be claimed.
+pub(crate) async fn is_being_rebuilt(connection: &mut PgConnection, subscriber: &str) -> sqlx::Result<bool> {
+    let running =
+        "select exists (select from mesh.rebuild where subscriber = $1 and state in ('resetting', 'feeding'))";
+    sqlx::query_scalar(running).bind(subscriber).fetch_one(connection).await
 }
 
 /// Whether a delivery was settled or dead-lettered.
@@ -126,6 +133,7 @@ pub(crate) async fn claim_all(connection: &mut PgConnection, claimants: &[Claima
         where not exists (select from mesh.dead_letter l
                           where l.subscriber = c.subscriber and l.partition_key = c.partition_key
                             and l.state <> 'discarded')
+          and c.subscriber not in (select subscriber from mesh.rebuild where state in ('resetting', 'feeding'))
         order by c.event_id, c.subscriber, c.position
         on conflict do nothing
         returning event_id, subscriber

@@ -1,8 +1,10 @@
 //! The inbox of a service with a database: the claim, the handler's effects and its events are one commit.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use control::explain::Delivered;
+use control::subscriber::Pause;
 use futures_util::FutureExt;
 use sqlx::PgPool;
 use uuid::Uuid;
@@ -11,17 +13,19 @@ use super::batch::{self};
 use super::calls::{self, Called};
 use super::claims::{self, Claim};
 use super::dead_letter::{self, Letter};
-use super::{SqlInbox, explain, held};
+use super::{SqlInbox, explain, held, pacing};
 use crate::base::failpoints;
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
 use crate::delivery::registry::Prepared;
-use crate::delivery::{Attempts, BatchError, Begun, Ended, Execution, Inbox, Next, Outage, Unit, Verdict};
+use crate::delivery::{Attempts, BatchError, Begun, Ended, Execution, Inbox, Next, Outage, Outcome, Unit, Verdict};
 use crate::handler::failure::Failure;
+use crate::handler::rate::Rate;
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::Tx;
 use crate::postgres::errors::{database_error, is_outage};
 use crate::store::Records;
+use crate::store::operation::OperationError;
 
 impl Inbox for SqlInbox {
     type Context = Tx;
@@ -63,7 +67,15 @@ impl Inbox for SqlInbox {
     }
 
     async fn keep(&self, letter: &DeadLetter<'_>) -> Result<bool, Outage> {
-        self.ask(dead_letter::keep(&self.pool, letter)).await
+        let kept = async {
+            let mut connection = self.pool.acquire().await?;
+            // A delivery that is postponed before its first attempt has begun no transaction, which would have checked this.
+            if letter.attempts == 0 {
+                self.require_verified()?;
+            }
+            dead_letter::keep(&mut *connection, letter).await
+        };
+        self.ask(kept).await
     }
 
     async fn run(self, execution: Execution<Letter>, mut handler: Box<dyn Prepared>) -> Ended {
@@ -96,6 +108,18 @@ impl Inbox for SqlInbox {
         Ok(self.context.links.bound(batch::transaction(&self, &units)).await?)
     }
 
+    async fn park_batch(self, units: Vec<(Unit, Outcome)>) -> Result<Vec<Option<Verdict>>, Outage> {
+        self.ask(pacing::park_all(&self, &units)).await
+    }
+
+    async fn pause(&self, subscriber: &str) -> Result<Option<Pause>, Outage> {
+        self.ask(pacing::pause(&self.pool, subscriber)).await
+    }
+
+    async fn reserve_start(&self, subscriber: &str, rate: Rate, within: Duration) -> Result<Option<Duration>, Outage> {
+        self.ask(pacing::reserve_start(&self.pool, subscriber, rate, within)).await
+    }
+
     async fn probe(&self) -> Result<(), Outage> {
         self.ask(sqlx::query_scalar!("select 1 as one").fetch_one(&self.pool)).await?;
         Ok(())
@@ -110,7 +134,7 @@ impl From<sqlx::Error> for Outage {
 }
 
 /// Whether to commit or roll back the transaction.
-enum Step {
+pub(super) enum Step {
     Commit(Verdict),
     Stop(Ended),
 }
@@ -138,7 +162,7 @@ impl Execution<Letter> {
         }
     }
 
-    async fn in_transaction(
+    pub(super) async fn in_transaction(
         &self,
         inbox: &SqlInbox,
         tx: &mut Tx,
@@ -198,7 +222,7 @@ fn from_database(error: sqlx::Error) -> Ended {
 }
 
 /// Classifies a handler's failure. One caused by an outage does not count against the handler.
-fn from_failure(failure: Failure) -> Ended {
+pub(super) fn from_failure(failure: Failure) -> Ended {
     match database_error(failure.error()) {
         Some(database) if is_outage(database) => Ended::Outage(failure.to_string()),
         _ => Ended::Failed(failure),
@@ -208,6 +232,14 @@ fn from_failure(failure: Failure) -> Ended {
 impl Records for SqlInbox {
     async fn explain(&self, events: &[Uuid], _: &HashSet<&'static str>) -> anyhow::Result<Vec<Delivered>> {
         Ok(explain::deliveries(&self.pool, events).await?)
+    }
+
+    async fn set_pause(&self, subscriber: &str, pause: Option<&Pause>) -> Result<(), OperationError> {
+        Ok(pacing::set_pause(&self.pool, subscriber, pause).await?)
+    }
+
+    async fn parked(&self, subscriber: &str) -> Result<u64, OperationError> {
+        Ok(pacing::parked(&self.pool, subscriber).await?)
     }
 
     fn pool(&self) -> Option<&PgPool> {

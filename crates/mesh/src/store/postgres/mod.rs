@@ -6,7 +6,7 @@ use sqlx::PgPool;
 
 use crate::base::context::ServiceContext;
 use crate::delivery::Outage;
-use crate::handler::tx::Database;
+use crate::handler::tx::{Database, Worker};
 use batch::savepoints::SavepointPolicy;
 
 pub(crate) mod attempts;
@@ -18,6 +18,10 @@ pub(crate) mod erasure;
 pub(crate) mod explain;
 mod held;
 pub(crate) mod inbox;
+pub(crate) mod lease;
+mod pacing;
+pub(crate) mod rebuild;
+mod rehearsal;
 
 /// The tables of the schema `mesh`.
 #[derive(Debug, Clone)]
@@ -38,6 +42,16 @@ impl SqlInbox {
 
     pub(crate) fn replaying(self, is_replaying: bool) -> Self {
         Self { is_replaying, ..self }
+    }
+
+    /// Fails while the database may have been rolled back. A delivery that was parked then would block a lost one of its key.
+    fn require_verified(&self) -> sqlx::Result<()> {
+        let history = &self.context.history;
+        if self.database.worker == Worker::Recovery || history.is_verified() {
+            Ok(())
+        } else {
+            Err(history.standing().refusal())
+        }
     }
 
     /// Runs statements outside a handler's transaction.

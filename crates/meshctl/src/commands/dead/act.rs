@@ -26,6 +26,9 @@ pub struct Redrive {
     /// Dead letters per second, for each service
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=1000))]
     rate: u16,
+    /// Run the handlers on the live data, roll back, and show their outcomes and events; exits 1 unless all would succeed
+    #[arg(long, conflicts_with_all = ["dry_run", "operation_id"])]
+    rehearse: bool,
     #[command(flatten)]
     order: Order,
 }
@@ -65,7 +68,11 @@ struct Action<'a> {
 
 impl Redrive {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
-        let Self { selection, because, rate, order } = &self;
+        let Self { selection, because, rate, rehearse, order } = &self;
+        if *rehearse {
+            let (filters, missing) = selection.filter.by_service(broker, &selection.letters, selection.all).await?;
+            return super::rehearse::run(broker, filters, missing, format).await;
+        }
         Action { subcommand: "redrive", because, rate: Some(*rate), selection, order }.run(broker, format).await
     }
 }

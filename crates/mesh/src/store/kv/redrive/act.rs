@@ -7,9 +7,10 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::dead::{Details, Filter, Page, Preview};
+use control::dead::{Details, Filter, LIMIT_MAX, Page, Preview, Summary};
 use control::explain::Delivered;
 use control::operation::{Action, Overview, Progress, StartRequest};
+use control::rehearsal::{Rehearsal, Rehearsed};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
@@ -260,6 +261,24 @@ impl DeadLetterStore for KvRedriver {
 
     fn new(registry: Registry<Kv>, delivery: Delivery<KvInbox>) -> Arc<Self> {
         Self::over(registry, delivery)
+    }
+
+    fn registry(&self) -> &Registry<Kv> {
+        &self.registry
+    }
+
+    fn records(&self) -> &KvInbox {
+        self.inbox()
+    }
+
+    /// Refuses each dead letter and not the request, so that a rehearsal across services passes if there are none here.
+    async fn rehearse(&self, filter: &Filter) -> Result<Rehearsal, OperationError> {
+        let refused = |Summary { id, subscriber, .. }| {
+            let detail = "without a database, its effects cannot be rolled back".to_owned();
+            Rehearsed { id, subscriber, outcome: "refused".to_owned(), detail, events: Vec::new() }
+        };
+        let letters = self.list(filter, None, LIMIT_MAX).await?.letters.into_iter().rev().map(refused).collect();
+        Ok(Rehearsal { letters, not_run: 0, left_out: 0 })
     }
 
     async fn run_operations(self: Arc<Self>, soft: CancellationToken) {

@@ -38,14 +38,14 @@ use crate::store::kv::standing::RevisionAges;
 
 /// Reruns dead letters: the members of operations, and parked ones whose predecessor is resolved.
 pub(crate) struct KvRedriver {
-    registry: Registry<Kv>,
+    pub(super) registry: Registry<Kv>,
     delivery: Delivery<KvInbox>,
     pub(super) operations: Operations,
     pub(super) memory: Mutex<Memory>,
     /// Notified when an operation has been recorded.
     pub(super) asked: Notify,
     /// Notified when a dead letter no longer blocks its key.
-    pub(super) released: Notify,
+    pub(super) released: Arc<Notify>,
 }
 
 /// In-memory state in addition to the bucket.
@@ -101,11 +101,11 @@ impl KvRedriver {
         let operations = Operations::new(delivery.inbox.letters().bucket().clone());
         Arc::new(Self {
             registry,
+            released: Arc::clone(&delivery.pacing.released),
             delivery,
             operations,
             memory: Mutex::default(),
             asked: Notify::new(),
-            released: Notify::new(),
         })
     }
 

@@ -57,8 +57,9 @@ impl KvRedriver {
         }
         let asked_for = self.asked_for().await?;
         let ours = self.subscribers();
-        for key in parked.into_iter().filter(|key| ours.contains(key.split('.').next().unwrap_or_default())) {
-            if self.is_skipped(&key) || self.is_at_work(&key) {
+        for key in parked {
+            let Some(&subscriber) = ours.get(key.split('.').next().unwrap_or_default()) else { continue };
+            if self.is_skipped(&key) || self.is_at_work(&key) || !self.delivery().may_release(subscriber).await {
                 is_any_waiting = true;
                 continue;
             }

@@ -10,7 +10,7 @@ use crate::delivery::registry::{Prepared, PreparedBatch};
 /// One call of a handler.
 pub(crate) struct Part {
     /// The indexes of the units that the call handles.
-    pub(super) units: Vec<usize>,
+    pub(crate) units: Vec<usize>,
     pub(super) handler: Handler,
 }
 

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use crate::base::failpoints;
 use crate::delivery::Incoming;
 use crate::handler::failure::Failure;
-use crate::store::postgres::claims::Claim;
+use crate::store::postgres::claims::{self, Claim};
 
 /// A dead letter that is being rerun.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +60,10 @@ impl Letter {
         }
         let was_remembered = self.remove(connection).await?;
         let is_claimed = insert_claim(connection, incoming, subscriber).await?;
+        // Ask after writing to the inbox: a rebuild waits only for the transactions that have done so.
+        if claims::is_being_rebuilt(connection, subscriber).await? {
+            return Ok(Claim::Elsewhere);
+        }
         failpoints::hit("redrive.after_requeue");
         match (was_remembered, is_claimed) {
             (true, true) => Ok(Claim::Claimed),

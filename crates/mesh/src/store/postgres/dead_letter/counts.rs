@@ -7,13 +7,19 @@ use crate::base::ops::Kept;
 /// Counting stops here, because an exact number beyond this is not worth its cost.
 const COUNT_MAX: i64 = 10_000;
 
-/// Takes the numbers, up to ten thousand deliveries in all.
+/// Takes the numbers. Each kind has its own limit, so that a paused subscriber's backlog hides no failure.
 pub(crate) async fn look(pool: &PgPool) -> sqlx::Result<Vec<Kept>> {
     let rows = sqlx::query!(
         r#"
-        select subscriber, count(*) filter (where state = 'parked') as "parked!",
+        select subscriber as "subscriber!", count(*) filter (where state = 'parked') as "parked!",
                count(*) filter (where state = 'dead') as "dead!"
-        from (select subscriber, state from mesh.dead_letter where state in ('parked', 'dead') limit $1) kept
+        from ((select subscriber, state from mesh.dead_letter where state = 'dead' limit $1)
+              union all
+              (select subscriber, state from mesh.dead_letter
+               where state = 'parked' and reason not in ('behind', 'retrying') limit $1)
+              union all
+              (select subscriber, state from mesh.dead_letter
+               where state = 'parked' and reason in ('behind', 'retrying') limit $1)) kept
         group by subscriber order by subscriber
         "#,
         COUNT_MAX,

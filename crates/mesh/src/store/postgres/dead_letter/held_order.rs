@@ -3,7 +3,7 @@
 //! Other dead letters wait only for earlier ones of their own subscriber. After a rollback that is not enough: a cancellation that
 //! ran before the lost charge would record that there was no charge, and the charge could never be repeated.
 
-use sqlx::PgPool;
+use sqlx::{PgExecutor, PgPool};
 use uuid::Uuid;
 
 use super::claim::Letter;
@@ -48,8 +48,8 @@ const JOIN_HELD: &str = "
     where id = $1 and state = 'parked' and reason = any ($3)";
 
 /// The event of the held dead letter, of any subscriber, that has to be redriven or discarded before dead letter `id`.
-pub(super) async fn waits_for(pool: &PgPool, id: i64) -> sqlx::Result<Option<Uuid>> {
-    sqlx::query_scalar(WAITS_FOR).bind(id).bind(PUBLISHES_ON_HELD_KEY).fetch_optional(pool).await
+pub(crate) async fn waits_for(executor: impl PgExecutor<'_>, id: i64) -> sqlx::Result<Option<Uuid>> {
+    sqlx::query_scalar(WAITS_FOR).bind(id).bind(PUBLISHES_ON_HELD_KEY).fetch_optional(executor).await
 }
 
 impl Letter {

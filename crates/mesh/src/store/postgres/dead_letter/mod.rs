@@ -6,11 +6,11 @@
 
 pub(crate) mod claim;
 pub(crate) mod counts;
-mod held_order;
+pub(super) mod held_order;
 pub(crate) mod operation;
 pub(crate) mod preview;
 pub(crate) mod read;
-mod record;
+pub(super) mod record;
 pub(crate) mod redrive;
 mod release;
 

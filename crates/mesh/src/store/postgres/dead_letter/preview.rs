@@ -36,7 +36,7 @@ pub(crate) async fn preview(
 }
 
 /// Returns the dead letters that match `filter` and all undiscarded ones of their keys, in stream order.
-async fn known(pool: &PgPool, filter: &Filter) -> sqlx::Result<Vec<Known>> {
+pub(crate) async fn known(pool: &PgPool, filter: &Filter) -> sqlx::Result<Vec<Known>> {
     sqlx::query_as!(
         Known,
         r#"

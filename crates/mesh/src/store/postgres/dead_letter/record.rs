@@ -1,11 +1,15 @@
 //! Records the start and the failure of a dead letter's rerun. Success is recorded in the handler's transaction; see
 //! [`super::claim`].
 
-use sqlx::PgPool;
+use std::sync::Arc;
+
+use envelope::{RawMessage, Timestamp};
+use sqlx::{PgConnection, PgPool};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::claim::{Item, Letter};
+use crate::delivery::Incoming;
 use crate::delivery::dead_letter::refusal::{AUTO_RETRIED, FAILURES_IN_ROW_MAX, Failed};
 use crate::handler::failure::Postponed;
 
@@ -18,19 +22,39 @@ const POSTPONE: &str = "
     where id = $1 and state <> 'discarded' and reason <> 'diverged'";
 
 /// A dead letter with its original message, loaded for its next execution.
-#[derive(Debug)]
-pub(super) struct Kept {
+#[derive(Debug, sqlx::FromRow)]
+pub(crate) struct Kept {
     pub(super) event_id: Uuid,
-    pub(super) subscriber: String,
+    pub(crate) subscriber: String,
     pub(super) key: String,
     pub(super) reason: String,
     /// The attempt count, which includes this execution.
-    pub(super) attempts: i32,
+    pub(crate) attempts: i32,
     pub(super) subject: String,
     pub(super) headers: String,
     pub(super) payload: Vec<u8>,
     pub(super) stream_sequence: i64,
     pub(super) kept_at: OffsetDateTime,
+}
+
+impl Kept {
+    /// Loads a dead letter as its next execution would find it, and counts nothing.
+    pub(crate) async fn peek(connection: &mut PgConnection, id: i64) -> sqlx::Result<Option<Self>> {
+        let select = "
+            select event_id, subscriber, partition_key as key, reason, attempts + 1 as attempts, subject, headers, payload,
+                   stream_sequence, parked_at as kept_at
+            from mesh.dead_letter where id = $1";
+        sqlx::query_as(select).bind(id).fetch_optional(connection).await
+    }
+
+    /// The message as it was received.
+    pub(crate) fn incoming(&self) -> serde_json::Result<Arc<Incoming>> {
+        let headers = serde_json::from_str(&self.headers)?;
+        let raw = RawMessage { subject: self.subject.clone(), headers, body: self.payload.clone() };
+        let incoming =
+            Incoming::new(raw, self.stream_sequence.unsigned_abs(), Timestamp::from_offset(self.kept_at), true);
+        Ok(Arc::new(incoming.recorded_as(self.event_id).unwrap_or(incoming)))
+    }
 }
 
 /// Whether a dead letter can be run now.

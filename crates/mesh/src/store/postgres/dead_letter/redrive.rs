@@ -10,7 +10,7 @@ use anyhow::anyhow;
 use control::dead::{Details, Filter, Page, Preview};
 use control::explain::Delivered;
 use control::operation::{Action, Overview, Progress, StartRequest};
-use envelope::{RawMessage, Timestamp};
+use control::rehearsal::Rehearsal;
 use sqlx::PgPool;
 use tokio::sync::Notify;
 use tokio::time::{Interval, MissedTickBehavior, interval};
@@ -38,12 +38,12 @@ use crate::store::{DeadLetterStore, Records};
 /// Reruns dead letters: the members of operations, and parked ones whose predecessor is resolved.
 pub(crate) struct Redriver {
     pub(super) pool: PgPool,
-    registry: Registry,
+    pub(super) registry: Registry,
     delivery: Delivery<SqlInbox>,
     /// Notified when an operation has been recorded.
     pub(super) operations: Notify,
     /// Notified when a dead letter no longer blocks its key.
-    pub(super) released: Notify,
+    pub(super) released: Arc<Notify>,
     /// Automatic retries whose counted execution was interrupted by an outage, not by a crash.
     unended: Mutex<HashSet<i64>>,
 }
@@ -66,9 +66,9 @@ impl Redriver {
         Arc::new(Self {
             pool,
             registry,
+            released: Arc::clone(&delivery.pacing.released),
             delivery,
             operations: Notify::new(),
-            released: Notify::new(),
             unended: Mutex::default(),
         })
     }
@@ -106,7 +106,7 @@ impl Redriver {
 
     /// Acquires the permit to run a dead letter of this subscriber; `None` while it has to wait.
     pub(super) fn turn(&self, subscriber: &str, past: Attempts) -> Option<Turn> {
-        let policy = self.registry.iter().find(|known| known.name() == subscriber)?.policy();
+        let policy = self.registry.named(subscriber)?.policy();
         self.delivery.suspects.turn(past, policy.attempts_max)
     }
 
@@ -130,7 +130,7 @@ impl Redriver {
         // `begin` accepts only dead letters of this build's subscribers.
         let Some(subscriber) = named else { return Ok(End::Stays) };
         let (name, policy) = (subscriber.name(), subscriber.policy());
-        let refusal = match incoming(&kept) {
+        let refusal = match kept.incoming() {
             // Automatic retries are unattended, so a dead letter must not be allowed to crash one process after another.
             Ok(_) if is_spent(&kept.reason, kept.attempts.unsigned_abs(), policy) => {
                 Refusal::Failed(anyhow!(SPENT).into())
@@ -158,8 +158,14 @@ impl Redriver {
             Ended::Settled(verdict) => {
                 report(letter, kept, subscriber.name(), &verdict);
                 let operation = letter.item.map(|item| item.operation_id);
-                self.emit(OpsEvent::redriven(subscriber.name(), kept.event_id, operation));
-                self.released.notify_one();
+                // A delivery that was only postponed was never reported as a dead letter.
+                if operation.is_some() || attempt > 1 || kept.reason != "retrying" {
+                    self.emit(OpsEvent::redriven(subscriber.name(), kept.event_id, operation));
+                }
+                // An automatic retry continues with its key's next dead letter, so it needs no wake-up.
+                if operation.is_some() {
+                    self.released.notify_one();
+                }
                 Ok(End::Settled)
             }
             Ended::Behind(event) => self.waits(letter, &event.to_string()).await,
@@ -250,15 +256,6 @@ fn outage(letter: Letter, why: &dyn std::fmt::Display) -> End {
     End::Again { counted: true }
 }
 
-/// The message as it was received.
-fn incoming(kept: &Kept) -> serde_json::Result<Arc<Incoming>> {
-    let headers = serde_json::from_str(&kept.headers)?;
-    let raw = RawMessage { subject: kept.subject.clone(), headers, body: kept.payload.clone() };
-    let stored_at = Timestamp::from_offset(kept.kept_at);
-    let incoming = Incoming::new(raw, kept.stream_sequence.unsigned_abs(), stored_at, true);
-    Ok(Arc::new(incoming.recorded_as(kept.event_id).unwrap_or(incoming)))
-}
-
 fn report(letter: Letter, kept: &Kept, subscriber: &'static str, verdict: &Verdict) {
     metrics::redriven(subscriber);
     if let Verdict::Compensated(action) = verdict {
@@ -283,6 +280,18 @@ impl DeadLetterStore for Redriver {
 
     fn new(registry: Registry, delivery: Delivery<SqlInbox>) -> Arc<Self> {
         Self::over(delivery.inbox.pool.clone(), registry, delivery)
+    }
+
+    fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
+    fn records(&self) -> &SqlInbox {
+        &self.delivery.inbox
+    }
+
+    async fn rehearse(&self, filter: &Filter) -> Result<Rehearsal, OperationError> {
+        Ok(self.delivery.inbox.rehearse(&self.registry, filter).await?)
     }
 
     async fn run_operations(self: Arc<Self>, soft: CancellationToken) {

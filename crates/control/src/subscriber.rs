@@ -1,0 +1,63 @@
+//! The endpoints `subscriber.list`, `subscriber.pause` and `subscriber.resume`.
+
+use std::fmt;
+
+use envelope::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// The reason that `explain` gives for a delivery that waits for a paused subscriber.
+pub const PAUSED: &str = "paused";
+
+/// Pauses or resumes a subscriber. The reply is its [`Subscriber`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PauseRequest {
+    /// The subscriber's name.
+    pub subscriber: String,
+    /// The requester.
+    pub who: String,
+    /// The reason to record. A pause needs one.
+    #[serde(default)]
+    pub reason: String,
+}
+
+/// The subscribers of a service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subscribers {
+    /// In the order of their registration.
+    pub subscribers: Vec<Subscriber>,
+}
+
+/// The state of one subscriber, across replicas.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subscriber {
+    /// Its name.
+    pub name: String,
+    /// Null while it runs.
+    pub pause: Option<Pause>,
+    /// Its rate limit, as text.
+    pub rate_limit: Option<String>,
+    /// Its parked deliveries.
+    pub parked: u64,
+}
+
+/// The reason why a subscriber gets no deliveries.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pause {
+    /// The requester.
+    pub who: String,
+    /// The requester's reason.
+    pub reason: String,
+    /// When it began.
+    pub since: Timestamp,
+    /// Whether it lasts until a rebuild ends, and not until a resume.
+    #[serde(default)]
+    pub for_rebuild: bool,
+}
+
+impl fmt::Display for Pause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = if self.for_rebuild { "being rebuilt" } else { "paused" };
+        write!(f, "{state} by {}: {}", self.who, self.reason)
+    }
+}

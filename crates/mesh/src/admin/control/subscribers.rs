@@ -1,0 +1,86 @@
+//! Lists, pauses and resumes subscribers.
+
+use std::sync::Arc;
+
+use control::explain::Delivered;
+use control::subscriber::{PAUSED, Pause, PauseRequest, Subscriber, Subscribers};
+use envelope::Timestamp;
+
+use super::request::Refused;
+use crate::delivery::dead_letter::refusal::AUTO_RETRIED;
+use crate::delivery::pacing::PAUSE_CACHED_FOR;
+use crate::delivery::{ErasedSubscriber, Inbox, Registry};
+use crate::store::operation::words;
+use crate::store::{DeadLetterStore, Records};
+
+pub(super) fn named<'a, C>(registry: &'a Registry<C>, name: &str) -> Result<&'a Arc<dyn ErasedSubscriber<C>>, Refused> {
+    registry.named(name).ok_or_else(|| {
+        let names: Vec<_> = registry.iter().map(|subscriber| subscriber.name()).collect();
+        Refused::NotFound(format!("there is no subscriber {:?}; the service has [{}]", words(name), names.join(", ")))
+    })
+}
+
+/// Refuses a request that would leave no record of who asked and why.
+pub(super) fn require_record(who: &str, reason: &str) -> Result<(), Refused> {
+    if who.trim().is_empty() || reason.trim().is_empty() {
+        return Err(Refused::Bad("`reason` and `who` are required".to_owned()));
+    }
+    Ok(())
+}
+
+pub(super) async fn list(store: &impl DeadLetterStore) -> Result<Subscribers, Refused> {
+    let mut subscribers = Vec::new();
+    for subscriber in store.registry().iter() {
+        subscribers.push(show(store, subscriber.name()).await?);
+    }
+    Ok(Subscribers { subscribers })
+}
+
+async fn show(store: &impl DeadLetterStore, name: &str) -> Result<Subscriber, Refused> {
+    let rate_limit = named(store.registry(), name)?.rate_limit().map(|rate| rate.to_string());
+    let pause = store.records().pause(name).await.map_err(|error| Refused::failed(&error))?;
+    Ok(Subscriber { name: name.to_owned(), pause, rate_limit, parked: store.records().parked(name).await? })
+}
+
+/// Returns when no replica admits another delivery.
+pub(super) async fn pause(
+    store: &impl DeadLetterStore,
+    request: PauseRequest,
+    since: Timestamp,
+) -> Result<Subscriber, Refused> {
+    let subscriber = named(store.registry(), &request.subscriber)?.name();
+    require_record(&request.who, &request.reason)?;
+    let pause = Pause { who: words(&request.who), reason: words(&request.reason), since, for_rebuild: false };
+    store.records().set_pause(subscriber, Some(&pause)).await?;
+    tracing::info!(subscriber, who = pause.who, reason = pause.reason, "a subscriber was paused");
+    tokio::time::sleep(PAUSE_CACHED_FOR).await;
+    show(store, subscriber).await
+}
+
+pub(super) async fn resume(store: &impl DeadLetterStore, request: PauseRequest) -> Result<Subscriber, Refused> {
+    let subscriber = named(store.registry(), &request.subscriber)?.name();
+    store.records().set_pause(subscriber, None).await?;
+    tracing::info!(subscriber, who = words(&request.who), "a subscriber was resumed");
+    show(store, subscriber).await
+}
+
+/// Gives the current pause as the reason of each delivery that would otherwise be retried automatically.
+pub(super) async fn explain_pauses(store: &impl DeadLetterStore, deliveries: &mut [Delivered]) -> Result<(), Refused> {
+    for subscriber in store.registry().iter() {
+        let name = subscriber.name();
+        let waits = |it: &Delivered| {
+            it.subscriber == name
+                && it.state == "parked"
+                && AUTO_RETRIED.contains(&it.reason.as_deref().unwrap_or_default())
+        };
+        if deliveries.iter().any(waits)
+            && let Some(pause) = store.records().pause(name).await.map_err(|error| Refused::failed(&error))?
+        {
+            for delivery in deliveries.iter_mut().filter(|it| waits(it)) {
+                (delivery.reason, delivery.error, delivery.behind) =
+                    (Some(PAUSED.to_owned()), Some(pause.to_string()), None);
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,202 @@
+//! Rebuilds a subscriber: resets its tables through its hook, and feeds it the stream again.
+//!
+//! Recording a rebuild stops new claims, and the subscriber's deliveries are parked as in a pause. Once the older claims have ended,
+//! everything that the subscriber has handled lies before the stream's end. The rebuild applies the stream up to there, and the
+//! parked deliveries follow.
+
+pub(super) mod page;
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use sqlx::PgPool;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use crate::delivery::{Delivery, ErasedSubscriber, Incoming, Outage, Registry};
+use crate::nats::Broker;
+use crate::nats::stream::{Consumption, Stream};
+use crate::store::postgres::rebuild::apply::Applier;
+use crate::store::postgres::rebuild::run::{self, Run};
+use crate::store::postgres::{SqlInbox, lease};
+
+const TASK_NAME: &str = "rebuild";
+
+/// The polling interval for rebuilds that another replica recorded or left.
+const POLL: Duration = Duration::from_secs(1);
+
+/// The polling interval while older claims are open.
+const CLAIMS_POLL: Duration = Duration::from_millis(50);
+
+/// The most concurrent transactions, as in the consumer. They take at most a quarter of the pool.
+const LANES_MAX: u32 = 4;
+
+/// The number of pages that use one lane after a transaction failed, as they do when handlers contend for a row.
+const AFTER_FAILURE: u32 = 32;
+
+/// The number of events in a lane's first transaction of a page. The later ones are sized to take [`BUDGET`].
+const FIRST_BATCH: usize = 32;
+
+/// The target duration of a transaction, which holds its locks and delays a shutdown for that long.
+const BUDGET: Duration = Duration::from_millis(250);
+
+/// The rebuilds of one service.
+pub(crate) struct Rebuilder {
+    pub(super) registry: Registry,
+    pub(super) stream: Stream,
+    /// Notified when a rebuild has been recorded.
+    pub(super) started: Notify,
+    delivery: Delivery<SqlInbox>,
+}
+
+/// Why a subscriber cannot be rebuilt, if it cannot.
+pub(super) fn refusal(subscriber: &dyn ErasedSubscriber) -> Option<String> {
+    Some(match subscriber.publishes().names() {
+        _ if subscriber.call_permits().is_some() => "it calls another system, and would do so again".to_owned(),
+        Some(events) if !events.is_empty() => format!("it publishes {}, and would do so again", events.join(", ")),
+        _ if !subscriber.rebuilds() => {
+            "it has no reset hook; add `reset = FUNCTION`, or `REBUILDS` and `reset`".to_owned()
+        }
+        None => "it does not declare that it publishes nothing; add `publishes![]`".to_owned(),
+        Some(_) => return None,
+    })
+}
+
+impl Rebuilder {
+    pub(crate) fn new(inbox: SqlInbox, registry: Registry, broker: &Arc<Broker>) -> Arc<Self> {
+        let context = Arc::clone(&inbox.context);
+        let stream = Stream::new(Arc::clone(broker), context.name, Consumption::Nobody);
+        Arc::new(Self {
+            registry,
+            stream,
+            started: Notify::new(),
+            delivery: Delivery::new(inbox, context, Duration::ZERO),
+        })
+    }
+
+    pub(super) fn pool(&self) -> &PgPool {
+        &self.delivery.inbox.pool
+    }
+
+    /// Works on recorded rebuilds until `soft` is cancelled.
+    pub(crate) async fn run(self: Arc<Self>, soft: CancellationToken) {
+        let mut subscribers: Vec<_> = self.registry.iter().cloned().collect();
+        subscribers.retain(|subscriber| refusal(&**subscriber).is_none());
+        join_all(subscribers.iter().map(|subscriber| self.follow(subscriber, &soft)).collect::<Vec<_>>()).await;
+        soft.cancelled().await;
+    }
+
+    async fn follow(&self, subscriber: &Arc<dyn ErasedSubscriber>, soft: &CancellationToken) {
+        let context = &self.delivery.context;
+        while !soft.is_cancelled() {
+            let started = self.started.notified();
+            let worked = context.links.bound(self.work(subscriber, &soft.child_token())).await;
+            context.background.record(TASK_NAME, worked);
+            soft.run_until_cancelled(tokio::time::timeout(POLL, started)).await;
+        }
+    }
+
+    /// Takes the next step of the subscriber's rebuild, if there is one and no other replica is at it.
+    async fn work(&self, subscriber: &Arc<dyn ErasedSubscriber>, stop: &CancellationToken) -> anyhow::Result<()> {
+        let Some(run) = Run::due(self.pool(), subscriber.name()).await? else { return Ok(()) };
+        let applier = Applier { inbox: self.delivery.inbox.clone(), subscriber: Arc::clone(subscriber), run };
+        let mut ended = Ok(());
+        let step = async {
+            ended =
+                if applier.run.is_reset { self.feed(&applier, stop).await } else { self.reset(&applier, stop).await };
+        };
+        lease::hold_during(&applier.inbox, subscriber.name(), stop, step).await?;
+        if let Err(error) = &ended {
+            applier.run.record_error(self.pool(), &format!("{error:#}"), false).await?;
+        }
+        ended
+    }
+
+    async fn reset(&self, applier: &Applier, stop: &CancellationToken) -> anyhow::Result<()> {
+        // A handler that committed after the hook would have its event applied twice.
+        let mut open = run::claiming(self.pool(), None).await?;
+        while !open.is_empty() {
+            if stop.run_until_cancelled(sleep(CLAIMS_POLL)).await.is_none() {
+                return Ok(());
+            }
+            open = run::claiming(self.pool(), Some(open)).await?;
+        }
+        let look = self.stream.look().await?;
+        match applier.reset(look.created, look.first_sequence.max(1)..=look.last_sequence).await? {
+            Ok(()) => self.started.notify_waiters(),
+            Err(failure) => {
+                applier.run.record_error(self.pool(), &format!("the reset hook failed: {failure}"), true).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies one page while it reads the next, until the rebuild is finished, paused or replaced.
+    async fn feed(&self, applier: &Applier, stop: &CancellationToken) -> anyhow::Result<()> {
+        let (run, filter) = (&applier.run, page::filter(&applier.subscriber.event_type()));
+        let read = |from: u64| page::read(&self.stream, &filter, from..run.last_sequence + 1);
+        let lanes_max = (self.pool().options().get_max_connections() / 4).clamp(1, LANES_MAX);
+        let (mut page, mut serial_pages) = (read(run.next_sequence).await?, 0_u32);
+        loop {
+            let lanes = self.lanes(applier, page.events, if serial_pages > 0 { 1 } else { lanes_max }).await?;
+            let applying: Vec<_> = lanes.iter().map(|lane| apply_lane(applier, lane, stop)).collect();
+            let (applied, following) = tokio::join!(join_all(applying), read(page.next));
+            let has_failed = applied.into_iter().collect::<Result<Vec<bool>, _>>()?.contains(&false);
+            serial_pages = if has_failed { AFTER_FAILURE } else { serial_pages.saturating_sub(1) };
+            if self.is_stream_replaced(run).await? {
+                return Ok(run.start_over(self.pool()).await?);
+            }
+            if stop.is_cancelled() || !run.advance(self.pool(), page.next).await? {
+                return Ok(());
+            }
+            if page.next > run.last_sequence {
+                tracing::info!(subscriber = applier.subscriber.name(), "the rebuild has finished");
+                return Ok(());
+            }
+            page = following?;
+        }
+    }
+
+    /// Whether the run's sequences have lost their meaning.
+    async fn is_stream_replaced(&self, run: &Run) -> anyhow::Result<bool> {
+        let look = self.stream.look().await?;
+        // The database stores less than the server's nanoseconds.
+        let is_same =
+            run.stream_created.is_some_and(|created| (created - look.created).abs() < Duration::from_millis(1));
+        Ok(!is_same || look.last_sequence < run.last_sequence)
+    }
+
+    /// Splits the events that the consumer would deliver into lanes, so that each key stays in one.
+    async fn lanes(
+        &self,
+        applier: &Applier,
+        events: Vec<Incoming>,
+        count: u32,
+    ) -> Result<Vec<Vec<Arc<Incoming>>>, Outage> {
+        let (versions, hasher) = (applier.subscriber.reads(), RandomState::new());
+        let mut lanes = vec![Vec::new(); count as usize];
+        for event in events {
+            if event.subject_type().is_some_and(|version| versions.contains(&version)) {
+                let recorded = self.delivery.as_recorded(applier.subscriber.name(), &event).await?;
+                let lane = hasher.hash_one(event.key()) % u64::from(count);
+                lanes[lane as usize].push(recorded.unwrap_or_else(|| Arc::new(event)));
+            }
+        }
+        Ok(lanes)
+    }
+}
+
+/// Applies events in their order. Returns false if a shared transaction failed.
+async fn apply_lane(applier: &Applier, mut events: &[Arc<Incoming>], stop: &CancellationToken) -> Result<bool, Outage> {
+    let (mut size, mut went_well) = (FIRST_BATCH, true);
+    while !events.is_empty() && !stop.is_cancelled() {
+        let (begun, (batch, rest)) = (Instant::now(), events.split_at(size.min(events.len())));
+        went_well &= applier.apply(batch).await?;
+        size = (batch.len() as f64 * BUDGET.div_duration_f64(begun.elapsed())).ceil() as usize;
+        events = rest;
+    }
+    Ok(went_well)
+}

@@ -1,0 +1,54 @@
+//! Reads one subscriber's events from the stream, a page at a time.
+//!
+//! A service may not create a consumer, and rewinding its own would hold up its other subscribers. So it gets single messages, and
+//! hides the round trips by walking several stretches of the stream at once. Gaps, as an erasure leaves them, are passed over.
+
+use std::ops::Range;
+
+use envelope::EventType;
+use futures_util::future::try_join_all;
+
+use crate::delivery::Incoming;
+use crate::nats::stream::{Stream, StreamError};
+
+/// The number of concurrent requests.
+const STRETCHES: usize = 32;
+
+/// The stream sequences of one stretch. With [`STRETCHES`], it bounds a page's memory.
+const STRETCH: u16 = 64;
+
+/// Consecutive events of one subscriber.
+pub(super) struct Page {
+    pub(super) events: Vec<Incoming>,
+    /// The sequence at which the next page begins.
+    pub(super) next: u64,
+}
+
+/// The subject filter for all major versions of an event.
+pub(crate) fn filter(event_type: &EventType) -> String {
+    format!("evt.{}.>", event_type.fact())
+}
+
+/// Reads the first page of `sequences`.
+pub(super) async fn read(stream: &Stream, filter: &str, sequences: Range<u64>) -> Result<Page, StreamError> {
+    let end = sequences.end;
+    let starts = sequences.step_by(STRETCH.into()).take(STRETCHES);
+    let stretches =
+        try_join_all(starts.map(|start| walk(stream, filter, start..end.min(start + u64::from(STRETCH))))).await?;
+    let next = stretches.last().map_or(end, |last| last.next.min(end));
+    Ok(Page { events: stretches.into_iter().flat_map(|stretch| stretch.events).collect(), next })
+}
+
+async fn walk(stream: &Stream, filter: &str, sequences: Range<u64>) -> Result<Page, StreamError> {
+    let mut page = Page { events: Vec::new(), next: sequences.start };
+    while page.next < sequences.end {
+        match stream.next(filter, page.next).await? {
+            Some(message) if message.sequence < sequences.end => {
+                page.next = message.sequence + 1;
+                page.events.push(Incoming::new(message.raw, message.sequence, message.stored_at, false));
+            }
+            beyond => page.next = beyond.map_or(u64::MAX, |message| message.sequence),
+        }
+    }
+    Ok(page)
+}

@@ -1,0 +1,162 @@
+//! Decides whether a handler may start now, given its subscriber's pause and rate limit.
+//!
+//! A service's subscribers share one acknowledgement window, so a delivery that may not start is parked instead of waiting in it.
+//! Only parked deliveries reserve starts ahead of time, so new ones cannot starve a backlog.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use control::subscriber::Pause;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::{Delivery, Ended, ErasedSubscriber, Inbox, Outage};
+use crate::handler::failure::Postponed;
+use crate::handler::rate::Rate;
+
+/// How long a process relies on what it has read about a pause.
+pub(crate) const PAUSE_CACHED_FOR: Duration = Duration::from_secs(1);
+
+/// How far ahead a parked delivery reserves its start. It exceeds the interval at which parked deliveries are polled.
+pub(crate) const RESERVE_AHEAD: Duration = Duration::from_secs(2);
+
+/// How long the store is not asked again after it had no start to give, so that a flood does not queue for one row.
+const EXHAUSTED_FOR: Duration = Duration::from_millis(200);
+
+/// Bounds a request on a connection that was dropped silently. No handler's timeout covers it.
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The place that a delivery comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Source {
+    Broker,
+    Parked,
+}
+
+/// One process's view of pauses and rate limits. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Pacing {
+    /// False in test beds and replays, which deliver at once.
+    is_enforced: bool,
+    cache: Arc<Mutex<Cache>>,
+    /// Notified when a parked delivery may have become free to run.
+    pub(crate) released: Arc<Notify>,
+}
+
+#[derive(Debug, Default)]
+struct Cache {
+    /// Each with the time at which its read began.
+    pauses: HashMap<&'static str, (Instant, Option<Pause>)>,
+    exhausted_at: HashMap<(&'static str, Source), Instant>,
+}
+
+impl Pacing {
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        // The maps are consistent between any two statements, so a poisoned lock is safe to use.
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_exhausted(&self, subscriber: &'static str, source: Source) -> bool {
+        self.cache().exhausted_at.get(&(subscriber, source)).is_some_and(|at| at.elapsed() < EXHAUSTED_FOR)
+    }
+}
+
+impl<I: Inbox> Delivery<I> {
+    /// Sets whether pauses and rate limits apply.
+    pub(crate) fn paced(mut self, is_enforced: bool) -> Self {
+        self.pacing.is_enforced = is_enforced;
+        self
+    }
+
+    /// Whether it is worth loading one of the subscriber's parked deliveries.
+    pub(crate) async fn may_release(&self, subscriber: &'static str) -> bool {
+        !self.pacing.is_exhausted(subscriber, Source::Parked) && matches!(self.pause(subscriber).await, Ok(None))
+    }
+
+    /// Returns when the handler may start. The error is how the execution ends instead.
+    pub(super) async fn pace(
+        &self,
+        subscriber: &dyn ErasedSubscriber<I::Context>,
+        source: Source,
+    ) -> Result<(), Ended> {
+        match self.obstacle(subscriber, source).await {
+            Ok(None) => Ok(()),
+            Ok(Some(why)) => Err(Ended::Failed(Postponed { delay: Duration::ZERO, why }.into())),
+            Err(Outage(why)) => Err(Ended::Outage(why)),
+        }
+    }
+
+    async fn obstacle(
+        &self,
+        subscriber: &dyn ErasedSubscriber<I::Context>,
+        source: Source,
+    ) -> Result<Option<String>, Outage> {
+        let name = subscriber.name();
+        if let Some(rate) = subscriber.rate_limit().filter(|_| self.pacing.is_enforced)
+            && self.pause(name).await?.is_none()
+            && !self.wait_for_start(name, rate, source).await?
+        {
+            return Ok(Some(over_limit(rate)));
+        }
+        // A pause may have begun during the wait.
+        Ok(self.pause(name).await?.map(|pause| pause.to_string()))
+    }
+
+    /// Why the handler may not start, as far as that is known without a reservation.
+    pub(super) async fn known_obstacle(
+        &self,
+        subscriber: &dyn ErasedSubscriber<I::Context>,
+        source: Source,
+    ) -> Result<Option<String>, Outage> {
+        let exhausted = subscriber.rate_limit().filter(|_| self.pacing.is_exhausted(subscriber.name(), source));
+        Ok(self.pause(subscriber.name()).await?.map(|pause| pause.to_string()).or(exhausted.map(over_limit)))
+    }
+
+    /// The subscriber's pause, as of at most [`PAUSE_CACHED_FOR`] ago.
+    async fn pause(&self, subscriber: &'static str) -> Result<Option<Pause>, Outage> {
+        if !self.pacing.is_enforced {
+            return Ok(None);
+        }
+        if let Some((read_at, pause)) = self.pacing.cache().pauses.get(subscriber)
+            && read_at.elapsed() < PAUSE_CACHED_FOR
+        {
+            return Ok(pause.clone());
+        }
+        let read_at = Instant::now();
+        let pause = bounded(self.inbox.pause(subscriber)).await?;
+        self.pacing.cache().pauses.insert(subscriber, (read_at, pause.clone()));
+        Ok(pause)
+    }
+
+    /// Reserves a start and waits for it. Returns false if there is none soon enough, or the process stops first.
+    async fn wait_for_start(&self, subscriber: &'static str, rate: Rate, source: Source) -> Result<bool, Outage> {
+        if self.pacing.is_exhausted(subscriber, source) {
+            return Ok(false);
+        }
+        let within = if source == Source::Parked { RESERVE_AHEAD } else { Duration::ZERO };
+        if let Some(wait) = bounded(self.inbox.reserve_start(subscriber, rate, within)).await? {
+            return Ok(wait.is_zero() || self.soft.run_until_cancelled(tokio::time::sleep(wait)).await.is_some());
+        }
+        self.pacing.cache().exhausted_at.insert((subscriber, source), Instant::now());
+        if source == Source::Broker {
+            // The deliveries that are parked until then need not wait for the next poll.
+            let released = Arc::clone(&self.pacing.released);
+            tokio::spawn(async move {
+                tokio::time::sleep(EXHAUSTED_FOR).await;
+                released.notify_one();
+            });
+        }
+        Ok(false)
+    }
+}
+
+fn over_limit(rate: Rate) -> String {
+    format!("over the rate limit of {rate}")
+}
+
+/// Gives up waiting for the store after [`STORE_TIMEOUT`].
+pub(super) async fn bounded<T>(request: impl Future<Output = Result<T, Outage>>) -> Result<T, Outage> {
+    let answer = tokio::time::timeout(STORE_TIMEOUT, request).await;
+    answer.unwrap_or_else(|_| Err(Outage(format!("the inbox did not answer within {STORE_TIMEOUT:?}"))))
+}

@@ -1,0 +1,92 @@
+//! Pauses and rate limits in the bucket of dead letters, whose entries never expire. Times are by the server's clock.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use control::subscriber::Pause;
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+use time::serde::rfc3339;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::delivery::pacing::RESERVE_AHEAD;
+use crate::handler::rate::Rate;
+use crate::nats::bucket::{Bucket, KvError, Lifetime};
+
+/// How often a reservation is tried while other replicas are faster.
+const TRIES_MAX: u32 = 10;
+
+/// The entries `pause.<subscriber>` and `rate.<subscriber>`. They are never removed. Clones share them.
+#[derive(Debug, Clone)]
+pub(super) struct KvPacing {
+    bucket: Bucket,
+    /// Concurrent reservations of one process would only conflict with each other.
+    reserving: Arc<Mutex<()>>,
+}
+
+/// The first start that a rate limit has not given out.
+#[derive(Serialize, Deserialize)]
+struct NextStart(#[serde(with = "rfc3339")] OffsetDateTime);
+
+impl KvPacing {
+    pub(super) fn new(bucket: Bucket) -> Self {
+        Self { bucket, reserving: Arc::default() }
+    }
+
+    pub(super) async fn pause(&self, subscriber: &str) -> Result<Option<Pause>, KvError> {
+        Ok(self.bucket.get(&format!("pause.{subscriber}")).await?.and_then(|found| found.value))
+    }
+
+    pub(super) async fn set_pause(&self, subscriber: &str, pause: Option<&Pause>) -> Result<(), KvError> {
+        let key = format!("pause.{subscriber}");
+        let revision = self.bucket.get::<Option<Pause>>(&key).await?.map_or(0, |found| found.revision);
+        self.bucket.update(&key, &pause, revision, Lifetime::OfBucket).await.map(drop)
+    }
+
+    pub(super) async fn reserve_start(
+        &self,
+        subscriber: &str,
+        rate: Rate,
+        within: Duration,
+    ) -> Result<Option<Duration>, KvError> {
+        let key = format!("rate.{subscriber}");
+        let (now, asked) = (self.bucket.now().await?, Instant::now());
+        let now = || now + asked.elapsed();
+        let _reserving = self.reserving.lock().await;
+        for _ in 0..TRIES_MAX {
+            let (next, revision) =
+                self.bucket.get::<NextStart>(&key).await?.map(|it| (it.value.0, it.revision)).unzip();
+            let start = next_start(next, now(), rate);
+            if start > now() + within {
+                break;
+            }
+            let next = NextStart(start + rate.interval());
+            match self.bucket.update(&key, &next, revision.unwrap_or(0), Lifetime::OfBucket).await {
+                Ok(_) => return Ok(Some((start - now()).try_into().unwrap_or_default())),
+                Err(KvError::Conflict { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// A stored start that no reservation can have reached was written under a lower limit, or before the clock was set back.
+fn next_start(stored: Option<OffsetDateTime>, now: OffsetDateTime, rate: Rate) -> OffsetDateTime {
+    let plausible = stored.filter(|stored| *stored <= now + rate.interval() + 2 * RESERVE_AHEAD);
+    plausible.map_or(now, |stored| stored.max(now - rate.slack()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idle_time_earns_no_burst_and_an_impossible_start_is_ignored() {
+        let at = |millis| OffsetDateTime::UNIX_EPOCH + time::Duration::milliseconds(millis);
+        for (stored, per_second, expected) in [(300, 1, 300), (-60_000, 1, 0), (-60_000, 100, -50), (3_600_000, 1, 0)] {
+            assert_eq!(next_start(Some(at(stored)), at(0), Rate::per_second(per_second)), at(expected), "{stored}");
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! Runs a subscriber's reset hook and its handler for a rebuild.
+
+use std::collections::{HashMap, HashSet};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use sqlx::Row;
+use time::OffsetDateTime;
+use tracing::Span;
+use uuid::Uuid;
+
+use super::run::Run;
+use crate::delivery::execution::isolated;
+use crate::delivery::{DeadReason, Ended, ErasedSubscriber, Incoming, Outage, Outcome, ParkReason, Unit, Verdict};
+use crate::handler::failure::{Failure, OrReject};
+use crate::handler::tx::Tx;
+use crate::store::postgres::batch::parts::parts;
+use crate::store::postgres::batch::{self, Broken, Undo};
+use crate::store::postgres::inbox::from_failure;
+use crate::store::postgres::{SqlInbox, dead_letter};
+
+/// The time for one transaction. The hook may delete millions of rows; handlers also have their own timeouts.
+const TIMEOUT: Duration = Duration::from_secs(600);
+
+const BEGIN_FEEDING: &str = "
+    update mesh.rebuild
+    set state = 'feeding', is_incomplete = true, stream_created = $3, first_sequence = $4, next_sequence = $4, last_sequence = $5,
+        set_aside = 0, error = null
+    where subscriber = $1 and run = $2 and state = 'resetting'";
+
+/// A run that has ended or was replaced claims nothing. Dead letters are left to a redrive, and discarded events stay discarded.
+const CLAIM: &str = "
+    insert into mesh.inbox as i (event_id, subscriber, content, rebuild)
+    select distinct on (c.event_id) c.event_id, $1, c.content, $2
+    from unnest($3::uuid[], $4::bigint[]) as c (event_id, content)
+    where exists (select from mesh.rebuild where subscriber = $1 and run = $2 and state = 'feeding')
+    order by c.event_id
+    on conflict (event_id, subscriber) do update set rebuild = $2
+    where coalesce(i.rebuild, 0) < $2 and i.no_effect is distinct from 'dead_letter'
+    returning event_id";
+
+/// The first dead letter of each of these keys.
+const BLOCKING: &str = "
+    select k.key, d.stream_sequence, d.event_id
+    from unnest($2::text[]) as k (key)
+    cross join lateral (select stream_sequence, event_id from mesh.dead_letter
+                        where subscriber = $1 and partition_key = k.key and state <> 'discarded'
+                        order by stream_sequence, id limit 1) d";
+
+const UNCLAIM: &str = "delete from mesh.inbox where subscriber = $1 and rebuild = $2 and event_id = $3";
+
+const COUNT_SET_ASIDE: &str = "update mesh.rebuild set set_aside = set_aside + $3 where subscriber = $1 and run = $2";
+
+/// One run of one subscriber's rebuild.
+#[derive(Clone)]
+pub(crate) struct Applier {
+    pub(crate) inbox: SqlInbox,
+    pub(crate) subscriber: Arc<dyn ErasedSubscriber>,
+    pub(crate) run: Run,
+}
+
+/// The content of one transaction.
+enum Work {
+    Reset(OffsetDateTime, RangeInclusive<u64>),
+    Apply(Vec<Arc<Incoming>>),
+    SetAside(Arc<Incoming>, Outcome),
+}
+
+impl Applier {
+    /// Runs the hook, and records with the same commit which `sequences` are to be applied. The inner error is the hook's.
+    pub(crate) async fn reset(
+        &self,
+        stream_created: OffsetDateTime,
+        sequences: RangeInclusive<u64>,
+    ) -> Result<Result<(), Failure>, Outage> {
+        self.commit(Work::Reset(stream_created, sequences)).await
+    }
+
+    /// Applies events with one commit, in their order within each key. Returns false if that failed and they ran one by one. An
+    /// event that fails alone becomes a dead letter, and gets its retries after the rebuild.
+    pub(crate) async fn apply(&self, events: &[Arc<Incoming>]) -> Result<bool, Outage> {
+        if self.subscriber.shares_transactions() && self.commit(Work::Apply(events.to_vec())).await?.is_ok() {
+            return Ok(true);
+        }
+        for event in events {
+            let outcome = match self.commit(Work::Apply(vec![Arc::clone(event)])).await? {
+                Ok(()) => continue,
+                Err(failure @ Failure::Reject(_)) => Outcome::Dead(DeadReason::Rejected, failure.to_string()),
+                Err(failure) => Outcome::Postponed(failure.requested_delay().unwrap_or_default(), failure.to_string()),
+            };
+            let set_aside = self.commit(Work::SetAside(Arc::clone(event), outcome)).await?;
+            set_aside.map_err(|failure| Outage(failure.to_string()))?;
+        }
+        Ok(!self.subscriber.shares_transactions())
+    }
+
+    async fn commit(&self, work: Work) -> Result<Result<(), Failure>, Outage> {
+        let applier = self.clone();
+        let task = async move {
+            let committed = applier.inbox.context.links.bound(applier.transaction(work)).await;
+            committed.map_or_else(from_failure, |()| Ended::Settled(Verdict::Handled))
+        };
+        match isolated("a transaction of the rebuild", TIMEOUT, task).await {
+            Ended::Outage(why) => Err(Outage(why)),
+            Ended::Failed(failure @ Failure::Outage(_)) => Err(Outage(failure.to_string())),
+            Ended::Failed(failure) => Ok(Err(failure)),
+            _ => Ok(Ok(())),
+        }
+    }
+
+    async fn transaction(&self, work: Work) -> Result<(), Failure> {
+        let SqlInbox { database, context, .. } = &self.inbox;
+        let begun = match &work {
+            Work::Apply(events) if events.len() > 1 => Tx::begin_shared(database, context).await,
+            // Work that runs alone waits for its locks.
+            _ => Tx::begin_root(database, context, self.subscriber.name(), context.clock.draw_id()).await,
+        };
+        let mut tx = begun.map_err(|error| Failure::Outage(error.into()))?;
+        let done = match work {
+            Work::Reset(created, sequences) => self.run_hook(&mut tx, created, sequences).await,
+            Work::Apply(events) => self.run_unblocked(&mut tx, events).await,
+            Work::SetAside(event, outcome) => match self.claim(&mut tx, vec![event]).await?.pop() {
+                Some(event) => self.set_aside(&mut tx, &[(event, outcome)]).await,
+                None => Ok(()),
+            },
+        };
+        if done.is_ok() {
+            tx.commit().await?;
+        } else {
+            tx.rollback().await?;
+        }
+        done
+    }
+
+    async fn run_hook(
+        &self,
+        tx: &mut Tx,
+        created: OffsetDateTime,
+        sequences: RangeInclusive<u64>,
+    ) -> Result<(), Failure> {
+        let (first, last) = (sequences.start().cast_signed(), sequences.end().cast_signed());
+        let begun = self.run.query(BEGIN_FEEDING).bind(created).bind(first).bind(last).execute(&mut **tx).await?;
+        if begun.rows_affected() == 1 {
+            self.subscriber.reset(tx).await?;
+        }
+        refuse_published(tx)
+    }
+
+    /// Returns the events that this run has not applied yet. Of two copies, the first counts.
+    async fn claim(&self, tx: &mut Tx, mut events: Vec<Arc<Incoming>>) -> sqlx::Result<Vec<Arc<Incoming>>> {
+        let (ids, contents): (Vec<Uuid>, Vec<i64>) = events.iter().map(|event| (event.id(), event.content().0)).unzip();
+        let rows = self.run.query(CLAIM).bind(ids).bind(contents).fetch_all(&mut **tx).await?;
+        let mut claimed: HashSet<Uuid> = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
+        events.retain(|event| claimed.remove(&event.id()));
+        Ok(events)
+    }
+
+    /// Handles the events, and parks those that follow a dead letter of their key.
+    async fn run_unblocked(&self, tx: &mut Tx, events: Vec<Arc<Incoming>>) -> Result<(), Failure> {
+        let events = self.claim(tx, events).await?;
+        let keys: Vec<&str> = events.iter().map(|event| event.key()).collect();
+        let select = sqlx::query_as(BLOCKING).bind(self.subscriber.name()).bind(keys);
+        let blocking: Vec<(String, i64, Uuid)> = select.fetch_all(&mut **tx).await?;
+        let (mut free, mut blocked) = (Vec::new(), Vec::new());
+        for event in events {
+            match blocking
+                .iter()
+                .find(|(key, at, _)| key == event.key() && at.unsigned_abs() <= event.stream_sequence())
+            {
+                Some(&(.., earlier)) => {
+                    let detail = format!("{earlier} of the same key is kept as a dead letter");
+                    blocked.push((event, Outcome::Parked(ParkReason::Behind(earlier), detail)));
+                }
+                None => free.push(event),
+            }
+        }
+        self.set_aside(tx, &blocked).await?;
+        for round in self.rounds(free) {
+            self.run_handlers(tx, &round).await?;
+        }
+        Ok(())
+    }
+
+    /// A batch handler gets each key at most once in a call, so a key's nth event goes into the nth round.
+    fn rounds(&self, events: Vec<Arc<Incoming>>) -> Vec<Vec<Unit>> {
+        let (mut rounds, mut seen) = (Vec::<Vec<Unit>>::new(), HashMap::<String, usize>::new());
+        for incoming in events {
+            let round = match self.subscriber.takes_batches() {
+                true => *seen.entry(incoming.key().to_owned()).and_modify(|round| *round += 1).or_default(),
+                false => 0,
+            };
+            rounds.resize_with(rounds.len().max(round + 1), Vec::new);
+            rounds[round].push(Unit { subscriber: Arc::clone(&self.subscriber), incoming, span: Span::none() });
+        }
+        rounds
+    }
+
+    async fn run_handlers(&self, tx: &mut Tx, units: &[Unit]) -> Result<(), Failure> {
+        let parts = parts(units, &vec![true; units.len()]);
+        if parts.iter().map(|part| part.units.len()).sum::<usize>() < units.len() {
+            // An event that cannot be decoded was left out. Decode again for the error.
+            for unit in units {
+                Arc::clone(&self.subscriber).prepare(&unit.incoming, 1).or_reject()?;
+            }
+        }
+        for part in parts {
+            batch::run(tx, part, units, Undo::All).await.map_err(|broken| match broken {
+                Broken::Failed(failure) => failure,
+                Broken::Database(error) => error.into(),
+                Broken::TimedOut(_) => broken.into(),
+            })?;
+            refuse_published(tx)?;
+        }
+        Ok(())
+    }
+
+    /// Turns claimed events into dead letters.
+    async fn set_aside(&self, tx: &mut Tx, events: &[(Arc<Incoming>, Outcome)]) -> Result<(), Failure> {
+        for (event, outcome) in events {
+            self.run.query(UNCLAIM).bind(event.id()).execute(&mut **tx).await?;
+            let event_type = event.event_type_text();
+            let letter = outcome.letter(self.subscriber.name(), event, &event_type, 0, self.inbox.context.build);
+            dead_letter::keep(&mut **tx, &letter).await?;
+        }
+        if !events.is_empty() {
+            self.run.query(COUNT_SET_ASIDE).bind(i64::try_from(events.len())?).execute(&mut **tx).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Catches a handler that publishes despite its declaration.
+fn refuse_published(tx: &Tx) -> Result<(), Failure> {
+    if tx.has_published() {
+        return Err(Failure::Reject(anyhow!("the subscriber published or scheduled an event during a rebuild")));
+    }
+    Ok(())
+}

@@ -1,0 +1,130 @@
+//! Rehearses a redrive: runs its dead letters through their real claims and handlers, in one transaction that is rolled back.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use control::dead::Filter;
+use control::operation::Action;
+use control::rehearsal::{Event, Rehearsal, Rehearsed};
+use envelope::Timestamp;
+use futures_util::FutureExt;
+use time::OffsetDateTime;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::SqlInbox;
+use super::dead_letter::record::Kept;
+use super::dead_letter::{Letter, held_order, preview};
+use super::inbox::Step;
+use crate::delivery::batch::SHARED_MAX;
+use crate::delivery::dead_letter::plan::Plan;
+use crate::delivery::{Ended, ErasedSubscriber, Execution, Registry};
+use crate::handler::failure::Failure;
+use crate::handler::tx::{Origin, Tx};
+
+/// The most dead letters in one rehearsal. It holds their locks on live rows until it ends.
+const LETTERS_MAX: usize = 50;
+
+/// A handler's time, which has to fit into that of a control request.
+const HANDLER_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Only the server can end the statement of a handler that has timed out.
+const LIMIT_STATEMENTS: &str = "set local statement_timeout = '3s'";
+
+/// Outside an operation, a discarded dead letter cannot be claimed.
+const UNDISCARD: &str = "
+    update mesh.dead_letter set state = 'dead', discarded_at = null, discarded_by = null, discard_reason = null
+    where id = $1 and state = 'discarded'";
+
+/// The events that one handler scheduled because of one event. Each arm of the `or` has its index.
+const SCHEDULED: &str = "
+    select v.id, v.event_type, s.partition_key, v.payload, s.due_at
+    from mesh.scheduled s, unnest(s.event_ids, s.event_types, s.payloads) as v (id, event_type, payload)
+    where (s.partition_key = $1::uuid::text or s.flow_id = $1 and s.flow_id::text <> s.partition_key)
+      and s.cause_id = any ($2) and starts_with(s.emitter, $3)
+    order by s.id";
+
+/// The outcome, detail and events of one dead letter.
+type Ran = (&'static str, String, Vec<Event>);
+
+impl SqlInbox {
+    pub(crate) async fn rehearse(&self, registry: &Registry, filter: &Filter) -> sqlx::Result<Rehearsal> {
+        let subscribers = registry.iter().map(|subscriber| subscriber.name()).collect();
+        let plan = Plan::of(Action::Redrive, &preview::known(&self.pool, filter).await?, &subscribers);
+        let mut tx = Tx::begin_shared(&self.database, &self.context).await?;
+        let letters = self.rehearse_all(&mut tx, registry, &plan.members).await;
+        tx.rollback().await?;
+        let left_out = plan.too_old + plan.blocked + plan.unknown_subscribers.values().sum::<usize>();
+        letters.map(|letters| Rehearsal { not_run: plan.members.len() - letters.len(), letters, left_out })
+    }
+
+    async fn rehearse_all(&self, tx: &mut Tx, registry: &Registry, ids: &[i64]) -> sqlx::Result<Vec<Rehearsed>> {
+        let (begun, mut letters) = (Instant::now(), Vec::new());
+        tx.begin_parts().await?;
+        for &id in ids.iter().take(LETTERS_MAX) {
+            let Some(kept) = Kept::peek(tx, id).await? else { continue };
+            let Some(subscriber) = registry.named(&kept.subscriber) else { continue };
+            let ran = AssertUnwindSafe(self.rehearse_one(tx, id, &kept, subscriber)).catch_unwind();
+            let (outcome, detail, events) = match tokio::time::timeout(HANDLER_TIMEOUT, ran).await {
+                Ok(Ok(Ok(ran))) => ran,
+                Ok(Ok(Err(failure))) if failure.postponed().is_some() => ("waits", failure.to_string(), Vec::new()),
+                Ok(Ok(Err(failure))) => ("failed", failure.to_string(), Vec::new()),
+                Ok(Err(_)) => ("failed", "the handler panicked".to_owned(), Vec::new()),
+                Err(_) => {
+                    ("failed", format!("the handler took longer than a rehearsal's {HANDLER_TIMEOUT:?}"), Vec::new())
+                }
+            };
+            letters.push(Rehearsed { id, subscriber: kept.subscriber, outcome: outcome.to_owned(), detail, events });
+            if begun.elapsed() > 2 * SHARED_MAX {
+                break;
+            }
+            // After a part that was kept, this undoes nothing.
+            tx.roll_back_part().await?;
+        }
+        Ok(letters)
+    }
+
+    async fn rehearse_one(
+        &self,
+        tx: &mut Tx,
+        id: i64,
+        kept: &Kept,
+        subscriber: &Arc<dyn ErasedSubscriber>,
+    ) -> Result<Ran, Failure> {
+        let waits = |event: Uuid| ("waits", format!("{event} of the same key is still dead-lettered"), Vec::new());
+        if subscriber.call_permits().is_some() {
+            return Ok(("refused", "it calls another system, which cannot be rolled back".to_owned(), Vec::new()));
+        }
+        if let Some(event) = held_order::waits_for(&mut **tx, id).await? {
+            return Ok(waits(event));
+        }
+        let (name, incoming, attempt) = (subscriber.name(), kept.incoming()?, kept.attempts.unsigned_abs());
+        let cause = incoming.metadata().map_err(|error| anyhow!(error.clone()))?;
+        let prepared = Arc::clone(subscriber).prepare(&incoming, attempt)?;
+        tx.begin_handler(name, Origin::from(cause)).await?;
+        (tx.repeat.is_compared, tx.repeat.original_time) = (false, None);
+        sqlx::raw_sql(LIMIT_STATEMENTS).execute(&mut **tx).await?;
+        sqlx::query(UNDISCARD).bind(id).execute(&mut **tx).await?;
+        let execution = Execution { name, incoming: Arc::clone(&incoming), attempt, letter: Some(Letter::alone(id)) };
+        let verdict = match execution.in_transaction(self, tx, prepared).await? {
+            Step::Commit(verdict) | Step::Stop(Ended::Settled(verdict)) => verdict,
+            Step::Stop(Ended::Behind(event)) => return Ok(waits(event)),
+            Step::Stop(_) => return Ok(("waits", "a redrive or a rebuild is running".to_owned(), Vec::new())),
+        };
+        // This runs the deferred constraints, as the commit would.
+        tx.keep_part().await?;
+        let select = sqlx::query_as(SCHEDULED).bind(cause.correlation_id).bind([cause.id, cause.occurrence()]);
+        let scheduled = select.bind(format!("{}/{name}@", self.context.name)).fetch_all(&mut **tx).await?;
+        let staged = tx.take_staged().into_iter().map(|it| (it.event_id, it.event_type, it.key, it.payload, None));
+        Ok((verdict.label(), verdict.detail().to_owned(), staged.chain(scheduled).map(event).collect()))
+    }
+}
+
+fn event(
+    (event_id, event_type, key, payload, due_at): (Uuid, String, String, Vec<u8>, Option<OffsetDateTime>),
+) -> Event {
+    let body = String::from_utf8_lossy(&payload).into_owned();
+    Event { event_id, event_type, key, body, due_at: due_at.map(Timestamp::from_offset) }
+}

@@ -1,0 +1,58 @@
+//! `subscribers`: lists, pauses, resumes and rebuilds subscribers.
+
+mod list;
+mod named;
+mod rebuild;
+
+use ::control::subscriber::{PauseRequest, Subscriber};
+use ::control::{Extension, Reply};
+use clap::Subcommand;
+
+use crate::base::outcome::Outcome;
+use crate::base::output::Format;
+use crate::client::broker::Broker;
+use crate::client::control::Received;
+use crate::client::services;
+use crate::client::target::Target;
+use crate::project::permissions::OPERATOR;
+use named::{NO_REASON, Named};
+
+/// The subcommands of `subscribers`.
+#[derive(Debug, Clone, Subcommand)]
+pub(crate) enum Verb {
+    /// List subscribers with their pauses, rate limits and parked deliveries
+    List {
+        /// Only this service [default: all]
+        service: Option<String>,
+    },
+    /// Stop running a subscriber on every replica; its events are parked, and the other subscribers continue
+    Pause {
+        #[command(flatten)]
+        named: Named,
+        /// The reason to record
+        #[arg(long, value_name = "TEXT", default_value = NO_REASON)]
+        because: String,
+    },
+    /// Run a paused subscriber again, each key in order
+    Resume(Named),
+    /// Reset a subscriber's tables and feed it the stream again; exits 1 unless every event was applied
+    Rebuild(rebuild::Arguments),
+}
+
+impl Verb {
+    pub(crate) async fn run(self, target: &Target, format: Format) -> anyhow::Result<Outcome> {
+        let broker = Broker::connect(target, OPERATOR).await?;
+        let (named, endpoint, reason) = match self {
+            Self::List { service } => return list::run(&broker, service.as_deref(), format).await,
+            Self::Rebuild(rebuild) => return rebuild.run(&broker, format).await,
+            Self::Pause { named, because } => {
+                services::require_of_all_replicas(&broker, &named.service, Extension::SubscriberPause.name()).await?;
+                (named, Extension::SubscriberPause, because)
+            }
+            Self::Resume(named) => (named, Extension::SubscriberResume, String::new()),
+        };
+        let request = PauseRequest { subscriber: named.subscriber.clone(), who: named.who.clone(), reason };
+        format.print(&named.ask::<Received<Reply<Subscriber>>>(&broker, endpoint, request).await?)?;
+        Ok(Outcome::Yes)
+    }
+}

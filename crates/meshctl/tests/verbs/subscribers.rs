@@ -1,0 +1,66 @@
+//! Tests `subscribers` and `dead redrive --rehearse` against a running service that has only its own NATS permissions.
+
+use events::PaymentDeclined;
+use mesh::config::Config;
+use mesh::testing::{Running, migrate};
+use mesh::{Failure, Handled, Tx, publishes, subscriber};
+
+use super::dead_letters::{decline, place};
+use super::*;
+
+#[subscriber("list-declines", publishes![], reset = clear)]
+async fn list_declines(tx: &mut Tx, _: PaymentDeclined) -> Result<Handled, Failure> {
+    sqlx::query("insert into decline values (1)").execute(&mut **tx).await?;
+    Ok(Handled::Effect)
+}
+
+async fn clear(tx: &mut Tx) -> Result<(), Failure> {
+    sqlx::query("truncate decline").execute(&mut **tx).await?;
+    Ok(())
+}
+
+/// Runs a command until its output contains `expected`, and returns its exit code.
+async fn until_printed(caller: &Caller, line: &str, expected: &str) -> i32 {
+    let printed = wait::until(expected, Duration::from_secs(30), || async {
+        let output = caller.command(&Vec::from_iter(line.split(' '))).output().await.unwrap();
+        let text = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
+        if text.contains(expected) { Ok(output.status.code().unwrap()) } else { Err(text) }
+    });
+    printed.await.unwrap()
+}
+
+#[tokio::test]
+async fn a_subscriber_is_paused_rehearsed_resumed_and_rebuilt() {
+    let nats = restricted_server().await;
+    let caller = Caller::of(&nats);
+    assert_eq!(caller.code(&["streams", "apply"]).await, 0);
+    let service = || orders::service(orders::Settings::default()).subscribe(ListDeclines);
+    let database =
+        testkit::database("orders", |url: String| async move { migrate(&service(), &url).await }).await.unwrap();
+    sqlx::raw_sql("create table decline as select 100 as n").execute(database.pool()).await.unwrap();
+    let mut config = Config::new(database.url().parse().unwrap(), nats.url());
+    config.process.listen = ([127, 0, 0, 1], 0).into();
+    config.process.nats_creds = Some(nats.creds_file("orders").unwrap().into());
+    let running = Running::start(service(), config).await.unwrap();
+
+    let pause = "subscribers pause orders cancel-declined-order --who kim --because an\naudit";
+    assert_eq!(until_printed(&caller, pause, r"is paused by kim: an\naudit").await, 0);
+    let order = place(&running).await;
+    until_printed(&caller, "flows list", &order.to_string()).await;
+    decline(&nats, order, None).await;
+    for (line, expected, code) in [
+        ("subscribers list orders", "1       paused by kim", 0),
+        ("dead redrive --service orders --rehearse", "would publish orders.order_cancelled.v1: {", 0),
+        ("subscribers resume orders cancel-declined-order", "is running", 0),
+        ("subscribers resume orders nobody", "there is no subscriber \"nobody\"", 1),
+        ("subscribers rebuild orders cancel-declined-order", "it publishes orders.order_cancelled", 1),
+        ("subscribers rebuild orders list-declines --dry-run", "1 messages of payments.payment_declined", 0),
+        ("subscribers rebuild orders list-declines", "pass --yes", 2),
+        ("subscribers rebuild orders list-declines --yes", "rebuild 1 has finished", 0),
+    ] {
+        assert_eq!(until_printed(&caller, line, expected).await, code, "{line}");
+    }
+    let rows: Vec<i32> = sqlx::query_scalar("select n from decline").fetch_all(database.pool()).await.unwrap();
+    assert_eq!(rows, [1]);
+    running.stop().await.unwrap();
+}

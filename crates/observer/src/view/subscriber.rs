@@ -1,0 +1,39 @@
+//! The state of one subscriber, and the request that changes it.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::Time;
+
+/// A subscriber, as its service describes it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct SubscriberState {
+    /// Its service.
+    pub service: String,
+    /// Its name.
+    pub name: String,
+    /// `running`, `paused` or `rebuilding`.
+    pub state: String,
+    /// The operator who paused it or asked for the rebuild.
+    pub who: Option<String>,
+    /// The operator's reason.
+    pub reason: Option<String>,
+    /// When that was.
+    pub since: Option<Time>,
+    /// Its rate limit, such as `50/s`.
+    pub rate_limit: Option<String>,
+    /// Its parked deliveries.
+    pub parked: u64,
+}
+
+/// Pauses or resumes a subscriber.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PauseRequest {
+    /// True to pause, false to resume.
+    pub paused: bool,
+    /// The reason to record. A pause needs one.
+    #[serde(default)]
+    pub reason: String,
+}
