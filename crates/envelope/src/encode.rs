@@ -18,8 +18,11 @@ pub enum EncodeError {
     Null(usize),
 }
 
-/// Serialises the body of an event, or of one of its older versions.
-pub(crate) fn encode_body(body: &impl Serialize) -> Result<Vec<u8>, EncodeError> {
+/// Serialises the body of an event that has no [`Event`](crate::Event) type, such as an older version.
+///
+/// # Errors
+/// As [`encode`](crate::encode()).
+pub fn encode_body(body: &impl Serialize) -> Result<Vec<u8>, EncodeError> {
     let body = serde_json::to_vec(body).map_err(|error| EncodeError::Serialize(error.to_string()))?;
     match profile::scan(&body, crate::BODY_BYTES_MAX)?.first_null {
         Some(at) => Err(EncodeError::Null(at)),

@@ -23,7 +23,7 @@ mod timestamp;
 
 pub use context::{ContextError, ContextKey, FlowContext};
 pub use decode::{DecodeError, RawMessage, decode, decode_peeked, peek, peek_stored};
-pub use encode::EncodeError;
+pub use encode::{EncodeError, encode_body};
 pub use event::{Event, EventType, EventTypeError, Lift, Older, Twin, encode, event_type, is_token};
 pub use fingerprint::fingerprint;
 pub use limits::{

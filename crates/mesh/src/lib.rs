@@ -151,6 +151,12 @@ pub mod dependencies {
     pub use {clap, contracts, envelope, time, tokio_util, tracing_subscriber};
 }
 
+/// Support for `meshctl relay`, which delivers to programs in other languages. Not part of the API.
+#[doc(hidden)]
+pub mod remote {
+    pub use crate::handler::remote::{Mode, RemoteSubscriber, RepliedEvent, Transport};
+}
+
 /// Support for the code that `#[saga]` generates. Not part of the API.
 #[doc(hidden)]
 pub mod derived {

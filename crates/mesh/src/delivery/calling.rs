@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use envelope::DecodeError;
 use futures_util::future::BoxFuture;
+use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
 use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Registry, received};
@@ -17,7 +18,7 @@ use crate::handler::subscriber::{Handled, Policy, Received};
 use crate::handler::tx::Tx;
 
 /// The time allowed beyond the call itself, for counting it, storing its result, and the transaction that records it.
-const RECORD_WITHIN: Duration = Duration::from_secs(30);
+pub(super) const RECORD_WITHIN: Duration = Duration::from_secs(30);
 
 struct Calling<S> {
     subscriber: S,
@@ -84,15 +85,20 @@ impl<S: CallSubscriber> PreparedCall for PendingCall<S> {
 impl<S: CallSubscriber> Prepared for PendingCall<S> {
     fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
         Box::pin(async move {
-            // A dead letter prevented the call, but has since been removed. The next attempt makes the call.
-            let result = self.result.ok_or_else(|| Failure::Conflict(anyhow!("the call has not been made yet")))?;
-            let output = serde_json::from_str(&result);
-            let output = output.map_err(|error| anyhow!("the stored result of the call cannot be read: {error}"));
-            self.calling.subscriber.record(tx, self.received, output.or_reject()?).await
+            let output = stored_result(self.result)?;
+            self.calling.subscriber.record(tx, self.received, output).await
         })
     }
 
     fn outside_call(&mut self) -> Option<&mut dyn PreparedCall> {
         Some(self)
     }
+}
+
+pub(super) fn stored_result<T: DeserializeOwned>(result: Option<String>) -> Result<T, Failure> {
+    // A dead letter prevented the call, but has since been removed. The next attempt makes the call.
+    let result = result.ok_or_else(|| Failure::Conflict(anyhow!("the call has not been made yet")))?;
+    serde_json::from_str(&result)
+        .map_err(|error| anyhow!("the stored result of the call cannot be read: {error}"))
+        .or_reject()
 }

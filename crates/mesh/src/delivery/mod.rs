@@ -15,6 +15,7 @@ mod outcome;
 pub(crate) mod pacing;
 mod poison;
 pub(crate) mod registry;
+pub(crate) mod remote;
 mod reporting;
 mod running;
 mod unscoped;

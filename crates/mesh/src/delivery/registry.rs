@@ -3,15 +3,17 @@
 use std::sync::Arc;
 
 use contracts::Publishes;
-use envelope::{DecodeError, Event, EventType, decode_peeked};
+use envelope::{DecodeError, Event, EventType, Lift, decode_peeked};
 use futures_util::future::BoxFuture;
 use tokio::sync::Semaphore;
+use uuid::Uuid;
 
 use super::{Incoming, Outage, Verdict};
 use crate::base::metrics;
 use crate::handler::call::Call;
 use crate::handler::failure::Failure;
 use crate::handler::rate::Rate;
+use crate::handler::remote::RemoteSubscriber;
 use crate::handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber, no_reset_hook};
 use crate::handler::tx::Tx;
 
@@ -64,14 +66,28 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
 pub(crate) struct Declaration {
     name: &'static str,
     publishes: Publishes,
-    event_type: fn() -> EventType,
-    reads: fn() -> Vec<EventType>,
+    consumed: Consumed,
     body_schema: fn() -> Option<serde_json::Value>,
+}
+
+/// A subscriber's event, from a Rust type or from configuration.
+enum Consumed {
+    Typed(fn() -> EventType, &'static [(u16, Lift)]),
+    Untyped(&'static EventType, &'static [u16]),
 }
 
 impl Declaration {
     pub(super) fn of<E: Event>(name: &'static str, publishes: Publishes) -> Self {
-        Self { name, publishes, event_type: EventType::of::<E>, reads: majors::<E>, body_schema: E::body_schema }
+        Self { name, publishes, consumed: Consumed::Typed(EventType::of::<E>, E::LIFTS), body_schema: E::body_schema }
+    }
+
+    pub(super) fn untyped(name: &'static str, event: &'static EventType, older_majors: &'static [u16]) -> Self {
+        Self {
+            name,
+            publishes: Publishes::UNSTATED,
+            consumed: Consumed::Untyped(event, older_majors),
+            body_schema: || None,
+        }
     }
 }
 
@@ -85,12 +101,22 @@ impl<Context> dyn ErasedSubscriber<Context> + '_ {
     }
 
     pub(crate) fn event_type(&self) -> EventType {
-        (self.declaration().event_type)()
+        match self.declaration().consumed {
+            Consumed::Typed(event_type, _) => event_type(),
+            Consumed::Untyped(event_type, _) => event_type.clone(),
+        }
     }
 
     /// The major versions of the event that the subscriber reads, oldest first. Older ones are upcast.
     pub(crate) fn reads(&self) -> Vec<EventType> {
-        (self.declaration().reads)()
+        let current = self.event_type();
+        let mut majors = match self.declaration().consumed {
+            Consumed::Typed(_, upcasts) => upcasts.iter().map(|(from, _)| *from).collect(),
+            Consumed::Untyped(_, older) => older.to_vec(),
+        };
+        majors.push(current.major);
+        majors.sort_unstable();
+        majors.into_iter().map(|major| EventType { major, ..current.clone() }).collect()
     }
 
     pub(crate) fn body_schema(&self) -> Option<serde_json::Value> {
@@ -106,6 +132,19 @@ pub(crate) trait Prepared<Context = Tx>: Send {
     fn outside_call(&mut self) -> Option<&mut dyn PreparedCall> {
         None
     }
+
+    /// The request to a program that claims and commits the delivery itself.
+    fn remote_claim(&self) -> Option<Arc<dyn RemoteClaim>> {
+        None
+    }
+}
+
+/// A delivery to a program that calls `mesh.claim`.
+pub(crate) trait RemoteClaim: Send + Sync {
+    fn subscriber(&self) -> &RemoteSubscriber;
+
+    /// Sends the event, with its idempotency key and the argument for `mesh.claim`.
+    fn post<'a>(&'a self, key: Uuid, ticket: &'a str) -> BoxFuture<'a, Result<(), Failure>>;
 }
 
 /// The call that precedes a handler's transaction.
@@ -115,6 +154,11 @@ pub(crate) trait PreparedCall: Send {
 
     /// Sets the result that the handler records.
     fn answer(&mut self, result: String);
+
+    /// Whether the callee is part of a replay's sandbox, so that the replay calls it instead of using the captured result.
+    fn is_sandboxed(&self) -> bool {
+        false
+    }
 }
 
 /// Decoded messages, bound to one call of their batch handler.
@@ -242,13 +286,6 @@ impl<S: BatchSubscriber> Prepared for PendingBatch<S> {
                 .ok_or_else(|| Failure::Retry(anyhow::anyhow!("the batch handler returned no result")))
         })
     }
-}
-
-fn majors<E: Event>() -> Vec<EventType> {
-    let current = EventType::of::<E>();
-    let mut majors: Vec<u16> = E::LIFTS.iter().map(|(from, _)| *from).chain([E::MAJOR]).collect();
-    majors.sort_unstable();
-    majors.into_iter().map(|major| EventType { major, ..current.clone() }).collect()
 }
 
 /// Decodes the event and its envelope.

@@ -7,6 +7,7 @@ pub(crate) mod failure;
 pub(crate) mod kv;
 pub(crate) mod mesh;
 pub(crate) mod rate;
+pub(crate) mod remote;
 pub(crate) mod replayable;
 pub(crate) mod saga;
 pub(crate) mod subscriber;

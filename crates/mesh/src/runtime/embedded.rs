@@ -19,6 +19,7 @@ use crate::base::config::Config;
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
 use crate::base::metrics;
+use crate::handler::remote::RemoteSubscriber;
 use crate::handler::tx::publisher::Publisher;
 use crate::http;
 use crate::postgres::schema;
@@ -129,14 +130,29 @@ impl Service {
         build: &'static str,
         arguments: Vec<OsString>,
     ) -> BoxFuture<'static, ExitCode> {
+        Self::sidecar_main(name, build, arguments, None)
+    }
+
+    /// Like [`Service::relay_main`]. With `subscribers`, it also consumes in the program's place.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sidecar_main(
+        name: &'static str,
+        build: &'static str,
+        arguments: Vec<OsString>,
+        subscribers: Option<Vec<RemoteSubscriber>>,
+    ) -> BoxFuture<'static, ExitCode> {
         Box::pin(async move {
             let mut migrations = Migrator::DEFAULT;
             // The relay must ignore the program's own migration history, which may have the default name.
             migrations.dangerous_set_table_name("mesh.no_migrations");
+            let service = Self::new(name, build, migrations);
+            let service = match subscribers {
+                Some(subscribers) => subscribers.into_iter().fold(service, Self::subscribe_remote),
+                None => service.with_external_consumer(),
+            };
             match cli::parse_arguments(name, build, [name.into()].into_iter().chain(arguments)) {
-                Ok(invocation) => {
-                    startup::invoke(Self::new(name, build, migrations).with_external_consumer(), invocation).await
-                }
+                Ok(invocation) => startup::invoke(service, invocation).await,
                 Err(code) => code,
             }
         })

@@ -19,6 +19,7 @@ use crate::handler::call::CallSubscriber;
 #[cfg(feature = "cron")]
 use crate::handler::cron::Cron;
 use crate::handler::mesh::Mesh;
+use crate::handler::remote::RemoteSubscriber;
 use crate::handler::replayable::{ErasedReplay, Replay};
 use crate::handler::saga::outline::SagaOutline;
 use crate::handler::subscriber::{BatchSubscriber, Subscriber};
@@ -100,6 +101,14 @@ impl Service {
     #[must_use]
     pub fn with_external_consumer(self) -> Self {
         Self { has_external_consumer: true, ..self }
+    }
+
+    /// For `meshctl relay`: adds a subscriber whose handler is another program.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn subscribe_remote(mut self, subscriber: RemoteSubscriber) -> Self {
+        self.registry.add_remote(subscriber);
+        self
     }
 
     /// Adds a subscriber. Start-up fails if two subscribers have the same name.

@@ -1,6 +1,7 @@
 //! The SQL function `mesh.publish` writes the same rows, and refuses the same input, as `Tx::publish`.
 
 use envelope::{Event, Metadata, RawMessage, bucket, ids, peek};
+use mesh::Subscriber;
 use mesh::testing::{TestBed, message};
 use serde_json::{Value, json};
 use sqlx::{Acquire, PgConnection};
@@ -8,6 +9,7 @@ use uuid::Uuid;
 
 use crate::probe::{AnswerOpened, Answered, Opened, service};
 use crate::relay::burst::assert_ordered;
+use crate::scheduled::AnswerLater;
 use crate::world::{World, database, execute};
 
 const TYPE: &str = "probe.answered.v1";
@@ -338,4 +340,80 @@ async fn mesh_publish_inherits_the_context_and_set_context_adds_to_it_until_the_
         let error = sqlx::query(statement).execute(&mut *db).await.unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[tokio::test]
+async fn mesh_schedule_writes_the_same_row_as_the_runtime_and_can_be_cancelled() {
+    let (ours, theirs) = (database().await, database().await);
+    let opened = Opened { id: Uuid::from_u128(1), n: 3_600_000 };
+    let bed = TestBed::new(service().subscribe(AnswerLater), ours.pool().clone());
+    bed.deliver_message(message(&opened, Uuid::from_u128(7)).unwrap(), false).await;
+    let body = serde_json::to_string(&Answered { id: opened.id, n: opened.n }).unwrap();
+    let schedule = sqlx::query(
+        "select mesh.schedule($1, $2, $3::json, '1 hour', cause => $4, emitter => $5 || '@test', revision => 0)",
+    );
+    schedule
+        .bind(TYPE)
+        .bind(opened.id)
+        .bind(body)
+        .bind(cause(7))
+        .bind(AnswerLater::NAME)
+        .execute(theirs.pool())
+        .await
+        .unwrap();
+    let row = "select to_jsonb(s) - 'due_at' from mesh.scheduled s where due_at - now() between '50 min' and '1 hour'";
+    let expected: Value = sqlx::query_scalar(row).fetch_one(ours.pool()).await.unwrap();
+    assert_eq!(sqlx::query_scalar::<_, Value>(row).fetch_one(theirs.pool()).await.unwrap(), expected);
+    for (event, key, cancelled) in [("probe.opened", 1, 0), (TYPE, 2, 0), (TYPE, 1, 1), ("probe.answered", 1, 0)] {
+        let cancel =
+            sqlx::query_scalar::<_, i32>("select mesh.cancel_scheduled($1, $2)").bind(event).bind(Uuid::from_u128(key));
+        assert_eq!(cancel.fetch_one(theirs.pool()).await.unwrap(), cancelled, "{event} {key}");
+    }
+}
+
+#[tokio::test]
+async fn a_schedule_needs_one_time_and_is_no_loop_if_that_advances() {
+    let database = database().await;
+    let cause = with(with(cause(7), "mesh-hops", "32").unwrap(), "ce-duetime", "2030-01-01T00:00:00.000Z");
+    for (delay, due_at, refusal) in [
+        (Some("1 s"), None, ""),
+        (None, Some("2030-02-01Z"), ""),
+        (Some("0"), None, "33 hops"),
+        (None, Some("2030-01-01Z"), "33 hops"),
+        (None, None, "either"),
+        (Some("1 s"), Some("2030-02-01Z"), "either"),
+        (None, Some("infinity"), "within the years"),
+    ] {
+        let schedule = sqlx::query("select mesh.schedule($1, 'k', '{}', $2::interval, $3::timestamptz, $4)").bind(TYPE);
+        let error = schedule.bind(delay).bind(due_at).bind(&cause).execute(database.pool()).await.err();
+        let error = error.map(|error| error.to_string()).unwrap_or_default();
+        assert!(error.contains(refusal) && error.is_empty() == refusal.is_empty(), "{delay:?} {due_at:?}: {error}");
+    }
+    let times =
+        "select array_agg(pair ->> 1 order by id) from mesh.scheduled, jsonb_array_elements(headers[1]::jsonb) pair
+                 where pair ->> 0 = 'ce-duetime'";
+    let times: Vec<String> = sqlx::query_scalar(times).fetch_one(database.pool()).await.unwrap();
+    assert_eq!(times, ["2030-01-01T00:00:00.000Z", "2030-02-01T00:00:00.000Z"]);
+}
+
+#[tokio::test]
+async fn the_quick_check_passes_no_body_that_the_full_one_refuses() {
+    let values = [
+        "1",
+        "null",
+        "\"null\"",
+        "1e400",
+        "9007199254740992",
+        "[[]]",
+        "true",
+        r#""\"""#,
+        "\"\"",
+        r#"{"b":1,"b":1}"#,
+        "[null]",
+    ];
+    let check = r#"select count(*) filter (where mesh.is_plain_body(body)), count(mesh.body_problem(body)) filter (where mesh.is_plain_body(body))
+                   from unnest($1::text[]) one, unnest($1::text[]) other, unnest('{a,b}'::text[]) name,
+                        cast(format('{"a":%s,"%s":%s}', one, name, other) as json) body"#;
+    let counts: (i64, i64) = sqlx::query_as(check).bind(values).fetch_one(database().await.pool()).await.unwrap();
+    assert_eq!(counts, (5 * 5, 0), "five values are valid and have no escape");
 }

@@ -7,8 +7,16 @@ use super::ConfigError;
 const PREFIX: &str = "MESH_";
 
 /// Variables of `meshctl`, which may also be set in a shell that starts a service, and the one that it sets in a sandbox.
-const MESHCTL_VARIABLES: [&str; 4] =
-    [replay::protocol::SANDBOX_VARIABLE, "MESH_STATE_DIR", "MESH_NATS_MONITOR_URL", "MESH_ORDERS_URL"];
+const MESHCTL_VARIABLES: [&str; 8] = [
+    replay::protocol::SANDBOX_VARIABLE,
+    "MESH_STATE_DIR",
+    "MESH_NATS_MONITOR_URL",
+    "MESH_ORDERS_URL",
+    "MESH_SUBSCRIBERS",
+    "MESH_SUBSCRIBERS_TOML",
+    "MESH_PROGRAM_URL",
+    "MESH_WEBHOOK_SECRET",
+];
 
 /// One error for each variable with the prefix `MESH_` that no flag among `A` reads, naming the nearest one that exists.
 ///

@@ -8,6 +8,7 @@ pub(crate) mod publisher;
 mod repeat;
 pub(crate) mod scheduling;
 mod shared;
+pub(crate) mod untyped;
 
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
@@ -229,22 +230,32 @@ impl Tx {
         if E::DOMAIN != context.name {
             return Err(PublishError::ForeignFact { domain: E::DOMAIN, service: context.name });
         }
-        let place = lineage.place(&key)?;
+        Self::metadata_of(context, EventType::of::<E>(), E::REVISION, key, lineage)
+    }
+
+    fn metadata_of(
+        context: &ServiceContext,
+        event_type: EventType,
+        revision: u16,
+        key: String,
+        lineage: &Lineage<'_>,
+    ) -> Result<Metadata, PublishError> {
+        let (place, major) = (lineage.place(&key)?, event_type.major);
         Ok(Metadata {
-            id: place.id::<E>(),
+            id: place.id(major),
             source: format!("urn:mesh:{}", context.name),
-            event_type: EventType::of::<E>(),
+            event_type,
             // The row's `occurred_at` and `key_version` give the real values, see `outbox`.
             time: Timestamp::from_offset(time::OffsetDateTime::UNIX_EPOCH),
             key,
-            revision: E::REVISION,
+            revision,
             correlation_id: place.correlation_id,
             causation_id: place.causation_id,
             sequence: 0,
             emitter: format!("{}@{}", lineage.emitter, context.build),
             hops: place.hops,
             trace: lineage.trace.clone(),
-            occurrence_id: place.occurrence_id::<E>(),
+            occurrence_id: place.occurrence_id(major),
             extensions: lineage.extensions()?,
         })
     }

@@ -1,6 +1,6 @@
 //! The cause of a transaction's events, and the ids derived from it.
 
-use envelope::{Event, FlowContext, HOPS_MAX, Metadata, Timestamp, TraceContext, headers, ids};
+use envelope::{FlowContext, HOPS_MAX, Metadata, Timestamp, TraceContext, headers, ids};
 use uuid::Uuid;
 
 use crate::outbox::PublishError;
@@ -165,13 +165,13 @@ impl Lineage<'_> {
 
 impl FlowPosition {
     /// The event's id in its current major version.
-    pub(super) fn id<E: Event>(&self) -> Uuid {
-        ids::of_major(self.occurrence, E::MAJOR)
+    pub(super) fn id(&self, major: u16) -> Uuid {
+        ids::of_major(self.occurrence, major)
     }
 
     /// The id that links the event's major versions. `None` while there is only the first.
-    pub(super) fn occurrence_id<E: Event>(&self) -> Option<Uuid> {
-        (E::MAJOR > 1).then_some(self.occurrence)
+    pub(super) fn occurrence_id(&self, major: u16) -> Option<Uuid> {
+        (major > 1).then_some(self.occurrence)
     }
 }
 

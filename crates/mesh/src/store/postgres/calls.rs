@@ -48,6 +48,9 @@ pub(super) async fn make(
     let is_recovery = inbox.database.worker == Worker::Recovery;
     let first = if is_recovery { 2 } else { 1 };
     let Some(Counted { attempts, result }) = count(pool, &delivery, first).await? else { return Ok(Called::Done) };
+    let attempt = Call { key: key(inbox, event_id, subscriber), attempt: attempts.unsigned_abs(), pool: pool.clone() };
+    let result =
+        if inbox.is_replaying && call.is_sandboxed() { Some(call.call(attempt.clone()).await?) } else { result };
     if let Some(result) = result {
         call.answer(result);
         return Ok(Called::Done);
@@ -58,14 +61,18 @@ pub(super) async fn make(
     if !is_recovery && !inbox.context.history.is_verified() {
         return Err(inbox.context.history.standing().refusal().into());
     }
-    let key = ids::derive_named(event_id, &format!("{}/{subscriber}", inbox.context.name), KEY_LABEL);
-    let made = call.call(Call { key, attempt: attempts.unsigned_abs(), pool: pool.clone() }).await;
+    let made = call.call(attempt).await;
     if let Err(rejection @ Failure::Reject(_)) = &made {
         store_rejection(pool, event_id, subscriber, &rejection.to_string()).await?;
     }
     let Some(stored) = store(pool, event_id, subscriber, attempts, &made?).await? else { return Ok(Called::Overtaken) };
     call.answer(stored);
     Ok(Called::Done)
+}
+
+/// The idempotency key of a delivery.
+pub(super) fn key(inbox: &SqlInbox, event_id: Uuid, subscriber: &str) -> Uuid {
+    ids::derive_named(event_id, &format!("{}/{subscriber}", inbox.context.name), KEY_LABEL)
 }
 
 /// Counts an attempt unless there is a result. None for a delivery that is settled, or has to wait behind a dead letter.

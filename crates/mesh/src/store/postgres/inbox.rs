@@ -79,6 +79,10 @@ impl Inbox for SqlInbox {
     }
 
     async fn run(self, execution: Execution<Letter>, mut handler: Box<dyn Prepared>) -> Ended {
+        if let Some(remote) = handler.remote_claim() {
+            let ended = super::remote::run(&self, execution, handler, &*remote).boxed().await;
+            return ended.unwrap_or_else(|Outage(why)| Ended::Outage(why));
+        }
         if let Some(call) = handler.outside_call() {
             let Execution { name, incoming, letter, .. } = &execution;
             let delivery = calls::Delivery { subscriber: name, incoming, is_letter: letter.is_some() };
@@ -140,7 +144,7 @@ pub(super) enum Step {
 }
 
 impl Execution<Letter> {
-    async fn transaction(self, inbox: &SqlInbox, prepared: Box<dyn Prepared>) -> Ended {
+    pub(super) async fn transaction(self, inbox: &SqlInbox, prepared: Box<dyn Prepared>) -> Ended {
         let cause = match self.incoming.metadata() {
             Ok(metadata) => metadata,
             Err(error) => return Ended::Undecodable(error.clone()),

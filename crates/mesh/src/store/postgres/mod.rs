@@ -22,6 +22,7 @@ pub(crate) mod lease;
 mod pacing;
 pub(crate) mod rebuild;
 mod rehearsal;
+mod remote;
 
 /// The tables of the schema `mesh`.
 #[derive(Debug, Clone)]
@@ -30,6 +31,7 @@ pub(crate) struct SqlInbox {
     database: Database,
     pub(crate) context: Arc<ServiceContext>,
     pub(super) savepoints: Arc<SavepointPolicy>,
+    lookups: Arc<remote::lookup::Lookups>,
     /// Outside calls are never made, and take their results from the capture.
     is_replaying: bool,
 }
@@ -37,7 +39,14 @@ pub(crate) struct SqlInbox {
 impl SqlInbox {
     pub(crate) fn new(database: impl Into<Database>, context: Arc<ServiceContext>) -> Self {
         let database: Database = database.into();
-        Self { pool: database.pool().clone(), database, context, savepoints: Arc::default(), is_replaying: false }
+        Self {
+            pool: database.pool().clone(),
+            database,
+            context,
+            savepoints: Arc::default(),
+            lookups: Arc::default(),
+            is_replaying: false,
+        }
     }
 
     pub(crate) fn replaying(self, is_replaying: bool) -> Self {

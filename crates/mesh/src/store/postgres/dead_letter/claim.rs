@@ -9,8 +9,8 @@ use crate::delivery::Incoming;
 use crate::handler::failure::Failure;
 use crate::store::postgres::claims::{self, Claim};
 
-/// A dead letter that is being rerun.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A dead letter that is being rerun. `mesh.claim` reads its JSON.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 pub(crate) struct Letter {
     pub(super) id: i64,
     /// Its position in an operation; `None` for an automatic retry.
@@ -18,7 +18,7 @@ pub(crate) struct Letter {
 }
 
 /// One member of an operation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 pub(super) struct Item {
     pub(super) operation_id: Uuid,
     pub(super) position: i32,

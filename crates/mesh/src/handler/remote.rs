@@ -1,0 +1,70 @@
+//! Subscribers whose handler is another program. `meshctl relay` declares them, and supplies the transport.
+
+use std::num::NonZeroUsize;
+
+use envelope::EventType;
+use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use uuid::Uuid;
+
+use super::failure::Failure;
+use super::subscriber::Policy;
+
+/// A subscriber that hands each event to another program.
+pub struct RemoteSubscriber {
+    /// See [`Subscriber::NAME`](crate::Subscriber::NAME).
+    pub name: &'static str,
+    /// The event that it consumes.
+    pub event: &'static EventType,
+    /// The older major versions that the program reads too.
+    pub older_majors: &'static [u16],
+    /// The events that it may publish or schedule.
+    pub publishes: Vec<EventType>,
+    /// Which side commits a delivery.
+    pub mode: Mode,
+    /// The retry policy. Its timeout applies to one request.
+    pub policy: Policy,
+    /// The maximum number of concurrent requests per process.
+    pub concurrency: NonZeroUsize,
+    /// Whether a replay starts a copy of the program. If not, a replay sends it nothing.
+    pub is_sandboxed: bool,
+    /// The way to the program.
+    pub transport: Box<dyn Transport>,
+}
+
+/// Which side commits a delivery.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Mode {
+    /// The program, which calls `mesh.claim` in its own transaction.
+    #[default]
+    Claim,
+    /// The runtime, together with the events of the program's reply.
+    Reply,
+}
+
+/// Sends events to a program.
+pub trait Transport: Send + Sync {
+    /// Sends a CloudEvent in the JSON format, and returns the events of the reply. `key` is the same at every attempt.
+    fn send(&self, key: Uuid, event: String) -> BoxFuture<'_, Result<Vec<RepliedEvent>, Failure>>;
+
+    /// See [`Subscriber::probe`](crate::Subscriber::probe).
+    fn probe(&self) -> BoxFuture<'_, anyhow::Result<()>>;
+}
+
+/// The attributes of a CloudEvent that a program decides. The runtime derives the others.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RepliedEvent {
+    /// `<domain>.<event>.v<major>`.
+    #[serde(rename = "type")]
+    pub event_type: String,
+    /// The key; by default that of the event being handled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+    /// The `$id` of the schema, which ends in its revision; by default the first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dataschema: Option<String>,
+    /// The body.
+    pub data: Box<RawValue>,
+}
