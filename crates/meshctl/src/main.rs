@@ -6,6 +6,10 @@ use anyhow::Context;
 use meshctl::cli::Cli;
 use meshctl::outcome::exit_code;
 
+/// The allocator of every service, which `meshctl relay` is too.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

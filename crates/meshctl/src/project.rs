@@ -13,6 +13,7 @@ pub mod programs;
 #[cfg_attr(not(feature = "shop"), path = "project/no_shop.rs")]
 pub mod shop;
 pub mod source;
+pub(crate) mod subscribers;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -64,6 +65,12 @@ pub struct Service {
     pub database: bool,
     /// Whether `meshctl relay` runs beside it, because it publishes through SQL.
     pub relay: bool,
+    /// The file with the subscribers to which `meshctl relay` posts events.
+    pub subscribers: Option<PathBuf>,
+    /// The working directory of its commands.
+    pub directory: PathBuf,
+    /// The command that installs its dependencies and builds it, unless Cargo does.
+    pub build: Option<Vec<String>>,
     /// Its environment variables.
     pub env: BTreeMap<String, String>,
     /// Variables that override `env` in a replay.
@@ -76,7 +83,7 @@ pub struct Service {
 pub enum Program {
     /// A binary of the project's Cargo workspace, by name.
     Cargo(String),
-    /// Any program, started in the project's folder.
+    /// Any program, started in the service's directory.
     Command {
         /// The program and its arguments.
         serve: Vec<String>,
@@ -211,7 +218,7 @@ impl Project {
 impl Service {
     /// Whether it is known to listen on `MESH_LISTEN`, so that a start can wait for it.
     pub(crate) fn serves_http(&self) -> bool {
-        self.port.is_some() || matches!(self.program, Program::Cargo(_))
+        self.port.is_some() || self.subscribers.is_some() || matches!(self.program, Program::Cargo(_))
     }
 }
 

@@ -1,4 +1,9 @@
-//! `relay`: runs the outbox relay for a service in another language that publishes with `mesh.publish`.
+//! `relay`: the sidecar of a service in another language. It publishes the outbox, and posts events to the program's subscribers.
+
+mod reply;
+mod settings;
+mod signature;
+mod webhook;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -14,7 +19,7 @@ pub(crate) struct Relay {
     /// The service: the domain of its events, and its NATS user
     service: String,
     /// `migrate`, `serve` (the default) or `check`, with the flags and variables of any service; `meshctl relay SERVICE --help`
-    /// lists them
+    /// lists them. With MESH_SUBSCRIBERS, the path of a subscribers.toml, it also posts events to MESH_PROGRAM_URL
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<OsString>,
 }
@@ -39,5 +44,11 @@ pub async fn run_if_asked() -> Option<ExitCode> {
             "{name:?} cannot name a service: begin with a lower-case letter, and use at most 32 lower-case letters, digits and _"
         )))));
     }
-    Some(mesh::Service::relay_main(name.leak(), env!("CARGO_PKG_VERSION"), arguments.collect()).await)
+    let variable = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
+    Some(match settings::subscribers(&name, variable) {
+        Ok(subscribers) => {
+            mesh::Service::sidecar_main(name.leak(), env!("CARGO_PKG_VERSION"), arguments.collect(), subscribers).await
+        }
+        Err(error) => exit_code(Err(error)),
+    })
 }

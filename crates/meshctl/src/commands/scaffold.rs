@@ -3,6 +3,7 @@
 //! Both create files and add lines to existing ones. They never overwrite, and write only after checking every file for
 //! conflicts.
 
+mod app;
 mod changes;
 mod event;
 mod foreign;
@@ -13,8 +14,6 @@ mod saga;
 mod service;
 mod source_file;
 mod subscriber;
-
-use std::path::Path;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
@@ -38,7 +37,7 @@ pub struct New {
 
 #[derive(Debug, Clone, Subcommand)]
 enum Part {
-    /// Add a service without subscribers; outside a project, also create the project
+    /// Add a service in Rust, TypeScript or Python; outside a project, also create the project
     Service(service::NewService),
     /// Add an event that a service may publish
     Event(event::NewEvent),
@@ -55,7 +54,7 @@ impl New {
     /// A usage error when a name is invalid or taken, and any error of `sync`.
     pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let changes = match (&self.part, selection.project()?) {
-            (Part::Service(service), None) => Init::around(service).changes(Path::new("."))?,
+            (Part::Service(service), None) => init::around(service)?,
             (_, None) => return Err(sync::no_project()),
             (Part::Service(service), Some(project)) => service.changes(&project)?,
             (Part::Event(event), Some(project)) => event.changes(&project)?,

@@ -12,6 +12,7 @@ mod plan;
 mod removal;
 pub(crate) mod sample;
 mod schemas;
+pub(crate) mod sidecar;
 
 use std::fmt;
 
@@ -69,8 +70,9 @@ impl SyncFiles {
     }
 
     pub(crate) async fn of(&self, project: &Project) -> anyhow::Result<Report> {
-        let launches = if self.no_build { programs::find(project).await? } else { programs::build(project).await? };
-        self.with(project, &describe::all(&launches).await?)
+        let launches =
+            if self.no_build { programs::find(project).await? } else { programs::build_binaries(project).await? };
+        self.with(project, &[describe::all(&launches).await?, sidecar::describe_all(project)?].concat())
     }
 
     /// Like [`Self::of`], with the services' descriptions already collected.
@@ -86,6 +88,7 @@ impl SyncFiles {
         needs::plan(&mut plan, project, services, &schemas, &mut entries)?;
         catalogue::plan(&mut plan, project, services, &entries, &schemas)?;
         nats::plan(&mut plan, project, services, &entries)?;
+        sidecar::plan(&mut plan, project, &entries, &schemas)?;
         helm::plan(&mut plan, project, services)?;
         let leftovers = removal::leftovers(&plan, project)?;
         let report = Report { written: !self.check, changes: plan.changes(), leftovers };

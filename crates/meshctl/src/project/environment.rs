@@ -9,13 +9,16 @@ use replay::protocol::SANDBOX_VARIABLE;
 use super::Service;
 
 /// The addresses that a run gives to each service.
-pub(super) const SET_FOR_EACH_SERVICE: [&str; 6] = [
+pub(super) const SET_FOR_EACH_SERVICE: [&str; 9] = [
     "MESH_NATS_URL",
     "MESH_NATS_CREDS",
     "MESH_DATABASE_URL",
     "MESH_MIGRATION_DATABASE_URL",
     "MESH_RELAY_DATABASE_URL",
     "MESH_LISTEN",
+    "MESH_SUBSCRIBERS",
+    "MESH_SUBSCRIBERS_TOML",
+    "MESH_PROGRAM_URL",
 ];
 /// `meshctl`'s own variables, which services do not recognize.
 const OF_MESHCTL: [&str; 2] = ["MESH_STATE_DIR", "MESH_ORDERS_URL"];

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use envelope::json::Json;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use toml::Spanned;
 
 use super::environment::SET_FOR_EACH_SERVICE;
@@ -40,6 +41,9 @@ struct ServiceTable {
     bin: Option<Spanned<String>>,
     command: Option<Spanned<Vec<String>>>,
     migrate: Option<Spanned<Vec<String>>>,
+    build: Option<Spanned<Vec<String>>>,
+    directory: Option<Spanned<PathBuf>>,
+    subscribers: Option<Spanned<PathBuf>>,
     port: Option<std::num::NonZeroU16>,
     database: Option<bool>,
     relay: Option<Spanned<bool>>,
@@ -100,7 +104,7 @@ impl DemoRequest {
     }
 }
 
-/// An error in `mesh.toml`, with its line number.
+/// An error in a TOML file, with its line number.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Mistake {
     line: usize,
@@ -114,14 +118,22 @@ impl fmt::Display for Mistake {
 }
 
 /// The byte range of an error, and its message.
-type Located = (Range<usize>, String);
+pub(super) type Located = (Range<usize>, String);
 
 pub(super) fn parse(bytes: &[u8], root: &Path) -> Result<Project, Mistake> {
+    parse_toml(bytes, |file, text| project(with_exact_bodies(file, text)?, root))
+}
+
+/// Decodes and deserializes a file, and passes it to `check` with its text.
+pub(super) fn parse_toml<F: DeserializeOwned, T>(
+    bytes: &[u8],
+    check: impl FnOnce(F, &str) -> Result<T, Located>,
+) -> Result<T, Mistake> {
     let text = text::decode(bytes).map_err(|line| Mistake { line, problem: text::NOT_UTF_8.to_owned() })?;
     // TOML does not take a carriage return alone as the end of a line.
     let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
     let file = toml::from_str(&text).map_err(|error| (error.span().unwrap_or_default(), explained(error.message())));
-    file.and_then(|file| project(with_exact_bodies(file, &text)?, root)).map_err(|(span, problem)| {
+    file.and_then(|file| check(file, &text)).map_err(|(span, problem)| {
         let line = 1 + text.bytes().take(span.start).filter(|byte| *byte == b'\n').count();
         let lookalike = text::lookalike(&text, line).filter(|_| text.parse::<toml::Table>().is_err());
         Mistake { line, problem: lookalike.unwrap_or(problem) }
@@ -166,12 +178,12 @@ fn project(file: File, root: &Path) -> Result<Project, Located> {
         name: project.name.into_inner(),
         contracts: root.join(project.contracts.unwrap_or_else(|| "contracts".into())),
         nats: root.join(project.nats.unwrap_or_else(|| "nats".into())),
-        services: services.into_iter().map(|(name, table)| service(name, table)).collect::<Result<_, _>>()?,
+        services: services.into_iter().map(|(name, table)| service(name, table, root)).collect::<Result<_, _>>()?,
         demo,
     })
 }
 
-fn service(name: Spanned<String>, table: ServiceTable) -> Result<Service, Located> {
+fn service(name: Spanned<String>, table: ServiceTable, root: &Path) -> Result<Service, Located> {
     let (span, name) = (name.span(), name.into_inner());
     if !envelope::is_token(&name) {
         let rule = "begin with a lower-case letter, and use at most 32 lower-case letters, digits and _";
@@ -180,6 +192,15 @@ fn service(name: Spanned<String>, table: ServiceTable) -> Result<Service, Locate
     if name == OPERATOR {
         return Err((span, format!("`{OPERATOR}` is the NATS user of meshctl: give the service another name")));
     }
+    let paths = [&table.directory, &table.subscribers].into_iter().flatten().map(Spanned::span);
+    if let Some(span) = paths.chain(table.build.as_ref().map(Spanned::span)).next().filter(|_| table.command.is_none())
+    {
+        return Err((span, "`build`, `directory` and `subscribers` go with `command`".to_owned()));
+    }
+    if let Some(file) = table.subscribers.as_ref().filter(|_| table.database == Some(false)) {
+        return Err((file.span(), "`subscribers` needs a database, for the sidecar's inbox and outbox".to_owned()));
+    }
+    let directory = table.directory.map_or_else(|| root.to_owned(), |directory| root.join(directory.get_ref()));
     let program = match (table.bin, table.command, table.migrate) {
         (Some(bin), Some(_), _) => Err((bin.span(), "a service has `bin` or `command`: remove one".to_owned()))?,
         (_, None, Some(migrate)) => {
@@ -202,7 +223,10 @@ fn service(name: Spanned<String>, table: ServiceTable) -> Result<Service, Locate
         program,
         port: table.port.map(u16::from),
         database,
-        relay: relay.is_some(),
+        relay: relay.is_some() || table.subscribers.is_some(),
+        subscribers: table.subscribers.map(|file| directory.join(file.get_ref())),
+        directory,
+        build: table.build.map(command).transpose()?,
         env: variables(table.env)?,
         replay_env: variables(table.replay_env)?,
     })

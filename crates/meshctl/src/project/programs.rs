@@ -51,11 +51,35 @@ impl Launch {
     }
 }
 
-/// Builds the project's Cargo binaries, so that the services run the code in the working tree.
+impl CommandLine {
+    /// A command of `mesh.toml`. A path to its program is relative to the service's directory.
+    fn of(service: &Service, words: &[String]) -> Self {
+        let program = if words[0].contains('/') { service.directory.join(&words[0]) } else { words[0].clone().into() };
+        Self { program, arguments: words[1..].to_vec() }
+    }
+}
+
+/// Builds the project's programs, so that the services run the code in the working tree.
 ///
 /// # Errors
 /// When the build fails; a usage error when the workspace has no such binary.
 pub async fn build(project: &Project) -> anyhow::Result<Vec<Launch>> {
+    for service in &project.services {
+        let Some(words) = &service.build else { continue };
+        let (name, CommandLine { program, arguments }) = (&service.name, CommandLine::of(service, words));
+        say(format_args!("building {name}"));
+        let mut command = Command::new(program);
+        command.args(arguments).current_dir(&service.directory).stdin(Stdio::null()).kill_on_drop(true);
+        // Standard output is for this program's own report.
+        let status = command.stdout(std::io::stderr()).status().await;
+        let status = status.with_context(|| format!("cannot run {} in {}", words[0], service.directory.display()))?;
+        anyhow::ensure!(status.success(), "{name} does not build ({status})");
+    }
+    build_binaries(project).await
+}
+
+/// Like [`build`], for the Cargo binaries only. The other programs may need what `sync` has yet to generate.
+pub(crate) async fn build_binaries(project: &Project) -> anyhow::Result<Vec<Launch>> {
     let workspace = Workspace::of(project).await?;
     if let Some(workspace) = &workspace {
         workspace.build(project).await?;
@@ -77,13 +101,8 @@ fn launches(project: &Project, workspace: Option<&Workspace>) -> anyhow::Result<
         Some(workspace) => workspace.output()?,
         None => own_directory()?,
     };
-    let command = |words: &Vec<String>| {
-        let program = Path::new(&words[0]);
-        let is_path = words[0].contains('/');
-        let program = if is_path { project.root.join(program) } else { program.to_owned() };
-        CommandLine { program, arguments: words[1..].to_vec() }
-    };
     let launch = |service: &Service| {
+        let command = |words: &Vec<String>| CommandLine::of(service, words);
         let (serve, migrate) = match &service.program {
             Program::Command { serve, migrate } => (command(serve), migrate.as_ref().map(command)),
             Program::Cargo(bin) => {
@@ -96,7 +115,7 @@ fn launches(project: &Project, workspace: Option<&Workspace>) -> anyhow::Result<
                 (CommandLine { program, arguments: Vec::new() }, Some(migrate))
             }
         };
-        Ok(Launch { service: service.clone(), serve, migrate, directory: project.root.clone() })
+        Ok(Launch { service: service.clone(), serve, migrate, directory: service.directory.clone() })
     };
     project.services.iter().map(launch).collect()
 }

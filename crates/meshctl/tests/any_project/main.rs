@@ -6,6 +6,7 @@ mod kubernetes;
 mod lifecycle;
 mod owners;
 mod pods;
+mod sidecar;
 mod travel;
 
 use serde_json::{Value, json};

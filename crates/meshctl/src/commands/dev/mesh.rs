@@ -119,11 +119,17 @@ impl DevMesh {
         let http = probes()?;
         let mut starts = Vec::new();
         for plan in plans {
+            let mut relays = Vec::new();
             for index in 0..replicas {
                 let port = Port::take(plan.launch.service.port.filter(|_| index == 0))?;
-                starts.push(Plan { index, ..plan.clone() }.start(port, &http));
+                let replica = Plan { index, ..plan.clone() };
+                relays.extend(replica.sidecar(&port)?);
+                starts.push(replica.start(port, &http));
             }
-            if let Some(relay) = plan.relay("serve")? {
+            if relays.is_empty() {
+                relays.extend(plan.relay("serve")?);
+            }
+            for relay in relays {
                 starts.push(relay.start(Port::take(None)?, &http));
             }
         }

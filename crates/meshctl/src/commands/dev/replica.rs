@@ -14,6 +14,7 @@ use super::ports::Port;
 use crate::base::output::say;
 use crate::client::target::ServiceRecord;
 use crate::project::programs::{CommandLine, Launch};
+use crate::project::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
 
 /// How long a service may take to be ready.
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -71,6 +72,16 @@ impl Plan {
         Ok(self.launch.relay(subcommand)?.map(|launch| Self { launch, is_relay: true, ..self.clone() }))
     }
 
+    /// The plan for the sidecar that posts events to this replica at `program`, if the service declares subscribers.
+    pub(crate) fn sidecar(&self, program: &Port) -> anyhow::Result<Option<Self>> {
+        let Some((file, mut plan)) = self.launch.service.subscribers.as_ref().zip(self.relay("serve")?) else {
+            return Ok(None);
+        };
+        plan.env.push((FILE_VARIABLE.into(), file.into()));
+        plan.env.push((PROGRAM_VARIABLE.into(), format!("http://{}", program.address()).into()));
+        Ok(Some(plan))
+    }
+
     /// Migrates the service's tables. If the service has a relay, that first migrates the runtime's tables.
     ///
     /// # Errors
@@ -107,7 +118,11 @@ impl Plan {
     }
 
     fn spawn(&self, address: SocketAddr) -> anyhow::Result<ChildProcess> {
-        let which = if self.is_relay { "relay".to_owned() } else { self.index.to_string() };
+        let which = match (self.is_relay, self.index) {
+            (true, 0) => "relay".to_owned(),
+            (true, index) => format!("relay-{index}"),
+            (false, index) => index.to_string(),
+        };
         let program = self
             .program(&format!("{}-{which}", self.launch.service.name), &self.launch.serve)
             .env("MESH_NATS_URL", &self.nats_url)
@@ -140,9 +155,9 @@ impl Replica {
         &self.plan.launch.service.name
     }
 
-    /// Whether it is a Cargo binary of the project, and so built on the runtime.
-    pub(crate) fn is_cargo_binary(&self) -> bool {
-        matches!(self.plan.launch.service.program, crate::project::Program::Cargo(_))
+    /// Whether it is known to be built on the runtime: a Cargo binary of the project, or a sidecar.
+    pub(crate) fn is_on_runtime(&self) -> bool {
+        self.plan.is_relay || matches!(self.plan.launch.service.program, crate::project::Program::Cargo(_))
     }
 
     /// The current process.

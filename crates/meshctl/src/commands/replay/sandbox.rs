@@ -117,14 +117,14 @@ impl Servers {
         let applied = streams::apply(&operator, &self.declaration).await.context("cannot apply nats/")?;
         anyhow::ensure!(applied.applied, "the streams cannot become what nats/ declares:\n{applied}");
         let begun = try_join_all(self.launches.iter().map(|launch| self.begin(launch, &nats))).await?;
-        let (replicas, relays): (Vec<_>, Vec<_>) = begun.into_iter().unzip();
-        let relays: Vec<Replica> = relays.into_iter().flatten().collect();
-        // Wait for the relays, because a program that is not stepped has only a short time to publish.
+        let (replicas, companions): (Vec<_>, Vec<_>) = begun.into_iter().unzip();
+        let companions: Vec<Replica> = companions.into_iter().flatten().collect();
+        // A step waits only briefly for a relay to publish, or for a program to listen.
         let http = probes()?;
-        try_join_all(relays.iter().map(|relay| relay.ready(&http))).await?;
+        try_join_all(companions.iter().map(|companion| companion.ready(&http))).await?;
         let injector = async_nats::jetstream::new(nats.connect(INJECTOR).await?);
         let mut mesh = SteppedMesh::new(replicas, operator, injector, nats).await?;
-        mesh.relays = relays;
+        mesh.companions = companions;
         if let Some(postgres) = &self.postgres {
             for load in &self.loads {
                 load.run(
@@ -137,7 +137,7 @@ impl Servers {
         Ok(mesh)
     }
 
-    /// Starts a service's process, and its relay if it has one.
+    /// Starts the process that consumes a service's events, and its companion if it has one.
     async fn begin(&self, launch: &Launch, nats: &Nats) -> anyhow::Result<(Replica, Option<Replica>)> {
         let name = &launch.service.name;
         let files = self.directory.path().join(format!("run-{}", self.runs));
@@ -160,9 +160,13 @@ impl Servers {
             plan.database_url = Some(postgres.url_for(&postgres_name(name), &database(name, self.runs)));
             plan.migrate().await?;
         }
+        let port = Port::take(None)?;
+        if let Some(sidecar) = plan.sidecar(&port)? {
+            return Ok((sidecar.begin(Port::take(None)?)?, Some(plan.begin(port)?)));
+        }
         // Use `relay`, because `serve` would answer the replay requests meant for the service.
         let relay = plan.relay("relay")?.map(|relay| relay.begin(Port::take(None)?)).transpose()?;
-        Ok((plan.begin(Port::take(None)?)?, relay))
+        Ok((plan.begin(port)?, relay))
     }
 
     /// Makes the mesh discoverable by other commands, like a `dev` run, until the returned lock is dropped.

@@ -31,8 +31,8 @@ const PUBLISHES_WITHIN: Duration = Duration::from_secs(3);
 pub(super) struct SteppedMesh {
     // The services are dropped before the server that they connect to.
     pub(super) replicas: Vec<Replica>,
-    /// `meshctl relay`, beside the services that publish through SQL.
-    pub(super) relays: Vec<Replica>,
+    /// The processes that take no steps: the relay of a program that consumes for itself, or the program behind a sidecar.
+    pub(super) companions: Vec<Replica>,
     services: Services,
     operator: Broker,
     injector: jetstream::Context,
@@ -49,8 +49,15 @@ impl SteppedMesh {
         injector: jetstream::Context,
         nats: Nats,
     ) -> anyhow::Result<Self> {
-        let mut mesh =
-            Self { replicas, relays: Vec::new(), services: Services::new(), operator, injector, collected: 0, nats };
+        let mut mesh = Self {
+            replicas,
+            companions: Vec::new(),
+            services: Services::new(),
+            operator,
+            injector,
+            collected: 0,
+            nats,
+        };
         let descriptions = try_join_all(mesh.replicas.iter().map(|replica| mesh.ready(replica))).await?;
         mesh.services = mesh.replicas.iter().map(|replica| replica.service().to_owned()).zip(descriptions).collect();
         Ok(mesh)
@@ -67,7 +74,7 @@ impl SteppedMesh {
             match self.request(name, &Request::Describe).await {
                 Ok(Reply::Described(description)) => return Ok(Ok(Some(description))),
                 Ok(other) => return Ok(Err(anyhow::anyhow!("{name} replied {other:?}"))),
-                Err(error) if replica.is_cargo_binary() => return Err(format!("{error:#}")),
+                Err(error) if replica.is_on_runtime() => return Err(format!("{error:#}")),
                 Err(_) => {}
             }
             match self.consumer(name).await {

@@ -10,11 +10,14 @@ use super::changes::{Changes, refuse_existing};
 use super::manifest::{self, Origin};
 use super::name::Name;
 use super::service::{self, NewService};
-use super::{fill, template};
+use super::{app, fill, template};
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::Format;
 use crate::commands::sync::SyncFiles;
 use crate::project::{self, Project};
+
+/// The folders that `sync` writes.
+const GENERATED: [&str; 3] = ["contracts", "nats", "helm/values"];
 
 /// Files that are copied from `templates/travel/` as they are.
 macro_rules! travel {
@@ -38,13 +41,28 @@ pub struct Init {
     no_database: bool,
 }
 
-impl Init {
-    /// The arguments for creating a project when `new service` runs outside one.
-    pub(super) fn around(service: &NewService) -> Self {
-        let NewService { name, mesh, no_database } = service.clone();
-        Self { folder: PathBuf::from("."), mesh, service: Some(name), no_database }
+/// Creates a project in the working directory, when `new service` runs outside one.
+pub(super) fn around(service: &NewService) -> anyhow::Result<Changes> {
+    let (here, NewService { name, mesh, no_database, .. }) = (Path::new("."), service.clone());
+    let Some(templates) = service.templates()? else {
+        return Init { folder: here.to_owned(), mesh, service: Some(name), no_database }.changes(here);
+    };
+    let root = here.canonicalize()?;
+    refuse_existing(GENERATED.map(|generated| root.join(generated)))?;
+    let mut changes = Changes::new(&root);
+    let table =
+        app::create(&mut changes, (&root, &root.join("contracts")), name.snake(), templates, service.consumed(None)?)?;
+    changes
+        .create(project::FILE, fill(template!("project/mesh.toml.in"), &[("project", &project_name(&root)?)]) + &table);
+    if root.join(".gitignore").exists() {
+        changes.edit(".gitignore", |text| Ok(format!("{}\n/keys/\n", text.trim_end())))?;
+    } else {
+        changes.create(".gitignore", "/keys/\n");
     }
+    Ok(changes)
+}
 
+impl Init {
     /// Creates the project. Nothing is built.
     ///
     /// # Errors
@@ -73,7 +91,7 @@ impl Init {
         let root = folder.canonicalize().or_else(|_| std::path::absolute(folder))?;
         let project = project_name(&root)?;
         let origin = Origin::choose(self.mesh.as_deref())?;
-        refuse_existing(["contracts", "nats", "helm/values"].map(|generated| root.join(generated)))?;
+        refuse_existing(GENERATED.map(|generated| root.join(generated)))?;
         let mut changes = Changes::new(&root);
         let (about, services) = match &self.service {
             None => example(&mut changes, &project),

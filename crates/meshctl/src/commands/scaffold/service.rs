@@ -1,10 +1,14 @@
 //! `new service`: generates a service's package and adds it to `mesh.toml`.
 
+use std::path::PathBuf;
+
 use clap::Args;
 
+use super::app::{self, Consumed, Language, Templates};
 use super::changes::{Changes, refuse_existing};
 use super::name::Name;
 use super::source_file::read;
+use super::subscriber::Source;
 use super::{fill, template};
 use crate::base::outcome::Failure;
 use crate::project::permissions::{OBSERVER, OPERATOR};
@@ -28,6 +32,15 @@ pub(super) struct NewService {
     /// Outside a project: the mesh's sources, as for `init`
     #[arg(long, value_name = "PATH_OR_GIT_URL")]
     pub(super) mesh: Option<String>,
+    /// The program's language. Any but Rust gets a sidecar, and needs no Cargo
+    #[arg(long, value_enum, default_value = "rust")]
+    language: Language,
+    /// For TypeScript and Python: the event that its first subscriber consumes [default: one that a request to it publishes]
+    #[arg(long, value_name = "EVENT")]
+    on: Option<String>,
+    /// For another project's event: that project's folder, or its contracts folder
+    #[arg(long, value_name = "DIR", requires = "on")]
+    from: Option<PathBuf>,
 }
 
 pub(super) fn parse_name(text: &str) -> Result<Name, String> {
@@ -44,8 +57,25 @@ pub(super) fn parse_name(text: &str) -> Result<Name, String> {
 }
 
 impl NewService {
+    /// The templates of a language other than Rust. Refuses flags that do not go with the language.
+    pub(super) fn templates(&self) -> anyhow::Result<Option<&'static Templates>> {
+        match self.language.templates() {
+            None if self.on.is_some() => {
+                Err(Failure::usage("--on goes with --language; in Rust, use `meshctl new subscriber`"))
+            }
+            Some(_) if self.no_database || self.mesh.is_some() => Err(Failure::usage(
+                "--mesh and --no-database are for Rust: a sidecar needs no sources, and always a database",
+            )),
+            templates => Ok(templates),
+        }
+    }
+
+    pub(super) fn consumed(&self, project: Option<&Project>) -> anyhow::Result<Option<Consumed>> {
+        self.on.clone().map(|on| Source { on, from: self.from.clone(), key: None }.untyped(project)).transpose()
+    }
+
     pub(super) fn changes(&self, project: &Project) -> anyhow::Result<Changes> {
-        let name = self.name.snake();
+        let (name, templates) = (self.name.snake(), self.templates()?);
         if self.mesh.is_some() {
             return Err(Failure::usage("this project's Cargo.toml names the mesh already: leave --mesh out"));
         }
@@ -59,11 +89,21 @@ impl NewService {
         }
         let catalogue = project.contracts.join("catalogue").join(format!("{name}.json"));
         refuse_existing([project.root.join("services").join(name), catalogue])?;
-        let omitted = check_workspace(project, name)?;
         let mut changes = Changes::new(&project.root);
-        create(&mut changes, &project.name, &self.name, !self.no_database, &omitted);
-        changes.edit(FILE, |text| Ok(format!("{}\n{}", text.trim_end(), table(&self.name, !self.no_database))))?;
-        changes.next = next(&self.name);
+        let table = if let Some(templates) = templates {
+            app::create(
+                &mut changes,
+                (&project.root, &project.contracts),
+                name,
+                templates,
+                self.consumed(Some(project))?,
+            )?
+        } else {
+            create(&mut changes, &project.name, &self.name, !self.no_database, &check_workspace(project, name)?);
+            changes.next = next(&self.name);
+            table(&self.name, !self.no_database)
+        };
+        changes.edit(FILE, |text| Ok(format!("{}\n{table}", text.trim_end())))?;
         Ok(changes)
     }
 }

@@ -22,6 +22,12 @@ pub(super) fn read(path: &Path) -> anyhow::Result<String> {
 
 /// The `main.rs` or `lib.rs` that calls the service's constructor.
 pub(super) fn of_service(project: &Project, name: &str) -> anyhow::Result<PathBuf> {
+    if let Some(file) = &project.service(name)?.subscribers {
+        return Err(Failure::usage(format!(
+            "{name} is not in Rust: add to {}, and run `meshctl sync`",
+            file.display()
+        )));
+    }
     if !matches!(project.service(name)?.program, Program::Cargo(_)) {
         return Err(Failure::usage(format!("{name} is run by `command`: add to its code and its catalogue by hand")));
     }

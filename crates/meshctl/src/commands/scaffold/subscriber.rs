@@ -170,6 +170,21 @@ impl Source {
         Ok(Consumed { camel, sample: file.map_or_else(|| Sample::Body(sample::of(&schema)), Sample::File), schema })
     }
 
+    /// Finds the event without adding a Rust type. Another project's comes with its schema.
+    pub(super) fn untyped(&self, project: Option<&Project>) -> anyhow::Result<(EventType, Option<Value>)> {
+        if let Some(folder) = &self.from {
+            return self.in_folder(folder).map(|(event_type, schema)| (event_type, Some(schema)));
+        }
+        let own = project.map(event::published).transpose()?.unwrap_or_default();
+        let types = || own.iter().map(|event| &event.event_type);
+        self.choose(types().map(|event_type| (event_type, (event_type.clone(), None))))?.ok_or_else(|| {
+            let (on, known) = (&self.on, listed(types()));
+            Failure::usage(format!(
+                "this project has no event `{on}`; its events are {known}. For another project's, add --from"
+            ))
+        })
+    }
+
     /// Selects the newest major version of the event given by `--on`.
     fn choose<'a, T>(&self, events: impl Iterator<Item = (&'a EventType, T)>) -> anyhow::Result<Option<T>> {
         let words = |name: &str| name.split('.').map(str::to_snake_case).collect::<Vec<_>>();

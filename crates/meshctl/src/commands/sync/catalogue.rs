@@ -61,7 +61,9 @@ fn entry(
     let reactions = service.subscribers.iter().map(|subscriber| reaction(subscriber, &before));
     let mut reactions = reactions.collect::<anyhow::Result<Vec<_>>>()?;
     keep_order(&mut reactions, &before.reactions, |reaction| reaction.subscriber.clone());
-    let mut actions = if service.actions.is_empty() { before.actions.clone() } else { service.actions.clone() };
+    let declares_all = project.service(name).is_ok_and(|service| service.subscribers.is_some());
+    let mut actions =
+        if service.actions.is_empty() && !declares_all { before.actions.clone() } else { service.actions.clone() };
     keep_order(&mut actions, &before.actions, |action| action.name.clone());
     let mut entry = ServiceEntry { service: name.clone(), facts: Vec::new(), actions, reactions, needs: before.needs };
 

@@ -7,9 +7,10 @@ use serde_json::{Value, json};
 
 use super::plan::Plan;
 use crate::base::json;
-use crate::project::Project;
 use crate::project::catalogue::FLOWS;
 use crate::project::nats::Config;
+use crate::project::subscribers::Subscribers;
+use crate::project::{Program, Project, Service};
 
 pub(super) const FOLDER: &str = "helm/values";
 
@@ -19,7 +20,9 @@ const MARK: &str =
 
 pub(super) fn plan(plan: &mut Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<()> {
     for service in services {
-        let values = values(&project.name, service) + &provisioning(plan, project, service, services)?;
+        let values = values(&project.name, service)
+            + &sidecar(project, &service.service)?
+            + &provisioning(plan, project, service, services)?;
         let written = read(plan, project, &service.service)?;
         if written.is_none_or(|written| written.starts_with(MARK) && written != values) {
             plan.set(path(project, &service.service), values.into_bytes());
@@ -54,6 +57,18 @@ fn values(project: &str, service: &ServiceDescription) -> String {
         "{MARK}\nnameOverride: \"{name}\"\nimage:\n  repository: {project}/{name}\nnats:\n  existingSecret: {name}-nats\n\
          database:\n  {database}\n"
     )
+}
+
+/// Renders the values that put the sidecar beside a program in another language; nothing for other services.
+fn sidecar(project: &Project, name: &str) -> anyhow::Result<String> {
+    let Ok(Service { subscribers: Some(file), program: Program::Command { migrate, .. }, .. }) = project.service(name)
+    else {
+        return Ok(String::new());
+    };
+    let text = Subscribers::read(file, name)?.text;
+    let lines: String = text.trim().lines().map(|line| format!("    {line}").trim_end().to_owned() + "\n").collect();
+    let migrate = json!(migrate.as_deref().unwrap_or_default());
+    Ok(format!("sidecar:\n  of: {}\n  migrate: {migrate}\n  subscribers: |\n{lines}", json!(name)))
 }
 
 /// Renders the release's NATS declarations from the project's files. JSON is valid YAML, so values need no further quoting.

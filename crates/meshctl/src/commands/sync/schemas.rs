@@ -84,7 +84,7 @@ fn folder(event_type: &EventType) -> String {
     format!("{}/v{}", event_type.fact(), event_type.major)
 }
 
-fn file(event_type: &EventType, revision: u16) -> String {
+pub(super) fn file(event_type: &EventType, revision: u16) -> String {
     format!("{}/r{revision}.schema.json", folder(event_type))
 }
 

@@ -1,0 +1,199 @@
+//! Parses and validates `subscribers.toml`, in which a program in another language declares what it consumes and publishes.
+
+use std::collections::BTreeMap;
+use std::num::{NonZeroU16, NonZeroU32};
+use std::path::Path;
+use std::time::Duration;
+
+use contracts::Flow;
+use contracts::catalogue::Reaction;
+use envelope::EventType;
+use mesh::remote::Mode;
+use mesh::{Backoff, Policy};
+use reqwest::Url;
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::file::{Located, parse_toml};
+use crate::base::json::read_bytes;
+use crate::base::outcome::Failure;
+
+/// The path of the file, for the sidecar.
+pub(crate) const FILE_VARIABLE: &str = "MESH_SUBSCRIBERS";
+/// The program's address, against which the sidecar resolves paths.
+pub(crate) const PROGRAM_VARIABLE: &str = "MESH_PROGRAM_URL";
+
+const DURATION_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+/// The declarations of one service.
+#[derive(Debug)]
+pub(crate) struct Subscribers {
+    pub(crate) subscribers: Vec<Subscriber>,
+    /// The events that the program publishes outside a delivery, by the `emitter` that it passes to `mesh.publish`.
+    pub(crate) publishers: BTreeMap<String, Vec<EventType>>,
+    pub(crate) flows: Vec<Flow>,
+    /// The file, decoded.
+    pub(crate) text: String,
+}
+
+#[derive(Debug)]
+pub(crate) struct Subscriber {
+    pub(crate) name: String,
+    pub(crate) event: EventType,
+    pub(crate) older_majors: Vec<u16>,
+    pub(crate) address: Address,
+    pub(crate) publishes: Vec<EventType>,
+    pub(crate) at_most_per_key: Option<u32>,
+    pub(crate) mode: Mode,
+    pub(crate) policy: Policy,
+    pub(crate) concurrency: NonZeroU16,
+}
+
+/// Where a subscriber's events are posted.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Address {
+    /// A path of the service's own program.
+    Path(String),
+    Url(Url),
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    #[serde(default)]
+    subscribers: BTreeMap<Spanned<String>, Table>,
+    #[serde(default)]
+    publishers: BTreeMap<Spanned<String>, Vec<Spanned<String>>>,
+    #[serde(default)]
+    flows: Vec<Flow>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Table {
+    event: Spanned<String>,
+    url: Spanned<String>,
+    #[serde(default)]
+    publishes: Vec<Spanned<String>>,
+    #[serde(default)]
+    mode: Mode,
+    #[serde(default)]
+    older_majors: Vec<Spanned<u16>>,
+    attempts: Option<NonZeroU32>,
+    backoff: Option<Spanned<String>>,
+    backoff_max: Option<Spanned<String>>,
+    timeout: Option<Spanned<String>>,
+    concurrency: Option<NonZeroU16>,
+    at_most_per_key: Option<u32>,
+    #[serde(default)]
+    recurring: bool,
+}
+
+impl Subscribers {
+    pub(crate) fn read(path: &Path, service: &str) -> anyhow::Result<Self> {
+        Self::parse(&read_bytes(path)?, &path.to_string_lossy(), service)
+    }
+
+    /// An error begins with `origin` and the line.
+    pub(crate) fn parse(bytes: &[u8], origin: &str, service: &str) -> anyhow::Result<Self> {
+        let parsed = parse_toml(bytes, |file, text| Self::checked(file, text, service));
+        parsed.map_err(|mistake| Failure::usage(format!("{origin}:{mistake}")))
+    }
+
+    fn checked(file: File, text: &str, service: &str) -> Result<Self, Located> {
+        let mut publishers = BTreeMap::new();
+        for (emitter, events) in &file.publishers {
+            if file.subscribers.contains_key(emitter) {
+                return Err((emitter.span(), "a subscriber has this name too: rename the publisher".to_owned()));
+            }
+            publishers.insert(name(emitter)?, own_events(events, service)?);
+        }
+        let mut subscribers: Vec<Subscriber> = Vec::new();
+        for (key, table) in &file.subscribers {
+            let new = subscriber(name(key)?, table, service)?;
+            // They share one consumer, so each receives every version that either asks for.
+            let differs = |old: &&Subscriber| (&old.event, &old.older_majors) != (&new.event, &new.older_majors);
+            if let Some(old) = subscribers.iter().filter(|old| old.event.same_fact(&new.event)).find(differs) {
+                let problem = format!("{} reads other major versions of this event: give both the same", old.name);
+                return Err((table.event.span(), problem));
+            }
+            subscribers.push(new);
+        }
+        Ok(Self { subscribers, publishers, flows: file.flows, text: text.replace("\r\n", "\n") })
+    }
+}
+
+fn subscriber(name: String, table: &Table, service: &str) -> Result<Subscriber, Located> {
+    let (event, default) = (event_type(&table.event)?, Policy::default());
+    if let Some(major) = table.older_majors.iter().find(|major| !(1..event.major).contains(major.get_ref())) {
+        return Err((major.span(), format!("{} is no older major version of {event}", major.get_ref())));
+    }
+    let mut older_majors: Vec<u16> = table.older_majors.iter().map(|major| *major.get_ref()).collect();
+    older_majors.sort_unstable();
+    older_majors.dedup();
+    let first = duration(table.backoff.as_ref(), default.backoff.first)?;
+    let longest = duration(table.backoff_max.as_ref(), default.backoff.longest.max(first))?;
+    Ok(Subscriber {
+        name,
+        event,
+        older_majors,
+        address: address(table.url.get_ref()).map_err(|problem| (table.url.span(), problem))?,
+        publishes: own_events(&table.publishes, service)?,
+        at_most_per_key: table.at_most_per_key.or(table.recurring.then_some(Reaction::RECURRING)),
+        mode: table.mode,
+        policy: Policy {
+            attempts_max: table.attempts.map_or(default.attempts_max, NonZeroU32::get),
+            backoff: Backoff { first, longest },
+            timeout: duration(table.timeout.as_ref(), default.timeout)?,
+        },
+        concurrency: table.concurrency.unwrap_or(NonZeroU16::MIN.saturating_add(15)),
+    })
+}
+
+fn name(key: &Spanned<String>) -> Result<String, Located> {
+    let name = key.get_ref();
+    if envelope::is_token(&name.replace('-', "_")) {
+        return Ok(name.clone());
+    }
+    let rule = "begin with a lower-case letter, and use at most 32 lower-case letters, digits, - and _";
+    Err((key.span(), format!("{name:?} cannot name a subscriber or a publisher: {rule}")))
+}
+
+fn event_type(text: &Spanned<String>) -> Result<EventType, Located> {
+    text.get_ref().parse().map_err(|error| (text.span(), format!("{error}")))
+}
+
+fn own_events(names: &[Spanned<String>], service: &str) -> Result<Vec<EventType>, Located> {
+    let own = |name| match event_type(name)? {
+        event if event.domain == service => Ok(event),
+        event => Err((name.span(), format!("{service} cannot publish {event}, which belongs to {}", event.domain))),
+    };
+    names.iter().map(own).collect()
+}
+
+fn duration(text: Option<&Spanned<String>>, default: Duration) -> Result<Duration, Located> {
+    let Some(text) = text else { return Ok(default) };
+    let parsed = humantime::parse_duration(text.get_ref()).ok();
+    let problem = || (text.span(), format!("{:?} is no duration from 1ms to 24h, such as \"30s\"", text.get_ref()));
+    parsed.filter(|duration| (Duration::from_millis(1)..=DURATION_MAX).contains(duration)).ok_or_else(problem)
+}
+
+fn address(text: &str) -> Result<Address, String> {
+    if text.starts_with('/') { Ok(Address::Path(text.to_owned())) } else { http_url(text).map(Address::Url) }
+}
+
+/// Parses an address that the sidecar can post to. The error omits it, because it may hold a password.
+pub(crate) fn http_url(text: &str) -> Result<Url, String> {
+    let problem = match Url::parse(text) {
+        Ok(url) if url.scheme() == "https" => "the sidecar has no TLS client: post to a proxy that adds TLS",
+        Ok(url) if !url.username().is_empty() || url.password().is_some() => {
+            "the URL has credentials: remove them, and verify the signature instead"
+        }
+        Ok(url) if url.scheme() == "http" => return Ok(url),
+        _ => "a URL begins with http://, and a path with /",
+    };
+    Err(problem.to_owned())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,113 @@
+//! Tests services in other languages behind `meshctl relay`: the example, generated services, and a scripted program.
+
+mod programs;
+mod protocol;
+mod scripted;
+
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use sqlx::{AssertSqlSafe, PgPool};
+use tempfile::TempDir;
+use testkit::{Program, install, wait};
+use tokio::process::Command;
+
+use crate::travel::{Ran, checkout, run};
+
+const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl");
+/// The timeout of every wait; only a failing test reaches it.
+const PATIENCE: Duration = Duration::from_secs(120);
+const SECRET: &str = "whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIz";
+
+/// A project's folder, on a machine whose Cargo does not work.
+struct Project {
+    root: PathBuf,
+    variables: Vec<(&'static str, OsString)>,
+    home: TempDir,
+}
+
+impl Project {
+    /// An empty folder. The example's packages come from the cache.
+    async fn new() -> Self {
+        let home = testkit::scratch::dir("sidecar").unwrap();
+        let root = home.path().join("polyglot");
+        fs::create_dir(&root).unwrap();
+        let read = |file: &str| fs::read_to_string(checkout(&format!("examples/polyglot/apps/{file}"))).unwrap();
+        let modules = install::node_packages(&read("members/package.json"), &read("members/package-lock.json")).await;
+        symlink(modules.unwrap(), home.path().join("node_modules")).unwrap();
+        let python =
+            install::python_packages(&(read("credits/requirements.txt") + &read("credits/requirements-dev.txt"))).await;
+        let inherited = std::env::var_os("PATH").unwrap();
+        // Only Node.js is put first: its folder may hold another Python.
+        fs::create_dir(home.path().join("bin")).unwrap();
+        symlink(install::node().await.unwrap(), home.path().join("bin/node")).unwrap();
+        let path = [home.path().join("bin"), home.path().join("node_modules/.bin")]
+            .into_iter()
+            .chain(std::env::split_paths(&inherited));
+        let variables = vec![
+            ("PATH", std::env::join_paths(path).unwrap()),
+            ("PYTHONPATH", python.unwrap().into()),
+            ("CARGO", "false".into()),
+            ("MESH_WEBHOOK_SECRET", SECRET.into()),
+        ];
+        Self { root, variables, home }
+    }
+
+    fn replace(&self, file: &str, from: &str, to: &str) {
+        let text = fs::read_to_string(self.root.join(file)).unwrap();
+        assert!(text.contains(from), "{file} has no {from}");
+        fs::write(self.root.join(file), text.replace(from, to)).unwrap();
+    }
+
+    /// Makes the builds generate types without installing anything.
+    fn use_cached_packages(&self) {
+        self.replace("mesh.toml", r#""npm", "run", "build""#, r#""json2ts", "-i", "event-schemas", "-o", "events""#);
+        self.replace("mesh.toml", r#""sh", "build.sh""#, r#""python3", "-m", "datamodel_code_generator""#);
+        self.replace("mesh.toml", ".venv/bin/python", "python3");
+    }
+
+    fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(program);
+        command.envs(self.variables.clone()).current_dir(&self.root).kill_on_drop(true);
+        command
+    }
+
+    async fn expect(&self, code: i32, line: &str) -> Ran {
+        let mut command = self.command(MESHCTL);
+        command.args(line.split(' '));
+        let ran = run(command).await;
+        assert_eq!(ran.code, code, "{line}: {}{}", ran.out, ran.err);
+        ran
+    }
+
+    /// A `meshctl` that keeps running.
+    fn program(&self, line: &str) -> Program {
+        let program = Program::new("meshctl", MESHCTL).args(line.split(' ')).current_dir(&self.root);
+        self.variables.iter().fold(program, |program, (name, value)| program.env(name, value))
+    }
+}
+
+impl Drop for Project {
+    fn drop(&mut self) {
+        // Under root, `dev` keeps PostgreSQL's data where its account can reach it.
+        let _ = fs::read_link(self.home.path().join("state/postgres")).map(fs::remove_dir_all);
+    }
+}
+
+async fn execute(pool: &PgPool, sql: &str) {
+    sqlx::raw_sql(AssertSqlSafe(sql)).execute(pool).await.unwrap();
+}
+
+/// Waits until a query's one value has this text.
+async fn until(pool: &PgPool, sql: &str, expected: impl ToString) {
+    let expected = expected.to_string();
+    let reached = wait::until(sql, PATIENCE, || async {
+        let query = sqlx::query_scalar::<_, Option<String>>(AssertSqlSafe(format!("select ({sql})::text")));
+        let found = query.fetch_one(pool).await.unwrap().unwrap_or_default();
+        if found == expected { Ok(()) } else { Err(format!("{found:?} instead of {expected:?}")) }
+    });
+    reached.await.unwrap();
+}

@@ -1,0 +1,244 @@
+//! Runs the example, and generated services, as real programs in TypeScript and Python.
+
+use std::fs;
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use sqlx::PgPool;
+use testkit::{ChildProcess, wait};
+use uuid::Uuid;
+
+use super::{PATIENCE, Project, execute, until};
+use crate::each;
+use crate::travel::{checkout, run};
+
+/// Stops the delivery whose key ends in the numbers of a service and a step, for as long as the test holds an advisory lock. The steps of a claim are:
+/// before it, before the write, before the publish, and inside the commit, which then succeeds unreported. Those of a reply are:
+/// before the publish, and inside the commit.
+const PAUSES: &str = "
+    create function pause() returns trigger language plpgsql as $$
+    declare
+        key text := coalesce(nullif(current_setting('mesh.delivery', true), '')::jsonb ->> 'key', to_jsonb(new) ->> 'partition_key');
+    begin
+        if right(key, 2) = tg_argv[0] then
+            perform pg_advisory_xact_lock_shared(42);
+        end if;
+        return new;
+    end $$;
+    create trigger claim before insert on mesh.inbox for each row execute function pause('{n}1');
+    create trigger write before {write} for each row execute function pause('{n}2');
+    create trigger publish before insert on mesh.outbox for each row when (new.event_type ~ 'granted|activated')
+        execute function pause('{n}3');
+    create constraint trigger commit after {write} initially deferred for each row execute function pause('{n}4');
+    create trigger reply before insert on mesh.outbox for each row when (new.event_type ~ 'voucher') execute function pause('{n}5');
+    create constraint trigger reply_commit after insert on mesh.outbox initially deferred
+        for each row when (new.event_type ~ 'voucher') execute function pause('{n}6');";
+const PAUSED: &str =
+    "select count(*) from pg_stat_activity where wait_event = 'advisory' and datname = current_database()";
+
+/// Each service, the write of its subscriber, and the number of its steps.
+const SERVICES: [(&str, &str, u128); 2] = [("members", "update on member", 4), ("credits", "insert on credit", 6)];
+
+/// The example under `meshctl dev`.
+struct Dev {
+    process: ChildProcess,
+    project: Project,
+}
+
+impl Dev {
+    async fn start() -> Self {
+        let mut project = Project::new().await;
+        let mut copy = project.command("sh");
+        copy.args(["-c", r#"tar -cC "$0" --exclude=node_modules --exclude=.venv . | tar -x"#])
+            .arg(checkout("examples/polyglot"));
+        assert_eq!(run(copy).await.code, 0);
+        for line in ["sync --check", "contracts check", "graph --check"] {
+            project.expect(0, line).await;
+        }
+        project.use_cached_packages();
+        for (service, ..) in SERVICES {
+            project.replace(&format!("nats/consumers/{service}.json"), "30000000000", "10000000000");
+        }
+        project.variables.push(("MESH_STATE_DIR", project.home.path().join("state").into()));
+        let dev = Self { process: ChildProcess::spawn(project.program("dev")).unwrap(), project };
+        let started = wait::until("dev.json", PATIENCE, || async {
+            assert!(dev.process.is_running(), "{}", dev.process.log_tail(40));
+            fs::metadata(dev.project.home.path().join("state/dev.json"))
+        });
+        started.await.unwrap();
+        dev
+    }
+
+    fn recorded(&self, pointer: &str) -> String {
+        let record: Value =
+            serde_json::from_slice(&fs::read(self.project.home.path().join("state/dev.json")).unwrap()).unwrap();
+        record.pointer(pointer).unwrap().to_string().trim_matches('"').to_owned()
+    }
+
+    async fn post(&self, service: &str, path: &str, content_type: &str, body: Value) -> u16 {
+        let url = self.recorded(&format!("/services/{service}/0/http_url")) + path;
+        http()
+            .post(url)
+            .header("content-type", content_type)
+            .body(body.to_string())
+            .send()
+            .await
+            .unwrap()
+            .status()
+            .as_u16()
+    }
+
+    /// Kills both programs (0) or both sidecars (1), with one delivery at each step. `dev` restarts them.
+    async fn kill_at_every_step(&self, pools: &[PgPool], victim: u128) {
+        let mut locks = Vec::new();
+        for ((n, (.., steps)), pool) in (1..).zip(SERVICES).zip(pools) {
+            let mut lock = pool.begin().await.unwrap();
+            sqlx::query("select pg_advisory_xact_lock(42)").execute(&mut *lock).await.unwrap();
+            locks.push(lock);
+            for step in 1..=steps {
+                let member = json!({ "member_id": Uuid::from_u128(victim << 8 | n << 4 | step) });
+                assert_eq!(self.post("members", "/members", "application/json", member).await, 202);
+            }
+            until(pool, PAUSED, steps).await;
+        }
+        for (service, ..) in SERVICES {
+            let pid = self.recorded(&format!("/services/{service}/{victim}/pid")).parse().unwrap();
+            kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
+        }
+        for lock in locks {
+            lock.rollback().await.unwrap();
+        }
+    }
+
+    async fn until_json(&self, server: &str, path: &str, holds: impl Fn(&Value) -> bool) {
+        let url = self.recorded(server) + path;
+        let held = wait::until(path, PATIENCE, || async {
+            let found: Value = http().get(&url).send().await.unwrap().json().await.unwrap();
+            if holds(&found) { Ok(()) } else { Err(found) }
+        });
+        held.await.unwrap();
+    }
+}
+
+fn http() -> reqwest::Client {
+    reqwest::Client::builder().no_proxy().build().unwrap()
+}
+
+/// Whether both consumers have had every event acknowledged, so that no duplicate is still to come.
+fn is_acknowledged(jsz: &Value) -> bool {
+    let below = |parents: Vec<Value>, list: &str| {
+        parents.iter().filter_map(|it| it[list].as_array().cloned()).flatten().collect()
+    };
+    let consumers = ["account_details", "stream_detail", "consumer_detail"].into_iter().fold(vec![jsz.clone()], below);
+    let is_idle = |name: &str| {
+        consumers.iter().any(|it| it["name"] == name && it["num_ack_pending"] == 0 && it["num_pending"] == 0)
+    };
+    is_idle("members") && is_idle("credits")
+}
+
+#[tokio::test]
+async fn each_event_has_one_effect_when_program_or_sidecar_is_killed_at_any_step() {
+    let (dev, mut pools) = (Dev::start().await, Vec::new());
+    for (n, (service, write, _)) in (1..).zip(SERVICES) {
+        let pool = PgPool::connect(&dev.recorded(&format!("/services/{service}/0/database_url"))).await.unwrap();
+        // One statement a transaction, so that none holds two locks that the running sidecar needs.
+        for statement in PAUSES.replace("{n}", &format!("{n}")).replace("{write}", write).split("create ").skip(1) {
+            execute(&pool, &format!("create {statement}")).await;
+        }
+        pools.push(pool);
+    }
+    for (victim, members) in [(0, 10), (1, 20)] {
+        dev.kill_at_every_step(&pools, victim).await;
+        until(&pools[1], "select count(*) from mesh.outbox_sent where event_type ~ 'voucher'", members).await;
+    }
+    dev.until_json("/nats/monitor_url", "/jsz?consumers=true", is_acknowledged).await;
+    for (pool, table) in pools.iter().zip(["member", "credit"]) {
+        until(pool, &format!("select (count(*), min(cents), max(cents)) from {table}"), "(20,500,500)").await;
+        until(pool, "select sum(version) from mesh.key_version", 2 * 20).await;
+        for empty in ["dead_letter", "delivery_attempt", "scheduled"] {
+            until(pool, &format!("select count(*) from mesh.{empty}"), 0).await;
+        }
+    }
+    for (service, route) in [("members", "/events/activate-member"), ("credits", "/events/grant-credit")] {
+        for content_type in ["application/cloudevents+json", "application/json"] {
+            assert_eq!(dev.post(service, route, content_type, json!({})).await, 401, "unsigned, to {service}");
+        }
+    }
+    the_tools_show_and_replay(dev, Uuid::from_u128(0x124)).await;
+}
+
+async fn the_tools_show_and_replay(dev: Dev, flow: Uuid) {
+    let shown: Value =
+        serde_json::from_str(&dev.project.expect(0, &format!("flows show {flow} --json")).await.out).unwrap();
+    assert_eq!(each(&shown["facts"], "speaker"), ["join", "grant-credit", "activate-member", "issue-voucher"]);
+    assert_eq!((&shown["state"], &shown["anomalies"]), (&json!("completed"), &json!([])));
+    dev.until_json("/observer/http_url", &format!("/api/v1/flows/{flow}"), |flow| flow["flow"]["state"] == "completed")
+        .await;
+    dev.project.expect(0, &format!("capture {flow} --output flow.jsonl")).await;
+    assert!(dev.process.shutdown(PATIENCE).await.success());
+
+    // The last step differs, so the replay has run all three subscribers.
+    dev.project.replace(
+        "apps/credits/main.py",
+        "VoucherIssued(member_id=event.data.member_id)",
+        r#"{"member_id": "nobody"}"#,
+    );
+    let replayed = dev.project.expect(1, "replay flow.jsonl --no-build").await.out;
+    assert!(replayed.contains("nobody"), "{replayed}");
+}
+
+#[test]
+fn each_program_of_the_example_has_at_most_thirty_lines_of_its_own() {
+    for file in ["members/main.ts", "credits/main.py"] {
+        assert!(
+            fs::read_to_string(checkout(&format!("examples/polyglot/apps/{file}"))).unwrap().lines().count() <= 30,
+            "{file}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn generated_services_run_and_replay_in_a_project_without_rust() {
+    let project = Project::new().await;
+    for line in ["new service notes --language typescript", "new service memos --language python", "contracts check"] {
+        project.expect(0, line).await;
+    }
+    assert!(!project.root.join("Cargo.toml").exists());
+    project.use_cached_packages();
+    let shown = project.expect(0, "demo").await.out;
+    assert!(shown.contains("2 of 2 flows finished") && shown.contains("flow.jsonl: the same"), "{shown}");
+    let mut tsc = project.command("tsc");
+    tsc.args(["--project", "apps/notes"]);
+    let checked = run(tsc).await;
+    assert_eq!(checked.code, 0, "{checked:?}");
+}
+
+#[tokio::test]
+async fn sync_follows_the_subscribers_file() {
+    let project = Project::new().await;
+    let read = |file: &str| fs::read_to_string(project.root.join(file)).unwrap();
+    let shop = checkout("events").display().to_string();
+    project.expect(0, &format!("new service audit --language python --on OrderCancelled --from {shop}")).await;
+    assert!(read("apps/audit/event-schemas/orders_order_cancelled_v1.json").contains("order_id"));
+    project.expect(0, &format!("contracts check --dir contracts --dir {shop}")).await;
+    project.expect(0, "new service notes --language typescript --on audit.note_taken").await;
+    for file in ["nats/consumers/notes.json", "contracts/catalogue/notes.json", "helm/values/notes.yaml"] {
+        assert!(read(file).contains("audit.note_taken"), "{file}");
+    }
+    assert!(read("nats/users.json").contains("evt.notes."));
+
+    project.replace("apps/notes/subscribers.toml", "audit.note_taken", "orders.order_created");
+    project.expect(1, "sync --check").await;
+    project.expect(0, "sync").await;
+    assert!(!read("nats/consumers/notes.json").contains("audit"));
+    assert!(!project.root.join("apps/notes/event-schemas/audit_note_taken_v1.json").exists());
+    project.replace("apps/notes/subscribers.toml", "notes.note_taken", "notes.note_lost");
+    for (line, problem) in [
+        ("sync", "notes.note_lost.v1 has no schema"),
+        ("new service other --language python --on Nothing", "has no event `Nothing`"),
+        ("new service other --language python --no-database", "are for Rust"),
+        ("new subscriber other --service notes --on audit.note_taken", "subscribers.toml"),
+    ] {
+        assert!(project.expect(2, line).await.err.contains(problem), "{line}");
+    }
+}

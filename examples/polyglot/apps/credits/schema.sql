@@ -1,0 +1,4 @@
+create table if not exists credit (
+    member_id uuid    not null,
+    cents     integer not null
+);
