@@ -216,13 +216,26 @@ async fn textbook_message(pool: &PgPool, message: &jetstream::Message) -> anyhow
 }
 
 /// Messages per second from the start of the service to the last acknowledgement, and the CPU [`Shares`] during that time.
-async fn service_rate(
+pub(crate) async fn service_rate(
     rig: &Rig,
     service: Service,
     subscriber: &str,
     rows: usize,
     remembered: i64,
 ) -> anyhow::Result<(f64, [Duration; 3])> {
+    let (running, rate, shares) = rate_of(rig, rig.consumer(service), subscriber, rows, remembered).await?;
+    running.stop().await?;
+    Ok((rate, shares))
+}
+
+/// Like [`service_rate`], for any consumer. Returns it too, still running.
+pub(crate) async fn rate_of<C>(
+    rig: &Rig,
+    start: impl Future<Output = anyhow::Result<C>>,
+    subscriber: &str,
+    rows: usize,
+    remembered: i64,
+) -> anyhow::Result<(C, f64, [Duration; 3])> {
     let mut durable: PullConsumer = rig.durable("bench").await?;
     let balance = || async {
         let sum: i64 = sqlx::query_scalar("select sum(balance)::bigint from account").fetch_one(&rig.pool).await?;
@@ -230,7 +243,7 @@ async fn service_rate(
     };
     let before = (balance().await?, rig.pending().await?);
     let (cores, begun) = (Shares::now()?, Instant::now());
-    let running = rig.consumer(service).await?;
+    let running = start.await?;
     // Polling the consumer's info is cheap; counting the inbox would occupy a core.
     loop {
         let info = durable.info().await?;
@@ -241,7 +254,6 @@ async fn service_rate(
     }
     let rate = rows as f64 / begun.elapsed().as_secs_f64();
     let shares = cores.elapsed()?;
-    running.stop().await?;
     let settled: i64 = sqlx::query_scalar("select count(*) from mesh.inbox where subscriber = $1")
         .bind(subscriber)
         .fetch_one(&rig.pool)
@@ -251,5 +263,5 @@ async fn service_rate(
     let after = (balance().await?, rig.pending().await?);
     ensure!(after.0 == before.0 + rows, "{rows} messages changed the balances by {}", after.0 - before.0);
     ensure!(after.1 == before.1 + i64::try_from(rows)?, "{rows} messages left {} events", after.1 - before.1);
-    Ok((rate, shares))
+    Ok((running, rate, shares))
 }

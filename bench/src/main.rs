@@ -32,6 +32,7 @@ mod saga_state;
 mod sagas;
 mod scheduled;
 mod shop;
+mod sidecar;
 mod snapshot;
 mod soak;
 mod textbook;
@@ -139,6 +140,8 @@ enum Benchmark {
     Rebuild(rebuild::Size),
     /// A paused subscriber with a backlog of --rows, and its rate limit on two replicas, goal: within 10 %
     Pacing,
+    /// A TypeScript subscriber behind the sidecar, goals: half the speed of one in Rust, 64 MiB
+    Sidecar(sidecar::Size),
     /// Import the latest results of `pure` into the results file
     Criterion,
     /// Write the tables of docs/performance.md, and docs/performance/details.md with its plots, from docs/performance/results.json
@@ -150,6 +153,9 @@ async fn main() -> anyhow::Result<ExitCode> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     if arguments.first().is_some_and(|first| first == "meshctl") {
         return replay::as_meshctl(arguments).await;
+    }
+    if let Some(code) = meshctl::relay::run_if_asked().await {
+        return Ok(code);
     }
     // Figures are comparable only on the same server versions. A process cannot safely set its own environment, so it
     // re-executes itself.
@@ -215,6 +221,7 @@ impl Benchmark {
             Self::Scheduled(size) => size.measure(report, runs, rows).await,
             Self::Rebuild(size) => size.measure(report, runs).await,
             Self::Pacing => pacing::measure(report, runs, rows).await,
+            Self::Sidecar(size) => sidecar::measure(report, runs, size).await,
             Self::Criterion => pure::measured(report),
             // These are not benchmarks themselves.
             Self::All | Self::Filled(_) | Self::Trial(_) | Self::Replica(_) | Self::Page => Ok(()),

@@ -127,13 +127,31 @@ relay:
   of: ""
   # -- Pods of that Deployment.
   replicaCount: 2
-  # -- Resources of a pod of that Deployment.
+  # -- Resources of a pod of that Deployment, and of a sidecar.
   resources:
     requests:
       cpu: 100m
       memory: 64Mi
     limits:
       memory: 256Mi
+
+# For a program in another language, which `image` then names. `meshctl relay` runs in its pod, from `provisioning.image`, and posts
+# events to it. `meshctl sync` writes the first three values.
+sidecar:
+  # -- The service's name in the mesh. If empty, there is no sidecar.
+  of: ""
+  # -- The text of its `subscribers.toml`.
+  subscribers: ""
+  # -- The command, in the program's image, that migrates its own tables.
+  migrate: []
+  # -- The port on which the program listens.
+  port: 3000
+  # -- Whether the Service offers that port too, for the program's own API. Otherwise it listens on loopback. Needs `existingSecret`.
+  expose: false
+  # -- Secret with the Standard Webhooks secret, with which the sidecar signs requests and the program verifies them.
+  existingSecret: ""
+  # -- Key of that Secret.
+  secretKey: secret
 
 config:
   # -- IP address to listen on, which probes and requests must reach. Use `"::"` on an IPv6-only cluster. -> MESH_LISTEN

@@ -8,7 +8,7 @@ use crate::tree;
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Bench {
-    /// sagas, overload, p1 to p9, p1-r3, all, soak, replay, observer, scheduled, criterion, page; `pure` for what needs no server; `--help` says more
+    /// sagas, overload, p1 to p9, p1-r3, all, soak, replay, observer, scheduled, sidecar, criterion, page; `pure` for what needs no server; `--help` says more
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }

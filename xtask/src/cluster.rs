@@ -12,6 +12,7 @@ mod page;
 mod production;
 mod runbooks;
 mod shell;
+mod sidecar;
 mod stages;
 
 use std::ffi::OsString;
@@ -71,7 +72,10 @@ impl Cluster {
 
     async fn run_outside(&self, state: &Path) -> anyhow::Result<()> {
         let tools = Tools::install().await?;
-        images::build(&tools, self.programs.as_deref(), state)?;
+        images::build(&tools, self.programs.as_deref(), state, self.stages != [Stage::Sidecar])?;
+        if self.stages.is_empty() || self.stages.contains(&Stage::Sidecar) {
+            sidecar::build_image(state).await?;
+        }
         // The SMTP server installs its libraries on first start, and the namespaces have no network access.
         drop(testkit::Smtp::start().await?);
         let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);

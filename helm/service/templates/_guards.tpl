@@ -30,6 +30,7 @@
 {{- if regexMatch "^(127[.]|::1$)" $values.config.address }}
 {{- fail (printf "%s: config.address is %s, where only the pod itself finds it: no probe would ever pass" $chart $values.config.address) }}
 {{- end }}
+{{- include "service.sidecarGuards" . }}
 {{- range $values.extraEnv }}
 {{- if hasPrefix "MESH_" .name }}
 {{- fail (printf "%s: extraEnv sets %s: variables with the prefix MESH_ are set by config, nats and database" $chart .name) }}

@@ -3,9 +3,9 @@ With `relay.of`, the image is meshctl's and the release is the migrator and rela
 appends each container's own arguments: migrate, serve, relay or check.
 */}}
 {{- define "service.meshctlCommand" -}}
-{{- with .Values.relay.of }}
+{{- with .Values.relay.of | default (.Values.sidecar).of }}
 {{- if not $.Values.database.enabled }}
-{{- fail (printf "%s: relay.of needs the database of %s: set database.enabled" $.Chart.Name .) }}
+{{- fail (printf "%s: %s.of needs the database of %s: set database.enabled" $.Chart.Name (ternary "sidecar" "relay" (empty $.Values.relay.of)) .) }}
 {{- end }}
 command: ["/app", "relay", {{ quote . }}]
 {{- end }}

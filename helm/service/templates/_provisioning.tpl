@@ -3,16 +3,21 @@
 {{- if and (.Values.provisioning).enabled .Values.provisioning.service }}true{{ end }}
 {{- end }}
 
-{{/* A container of `meshctl`: `dict "root" $ "name" "wait" "args" (list ..)`. */}}
-{{- define "service.meshctl" -}}
-{{- $values := .root.Values -}}
+{{- define "service.meshctlImage" -}}
+{{- $values := .Values -}}
 {{- $image := merge (deepCopy (($values.provisioning).image | default dict)) (dict "repository" "event-mesh/meshctl") -}}
 {{- $_ := set $image "registry" ($image.registry | default ($values.global).imageRegistry | default $values.image.registry) -}}
 {{- /* `cargo xtask image` gives its images one tag. A team's image has a version of its own. */ -}}
 {{- if and (not $image.tag) (hasPrefix "event-mesh/" $values.image.repository) }}{{ $_ := set $image "tag" $values.image.tag }}{{ end -}}
+{{ include "mesh-common.image" (dict "Chart" .Chart "Values" (dict "image" $image)) }}
+{{- end }}
+
+{{/* A container of `meshctl`: `dict "root" $ "name" "wait" "args" (list ..)`. */}}
+{{- define "service.meshctl" -}}
+{{- $values := .root.Values -}}
 - name: {{ .name }}
   args: {{ toJson .args }}
-  image: {{ include "mesh-common.image" (dict "Chart" .root.Chart "Values" (dict "image" $image)) | quote }}
+  image: {{ include "service.meshctlImage" .root | quote }}
   imagePullPolicy: {{ $values.image.pullPolicy }}
   terminationMessagePolicy: FallbackToLogsOnError
   {{- with $values.securityContext }}
@@ -38,7 +43,7 @@ must be able to start while NATS is down.
 {{- with include "mesh-common.natsMounts" . | trim }}{{ $containers = print $containers "\n  volumeMounts:" (nindent 4 .) }}{{ end -}}
 {{- end -}}
 {{- if and .Values.database.enabled (eq .Values.migrations.mode "initContainer") -}}
-{{- $containers = printf "%s\n%s" $containers (include "service.migrate" .) -}}
+{{- $containers = printf "%s\n%s%s" $containers (include "service.migrate" .) (include "service.programMigrate" .) -}}
 {{- end -}}
 {{- include "service.withExtra" (dict "key" "initContainers" "items" $containers) }}
 {{- end }}

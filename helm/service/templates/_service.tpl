@@ -57,6 +57,7 @@
 {{- $config := .Values.config -}}
 {{ include "mesh-common.databaseEnv" (dict "root" .) }}
 {{- include "mesh-common.relayEnv" . }}
+{{- include "service.sidecarEnv" . }}
 {{- include "service.number" (dict "name" "MESH_DATABASE_CONNECTIONS_MAX" "value" $config.databaseConnectionsMax) }}
 {{- include "service.number" (dict "name" "MESH_RECONCILE_SECONDS" "value" $config.reconcileSeconds) }}
 {{- include "service.number" (dict "name" "MESH_OUTBOX_SENT_RETENTION_DAYS" "value" $config.outboxSentRetentionDays) }}
@@ -74,9 +75,13 @@
 {{- end }}
 
 {{- define "service.container" -}}
-image: {{ include "mesh-common.image" . | quote }}
-imagePullPolicy: {{ .Values.image.pullPolicy }}
+image: {{ include (ternary "mesh-common.image" "service.meshctlImage" (empty (.Values.sidecar).of)) . | quote }}
 {{- include "service.meshctlCommand" . }}
+{{ include "service.containerSettings" . }}
+{{- end }}
+
+{{- define "service.containerSettings" -}}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- with .Values.securityContext }}
 securityContext:
   {{- toYaml . | nindent 2 }}
@@ -95,7 +100,7 @@ envFrom:
 {{- end }}
 
 {{- define "service.volumes" -}}
-{{- $volumes := include "mesh-common.natsVolumes" . -}}
+{{- $volumes := print (include "mesh-common.natsVolumes" .) (include "service.programVolumes" .) -}}
 {{- $of := dict "root" . "migrates" (eq .Values.migrations.mode "initContainer") -}}
 {{- if .Values.database.enabled }}{{ $volumes = printf "%s%s" $volumes (include "mesh-common.databaseVolumes" $of) }}{{ end -}}
 {{- include "service.withExtra" (dict "key" "volumes" "items" $volumes "extra" .Values.extraVolumes) }}

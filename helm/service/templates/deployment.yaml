@@ -59,6 +59,9 @@ spec:
                 seconds: {{ . }}
           {{- end }}
           resources:
-            {{- toYaml .Values.resources | nindent 12 }}
+            {{- toYaml (ternary .Values.resources .Values.relay.resources (empty (.Values.sidecar).of)) | nindent 12 }}
           {{- include "service.mounts" . | nindent 10 }}
+        {{- if (.Values.sidecar).of }}
+        {{- include "service.program" . | nindent 8 }}
+        {{- end }}
       {{- include "service.volumes" . | nindent 6 }}

@@ -23,9 +23,14 @@ spec:
     spec:
       {{- include "mesh-common.pod" $of | nindent 6 }}
       restartPolicy: Never
-      containers:
+      {{- $ofProgram := include "service.programMigrate" . | trim }}
+      {{- if $ofProgram }}
+      initContainers:
         {{- include "service.migrate" . | nindent 8 }}
-      {{- $ours := include "mesh-common.databaseVolumes" (dict "root" . "migrates" true) }}
+      {{- end }}
+      containers:
+        {{- $ofProgram | default (include "service.migrate" .) | nindent 8 }}
+      {{- $ours := print (include "mesh-common.databaseVolumes" (dict "root" . "migrates" true)) (include "service.programVolumes" .) }}
       {{- $volumes := dict "key" "volumes" "items" $ours "extra" .Values.extraVolumes }}
       {{- include "service.withExtra" $volumes | nindent 6 }}
 {{- end }}

@@ -24,6 +24,10 @@ spec:
       ports:
         - port: http
           protocol: TCP
+        {{- if ($.Values.sidecar).expose }}
+        - port: program
+          protocol: TCP
+        {{- end }}
     {{- end }}
     {{- with $.Values.networkPolicy.metricsFrom }}
     - from:

@@ -17,6 +17,11 @@ spec:
     - name: http
       port: {{ .Values.service.port }}
       targetPort: http
+    {{- if (.Values.sidecar).expose }}
+    - name: program
+      port: {{ .Values.sidecar.port }}
+      targetPort: program
+    {{- end }}
 {{- if eq .Values.relay.mode "deployment" }}
 {{- $of := dict "root" . "component" "relay" }}
 ---

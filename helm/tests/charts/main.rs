@@ -19,6 +19,7 @@ mod rollout;
 mod rules;
 mod secrets;
 mod server;
+mod sidecar;
 
 use std::sync::{LazyLock, OnceLock};
 

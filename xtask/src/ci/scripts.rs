@@ -1,5 +1,5 @@
-//! Runs eslint and tsc on the observer's script and browser tests and on the benchmark's orchestrator applications, and ruff
-//! and mypy on the Python example.
+//! Runs eslint and tsc on the observer's script and browser tests and on the benchmark's orchestrator applications, oxlint
+//! and tsc on the TypeScript example, and ruff and mypy on the Python examples.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,51 +22,70 @@ const PYTHON_IMPORTS: &str = "examples/rentals/receipts/requirements.txt";
 const PYTHON_TOOLS: &str = "ast-serialize==0.13.1\nlibrt==0.17.0\nmypy==2.5.0\nmypy-extensions==1.2.0\npathspec==1.1.1\n\
                             ruff==0.17.8\ntyping-extensions==4.16.0\n";
 
+/// The programs behind a sidecar, whose types are generated first. The benchmark's subscriber runs on the first one's server.
+const TYPESCRIPT_APP: &str = "examples/polyglot/apps/members";
+const PYTHON_APP: &str = "examples/polyglot/apps/credits";
+const BENCH_SUBSCRIBER: &str = "bench/sidecar/note.ts";
+const APP_CHECKS: [(&str, &[&str]); 3] = [
+    (".bin/json2ts", &["--input", "event-schemas", "--output", "events", "--no-additionalProperties"]),
+    (".bin/oxlint", &["--deny-warnings", "app.ts", "main.ts", "migrate.ts", "note.ts"]),
+    (".bin/tsc", &[]),
+];
+
 pub(crate) fn check() -> anyhow::Result<()> {
-    python()?;
-    javascript()
-}
-
-fn python() -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
-    let imports = fs::read_to_string(tree::root().join(PYTHON_IMPORTS)).context(PYTHON_IMPORTS)?;
-    let imports = runtime.block_on(install::python_packages(&imports))?;
-    let tools = runtime.block_on(install::python_packages(PYTHON_TOOLS))?;
-    let folder = tree::root().join(PYTHON);
-    for arguments in [&["check"][..], &["format", "--check"]] {
-        tree::run(Command::new(tools.join("bin/ruff")).args(arguments).arg("--no-cache").current_dir(&folder))?;
-    }
-    let mut mypy = Command::new("python3");
-    mypy.args(["-m", "mypy", ".", "--cache-dir"]).arg(tree::target().join("mypy"));
-    tree::run(mypy.env("PYTHONPATH", std::env::join_paths([tools, imports])?).current_dir(&folder))
-}
-
-fn javascript() -> anyhow::Result<()> {
-    // Both tools look for `node_modules` beside and above the files. Work on a copy with links to the cache, so that the
-    // checkout stays unchanged.
+    // The tools look for `node_modules` and generated types beside the files. Work on a copy with links to the cache, so that
+    // the checkout stays unchanged.
     let copies = tree::target().join("scripts");
     if copies.exists() {
         fs::remove_dir_all(&copies).with_context(|| format!("cannot remove {}", copies.display()))?;
     }
-    let tree = Tree::read()?;
-    for package in PACKAGES {
+    let (tree, runtime) = (Tree::read()?, tokio::runtime::Builder::new_current_thread().build()?);
+    for package in PACKAGES.into_iter().chain([TYPESCRIPT_APP, PYTHON_APP]) {
         copy(&tree, package, &copies)?;
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+    fs::copy(tree::root().join(BENCH_SUBSCRIBER), copies.join(TYPESCRIPT_APP).join("note.ts"))?;
+    python(&runtime, &copies)?;
+    javascript(&runtime, &tree, &copies)
+}
+
+fn python(runtime: &Runtime, copies: &Path) -> anyhow::Result<()> {
+    let read = |file: &str| fs::read_to_string(tree::root().join(file)).with_context(|| format!("cannot read {file}"));
+    let install = |requirements: &str| runtime.block_on(install::python_packages(requirements));
+    let (tools, app) = (install(PYTHON_TOOLS)?, copies.join(PYTHON_APP));
+    let of_app = install(
+        &(read(&format!("{PYTHON_APP}/requirements.txt"))? + &read(&format!("{PYTHON_APP}/requirements-dev.txt"))?),
+    )?;
+    tree::run(
+        Command::new("python3").args(["-m", "datamodel_code_generator"]).env("PYTHONPATH", &of_app).current_dir(&app),
+    )?;
+    for (folder, imports) in [(tree::root().join(PYTHON), install(&read(PYTHON_IMPORTS)?)?), (app, of_app)] {
+        for arguments in [&["check"][..], &["format", "--check"]] {
+            let mut ruff = Command::new(tools.join("bin/ruff"));
+            tree::run(ruff.args(arguments).args(["--no-cache", "--no-respect-gitignore"]).current_dir(&folder))?;
+        }
+        let mut mypy = Command::new("python3");
+        mypy.args(["-m", "mypy", ".", "--cache-dir"]).arg(tree::target().join("mypy"));
+        tree::run(mypy.env("PYTHONPATH", std::env::join_paths([&tools, &imports])?).current_dir(&folder))?;
+    }
+    Ok(())
+}
+
+fn javascript(runtime: &Runtime, tree: &Tree, copies: &Path) -> anyhow::Result<()> {
     let node = runtime.block_on(install::node())?;
-    let tools = link_dependencies(&runtime, &tree, TOOLS, &copies)?;
-    for package in PACKAGES {
+    let shared = link_dependencies(runtime, tree, TOOLS, copies)?;
+    for package in PACKAGES.into_iter().chain([TYPESCRIPT_APP]) {
         let folder = copies.join(package);
-        link_dependencies(&runtime, &tree, package, &folder)?;
-        for (program, arguments) in CHECKS {
-            tree::run(Command::new(&node).arg(tools.join(program)).args(arguments).current_dir(&folder))?;
+        let own = link_dependencies(runtime, tree, package, &folder)?;
+        let (tools, checks) = if package == TYPESCRIPT_APP { (&own, &APP_CHECKS[..]) } else { (&shared, &CHECKS[..]) };
+        for (program, arguments) in checks {
+            tree::run(Command::new(&node).arg(tools.join(program)).args(*arguments).current_dir(&folder))?;
         }
     }
     Ok(())
 }
 
 fn copy(tree: &Tree, package: &str, copies: &Path) -> anyhow::Result<()> {
-    let sources = tree.ending(".js").chain(tree.ending(".json"));
+    let sources = [".js", ".json", ".py", "pyproject.toml", ".ts"].into_iter().flat_map(|ending| tree.ending(ending));
     for (path, text) in sources.filter(|(path, _)| Path::new(path).starts_with(package)) {
         let file = copies.join(path);
         fs::create_dir_all(file.parent().unwrap_or(copies))

@@ -15,8 +15,14 @@ const HOST: &str = "postgres.databases.svc";
 /// The databases with an owner and a role for the service.
 const WITH_TWO_ROLES: [&str; 3] = ["orders", "payments", "inventory"];
 /// The databases with a single role, each with the namespace of its Secret.
-const WITH_ONE_ROLE: [(&str, &str); 5] =
-    [("loyalty", "loyalty"), ("trips", "travel"), ("flights", "travel"), ("hotels", "travel"), ("observer", "travel")];
+const WITH_ONE_ROLE: [(&str, &str); 6] = [
+    ("loyalty", "loyalty"),
+    ("trips", "travel"),
+    ("flights", "travel"),
+    ("hotels", "travel"),
+    ("observer", "travel"),
+    ("notes", "notebook"),
+];
 
 /// Creates namespaces that enforce the Pod Security Standard `restricted`.
 pub(super) async fn namespaces(shell: &Shell, names: &[&str]) -> anyhow::Result<()> {

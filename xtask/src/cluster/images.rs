@@ -13,7 +13,7 @@ use super::Tools;
 use crate::{image, tree};
 
 /// The registry that the commands of `docs/install.md` use.
-const REGISTRY: &str = "registry.example.org";
+pub(super) const REGISTRY: &str = "registry.example.org";
 pub(super) const PAUSE: &str = "localhost/pause:1";
 pub(super) const POSTGRES: &str = "docker.io/library/postgres:18";
 const NATS: &str = "docker.io/library/nats:2.15.1";
@@ -23,14 +23,14 @@ pub(super) const NEXT: &str = concat!(env!("CARGO_PKG_VERSION"), "-next");
 const TRAVEL: [&str; 3] = ["trips", "flights", "hotels"];
 
 /// The files of one image.
-struct Image {
+pub(super) struct Image {
     work: PathBuf,
     /// Host folders that the image contains at the same path.
     shared: Vec<PathBuf>,
 }
 
 /// Leaves the archives in `state/images`, `meshctl` in `state/bin` and a new project in `state/travel`.
-pub(super) fn build(tools: &Tools, built: Option<&Path>, state: &Path) -> anyhow::Result<()> {
+pub(super) fn build(tools: &Tools, built: Option<&Path>, state: &Path, with_services: bool) -> anyhow::Result<()> {
     let program = |name: &str| match built {
         Some(folder) => folder.join(name).canonicalize().with_context(|| format!("{} has no {name}", folder.display())),
         None if TRAVEL.contains(&name) => of_project(state, name),
@@ -44,6 +44,9 @@ pub(super) fn build(tools: &Tools, built: Option<&Path>, state: &Path) -> anyhow
 
     let ours = image::PROGRAMS.map(|name| ("event-mesh", name));
     for (project, name) in ours.into_iter().chain([("loyalty", "loyalty")]).chain(TRAVEL.map(|name| ("travel", name))) {
+        if !with_services && name != "meshctl" {
+            continue;
+        }
         let names = [env!("CARGO_PKG_VERSION"), NEXT].map(|tag| format!("{REGISTRY}/{project}/{name}:{tag}"));
         let image = Image::new(state, name)?;
         image.add_program(&program(name)?, "app")?;
@@ -86,14 +89,14 @@ fn postgres(tools: &Tools, state: &Path) -> anyhow::Result<()> {
 }
 
 impl Image {
-    fn new(state: &Path, name: &str) -> anyhow::Result<Self> {
+    pub(super) fn new(state: &Path, name: &str) -> anyhow::Result<Self> {
         let work = state.join("images").join(name);
         fs::create_dir_all(work.join("root"))?;
         Ok(Self { work, shared: Vec::new() })
     }
 
     /// The staging path of a file of the image. Creates its folder.
-    fn place(&self, path: &str) -> anyhow::Result<PathBuf> {
+    pub(super) fn place(&self, path: &str) -> anyhow::Result<PathBuf> {
         let place = self.work.join("root").join(path.trim_start_matches('/'));
         place.parent().map_or(Ok(()), fs::create_dir_all)?;
         Ok(place)
@@ -104,19 +107,29 @@ impl Image {
         self.add_libraries(program)
     }
 
-    /// Copies the system libraries that a program links. For a static program `ldd` fails and lists none.
+    /// Copies a program to the same path, with the libraries of its own installation too.
+    pub(super) fn add_installed(&self, program: &Path) -> anyhow::Result<()> {
+        fs::copy(program, self.place(&program.to_string_lossy())?)?;
+        self.add_libraries_below(program, &["/"])
+    }
+
+    /// Copies the system libraries that a program links.
     fn add_libraries(&self, program: &Path) -> anyhow::Result<()> {
+        self.add_libraries_below(program, &["/lib", "/usr/lib"])
+    }
+
+    /// For a static program `ldd` fails and lists none.
+    fn add_libraries_below(&self, program: &Path, folders: &[&str]) -> anyhow::Result<()> {
         let listed = String::from_utf8(Command::new("ldd").arg(program).output()?.stdout)?;
         ensure!(!listed.contains("not found"), "{} lacks a library:\n{listed}", program.display());
-        for library in listed.split_whitespace().filter(|word| word.starts_with("/lib") || word.starts_with("/usr/lib"))
-        {
+        for library in listed.split_whitespace().filter(|word| folders.iter().any(|folder| word.starts_with(folder))) {
             fs::copy(library, self.place(library)?)?;
         }
         Ok(())
     }
 
     /// Writes the archive in the format of `docker save`, with one layer.
-    fn pack(self, names: &[String], config: &Value) -> anyhow::Result<()> {
+    pub(super) fn pack(self, names: &[String], config: &Value) -> anyhow::Result<()> {
         let tar = |file: &Path| {
             let mut tar = Command::new("tar");
             tar.args(["--create", "--owner=0", "--group=0", "--mode=a+rX", "--exclude=*.a", "--file"]).arg(file);

@@ -9,7 +9,7 @@ use super::evidence::{has_captured, is_green, nothing_has_failed};
 use super::images::NEXT;
 use super::page::Page;
 use super::shell::Shell;
-use super::{given, production};
+use super::{given, production, sidecar};
 use crate::tree;
 
 /// Words that an installation of another project must not contain.
@@ -23,6 +23,8 @@ pub(super) enum Stage {
     Production,
     /// The project of `meshctl init`, with the observer, upgrade and rollback
     Project,
+    /// A TypeScript service with its sidecar, signed requests and a rollout; alone, it needs no program but meshctl
+    Sidecar,
 }
 
 impl Stage {
@@ -31,6 +33,7 @@ impl Stage {
             Self::Trial => &["shop"],
             Self::Production => &["shop", "loyalty"],
             Self::Project => &["travel"],
+            Self::Sidecar => &[sidecar::NAMESPACE],
         };
         let page = Page::read()?;
         prepare_working_directory(shell).await?;
@@ -39,6 +42,7 @@ impl Stage {
             Self::Trial => trial(shell, &page).await,
             Self::Production => production::run(shell, &page).await,
             Self::Project => project(shell, &page).await,
+            Self::Sidecar => sidecar::run(shell).await,
         };
         if ended.is_err() {
             self.keep_evidence(shell).await?;

@@ -1,0 +1,99 @@
+{{/*
+With `sidecar.of`, `image` is a program in another language. The chart's usual containers run `meshctl relay`, and these are added.
+After `helm upgrade --reuse-values` from an older chart there are no values for it.
+*/}}
+
+{{/* The variables that make `meshctl relay` deliver. Kubernetes expands `$(NAME)` in a value, and reads `$$` as one `$`. */}}
+{{- define "service.sidecarEnv" -}}
+{{- if (.Values.sidecar).of }}
+- name: MESH_SUBSCRIBERS_TOML
+  value: {{ .Values.sidecar.subscribers | replace "$" "$$" | toJson }}
+- name: MESH_PROGRAM_URL
+  value: {{ printf "http://%s:%d" (ternary "[::1]" "127.0.0.1" (contains ":" .Values.config.address)) (int .Values.sidecar.port) | quote }}
+{{- include "service.webhookSecret" . }}
+{{- end }}
+{{- end }}
+
+{{- define "service.webhookSecret" -}}
+{{- with .Values.sidecar.existingSecret }}
+- name: MESH_WEBHOOK_SECRET
+  valueFrom:
+    secretKeyRef:
+      name: {{ . }}
+      key: {{ $.Values.sidecar.secretKey }}
+{{- end }}
+{{- end }}
+
+{{/* The common part of the program's containers: `dict "root" $ "migrates" true`. They get no NATS credentials. */}}
+{{- define "service.programContainer" -}}
+image: {{ include "mesh-common.image" .root | quote }}
+{{ include "service.containerSettings" .root }}
+resources:
+  {{- toYaml .root.Values.resources | nindent 2 }}
+{{- $mounts := print "- name: program-tmp\n  mountPath: /tmp" (include "mesh-common.databaseMounts" .) }}
+{{ include "service.withExtra" (dict "key" "volumeMounts" "items" $mounts "extra" .root.Values.extraVolumeMounts) }}
+{{- end }}
+
+{{/* The root file system is read-only, and interpreters keep caches. */}}
+{{- define "service.programVolumes" -}}
+{{- if (.Values.sidecar).of }}
+- name: program-tmp
+  emptyDir: {}
+{{- end }}
+{{- end }}
+
+{{/* Migrates the program's own tables, after the schema `mesh`. */}}
+{{- define "service.programMigrate" -}}
+{{- if and (.Values.sidecar).of .Values.sidecar.migrate }}
+{{- $of := dict "root" . "migrates" true }}
+- name: migrate-program
+  command: {{ toJson .Values.sidecar.migrate }}
+  {{- include "service.programContainer" $of | nindent 2 }}
+  env:
+    {{- include "mesh-common.databaseEnv" $of | nindent 4 }}
+    {{- include "mesh-common.migrationEnv" . | nindent 4 }}
+    {{- include "service.extraEnv" . | nindent 4 }}
+{{- end }}
+{{- end }}
+
+{{- define "service.program" -}}
+{{- $sidecar := .Values.sidecar -}}
+{{- $hosts := ternary (list "[::]" "[::1]") (list "0.0.0.0" "127.0.0.1") (contains ":" .Values.config.address) -}}
+- name: program
+  {{- include "service.programContainer" (dict "root" .) | nindent 2 }}
+  env:
+    - name: MESH_LISTEN
+      value: {{ printf "%s:%d" (ternary (first $hosts) (last $hosts) $sidecar.expose) (int $sidecar.port) | quote }}
+    {{- include "mesh-common.databaseEnv" (dict "root" .) | nindent 4 }}
+    {{- include "service.webhookSecret" . | nindent 4 }}
+    {{- include "service.extraEnv" . | nindent 4 }}
+  {{- if $sidecar.expose }}
+  ports:
+    - name: program
+      containerPort: {{ $sidecar.port }}
+  readinessProbe:
+    tcpSocket:
+      port: program
+    periodSeconds: 5
+  {{- end }}
+  {{- with include "service.preStop" . }}
+  # It stops after the sidecar has stopped posting.
+  lifecycle:
+    preStop:
+      sleep:
+        seconds: {{ add (int .) 2 }}
+  {{- end }}
+{{- end }}
+
+{{- define "service.sidecarGuards" -}}
+{{- $sidecar := .Values.sidecar | default dict }}
+{{- if and $sidecar.of .Values.relay.of }}
+{{- fail (printf "%s: sidecar.of and relay.of are both set: the sidecar relays too, so remove relay.of" .Chart.Name) }}
+{{- end }}
+{{- if and $sidecar.of (eq (int $sidecar.port) (int .Values.config.port)) }}
+{{- fail (printf "%s: sidecar.port equals config.port: the program and the sidecar share the pod's ports" .Chart.Name) }}
+{{- end }}
+{{- if and $sidecar.expose (not (and $sidecar.of $sidecar.existingSecret)) }}
+{{- fail (printf "%s: sidecar.expose needs sidecar.of and sidecar.existingSecret: without signatures, any pod could post events to the program" .Chart.Name) }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,61 @@
+//! Tests the pod of a program in another language, with the values that `meshctl sync` wrote for the example.
+
+use charts::{Rendering, Values};
+use serde_json::{Value, json};
+
+use super::{helm, refusal};
+
+fn values(set: &[&str]) -> Values {
+    let synced = Values::new().file("examples/polyglot/helm/values/members.yaml").release("members");
+    set.iter().fold(synced, |values, one| values.set(one))
+}
+
+fn members(set: &[&str]) -> Rendering {
+    helm().template("service", &values(set)).unwrap()
+}
+
+fn variable<'a>(container: &'a Value, name: &str) -> &'a Value {
+    container["env"].as_array().unwrap().iter().find(|variable| variable["name"] == name).unwrap_or(&Value::Null)
+}
+
+fn image(container: &Value) -> &str {
+    container["image"].as_str().unwrap().split(':').next().unwrap()
+}
+
+#[test]
+fn program_and_sidecar_share_a_pod_and_only_the_sidecar_has_nats_credentials() {
+    let rendering = members(&[]);
+    let pod = rendering.manifest.of("Deployment")[0].pod();
+    for list in [&pod["initContainers"], &pod["containers"]] {
+        assert_eq!([image(&list[0]), image(&list[1])], ["event-mesh/meshctl", "polyglot/members"]);
+        assert_eq!(list[0]["command"], json!(["/app", "relay", "members"]));
+        assert_eq!(list[0]["securityContext"], list[1]["securityContext"]);
+        assert!(!list[1].to_string().to_lowercase().contains("nats"), "{}", list[1]);
+    }
+    let (sidecar, program) = (&pod["containers"][0], &pod["containers"][1]);
+    let declared = include_str!("../../../examples/polyglot/apps/members/subscribers.toml");
+    assert_eq!(variable(sidecar, "MESH_SUBSCRIBERS_TOML")["value"], declared);
+    assert_eq!(variable(sidecar, "MESH_PROGRAM_URL")["value"], "http://127.0.0.1:3000");
+    assert_eq!(variable(program, "MESH_LISTEN")["value"], "127.0.0.1:3000");
+}
+
+#[test]
+fn a_program_is_exposed_only_with_signatures() {
+    assert!(refusal(&["sidecar.of=members", "sidecar.expose=true"]).contains("sidecar.existingSecret"));
+    let rendering = members(&["sidecar.expose=true", "sidecar.existingSecret=hook"]);
+    let containers = rendering.manifest.of("Deployment")[0].pod()["containers"].as_array().unwrap();
+    assert!(
+        containers.iter().all(|it| variable(it, "MESH_WEBHOOK_SECRET")["valueFrom"]["secretKeyRef"]["name"] == "hook")
+    );
+    assert_eq!(variable(&containers[1], "MESH_LISTEN")["value"], "0.0.0.0:3000");
+    assert_eq!(rendering.manifest.of("Service")[0].at("/spec/ports/1/targetPort"), "program");
+}
+
+#[test]
+fn the_hook_migrates_the_schema_mesh_before_the_tables_of_the_program() {
+    let rendering = members(&["migrations.mode=hook", "provisioning.enabled=false"]);
+    let pod = rendering.manifest.of("Job")[0].pod();
+    assert_eq!(pod["initContainers"][0]["args"], json!(["migrate"]));
+    assert_eq!(pod["containers"][0]["command"], json!(["node", "--import", "tsx", "migrate.ts"]));
+    assert_eq!(pod["containers"][0]["volumeMounts"][0]["name"], pod["volumes"][0]["name"]);
+}
