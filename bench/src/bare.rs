@@ -12,7 +12,7 @@ use futures_util::future::try_join_all;
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use crate::fact::Happened;
+use crate::event::Happened;
 use crate::rig::Rig;
 
 /// Messages per transaction, chosen so that all workers together stay below the consumer's `max_ack_pending`.

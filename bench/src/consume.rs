@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use crate::bare;
 use crate::cores::Shares;
-use crate::fact::Happened;
+use crate::event::Happened;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 

@@ -11,7 +11,7 @@ use futures_util::StreamExt;
 use hdrhistogram::Histogram;
 use uuid::Uuid;
 
-use crate::fact::Happened;
+use crate::event::Happened;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 use crate::verify;

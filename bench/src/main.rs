@@ -8,7 +8,7 @@ mod consume;
 mod cores;
 mod drain;
 mod drained;
-mod fact;
+mod event;
 mod growth;
 mod latency;
 mod limit;

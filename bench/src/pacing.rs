@@ -6,7 +6,7 @@ use anyhow::ensure;
 use mesh::prelude::*;
 
 use crate::consume::service;
-use crate::fact::Happened;
+use crate::event::Happened;
 use crate::rebuild::{prepare_stream, until_consumed};
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};

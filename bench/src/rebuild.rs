@@ -9,7 +9,7 @@ use mesh::prelude::*;
 use serde_json::{Value, json};
 
 use crate::consume::service;
-use crate::fact::Happened;
+use crate::event::Happened;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 

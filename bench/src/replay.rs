@@ -12,7 +12,7 @@ use mesh::clock::{Clock, System};
 use meshctl::target::NatsRecord;
 use serde_json::Value;
 
-use crate::fact::Happened;
+use crate::event::Happened;
 use crate::memory;
 use crate::report::{Goal, Report, Series};
 use crate::shop::Shop;

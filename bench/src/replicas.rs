@@ -12,7 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use crate::consume::service;
-use crate::fact::Happened;
+use crate::event::Happened;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{self, Rig, Sync};
 

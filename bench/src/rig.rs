@@ -13,7 +13,7 @@ use sqlx::PgPool;
 use testkit::{NatsOptions, Postgres, PostgresOptions};
 
 use crate::broker::{Broker, Copies};
-use crate::fact::Happened;
+use crate::event::Happened;
 
 /// Whether nats-server syncs every message to disk before it acknowledges it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::consume::{self, Note, Noted, service};
-use crate::fact::Happened;
+use crate::event::Happened;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 

@@ -107,9 +107,8 @@ impl Sagas {
     }
 
     fn systems(&self) -> Vec<Kind> {
-        let is_default = |kind: &Kind| {
-            self.systems.is_empty() && *kind != Kind::ShopOneAccount && (self.setup.replicas == 1 || kind.is_shop())
-        };
+        let is_default =
+            |kind: &Kind| self.systems.is_empty() && !kind.is_variant() && (self.setup.replicas == 1 || kind.is_shop());
         Kind::ALL.into_iter().filter(|kind| self.systems.contains(kind) || is_default(kind)).collect()
     }
 }

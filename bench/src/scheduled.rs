@@ -9,7 +9,7 @@ use anyhow::ensure;
 use clap::Args;
 use mesh::Embedded;
 
-use crate::fact::Happened;
+use crate::event::Happened;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 use crate::{consume, drain, verify};

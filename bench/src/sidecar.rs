@@ -10,7 +10,7 @@ use mesh::{Failure, Handled, Received, Subscriber, Tx};
 use testkit::{ChildProcess, Program, install, wait};
 
 use crate::consume::{self, Note};
-use crate::fact::Happened;
+use crate::event::Happened;
 use crate::memory;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};

@@ -67,9 +67,11 @@ pub(super) fn comparison(report: &mut Report, measured: &[Runs], rate: u32) {
         let name = "sagas/s, shop with mails and observer / Restate without";
         report.ratio_with_aim(name, &shop.throughput(), &restate.throughput(), AtLeast(0.7), AtLeast(1.0));
     }
-    if let (Some(separate), Some(shared)) = (of(Kind::Shop), of(Kind::ShopOneAccount)) {
-        let name = "sagas/s, an account for each service / one account";
-        report.ratio(name, &separate.throughput(), &shared.throughput(), AtLeast(0.95));
+    for variant in measured.iter().filter(|runs| runs.kind.is_variant()) {
+        if let Some(shop) = of(Kind::Shop) {
+            let name = format!("sagas/s, shop / {}", variant.kind.name());
+            report.ratio(&name, &shop.throughput(), &variant.throughput(), AtLeast(0.95));
+        }
     }
     for runs in measured {
         for series in [runs.throughput(), runs.p50(rate), runs.p99(rate)] {

@@ -85,6 +85,9 @@ impl Shop {
         let (jetstream, files) = (jetstream::new(nats.admin().await?), testkit::scratch::dir("shop")?);
         let mut shop = Self { processes: Vec::new(), jetstream, nats, databases, client: Client::new()?, files };
         finish(shop.meshctl(OPERATOR)?.args(["streams", "apply"])).await?;
+        if system == Kind::ShopUnordered {
+            shop.turn_off_order_across_replicas().await?;
+        }
         for launch in programs::find(&project).await? {
             if is_full || BUSINESS.contains(&launch.service.name.as_str()) {
                 shop.start_service(&launch, replicas).await?;
@@ -101,6 +104,16 @@ impl Shop {
         let first = |name| shop.urls(name).next().with_context(|| format!("the shop has no service {name}"));
         workload.seed(&shop.client, first("payments")?, first("inventory")?).await?;
         Ok(shop)
+    }
+
+    async fn turn_off_order_across_replicas(&self) -> anyhow::Result<()> {
+        let stream = self.jetstream.get_stream(mesh::STREAM).await?;
+        for service in BUSINESS {
+            let mut config = stream.consumer_info(service).await?.config;
+            config.metadata.remove("mesh.order").with_context(|| format!("{service} has no order across replicas"))?;
+            stream.update_consumer(config).await?;
+        }
+        Ok(())
     }
 
     /// This program, which also serves as `meshctl`.

@@ -17,6 +17,8 @@ pub(super) enum Kind {
     Shop,
     /// The shop with all services in one NATS account; runs only when it is named
     ShopOneAccount,
+    /// The shop without order across replicas; runs only when it is named
+    ShopUnordered,
     /// The shop with mails and observer
     ShopFull,
     /// One Restate server and a Node.js application
@@ -27,12 +29,14 @@ pub(super) enum Kind {
 
 impl Kind {
     /// In the order of a run. Restate is between the two that are compared with it, to keep them close in time.
-    pub(super) const ALL: [Self; 5] = [Self::ShopOneAccount, Self::Shop, Self::Restate, Self::ShopFull, Self::Dbos];
+    pub(super) const ALL: [Self; 6] =
+        [Self::ShopOneAccount, Self::Shop, Self::ShopUnordered, Self::Restate, Self::ShopFull, Self::Dbos];
 
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Shop => "shop",
             Self::ShopOneAccount => "shop in one account",
+            Self::ShopUnordered => "shop without order across replicas",
             Self::ShopFull => "shop with mails and observer",
             Self::Restate => "Restate",
             Self::Dbos => "DBOS",
@@ -40,7 +44,12 @@ impl Kind {
     }
 
     pub(super) fn is_shop(self) -> bool {
-        matches!(self, Self::Shop | Self::ShopOneAccount | Self::ShopFull)
+        !matches!(self, Self::Restate | Self::Dbos)
+    }
+
+    /// Whether it only shows what one feature costs the shop.
+    pub(super) fn is_variant(self) -> bool {
+        matches!(self, Self::ShopOneAccount | Self::ShopUnordered)
     }
 }
 

@@ -48,7 +48,7 @@ pub(super) struct Trouble {
     pub(super) detail: String,
 }
 
-/// What a pull receives.
+/// A message of the stream, or a replica's announcement.
 pub(super) enum Pulled {
     Message(Box<jetstream::Message>),
     Announcement(Bytes),

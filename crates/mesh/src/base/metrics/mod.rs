@@ -188,7 +188,7 @@ pub(crate) fn consumer_in_flight(count: u64) {
 
 /// Sets how many buckets this replica owns.
 pub(crate) fn consumer_buckets(count: u64) {
-    set(Metric::ConsumerBuckets, exact(count));
+    gauge!(name::CONSUMER_BUCKETS.name).set(exact(count));
 }
 
 /// Counts a replacement of the pull consumer or its client.

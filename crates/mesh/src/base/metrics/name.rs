@@ -79,8 +79,6 @@ metrics! {
         "Events in the stream that are for this service and were not delivered yet";
     ConsumerInFlight: Gauge "consumer_in_flight" []
         "Deliveries that this process is handling";
-    ConsumerBuckets: Gauge "consumer_buckets" []
-        "Buckets of keys that this process owns, of 64, with order across replicas";
     ConsumerRebuilds: Counter "consumer_rebuilds_total" ["reason"]
         "Times that the pull consumer or its client was replaced";
     Verdicts: Counter "verdicts_total" ["verdict", "subscriber"]
@@ -178,6 +176,13 @@ pub(super) const CERTIFICATE_EXPIRY: Definition = Definition {
     help: "Unix time at which a certificate of the connection to NATS expires: server, authority or client. Absent without TLS",
 };
 
+pub(super) const CONSUMER_BUCKETS: Definition = Definition {
+    name: "consumer_buckets",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Buckets of keys that this process owns, of 64, with order across replicas",
+};
+
 /// Every metric of the mesh.
 pub fn definitions() -> impl Iterator<Item = Definition> {
     Metric::ALL.iter().map(|metric| metric.definition()).chain([
@@ -186,5 +191,6 @@ pub fn definitions() -> impl Iterator<Item = Definition> {
         ROLLED_BACK,
         ROLLBACK_HELD,
         CERTIFICATE_EXPIRY,
+        CONSUMER_BUCKETS,
     ])
 }

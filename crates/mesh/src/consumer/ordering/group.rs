@@ -17,7 +17,7 @@ pub(super) const BEAT_EVERY: Duration = Duration::from_millis(500);
 /// The beats without an announcement after which a replica counts as dead.
 const SILENT_BEATS_MAX: u64 = 6;
 
-/// What a replica publishes on `mesh.replicas.<service>`. Other builds read it, so fields may only be added.
+/// A replica's state, as it publishes it on `mesh.replicas.<service>`. Other builds read it, so fields may only be added.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Announcement {
     pub(super) replica: Uuid,
