@@ -9,6 +9,7 @@ provisioning:
   consumers:
     loyalty:
       description: What gives and takes points
+      metadata: { mesh.order: across_replicas }
       filter_subjects:
         - evt.payments.payment_processed.v1.*
         - evt.payments.refund_issued.v1.*

@@ -33,12 +33,17 @@ struct World {
 
 impl World {
     async fn start() -> Self {
+        Self::with_consumers(|declared| declared).await
+    }
+
+    async fn with_consumers(edit: fn(String) -> String) -> Self {
         let (nats, declared) = (Nats::start(NatsOptions::new()).await.unwrap(), testkit::scratch::dir("nats").unwrap());
         let example = Path::new(env!("CARGO_MANIFEST_DIR"));
         fs::create_dir(declared.path().join("consumers")).unwrap();
         fs::copy(example.join("../../nats/stream.json"), declared.path().join("stream.json")).unwrap();
         for file in ["consumers/bookings.json", "consumers/cards.json"] {
-            fs::copy(example.join("nats").join(file), declared.path().join(file)).unwrap();
+            let consumer = fs::read_to_string(example.join("nats").join(file)).unwrap();
+            fs::write(declared.path().join(file), edit(consumer)).unwrap();
         }
         nats.apply(declared.path()).await.unwrap();
         let (of_bookings, of_cards) = (migrated("bookings", BOOKINGS).await, migrated("cards", CARDS).await);
@@ -138,13 +143,14 @@ async fn a_kill_at_any_step_leaves_one_charge_or_none_and_a_refund_if_cancelled(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cancellation_that_overtakes_the_charge_is_refunded_once_across_kills_in_both_calls() {
-    let (world, booking) = (World::start().await, Uuid::from_u128(1));
+    let unordered = |consumer: String| consumer.replace("across_replicas", "within_replica");
+    let (world, booking) = (World::with_consumers(unordered).await, Uuid::from_u128(1));
     let cards = world.cards("");
     world.bookings.book(booking, HELD).await;
     world.gateway.until(booking, |account| account.charges.len() == 1).await;
     cards.kill9().await;
 
-    // The broker redelivers the request only after its `ack_wait`, so the cancellation comes first.
+    // Without order across replicas, the request comes back only after its `ack_wait`, so the cancellation comes first.
     assert!(world.bookings.cancel(booking).await);
     let cards = world.cards("");
     until_count(world.of_cards.pool(), "select count(*) from payment where is_cancelled and charge is null", 1).await;

@@ -26,7 +26,7 @@ fn as_reported() -> Live {
     }
     let mut consumers = declaration.consumers;
     for consumer in consumers.values_mut() {
-        consumer.insert("metadata".into(), notes.clone());
+        consumer["metadata"].as_object_mut().unwrap().extend(config(&notes));
         consumer["filter_subjects"].as_array_mut().unwrap().reverse();
     }
     let mut buckets = declaration.buckets;
