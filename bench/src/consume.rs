@@ -152,7 +152,7 @@ pub(crate) async fn prepare(rig: &Rig, rows: usize) -> anyhow::Result<()> {
 pub(crate) async fn prepare_with(rig: &Rig, rows: usize, make: fn(usize) -> Happened) -> anyhow::Result<()> {
     sqlx::raw_sql(SCHEMA).execute(&rig.pool).await?;
     rig.fill_with(rows, make).await?;
-    sqlx::query("insert into account (id, balance) select partition_key::uuid, 0 from mesh.outbox")
+    sqlx::query("insert into account (id, balance) select distinct partition_key::uuid, 0 from mesh.outbox")
         .execute(&rig.pool)
         .await?;
     let relay = rig.relay().await?;

@@ -98,7 +98,8 @@ impl Own {
 
 impl fmt::Display for Own {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(out, "{:<12} {} looked at", self.name, self.items)?;
+        let verdict = if self.is_clean() { "ok" } else { "BROKEN" };
+        writeln!(out, "{:<12} {verdict:<7} {} looked at", self.name, self.items)?;
         self.violations.iter().try_for_each(|violation| writeln!(out, "    {violation}"))
     }
 }
