@@ -18,7 +18,7 @@ relay:
 autoscaling:
   mode: keda
   minReplicas: 2
-  # 20 connections each, and as many for each relay: with one more of both during a rollout 200. `max_connections` has to allow them.
+  # 21 connections each, and as many for each relay: with one more of both during a rollout 210. `max_connections` has to allow them.
   maxReplicas: 6
   keda:
     monitoringEndpoint: nats-headless.nats.svc:8222

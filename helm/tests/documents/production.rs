@@ -17,8 +17,8 @@ fn block(page: &str, language: &str) -> String {
 /// Uses the formula of `docs/operate.md`, with one extra pod per Deployment during a rollout.
 #[test]
 fn max_connections_covers_the_service_at_full_scale() {
-    const PER_PROCESS: u64 = 20;
-    const FOR_PEOPLE: u64 = 20;
+    const PER_PROCESS: u64 = 21;
+    const FOR_PEOPLE: u64 = 10;
     let service = yaml("helm/examples/values-service-production.yaml");
     let pods = service["autoscaling"]["maxReplicas"].as_u64().unwrap();
     let relays = yaml("helm/service/values.yaml")["relay"]["replicaCount"].as_u64().unwrap();

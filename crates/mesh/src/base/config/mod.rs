@@ -50,7 +50,7 @@ pub struct Arguments {
     #[command(flatten)]
     pub process: ProcessArguments,
 
-    /// Maximum database connections for requests and handlers; the relay has four more [default: 16]
+    /// Maximum database connections for requests and handlers; the runtime opens five more [default: 16]
     #[arg(long, env = "MESH_DATABASE_CONNECTIONS_MAX", value_name = "COUNT", global = true)]
     pub database_connections_max: Option<String>,
 
