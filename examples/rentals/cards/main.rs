@@ -2,6 +2,7 @@
 
 mod charge;
 mod gateway;
+mod payment;
 mod refund;
 
 use std::process::ExitCode;
@@ -17,6 +18,7 @@ async fn main() -> ExitCode {
         .subscribe_call(charge::ChargeCard(gateway.clone()))
         .subscribe(refund::NoteCancellation)
         .subscribe_call(refund::RefundCard(gateway))
+        .routes(payment::routes())
         .main()
         .await
 }

@@ -114,6 +114,7 @@ async fn the_tools_see_every_service_and_the_one_in_python_survives_kills() {
     until_count(&receipts, "select count(*) from receipt", 1).await;
     until_acknowledged(&dev).await;
     dev.run("doctor").await;
+    the_payment_can_be_read(&dev, waiting).await;
 
     kill_at_each_step(&dev, &bookings, &receipts).await;
     until_count(&receipts, "select count(distinct booking_id) from receipt", 3).await;
@@ -136,6 +137,14 @@ async fn the_tools_see_every_service_and_the_one_in_python_survives_kills() {
     dev.run(&format!("replay {} --no-build --service cards --service receipts", file.display())).await;
     assert_eq!(dev.gateway.account(waiting).requests, requests, "a replay makes no call");
     assert!(dev.process.shutdown(PATIENCE).await.success());
+}
+
+async fn the_payment_can_be_read(dev: &Dev, charged: Uuid) {
+    let cards = dev.text("/services/cards/0/http_url");
+    let get = |booking: Uuid| http().get(format!("{cards}/payments/{booking}")).send();
+    let payment: Value = get(charged).await.unwrap().json().await.unwrap();
+    assert_eq!(payment, serde_json::json!({ "is_charged": true, "is_refunded": false }));
+    assert_eq!(get(Uuid::from_u128(404)).await.unwrap().status(), 404);
 }
 
 async fn the_expiry_is_expected(dev: &Dev, booking: Uuid) {
