@@ -10,7 +10,7 @@ use std::process::Command;
 use anyhow::Context;
 use testkit::install::{self, HelmMajor};
 
-use crate::tree;
+use crate::tree::{self, with_folder};
 
 /// The installable charts; `mesh-common` is a library chart that they include.
 const CHARTS: [&str; 3] = ["helm/mesh", "helm/service", "helm/shop"];
@@ -89,11 +89,4 @@ fn pack(staging: &Path, name: &str, out: &Path, quickly: bool) -> anyhow::Result
     let checksum = tree::output(Command::new("sha256sum").arg(&file).current_dir(out))?;
     fs::write(out.join(format!("{file}.sha256")), checksum)?;
     Ok(archive)
-}
-
-/// Creates the parent folder of `path`, and returns `path`.
-fn with_folder(path: PathBuf) -> anyhow::Result<PathBuf> {
-    let folder = path.parent().unwrap_or(&path);
-    fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
-    Ok(path)
 }

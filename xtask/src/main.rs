@@ -8,6 +8,7 @@ mod dist;
 mod image;
 mod released;
 mod schemas;
+mod site;
 mod sqlx_prepare;
 mod tidy;
 mod tree;
@@ -43,6 +44,8 @@ enum Task {
     Cluster(cluster::Cluster),
     /// Build the release archive: programs, charts, completions, licence and library sources
     Dist(dist::Dist),
+    /// Build the manual as a site with search, in target/site; needs mdBook
+    Site(site::Site),
     /// Record the public API or the stored data of a release, which later commits are checked against
     Released(released::Released),
     /// Lint and type-check the observer's JavaScript
@@ -75,6 +78,7 @@ fn main() -> ExitCode {
         Task::Image(image) => image.run().map(|()| ExitCode::SUCCESS),
         Task::Cluster(cluster) => cluster.run().map(|()| ExitCode::SUCCESS),
         Task::Dist(dist) => dist.run().map(|()| ExitCode::SUCCESS),
+        Task::Site(site) => site.run().map(|()| ExitCode::SUCCESS),
         Task::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
         Task::Scripts => ci::scripts::check().map(|()| ExitCode::SUCCESS),
         Task::Lint { build_lints } => ci::lint(build_lints).map(|()| ExitCode::SUCCESS),

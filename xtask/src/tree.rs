@@ -58,6 +58,27 @@ pub(crate) fn paths() -> anyhow::Result<Vec<String>> {
     Ok(list.split_terminator('\0').map(str::to_owned).collect())
 }
 
+/// Creates the parent folder of `path`, and returns `path`.
+pub(crate) fn with_folder(path: PathBuf) -> anyhow::Result<PathBuf> {
+    let folder = path.parent().unwrap_or(&path);
+    std::fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    Ok(path)
+}
+
+/// Resolves a relative link to a path from the repository root.
+pub(crate) fn beside(path: &str, link: &str) -> String {
+    let mut parts: Vec<&str> = path.split('/').collect();
+    parts.pop();
+    for part in link.split('/') {
+        match part {
+            "." | "" => {}
+            ".." => drop(parts.pop()),
+            part => parts.push(part),
+        }
+    }
+    parts.join("/")
+}
+
 /// Text files, keyed by their `/`-separated path from the root.
 #[derive(Debug, Default)]
 pub(crate) struct Tree {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use pulldown_cmark::HeadingLevel::{H2, H3};
 
 use super::Finding;
-use crate::tree::Tree;
+use crate::tree::{Tree, beside};
 use markdown::Page;
 
 /// The document whose numbered invariants each name a test.
@@ -49,20 +49,6 @@ fn links(tree: &Tree, pages: &BTreeMap<&str, Page>, path: &str) -> Vec<Finding> 
         }
     }
     findings
-}
-
-/// Resolves a relative link to a path from the repository root.
-fn beside(path: &str, link: &str) -> String {
-    let mut parts: Vec<&str> = path.split('/').collect();
-    parts.pop();
-    for part in link.split('/') {
-        match part {
-            "." | "" => {}
-            ".." => drop(parts.pop()),
-            part => parts.push(part),
-        }
-    }
-    parts.join("/")
 }
 
 fn test_references(tree: &Tree, path: &str, page: &Page) -> Vec<Finding> {

@@ -1,0 +1,56 @@
+//! Builds the manual as a site with search. Pages keep their paths, so the same links work there and in the repository.
+
+mod commands;
+mod pages;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::Context;
+
+use crate::tree::{self, Tree, with_folder};
+
+/// The page that the help of the subcommands is appended to.
+const COMMANDS: &str = "docs/commands.md";
+
+/// Arguments of `cargo xtask site`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Site {
+    /// Take the reference of the commands from this program [default: build it]
+    #[arg(long, value_name = "FILE")]
+    meshctl: Option<PathBuf>,
+}
+
+impl Site {
+    pub(crate) fn run(&self) -> anyhow::Result<()> {
+        tree::output(Command::new("mdbook").arg("--version")).context("the site needs mdBook on the PATH")?;
+        if self.meshctl.is_none() {
+            tree::run(&mut tree::cargo(&["build", "--workspace", "--bin", "meshctl"]))?;
+        }
+        let meshctl = self.meshctl.clone().unwrap_or_else(|| tree::target().join("debug/meshctl"));
+        let out = tree::target().join("site");
+        build(&meshctl, &out)?;
+        println!("{}", out.join("index.html").display());
+        Ok(())
+    }
+}
+
+/// Replaces the contents of `out` with the site.
+fn build(meshctl: &Path, out: &Path) -> anyhow::Result<()> {
+    let mut tree = Tree::read()?;
+    tree.files.entry(COMMANDS.to_owned()).or_default().push_str(&commands::reference(meshctl, &[])?);
+    let book = testkit::scratch::dir("site")?;
+    let staged = |path: &str| with_folder(book.path().join("src").join(path));
+    for (path, text) in tree.ending(".md") {
+        let (text, attachments) = pages::relink(&tree, path, text);
+        fs::write(staged(path)?, text)?;
+        for (file, copy) in attachments {
+            fs::copy(tree::root().join(&file), staged(&copy)?).with_context(|| format!("cannot copy {file}"))?;
+        }
+    }
+    fs::write(staged("SUMMARY.md")?, pages::summary(&tree))?;
+    fs::write(book.path().join("book.toml"), include_str!("site/book.toml"))?;
+    fs::write(book.path().join("wide.css"), include_str!("site/wide.css"))?;
+    tree::run(Command::new("mdbook").arg("build").arg(book.path()).arg("--dest-dir").arg(out))
+}
