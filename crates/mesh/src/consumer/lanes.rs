@@ -163,6 +163,12 @@ impl<M> Lanes<M> {
         drained
     }
 
+    /// Lets the ready lanes whose first message is selected start before the others.
+    pub(super) fn start_first(&mut self, is_selected: impl Fn(&M) -> bool) {
+        let is_first = |key: &String| self.lanes.get(key).and_then(|lane| lane.queue.front()).is_some_and(&is_selected);
+        self.ready.make_contiguous().sort_by_cached_key(|key| !is_first(key));
+    }
+
     /// The queued messages of one key.
     pub(super) fn queued(&mut self, key: &str) -> impl Iterator<Item = &mut M> {
         self.lanes.get_mut(key).into_iter().flat_map(|lane| lane.queue.iter_mut())
@@ -200,6 +206,16 @@ mod tests {
 
     fn pair(key: &str, message: u32) -> (String, u32) {
         (key.to_owned(), message)
+    }
+
+    #[test]
+    fn selected_lanes_start_first_and_no_message_passes_one_of_its_key() {
+        let mut lanes = Lanes::new();
+        for (key, message) in [("a", 1), ("a", 2), ("b", 3), ("c", 4), ("d", 6)] {
+            lanes.push(key, message);
+        }
+        lanes.start_first(|head| head % 2 == 0);
+        assert_eq!(started(&mut lanes), [pair("c", 4), pair("d", 6), pair("a", 1), pair("b", 3)]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Reads the stream as far as a service is permitted to: its state, the service's consumer, and single messages from the leader.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -127,6 +128,36 @@ impl Stream {
             }
         }
         Err(StreamError::Away(format!("it has a message on {filter} from sequence {from} on, and cannot load it")))
+    }
+
+    /// Reads at most `most` matching messages from the start of `unread`, and moves that start past them and past the sequences
+    /// that are known not to match.
+    pub(crate) async fn page(
+        &self,
+        filter: &str,
+        unread: &mut Range<u64>,
+        most: usize,
+    ) -> Result<Vec<Message>, StreamError> {
+        let mut page = Vec::new();
+        // Loading a sequence costs the server less than a search by subject, so search only after the first miss.
+        while !unread.is_empty()
+            && page.len() < most
+            && let Some(message) = self.message(json!({ "seq": unread.start.max(1) })).await?
+            && nats_rules::covers(filter, &message.raw.subject)
+        {
+            unread.start = message.sequence + 1;
+            page.push(message);
+        }
+        while !unread.is_empty() && page.len() < most {
+            match self.next(filter, unread.start).await? {
+                Some(message) if message.sequence < unread.end => {
+                    unread.start = message.sequence + 1;
+                    page.push(message);
+                }
+                beyond => unread.start = beyond.map_or(u64::MAX, |message| message.sequence),
+            }
+        }
+        Ok(page)
     }
 
     /// Whether the stream's state, or its last match, proves that nothing matches `filter` from the sequence `from` on.

@@ -39,16 +39,8 @@ pub(super) async fn read(stream: &Stream, filter: &str, sequences: Range<u64>) -
     Ok(Page { events: stretches.into_iter().flat_map(|stretch| stretch.events).collect(), next })
 }
 
-async fn walk(stream: &Stream, filter: &str, sequences: Range<u64>) -> Result<Page, StreamError> {
-    let mut page = Page { events: Vec::new(), next: sequences.start };
-    while page.next < sequences.end {
-        match stream.next(filter, page.next).await? {
-            Some(message) if message.sequence < sequences.end => {
-                page.next = message.sequence + 1;
-                page.events.push(Incoming::new(message.raw, message.sequence, message.stored_at, false));
-            }
-            beyond => page.next = beyond.map_or(u64::MAX, |message| message.sequence),
-        }
-    }
-    Ok(page)
+async fn walk(stream: &Stream, filter: &str, mut sequences: Range<u64>) -> Result<Page, StreamError> {
+    let messages = stream.page(filter, &mut sequences, STRETCH.into()).await?;
+    let events = messages.into_iter().map(|it| Incoming::new(it.raw, it.sequence, it.stored_at, false)).collect();
+    Ok(Page { events, next: sequences.start })
 }

@@ -19,6 +19,9 @@ use crate::nats::{Broker, STREAM};
 /// The subjects that are read at the same time. Each message is a round trip.
 const READERS: usize = 16;
 
+/// The messages of one subject that are read before the inbox is asked about them.
+const PAGE: usize = 16;
+
 pub(super) struct CatchUp<I: Inbox> {
     pub(super) name: &'static str,
     pub(super) broker: Arc<Broker>,
@@ -52,21 +55,20 @@ impl<I: Inbox> CatchUp<I> {
     async fn read_subject(
         &self,
         subject: String,
-        mut after: u64,
+        after: u64,
         until: u64,
         info: &Info,
     ) -> anyhow::Result<Vec<Incoming>> {
         let stream = Stream::new(Arc::clone(&self.broker), self.name, Consumption::Subscribers);
-        let mut unsettled = Vec::new();
-        while after < until
-            && let Some(message) = stream.next(&subject, after + 1).await?.filter(|next| next.sequence <= until)
-        {
-            after = message.sequence;
-            self.ask_for_redelivery(message.sequence, info).await?;
-            let incoming = Incoming::new(message.raw, message.sequence, message.stored_at, false);
-            // A message without a readable envelope has no key, and so no order to keep.
-            if incoming.metadata().is_ok() && !self.is_settled(&incoming).await? {
-                unsettled.push(incoming);
+        let (mut unsettled, mut unread) = (Vec::new(), after.saturating_add(1)..until + 1);
+        while !unread.is_empty() {
+            for message in stream.page(&subject, &mut unread, PAGE).await? {
+                self.ask_for_redelivery(message.sequence, info).await?;
+                let incoming = Incoming::new(message.raw, message.sequence, message.stored_at, false);
+                // A message without a readable envelope has no key, and so no order to keep.
+                if incoming.metadata().is_ok() && !self.is_settled(&incoming).await? {
+                    unsettled.push(incoming);
+                }
             }
         }
         Ok(unsettled)

@@ -270,6 +270,8 @@ impl<I: Inbox> Share<I> {
             buckets.contains(bucket) && (sequence <= read.until || self.intake.live().contains(bucket))
         };
         self.fenced.extract_if(.., |_, pending| is_free(pending.position())).for_each(|(_, free)| free.queue(lanes));
+        // These keys have stood still during the takeover, and would now also wait for this replica's own backlog.
+        lanes.start_first(|head| buckets.contains(head.position().bucket));
     }
 
     fn announcement(&mut self, unsettled: impl Iterator<Item = Position>) -> Announcement {

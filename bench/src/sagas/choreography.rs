@@ -1,4 +1,4 @@
-//! Runs the shop as one of the systems under comparison.
+//! Runs the lean saga or the shop as one of the systems under comparison.
 //!
 //! It uses the users, streams and programs of `meshctl dev`. That command cannot be used here: it cannot change PostgreSQL's
 //! settings, has one server for all services, and runs the observer inside its own process.
@@ -21,16 +21,25 @@ use testkit::{ChildProcess, Nats, NatsOptions, Program};
 use super::cpu::Part;
 use super::databases::{BUSINESS, Databases};
 use super::system::{Ingress, Kind, System, ready};
+use super::tables;
 use crate::memory;
 use crate::orders::{Client, Workload};
 use crate::shop::EVENTS_OF_AN_ORDER;
 
 const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const LEAN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/lean");
+/// Placed, paid and reserved.
+const EVENTS_OF_A_LEAN_SAGA: usize = 3;
+const BALANCES_OF_THE_SHOP: &str = "
+    select replace(stream_id, 'account-', ''),
+           coalesce(sum((payload #>> '{amount,minor}')::bigint * case when event_type = 'charged' then -1 else 1 end), 0)::bigint
+    from event_store group by stream_id";
 /// Ports from here on are free, because the trial has its own network namespace.
 const FIRST_PORT: usize = 8_100;
 const OBSERVER_PART: &str = "observer";
 
-pub(super) struct Shop {
+pub(super) struct Choreography {
+    system: Kind,
     // Dropped before the servers that they talk to.
     processes: Vec<Process>,
     jetstream: jetstream::Context,
@@ -60,50 +69,77 @@ pub(super) struct Health {
 }
 
 pub(super) async fn build() -> anyhow::Result<()> {
-    programs::build(&Project::load(Path::new(CHECKOUT))?).await.map(drop)
+    for folder in [CHECKOUT, LEAN] {
+        programs::build(&Project::load(Path::new(folder))?).await?;
+    }
+    Ok(())
 }
 
-impl Shop {
+/// Generates the declarations of the lean saga in `folder`, so that they are always those of a new project.
+async fn lean_project(folder: &Path) -> anyhow::Result<Project> {
+    std::fs::copy(Path::new(LEAN).join("mesh.toml"), folder.join("mesh.toml"))?;
+    finish(meshctl(folder)?.args(["sync", "--no-build"])).await?;
+    Project::load(folder)
+}
+
+/// This program, which also serves as `meshctl`.
+fn meshctl(project: &Path) -> anyhow::Result<Program> {
+    Ok(Program::new("meshctl", std::env::current_exe()?).arg("meshctl").clear_env().current_dir(project))
+}
+
+impl Choreography {
     pub(super) async fn start(
         system: Kind,
         replicas: u16,
         workload: &Workload,
         statements: bool,
     ) -> anyhow::Result<Self> {
-        let is_full = system == Kind::ShopFull;
-        let project = Project::load(Path::new(CHECKOUT))?;
+        let is_observed = matches!(system, Kind::ShopFull | Kind::MeshObserved);
+        let files = testkit::scratch::dir("mesh")?;
+        let project = if system.is_lean() { lean_project(files.path()).await? } else { Project::load(Path::new(CHECKOUT))? };
         let mut declaration = project.declaration()?;
         declaration.users.retain(|user| user.name != OBSERVER);
         declaration.users.push(permissions::observer(mesh::STREAM));
         let mut options = NatsOptions::new().users(nats_users(&declaration.users)).tokens();
-        if system != Kind::ShopOneAccount {
+        if !matches!(system, Kind::ShopOneAccount | Kind::MeshOneAccount) {
             options = options.accounts(accounts::of_users(&declaration.users));
         }
         let nats = Nats::start(options).await?;
-        let names = BUSINESS.into_iter().chain(is_full.then_some(OBSERVER_PART)).collect();
+        let names = BUSINESS.into_iter().chain(is_observed.then_some(OBSERVER_PART)).collect();
         let databases = Databases::start(names, replicas > 1, statements).await?;
-        let (jetstream, files) = (jetstream::new(nats.admin().await?), testkit::scratch::dir("shop")?);
-        let mut shop = Self { processes: Vec::new(), jetstream, nats, databases, client: Client::new()?, files };
-        finish(shop.meshctl(OPERATOR)?.args(["streams", "apply"])).await?;
+        let jetstream = jetstream::new(nats.admin().await?);
+        let mut started = Self { system, processes: Vec::new(), jetstream, nats, databases, client: Client::new()?, files };
+        finish(started.connected(meshctl(&project.root)?, OPERATOR)?.args(["streams", "apply"])).await?;
         if system == Kind::ShopUnordered {
-            shop.turn_off_order_across_replicas().await?;
+            started.turn_off_order_across_replicas().await?;
         }
         for launch in programs::find(&project).await? {
-            if is_full || BUSINESS.contains(&launch.service.name.as_str()) {
-                shop.start_service(&launch, replicas).await?;
+            if system == Kind::ShopFull || BUSINESS.contains(&launch.service.name.as_str()) {
+                started.start_service(&launch, replicas).await?;
             }
         }
-        if is_full {
-            let program = shop.meshctl(OBSERVER)?.arg("observer");
-            let program = program.env("OBSERVER_DATABASE_URL", shop.databases.url(OBSERVER_PART));
-            shop.spawn(OBSERVER_PART, program, "OBSERVER_LISTEN")?;
+        if is_observed {
+            let program = started.connected(meshctl(&project.root)?, OBSERVER)?.arg("observer");
+            let program = program.env("OBSERVER_DATABASE_URL", started.databases.url(OBSERVER_PART));
+            started.spawn(OBSERVER_PART, program, "OBSERVER_LISTEN")?;
         }
-        for Process { url, child, .. } in &shop.processes {
-            ready(child, || shop.client.http.get(format!("{url}/readyz"))).await?;
+        for Process { url, child, .. } in &started.processes {
+            ready(child, || started.client.http.get(format!("{url}/readyz"))).await?;
         }
-        let first = |name| shop.urls(name).next().with_context(|| format!("the shop has no service {name}"));
-        workload.seed(&shop.client, first("payments")?, first("inventory")?).await?;
-        Ok(shop)
+        started.seed(*workload).await?;
+        Ok(started)
+    }
+
+    async fn seed(&self, workload: Workload) -> anyhow::Result<()> {
+        if self.system.is_lean() {
+            return Ok(tables::seed(&self.databases, workload).await?);
+        }
+        let first = |name| self.urls(name).next().with_context(|| format!("the shop has no service {name}"));
+        workload.seed(&self.client, first("payments")?, first("inventory")?).await
+    }
+
+    fn events(&self, sagas: usize) -> usize {
+        sagas * if self.system.is_lean() { EVENTS_OF_A_LEAN_SAGA } else { EVENTS_OF_AN_ORDER }
     }
 
     async fn turn_off_order_across_replicas(&self) -> anyhow::Result<()> {
@@ -116,10 +152,7 @@ impl Shop {
         Ok(())
     }
 
-    /// This program, which also serves as `meshctl`.
-    fn meshctl(&self, user: &str) -> anyhow::Result<Program> {
-        let program =
-            Program::new("meshctl", std::env::current_exe()?).arg("meshctl").clear_env().current_dir(CHECKOUT);
+    fn connected(&self, program: Program, user: &str) -> anyhow::Result<Program> {
         Ok(program.env("MESH_NATS_URL", self.nats.url()).env("MESH_NATS_CREDS", self.nats.creds_file(user)?))
     }
 
@@ -128,8 +161,7 @@ impl Shop {
             finish(self.program(launch, migrate)?).await?;
         }
         let name = &launch.service.name;
-        let program = self.program(launch, &launch.serve)?;
-        let program = program.env("MESH_NATS_URL", self.nats.url()).env("MESH_NATS_CREDS", self.nats.creds_file(name)?);
+        let program = self.connected(self.program(launch, &launch.serve)?, name)?;
         (0..replicas).try_for_each(|_| self.spawn(name, program.clone(), "MESH_LISTEN"))
     }
 
@@ -188,15 +220,12 @@ impl Shop {
 
     /// Checks that the stream holds each event once, in order per key.
     pub(super) async fn verify(&self, sagas: usize) -> anyhow::Result<()> {
-        crate::verify::stream_holds(&self.jetstream, sagas * EVENTS_OF_AN_ORDER).await
+        crate::verify::stream_holds(&self.jetstream, self.events(sagas)).await
     }
 }
 
-impl System for Shop {
-    const BALANCES: &'static str = "
-        select replace(stream_id, 'account-', ''),
-               coalesce(sum((payload #>> '{amount,minor}')::bigint * case when event_type = 'charged' then -1 else 1 end), 0)::bigint
-        from event_store group by stream_id";
+impl System for Choreography {
+    fn balances(&self) -> &'static str { if self.system.is_lean() { tables::BALANCES } else { BALANCES_OF_THE_SHOP } }
 
     fn ingress(&self) -> Ingress {
         Ingress { urls: self.urls("orders").map(|url| format!("{url}/orders")).collect(), assigns_ids: true }
@@ -216,7 +245,7 @@ impl System for Shop {
     async fn is_busy(&self, sagas: usize) -> anyhow::Result<bool> {
         let stream = self.jetstream.get_stream(mesh::STREAM).await?;
         let last = stream.cached_info().state.last_sequence;
-        if usize::try_from(last)? < sagas * EVENTS_OF_AN_ORDER {
+        if usize::try_from(last)? < self.events(sagas) {
             return Ok(true);
         }
         for service in self.services() {
