@@ -59,7 +59,11 @@ pub(crate) struct Replica {
 impl Replica {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let mut terminated = signal(SignalKind::terminate())?;
-        let config = rig::config(&self.database, self.nats, mesh::config::RelayMode::Off)?;
+        let mut config = rig::config(&self.database, self.nats, mesh::config::RelayMode::Off)?;
+        // With fewer workers, four replicas and the servers fit on a small machine.
+        if let Ok(workers) = std::env::var("MESH_CONCURRENCY") {
+            config.process.concurrency = workers.parse().context("MESH_CONCURRENCY is not a number")?;
+        }
         let running = Running::start(service().subscribe(WaitAndNote), config).await?;
         terminated.recv().await;
         running.stop().await

@@ -1,8 +1,9 @@
-//! Measures whole order sagas on the shop, on Restate and on DBOS, in turn and under the same load generator.
+//! Measures whole order sagas on the mesh, on Restate and on DBOS, in turn and under the same load generator.
 //!
 //! Each measurement is a [`Trial`]: one system on fresh servers, in a process and a network namespace of its own.
 
 mod books;
+mod choreography;
 mod cpu;
 mod databases;
 mod figures;
@@ -12,12 +13,12 @@ mod orchestrator;
 pub(crate) mod overload;
 mod packages;
 mod phase;
-mod shop;
 mod statements;
 mod system;
+mod tables;
 pub(crate) mod trial;
 
-use clap::{Args, Parser, value_parser};
+use clap::{Args, Parser, ValueEnum, value_parser};
 
 use crate::orders::Workload;
 use crate::report::Report;
@@ -35,7 +36,7 @@ const WARM_UP_IN_FLIGHT: usize = 32;
 /// The flags of `sagas`.
 #[derive(Debug, Clone, PartialEq, Parser)]
 pub(crate) struct Sagas {
-    /// The systems to run, separated by commas [default: all; with several replicas, the two shops]
+    /// The systems to run, separated by commas [default: all; with several replicas, those on the mesh]
     #[arg(long, value_delimiter = ',')]
     systems: Vec<Kind>,
     /// Sagas a second in the steady phase
@@ -81,7 +82,11 @@ impl Sagas {
     pub(crate) async fn measure(&self, report: &mut Report, runs: usize) -> anyhow::Result<()> {
         let (setup, systems) = (self.setup, self.systems());
         setup.prepare(&systems).await?;
-        let packages = if systems.iter().all(|kind| kind.is_shop()) { None } else { Some(Packages::install().await?) };
+        let packages = if systems.iter().all(|kind| kind.is_choreography()) {
+            None
+        } else {
+            Some(Packages::install(!setup.no_build).await?)
+        };
         let workload = Workload { goods: self.goods, ..Workload::SPREAD };
         let steps = [Pace::PerSecond(self.rate.into()), Pace::InFlight(self.in_flight.into())]
             .map(|pace| Step { pace, seconds: setup.seconds.into() });
@@ -99,17 +104,20 @@ impl Sagas {
             format!("{} s at {rate}/s, then as long with {in_flight} in flight; {goods} products", setup.seconds);
         report.section(&setup.title("Sagas", &load));
         figures::comparison(report, &measured, *rate);
-        if let Some(shop) = measured.iter().find(|runs| runs.kind == Kind::ShopFull && setup.replicas == 1) {
+        if let Some(mesh) = measured.iter().find(|runs| runs.kind == Kind::ShopFull && setup.replicas == 1) {
             report.section("P10: peak memory of each service of the saturated shop");
-            figures::memory(report, "", &shop.outcomes);
+            figures::memory(report, "", &mesh.outcomes);
         }
         Ok(())
     }
 
     fn systems(&self) -> Vec<Kind> {
-        let is_default =
-            |kind: &Kind| self.systems.is_empty() && !kind.is_variant() && (self.setup.replicas == 1 || kind.is_shop());
-        Kind::ALL.into_iter().filter(|kind| self.systems.contains(kind) || is_default(kind)).collect()
+        let is_default = |kind: &Kind| {
+            self.systems.is_empty()
+                && kind.variant_of().is_none()
+                && (self.setup.replicas == 1 || kind.is_choreography())
+        };
+        Kind::value_variants().iter().copied().filter(|kind| self.systems.contains(kind) || is_default(kind)).collect()
     }
 }
 
@@ -118,15 +126,15 @@ impl Setup {
     async fn prepare(self, systems: &[Kind]) -> anyhow::Result<()> {
         namespace::check().await?;
         eprintln!("{}", crate::machine::Machine::this().await?);
-        if !self.no_build && systems.iter().any(|kind| kind.is_shop()) {
-            shop::build().await?;
+        if !self.no_build && systems.iter().any(|kind| kind.is_choreography()) {
+            choreography::build().await?;
         }
         Ok(())
     }
 
     fn trial(self, system: Kind, workload: Workload, steps: Vec<Step>) -> Trial {
         let warm_up = Step { pace: Pace::InFlight(WARM_UP_IN_FLIGHT), seconds: self.warm_up.into() };
-        let statements = self.statements && system.is_shop();
+        let statements = self.statements && system.is_choreography();
         Trial { system, replicas: self.replicas, workload, warm_up, steps, statements, packages: None }
     }
 

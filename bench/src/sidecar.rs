@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -18,11 +18,14 @@ use crate::rig::{Rig, Sync};
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/polyglot/apps/members");
 const PATIENCE: Duration = Duration::from_secs(60);
 
-#[derive(Debug, Clone, Copy, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args)]
 pub(crate) struct Size {
     /// Events that each subscriber consumes in a run
     #[arg(long, default_value_t = 10_000)]
     events: usize,
+    /// The `meshctl` to run as the sidecar [default: this program, which is larger]
+    #[arg(long)]
+    meshctl: Option<PathBuf>,
 }
 
 /// [`Note`] with a commit for each event, as a program has.
@@ -38,7 +41,8 @@ impl Subscriber for NoteAlone {
     }
 }
 
-pub(crate) async fn measure(report: &mut Report, runs: usize, Size { events }: Size) -> anyhow::Result<()> {
+pub(crate) async fn measure(report: &mut Report, runs: usize, Size { events, meshctl }: Size) -> anyhow::Result<()> {
+    let meshctl = meshctl.map_or_else(std::env::current_exe, Ok)?;
     let (rig, folder) = (Rig::start(Sync::Always).await?, tempfile::tempdir()?);
     consume::prepare(&rig, events).await?;
     let (_program, address) = start_program(&rig, folder.path()).await?;
@@ -59,7 +63,7 @@ pub(crate) async fn measure(report: &mut Report, runs: usize, Size { events }: S
         }
         for route in ["statement", "transaction"] {
             forget(&rig).await?;
-            let start = async { start_sidecar(&rig, address, route) };
+            let start = async { start_sidecar(&meshctl, &rig, address, route) };
             let (sidecar, rate, _) = consume::rate_of(&rig, start, Note::NAME, events, 0).await?;
             highest = highest.max(memory::peak_of(sidecar.pid())?);
             sidecar.shutdown(PATIENCE).await;
@@ -106,13 +110,13 @@ async fn start_program(rig: &Rig, folder: &Path) -> anyhow::Result<(ChildProcess
     Ok((program, address))
 }
 
-/// Starts this executable as `meshctl relay`. Like the Rust service, it neither relays nor logs each delivery.
-fn start_sidecar(rig: &Rig, program: SocketAddr, route: &str) -> anyhow::Result<ChildProcess> {
+/// Starts `meshctl relay`. Like the Rust service, it neither relays nor logs each delivery.
+fn start_sidecar(meshctl: &Path, rig: &Rig, program: SocketAddr, route: &str) -> anyhow::Result<ChildProcess> {
     let subscribers = format!(
         "[subscribers.note]\nevent = 'bench.happened.v1'\nurl = 'http://{program}/events/{route}'\n\
          publishes = ['bench.noted.v1']\nconcurrency = 128"
     );
-    let sidecar = Program::new("sidecar", std::env::current_exe()?)
+    let sidecar = Program::new("sidecar", meshctl)
         .args(["relay", "bench"])
         .env("MESH_SUBSCRIBERS_TOML", subscribers)
         .env("MESH_DATABASE_URL", rig.database_url())

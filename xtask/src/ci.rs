@@ -29,6 +29,11 @@ const LINTS: &[(&str, Work)] = &[
     ("lints without the shop", || {
         clippy("-p meshctl -p mesh -p released-api --no-default-features --features shared-features")
     }),
+    ("lints of the orchestrators in Rust", || {
+        let manifest = "--manifest-path=bench/orchestrators/rust/Cargo.toml";
+        tree::run(&mut tree::cargo(&["fmt", "--check", manifest]))?;
+        clippy(&format!("{manifest} --target-dir=target"))
+    }),
     ("scripts", scripts::check),
     ("query metadata", || own(&["sqlx-prepare", "--check"])),
 ];

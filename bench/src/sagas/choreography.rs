@@ -96,7 +96,8 @@ impl Choreography {
     ) -> anyhow::Result<Self> {
         let is_observed = matches!(system, Kind::ShopFull | Kind::MeshObserved);
         let files = testkit::scratch::dir("mesh")?;
-        let project = if system.is_lean() { lean_project(files.path()).await? } else { Project::load(Path::new(CHECKOUT))? };
+        let project =
+            if system.is_lean() { lean_project(files.path()).await? } else { Project::load(Path::new(CHECKOUT))? };
         let mut declaration = project.declaration()?;
         declaration.users.retain(|user| user.name != OBSERVER);
         declaration.users.push(permissions::observer(mesh::STREAM));
@@ -108,7 +109,8 @@ impl Choreography {
         let names = BUSINESS.into_iter().chain(is_observed.then_some(OBSERVER_PART)).collect();
         let databases = Databases::start(names, replicas > 1, statements).await?;
         let jetstream = jetstream::new(nats.admin().await?);
-        let mut started = Self { system, processes: Vec::new(), jetstream, nats, databases, client: Client::new()?, files };
+        let mut started =
+            Self { system, processes: Vec::new(), jetstream, nats, databases, client: Client::new()?, files };
         finish(started.connected(meshctl(&project.root)?, OPERATOR)?.args(["streams", "apply"])).await?;
         if system == Kind::ShopUnordered {
             started.turn_off_order_across_replicas().await?;
@@ -225,7 +227,9 @@ impl Choreography {
 }
 
 impl System for Choreography {
-    fn balances(&self) -> &'static str { if self.system.is_lean() { tables::BALANCES } else { BALANCES_OF_THE_SHOP } }
+    fn balances(&self) -> &'static str {
+        if self.system.is_lean() { tables::BALANCES } else { BALANCES_OF_THE_SHOP }
+    }
 
     fn ingress(&self) -> Ingress {
         Ingress { urls: self.urls("orders").map(|url| format!("{url}/orders")).collect(), assigns_ids: true }

@@ -39,6 +39,10 @@ impl Runs {
         self.series(&format!("p99 at {rate}/s, ms"), STEADY, |phase| phase.latency.p99)
     }
 
+    fn steady_cpu(&self, rate: u32) -> Series {
+        self.series(&format!("CPU ms per saga at {rate}/s"), STEADY, Phase::total_cpu)
+    }
+
     fn cpu(&self, report: &mut Report) {
         report.series(&self.series("CPU ms per saga, saturated", SATURATED, Phase::total_cpu));
         let own = self.outcomes.iter().flat_map(|outcome| outcome.phases[SATURATED].own_cpu());
@@ -54,27 +58,39 @@ impl Runs {
 
 /// Reports the ratios between the systems that were measured, then the figures of each.
 pub(super) fn comparison(report: &mut Report, measured: &[Runs], rate: u32) {
+    use Kind::{Bare, Mesh, MeshObserved, Restate, RestateRust, Shop, ShopFull};
     let of = |kind| measured.iter().find(|runs| runs.kind == kind);
-    if let (Some(shop), Some(restate)) = (of(Kind::Shop), of(Kind::Restate)) {
-        let name = "sagas/s, saturated, shop / Restate";
-        report.ratio_with_aim(name, &shop.throughput(), &restate.throughput(), AtLeast(1.0), AtLeast(1.5));
-        let name = format!("p50 at {rate}/s, shop / Restate");
-        report.ratio_with_aim(&name, &shop.p50(rate), &restate.p50(rate), AtMost(1.5), AtMost(0.8));
-        let name = format!("p99 at {rate}/s, shop / Restate");
-        report.ratio_with_aim(&name, &shop.p99(rate), &restate.p99(rate), AtMost(1.5), AtMost(0.8));
-    }
-    if let (Some(shop), Some(restate)) = (of(Kind::ShopFull), of(Kind::Restate)) {
-        let name = "sagas/s, shop with mails and observer / Restate without";
-        report.ratio_with_aim(name, &shop.throughput(), &restate.throughput(), AtLeast(0.7), AtLeast(1.0));
-    }
-    for variant in measured.iter().filter(|runs| runs.kind.is_variant()) {
-        if let Some(shop) = of(Kind::Shop) {
-            let name = format!("sagas/s, shop / {}", variant.kind.name());
-            report.ratio(&name, &shop.throughput(), &variant.throughput(), AtLeast(0.95));
+    let mut compare = |what: &str, figure: &dyn Fn(&Runs) -> Series, pairs: &[(Kind, Kind, &[Goal])]| {
+        for &(over, under, goals) in pairs {
+            let name = format!("{what}, {} / {}", over.name(), under.name());
+            match (of(over).map(figure), of(under).map(figure), goals) {
+                (Some(over), Some(under), &[must, aim]) => report.ratio_with_aim(&name, &over, &under, must, aim),
+                (Some(over), Some(under), &[goal]) => report.ratio(&name, &over, &under, goal),
+                (Some(over), Some(under), _) => report.limit(&name, &over, &under),
+                _ => {}
+            }
+        }
+    };
+    let mut pairs: Vec<(Kind, Kind, &[Goal])> = vec![
+        (Mesh, RestateRust, &[AtLeast(1.5)]),
+        (Mesh, Restate, &[AtLeast(2.0), AtLeast(3.0)]),
+        (Mesh, Bare, &[]),
+        (MeshObserved, Mesh, &[AtLeast(0.9), AtLeast(0.97)]),
+        (Shop, Restate, &[AtLeast(1.0), AtLeast(1.3)]),
+        (ShopFull, Shop, &[]),
+    ];
+    for runs in measured {
+        if let Some(whole) = runs.kind.variant_of() {
+            pairs.push((whole, runs.kind, &[AtLeast(0.95)]));
         }
     }
+    compare("sagas/s, saturated", &Runs::throughput, &pairs);
+    let latency: [(Kind, Kind, &[Goal]); 2] = [(Mesh, RestateRust, &[]), (Mesh, Restate, &[AtMost(0.5), AtMost(0.35)])];
+    compare(&format!("p50 at {rate}/s"), &|runs| runs.p50(rate), &latency);
+    let cpu: [(Kind, Kind, &[Goal]); 2] = [(Mesh, RestateRust, &[]), (Mesh, Restate, &[AtMost(0.6), AtMost(0.4)])];
+    compare(&format!("CPU per saga at {rate}/s"), &|runs| runs.steady_cpu(rate), &cpu);
     for runs in measured {
-        for series in [runs.throughput(), runs.p50(rate), runs.p99(rate)] {
+        for series in [runs.throughput(), runs.p50(rate), runs.p99(rate), runs.steady_cpu(rate)] {
             report.series(&series);
         }
         runs.cpu(report);
@@ -103,22 +119,23 @@ mod tests {
         Runs { kind, outcomes: runs.map(outcome).into() }
     }
 
-    fn ratios(measured: &[Runs]) -> Vec<(f64, bool, bool)> {
+    fn ratios(measured: &[Runs]) -> Vec<(f64, Option<bool>)> {
         let mut report = Report::default();
         report.section("Sagas: a test");
         comparison(&mut report, measured, 100);
-        report.figures().filter_map(|figure| Some((figure.median, figure.holds?, figure.aim.as_ref()?.holds))).collect()
+        let ratios = report.figures().filter(|figure| figure.name.contains(" / "));
+        ratios.map(|figure| (figure.median, figure.holds)).collect()
     }
 
     #[test]
-    fn ratios_are_taken_within_each_run_and_judged_by_must_and_aim() {
+    fn ratios_are_taken_within_each_run_and_judged_by_their_goals() {
         let measured = [
             // 2, 1.25 and 0.5 of Restate's throughput; the ratio of the medians would be 1.
             runs(Kind::Shop, [(200.0, 15.0, 20.0), (500.0, 15.0, 20.0), (100.0, 15.0, 20.0)]),
             runs(Kind::Restate, [(100.0, 10.0, 40.0), (400.0, 10.0, 40.0), (200.0, 10.0, 40.0)]),
             runs(Kind::ShopFull, [(50.0, 1.0, 1.0), (200.0, 1.0, 1.0), (100.0, 1.0, 1.0)]),
         ];
-        let expected = [(1.25, true, false), (1.5, true, false), (0.5, true, true), (0.5, false, false)];
+        let expected = [(1.25, Some(true)), (0.4, None)];
         assert_eq!(ratios(&measured), expected);
         assert_eq!(ratios(&measured[..1]), []);
     }

@@ -9,7 +9,16 @@ use tokio::process::Command;
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/orchestrators");
 /// Copied, because Node.js looks for packages beside the file that imports them.
-const APPLICATIONS: [&str; 4] = ["steps.js", "restate.js", "dbos.js", "restate.toml"];
+const APPLICATIONS: [&str; 8] = [
+    "steps.js",
+    "restate.js",
+    "dbos.js",
+    "restate.toml",
+    "statements/place.sql",
+    "statements/charge.sql",
+    "statements/reserve.sql",
+    "statements/confirm.sql",
+];
 const SERVER: &str = "restate-server";
 const LOCK: &str = "package-lock.json";
 /// A copy of the lock file, written once its packages are complete.
@@ -23,17 +32,29 @@ pub(super) struct Packages {
 }
 
 impl Packages {
-    pub(super) async fn install() -> anyhow::Result<Self> {
+    pub(super) async fn install(builds: bool) -> anyhow::Result<Self> {
         let own = std::env::current_exe()?;
         let target = own.ancestors().nth(2).context("this program is not in a target directory")?;
         let packages = Self { node: testkit::install::node().await?, folder: target.join("orchestrators") };
         for package in ["", SERVER] {
             packages.npm_ci(&Path::new(SOURCES).join(package), &packages.folder.join(package)).await?;
         }
+        fs::create_dir_all(packages.folder.join("statements"))?;
         for file in APPLICATIONS {
             copy(&Path::new(SOURCES).join(file), &packages.folder.join(file))?;
         }
+        if builds {
+            let mut cargo = Command::new(env!("CARGO"));
+            cargo.args(["build", "--release", "--locked", "--target-dir"]).arg(target);
+            let status = cargo.current_dir(Path::new(SOURCES).join("rust")).status().await?;
+            ensure!(status.success(), "the applications in Rust do not build ({status})");
+        }
         Ok(packages)
+    }
+
+    /// A program of `bench/orchestrators/rust`.
+    pub(super) fn rust_program(&self, name: &str) -> PathBuf {
+        self.folder.with_file_name("release").join(name)
     }
 
     /// The server binary itself. The package's launcher would add a Node.js process.

@@ -11,45 +11,67 @@ use super::databases::Databases;
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
+/// The systems in the order of a run, which keeps those that are compared close in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 pub(super) enum Kind {
-    /// Orders, payments and inventory: the same work as the orchestrators do
-    Shop,
+    /// The mesh with all services in one NATS account; runs only when it is named
+    MeshOneAccount,
+    /// The mesh with the observer
+    MeshObserved,
+    /// Three services with the tables and statements of the orchestrators
+    Mesh,
+    /// One Restate server and an application on its Rust SDK
+    RestateRust,
+    /// One Restate server and a Node.js application
+    Restate,
     /// The shop with all services in one NATS account; runs only when it is named
     ShopOneAccount,
+    /// The shop's orders, payments and inventory, which also validate and keep a ledger
+    Shop,
     /// The shop without order across replicas; runs only when it is named
     ShopUnordered,
     /// The shop with mails and observer
     ShopFull,
-    /// One Restate server and a Node.js application
-    Restate,
     /// A Node.js application with the DBOS library
     Dbos,
+    /// The four statements within the request, without a saga
+    Bare,
 }
 
 impl Kind {
-    /// In the order of a run. Restate is between the two that are compared with it, to keep them close in time.
-    pub(super) const ALL: [Self; 6] =
-        [Self::ShopOneAccount, Self::Shop, Self::ShopUnordered, Self::Restate, Self::ShopFull, Self::Dbos];
-
     pub(super) fn name(self) -> &'static str {
         match self {
-            Self::Shop => "shop",
+            Self::MeshOneAccount => "mesh in one account",
+            Self::MeshObserved => "mesh with observer",
+            Self::Mesh => "mesh",
+            Self::RestateRust => "Restate with Rust",
+            Self::Restate => "Restate",
             Self::ShopOneAccount => "shop in one account",
+            Self::Shop => "shop",
             Self::ShopUnordered => "shop without order across replicas",
             Self::ShopFull => "shop with mails and observer",
-            Self::Restate => "Restate",
             Self::Dbos => "DBOS",
+            Self::Bare => "no saga",
         }
     }
 
-    pub(super) fn is_shop(self) -> bool {
-        !matches!(self, Self::Restate | Self::Dbos)
+    /// Whether it consists of services of the mesh.
+    pub(super) fn is_choreography(self) -> bool {
+        !matches!(self, Self::RestateRust | Self::Restate | Self::Dbos | Self::Bare)
     }
 
-    /// Whether it only shows what one feature costs the shop.
-    pub(super) fn is_variant(self) -> bool {
-        matches!(self, Self::ShopOneAccount | Self::ShopUnordered)
+    /// Whether its services are those of `bench/lean`.
+    pub(super) fn is_lean(self) -> bool {
+        matches!(self, Self::MeshOneAccount | Self::MeshObserved | Self::Mesh)
+    }
+
+    /// The system from which it leaves one feature out, to show what that costs.
+    pub(super) fn variant_of(self) -> Option<Self> {
+        match self {
+            Self::MeshOneAccount => Some(Self::Mesh),
+            Self::ShopOneAccount | Self::ShopUnordered => Some(Self::Shop),
+            _ => None,
+        }
     }
 }
 
@@ -64,7 +86,7 @@ pub(super) struct Ingress {
 /// A running system with its accounts and stock in place.
 pub(super) trait System {
     /// A query of the payments database for each customer's id and balance.
-    const BALANCES: &'static str;
+    fn balances(&self) -> &'static str;
 
     fn ingress(&self) -> Ingress;
 

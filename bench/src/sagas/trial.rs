@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use testkit::ChildProcess;
 
 use super::books::Books;
+use super::choreography::{Choreography, Health};
 use super::load::{Generator, Step};
 use super::orchestrator::Orchestrator;
 use super::packages::Packages;
 use super::phase::Phase;
-use super::shop::{Health, Shop};
 use super::system::{Kind, System};
 use super::{namespace, statements};
 use crate::orders::Workload;
@@ -77,15 +77,15 @@ impl Trial {
     }
 
     async fn run(&self) -> anyhow::Result<Outcome> {
-        if !self.system.is_shop() {
+        if !self.system.is_choreography() {
             let packages = self.packages.as_ref().context("the orchestrators are not installed")?;
             let orchestrator = Orchestrator::start(self.system, packages, self.workload).await?;
             return Ok(Outcome { phases: self.measure(&orchestrator).await?.0, ..Outcome::default() });
         }
-        let shop = Shop::start(self.system, self.replicas, &self.workload, self.statements).await?;
-        let (measured, health) = (self.measure(&shop).await, shop.health().await);
-        let (phases, sagas) = measured.with_context(|| format!("{health:?}{}", shop.logs()))?;
-        shop.verify(sagas).await?;
+        let mesh = Choreography::start(self.system, self.replicas, &self.workload, self.statements).await?;
+        let (measured, health) = (self.measure(&mesh).await, mesh.health().await);
+        let (phases, sagas) = measured.with_context(|| format!("{health:?}{}", mesh.logs()))?;
+        mesh.verify(sagas).await?;
         Ok(Outcome { phases, health: health? })
     }
 
@@ -104,7 +104,7 @@ impl Trial {
             }
             phases.push(phase);
         }
-        Books::read(databases, S::BALANCES).await?.check(self.workload, &generator.confirmed)?;
+        Books::read(databases, system.balances()).await?.check(self.workload, &generator.confirmed)?;
         Ok((phases, generator.confirmed.len()))
     }
 }

@@ -1,0 +1,68 @@
+//! Places and confirms orders.
+
+use lean::{OrderPlaced, StockReserved};
+use mesh::prelude::*;
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+use uuid::Uuid;
+
+#[derive(Clone, Deserialize)]
+struct NewOrder {
+    customer_id: Uuid,
+    currency: String,
+    lines: [Line; 1],
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Line {
+    sku: String,
+    quantity: u16,
+    unit_price: u16,
+}
+
+struct Place;
+
+impl Operation for Place {
+    const NAME: &'static str = "place";
+    const PUBLISHES: Publishes = publishes![OrderPlaced];
+    const SHARES_TRANSACTIONS: bool = true;
+    type Path = ();
+    type Body = NewOrder;
+
+    async fn execute(&self, tx: &mut Tx, (): (), order: NewOrder) -> Result<Reply, Problem> {
+        let NewOrder { customer_id, currency, lines: [line] } = order;
+        let (order_id, total) = (tx.derive_id("order"), u32::from(line.quantity) * u32::from(line.unit_price));
+        sqlx::query(include_str!("../../orchestrators/statements/place.sql"))
+            .bind(order_id)
+            .bind(customer_id)
+            .bind(currency)
+            .bind(i64::from(total))
+            .bind(Json([&line]))
+            .execute(&mut **tx)
+            .await?;
+        let placed = OrderPlaced { order_id, customer_id, total, sku: line.sku, quantity: line.quantity };
+        tx.publish(&placed)?;
+        Ok(Reply::accepted(&placed))
+    }
+}
+
+#[subscriber("confirm", publishes![])]
+async fn confirm(tx: &mut Tx, event: StockReserved) -> Result<Handled, Failure> {
+    sqlx::query(include_str!("../../orchestrators/statements/confirm.sql"))
+        .bind(event.order_id)
+        .execute(&mut **tx)
+        .await?;
+    Ok(Handled::Effect)
+}
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+#[tokio::main]
+async fn main() -> std::process::ExitCode {
+    Service::new("orders", env!("CARGO_PKG_VERSION"), sqlx::migrate!("migrations/orders"))
+        .post("/orders", Place)
+        .subscribe(Confirm)
+        .main()
+        .await
+}
