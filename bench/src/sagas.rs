@@ -104,9 +104,9 @@ impl Sagas {
             format!("{} s at {rate}/s, then as long with {in_flight} in flight; {goods} products", setup.seconds);
         report.section(&setup.title("Sagas", &load));
         figures::comparison(report, &measured, *rate);
-        if let Some(mesh) = measured.iter().find(|runs| runs.kind == Kind::ShopFull && setup.replicas == 1) {
+        if let Some(shop) = measured.iter().find(|runs| runs.kind == Kind::ShopFull && setup.replicas == 1) {
             report.section("P10: peak memory of each service of the saturated shop");
-            figures::memory(report, "", &mesh.outcomes);
+            figures::memory(report, "", &shop.outcomes);
         }
         Ok(())
     }

@@ -89,6 +89,13 @@ pub(super) fn comparison(report: &mut Report, measured: &[Runs], rate: u32) {
     compare(&format!("p50 at {rate}/s"), &|runs| runs.p50(rate), &latency);
     let cpu: [(Kind, Kind, &[Goal]); 2] = [(Mesh, RestateRust, &[]), (Mesh, Restate, &[AtMost(0.6), AtMost(0.4)])];
     compare(&format!("CPU per saga at {rate}/s"), &|runs| runs.steady_cpu(rate), &cpu);
+    let shop: [(Kind, Kind, &[Goal]); 1] = [(Shop, Restate, &[AtMost(1.5), AtMost(0.8)])];
+    compare(&format!("p50 at {rate}/s"), &|runs| runs.p50(rate), &shop);
+    compare(&format!("p99 at {rate}/s"), &|runs| runs.p99(rate), &shop);
+    if let (Some(shop), Some(restate)) = (of(ShopFull), of(Restate)) {
+        let name = "sagas/s, shop with mails and observer / Restate without";
+        report.ratio_with_aim(name, &shop.throughput(), &restate.throughput(), AtLeast(0.7), AtLeast(1.0));
+    }
     for runs in measured {
         for series in [runs.throughput(), runs.p50(rate), runs.p99(rate), runs.steady_cpu(rate)] {
             report.series(&series);
@@ -119,23 +126,22 @@ mod tests {
         Runs { kind, outcomes: runs.map(outcome).into() }
     }
 
-    fn ratios(measured: &[Runs]) -> Vec<(f64, Option<bool>)> {
+    fn ratios(measured: &[Runs]) -> Vec<(f64, bool, bool)> {
         let mut report = Report::default();
         report.section("Sagas: a test");
         comparison(&mut report, measured, 100);
-        let ratios = report.figures().filter(|figure| figure.name.contains(" / "));
-        ratios.map(|figure| (figure.median, figure.holds)).collect()
+        report.figures().filter_map(|figure| Some((figure.median, figure.holds?, figure.aim.as_ref()?.holds))).collect()
     }
 
     #[test]
-    fn ratios_are_taken_within_each_run_and_judged_by_their_goals() {
+    fn ratios_are_taken_within_each_run_and_judged_by_must_and_aim() {
         let measured = [
             // 2, 1.25 and 0.5 of Restate's throughput; the ratio of the medians would be 1.
             runs(Kind::Shop, [(200.0, 15.0, 20.0), (500.0, 15.0, 20.0), (100.0, 15.0, 20.0)]),
             runs(Kind::Restate, [(100.0, 10.0, 40.0), (400.0, 10.0, 40.0), (200.0, 10.0, 40.0)]),
             runs(Kind::ShopFull, [(50.0, 1.0, 1.0), (200.0, 1.0, 1.0), (100.0, 1.0, 1.0)]),
         ];
-        let expected = [(1.25, Some(true)), (0.4, None)];
+        let expected = [(1.25, true, false), (1.5, true, false), (0.5, true, true), (0.5, false, false)];
         assert_eq!(ratios(&measured), expected);
         assert_eq!(ratios(&measured[..1]), []);
     }
