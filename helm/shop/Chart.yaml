@@ -2,31 +2,31 @@ apiVersion: v2
 name: shop
 description: The reference system of the event mesh - orders, payments, inventory, notifications - and the mesh that it needs
 type: application
-version: 0.1.0
-appVersion: 0.1.0
+version: 0.1.2
+appVersion: 0.1.2
 kubeVersion: ">=1.29.0-0"
 dependencies:
   - name: mesh
-    version: 0.1.0
+    version: 0.1.2
     repository: file://../mesh
     condition: mesh.enabled
   - name: service
     alias: orders
-    version: 0.1.0
+    version: 0.1.2
     repository: file://../service
     condition: orders.enabled
   - name: service
     alias: payments
-    version: 0.1.0
+    version: 0.1.2
     repository: file://../service
     condition: payments.enabled
   - name: service
     alias: inventory
-    version: 0.1.0
+    version: 0.1.2
     repository: file://../service
     condition: inventory.enabled
   - name: service
     alias: notifications
-    version: 0.1.0
+    version: 0.1.2
     repository: file://../service
     condition: notifications.enabled
