@@ -1,4 +1,4 @@
-//! Generates a new project's `Cargo.toml`. Versions, features and the dev profile are copied from the mesh, so that a project
+//! Generates a new project's `Cargo.toml`. Versions, features and the profiles are copied from the mesh, so that a project
 //! builds with the dependencies that the mesh was tested with.
 
 use std::path::{Path, PathBuf};
@@ -16,8 +16,8 @@ pub(super) const LOCK: &str = include_str!("../../../../../Cargo.lock");
 const MESH_CRATES: [&str; 3] = ["contracts", "mesh", "testkit"];
 const THIRD_PARTY: [&str; 9] =
     ["anyhow", "axum", "schemars", "serde", "serde_json", "sqlx", "tokio", "tracing", "uuid"];
-/// The shop's allocator. A project does not depend on it, and Cargo warns about a profile for an absent package.
-const SHOP_ONLY: &str = "libmimalloc-sys";
+/// The services' allocator. A project may not depend on it, and Cargo warns about a profile for an absent package.
+const ALLOCATOR: &str = "libmimalloc-sys";
 
 /// Where a project gets the mesh's crates.
 #[derive(Debug, PartialEq, Eq)]
@@ -68,8 +68,7 @@ pub(super) fn of(project: &str, origin: &Origin) -> String {
     let shared = &ours["workspace"]["dependencies"];
     let line = |name| Some(format!("{name} = {}", shared[name].as_value()?.clone().decorated("", "")));
     let dependencies: Vec<String> = THIRD_PARTY.into_iter().filter_map(line).collect();
-    ours["profile"]["dev"]["package"][SHOP_ONLY] = Item::None;
-    ours["profile"]["release"] = Item::None;
+    ours["profile"]["dev"]["package"][ALLOCATOR] = Item::None;
     ours.retain(|table, _| table == "profile");
     let profile = ours.to_string();
     let mesh = MESH_CRATES.map(|name| origin.dependency(name)).join("\n");

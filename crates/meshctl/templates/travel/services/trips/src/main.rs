@@ -17,5 +17,8 @@ async fn main() -> std::process::ExitCode {
     service().main().await
 }
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[cfg(test)]
 mod tests;
