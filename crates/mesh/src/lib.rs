@@ -115,6 +115,7 @@ pub mod testing;
 #[cfg(feature = "shared-features")]
 use shared_features as _;
 
+pub use admin::replay::tables::Table;
 pub use base::backoff::Backoff;
 pub use base::context::ServiceContext;
 pub use base::ops::{Ops, OpsEvent};

@@ -9,6 +9,8 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::StoredEvent;
+use crate::protocol::Description;
+use crate::state::Sections;
 
 /// The most flows that a gap lists, which keeps the first line of a file short.
 const GAP_FLOWS_MAX: usize = 100;
@@ -173,6 +175,16 @@ impl Flow {
     /// The events whose cause is not in the flow, as when its beginning has expired.
     pub fn orphans(&self) -> impl Iterator<Item = &StoredEvent> {
         self.events.iter().filter(|event| event.metadata().causation_id.is_some() && self.cause_of(event).is_none())
+    }
+
+    /// The sections of a service's state.
+    pub fn sections(&self, service: &str) -> Sections {
+        Sections::of(self.states.get(service).cloned())
+    }
+
+    /// Whether the service can import a state for this flow, or redo its requests.
+    pub(crate) fn is_restored_by(&self, service: &str, description: &Description) -> bool {
+        description.has_state || !self.sections(service).requests.is_empty()
     }
 
     /// The recorded ending of a delivery.

@@ -23,10 +23,10 @@ pub mod state;
 pub use capture::{Capture, Delivery, Ending, Flow, Gap, GapCause, Header, Turn};
 pub use compare::{Difference, compare};
 pub use event::StoredEvent;
-pub use order::turns;
+pub use order::{publishing_turn, turns};
 pub use pseudonyms::Pseudonyms;
 pub use report::{FlowReport, Row};
-pub use run::{Mutations, Options, Replayed, RunError, Sandbox, Services, run};
+pub use run::{Mutations, Options, Replayed, RunError, Sandbox, Services, import, inputs, run};
 
 #[cfg(test)]
 mod samples;

@@ -42,7 +42,7 @@ pub fn turns(flow: &Flow, service: &str, subscribers: &[String], part: &Part) ->
 
 /// The name of the turn in which a request, a timer or the scheduler published an event. The scheduler's is set apart, because the
 /// subscriber that scheduled an event may also consume it.
-pub(crate) fn publishing_turn(event: &StoredEvent) -> String {
+pub fn publishing_turn(event: &StoredEvent) -> String {
     if event.is_scheduled() { format!("{}:due", event.emitter()) } else { event.emitter().to_owned() }
 }
 

@@ -13,6 +13,10 @@ pub const CAPTURE: &str = "capture";
 pub const SANDBOX_VARIABLE: &str = "MESH_SANDBOX";
 /// Flows in one [`CaptureRequest`].
 pub const FLOWS_MAX: usize = 200;
+/// How a [`Reply::Failed`] begins when an operation has refused its request, with a status of 400 to 499.
+pub const REFUSED: &str = "the request was refused";
+/// The error of a delivery that needs an outside call which was not captured.
+pub const NO_CALL_RESULT: &str = "the capture has no result of this call, and a replay makes none";
 
 /// Asks what a service read and did for some flows.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -8,13 +8,14 @@ mod rewrite;
 use std::collections::{BTreeMap, BTreeSet};
 
 use envelope::ids;
-use envelope::json::Json;
 use hmac::{Hmac, KeyInit, Mac};
+use serde_json::Value;
 use sha2::Sha256;
 use uuid::Uuid;
 
 use crate::personal::tokens::{self, Kind};
 use crate::personal::{DISTINCTIVE_BYTES, PersonalValues, Scope};
+use crate::state::Sections;
 use crate::{Flow, StoredEvent, state};
 use rewrite::Rewriter;
 
@@ -50,8 +51,13 @@ impl Pseudonyms {
             *event = rewritten;
         }
         for held in flow.states.values_mut() {
-            let json = rewriter.json(state::to_json(held).to_string().as_bytes());
-            *held = state::from_json(&Json::parse(&json).map_err(|error| error.to_string())?);
+            let mut sections = Sections::of(Some(rewriter.state(held, Scope::Text)?));
+            // A request or a row may hold a personal value of an event under another name, and has to match it however short it is.
+            let Sections { requests, tables, .. } = Sections::of(Some(held.take()));
+            let whole =
+                |items: &[Value]| items.iter().map(|item| rewriter.state(item, Scope::Key)).collect::<Result<_, _>>();
+            (sections.requests, sections.tables) = (whole(&requests)?, whole(&tables)?);
+            *held = sections.into_state().unwrap_or_default();
         }
         for error in flow.deliveries.iter_mut().filter_map(|delivery| delivery.error.as_mut()) {
             *error = rewriter.text(error, Scope::Text);

@@ -111,7 +111,12 @@ fn likely_cause(first: &Difference, captured: &Flow, header: Option<&Header>, se
     let has_state = services.get(service)?.as_ref().is_some_and(|description| description.has_state);
     let mut gaps = header.iter().flat_map(|header| &header.gaps);
     let why = match header {
-        _ if !has_state => "it does not implement mesh::Replay",
+        _ if !captured.sections(service).tables.is_empty() => {
+            return Some(format!(
+                "if {service} has not changed: its rows are as of the capture, not as the flow found them"
+            ));
+        }
+        _ if !has_state => "it captures no mesh::Table and does not implement mesh::Replay",
         _ if captured.states.contains_key(service) => return None,
         None => "a plain event log holds none",
         Some(_) => {
@@ -123,7 +128,8 @@ fn likely_cause(first: &Difference, captured: &Flow, header: Option<&Header>, se
 }
 
 impl Difference {
-    fn values(&self) -> [String; 2] {
+    /// The captured and the replayed value, as text.
+    pub fn values(&self) -> [String; 2] {
         let absent = match self.field.as_str() {
             "type" => "(not published)",
             "delivery" => "(not delivered)",

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use crate::protocol::{Description, Reply, Request};
 use crate::{Delivery, Ending, Flow, StoredEvent, Turn};
+pub use plan::inputs;
 use plan::{Action, Step};
 use schedule::Schedule;
 
@@ -111,14 +112,7 @@ pub async fn run<S: Sandbox>(
     options: &Options,
 ) -> Result<Replayed, RunError<S::Error>> {
     let services = sandbox.services().clone();
-    for (service, state) in &captured.states {
-        if services.get(service).is_some_and(|description| description.as_ref().is_some_and(|it| it.has_state))
-            && let Reply::Failed(why) =
-                sandbox.ask(service, Request::Import(state.clone())).await.map_err(RunError::Sandbox)?
-        {
-            return Err(RunError::State(service.clone(), why));
-        }
-    }
+    import(sandbox, captured).await?;
     let schedule = Schedule::new(captured, &services, options);
     let replayed = Replayed { flow: Flow { id: captured.id, ..Flow::default() }, ..Replayed::default() };
     let mut run = Run { sandbox, captured, schedule, replayed, follows_capture: options.mutations.is_none() };
@@ -133,6 +127,22 @@ pub async fn run<S: Sandbox>(
         }
     }
     Err(RunError::Restless)
+}
+
+/// Gives each service its captured state.
+///
+/// # Errors
+/// When the sandbox fails, or a service refuses its state.
+pub async fn import<S: Sandbox>(sandbox: &mut S, captured: &Flow) -> Result<(), RunError<S::Error>> {
+    for (service, state) in &captured.states {
+        if matches!(sandbox.services().get(service), Some(Some(it)) if captured.is_restored_by(service, it))
+            && let Reply::Failed(why) =
+                sandbox.ask(service, Request::Import(state.clone())).await.map_err(RunError::Sandbox)?
+        {
+            return Err(RunError::State(service.clone(), why));
+        }
+    }
+    Ok(())
 }
 
 struct Run<'a, S> {

@@ -1,4 +1,4 @@
-//! A service's exported state, with its numbers as they were written.
+//! A service's exported state: its sections, and its numbers as they were written.
 //!
 //! The public types hold a state as a [`Value`], which would round a long number. Such a number is therefore wrapped in an
 //! object while it is in memory. Files, messages and the service itself only see the plain number.
@@ -9,6 +9,54 @@ use serde_json::{Number, Value, json};
 
 /// The one field of a wrapped number. It holds the literal as a string.
 const WRAPPED: &str = "mesh.number";
+
+/// The field beside a section's list that holds the further sections.
+const REST: &str = "mesh.state";
+
+/// The sections of a state. In JSON, each list that is not empty wraps the sections after it, as in
+/// `{"mesh.calls": [...], "mesh.state": ...}`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Sections {
+    /// The requests that started or joined the flow.
+    pub requests: Vec<Value>,
+    /// The rows of each captured table.
+    pub tables: Vec<Value>,
+    /// The results of outside calls.
+    pub calls: Vec<Value>,
+    /// The saga states that the flow's steps found.
+    pub sagas: Vec<Value>,
+    /// What the service's own code exported.
+    pub own: Option<Value>,
+}
+
+impl Sections {
+    /// Splits a state.
+    pub fn of(mut state: Option<Value>) -> Self {
+        let mut sections = Self::default();
+        for (name, list) in sections.lists() {
+            if let Some(Value::Array(items)) = state.as_mut().and_then(|state| state.get_mut(name)) {
+                *list = std::mem::take(items);
+                state = state.and_then(|mut state| state.get_mut(REST).map(Value::take));
+            }
+        }
+        Self { own: state, ..sections }
+    }
+
+    /// Joins the sections. None if all are empty.
+    pub fn into_state(mut self) -> Option<Value> {
+        let own = self.own.take();
+        self.lists().into_iter().rev().filter(|(_, list)| !list.is_empty()).fold(own, |rest, (name, list)| {
+            let fields = [(name, Value::Array(std::mem::take(list)))];
+            Some(fields.into_iter().chain(rest.map(|rest| (REST, rest))).collect())
+        })
+    }
+
+    fn lists(&mut self) -> [(&'static str, &mut Vec<Value>); 4] {
+        let Self { requests, tables, calls, sagas, .. } = self;
+        [("mesh.requests", requests), ("mesh.tables", tables), ("mesh.calls", calls), ("mesh.sagas", sagas)]
+    }
+}
 
 /// The value that holds this state.
 pub fn from_json(state: &Json) -> Value {

@@ -31,11 +31,17 @@ pub struct Mesh {
     pub(crate) database: Database,
     context: Arc<ServiceContext>,
     lifecycle: Lifecycle,
+    pub(crate) records_requests: bool,
 }
 
 impl Mesh {
     pub(crate) fn new(database: impl Into<Database>, context: Arc<ServiceContext>, lifecycle: Lifecycle) -> Self {
-        Self { database: Database { worker: Worker::Requests, ..database.into() }, context, lifecycle }
+        let database = Database { worker: Worker::Requests, ..database.into() };
+        Self { database, context, lifecycle, records_requests: false }
+    }
+
+    pub(crate) fn recording(self, records_requests: bool) -> Self {
+        Self { records_requests, ..self }
     }
 
     /// The database pool, for reads. Use an [`http::Operation`](crate::http::Operation) to change state.

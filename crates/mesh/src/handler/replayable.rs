@@ -12,8 +12,8 @@ use super::tx::Tx;
 
 /// Lets `meshctl capture` save the state that a service's handlers read for a flow, and `meshctl replay` restore it.
 ///
-/// It is optional. A service without it is replayed on an empty database, and the events of its requests and timers are
-/// taken from the capture. Register it with [`Service::replay`](crate::Service::replay).
+/// Most services need none: requests are recorded, and a [`Table`](crate::Table) captures rows as they are at the time of the
+/// capture. Register it with [`Service::replay`](crate::Service::replay).
 ///
 /// ```
 /// use mesh::{Replay, StoredEvent};
@@ -72,7 +72,7 @@ pub trait Replay: Send + Sync + 'static {
 pub enum Redo {
     /// The work was repeated: commit the transaction.
     Done,
-    /// The service cannot repeat the work: the event is published as it was captured.
+    /// The service cannot repeat the work. A replay then runs the recorded request, or else publishes the captured event.
     Unknown,
 }
 

@@ -76,7 +76,7 @@ fn digest(token: &str) -> [u8; 32] {
 }
 
 async fn admit(State(token): State<BearerToken>, request: Request, next: Next) -> Response {
-    if token.admits(request.headers()) {
+    if token.admits(request.headers()) || request.extensions().get::<super::Rerun>().is_some() {
         return next.run(request).await;
     }
     let detail = format!("this operation takes the token of {} in `Authorization: Bearer`", token.variable);

@@ -21,6 +21,8 @@ pub(super) struct Call<O: Operation> {
     pub(super) claim: Option<Claim>,
     /// The id of its first event, the same in every run.
     pub(super) root_id: Uuid,
+    /// Its encoded [`Record`](super::record::Record), unless the service or the operation records none.
+    pub(super) record: Option<String>,
 }
 
 impl<O: Operation> Call<O> {
@@ -30,7 +32,11 @@ impl<O: Operation> Call<O> {
         tx.repeat.request_digest = self.claim.as_ref().map(Claim::digest);
         tx.replace_context(self.context.clone());
         let execution = AssertUnwindSafe(operation.execute(tx, self.path.clone(), self.body.clone()));
-        execution.catch_unwind().await.unwrap_or_else(|panic| Err(Problem::panicked(panic)))?.render()
+        let reply = execution.catch_unwind().await.unwrap_or_else(|panic| Err(Problem::panicked(panic)))?;
+        if let Some(record) = &self.record {
+            tx.record_request(record);
+        }
+        reply.render()
     }
 }
 

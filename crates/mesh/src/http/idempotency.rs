@@ -207,8 +207,13 @@ async fn insert(
 ) -> sqlx::Result<()> {
     let status = i16::try_from(reply.status).map_err(|error| sqlx::Error::Encode(error.into()))?;
     let headers = serde_json::to_string(&reply.headers).map_err(|error| sqlx::Error::Encode(error.into()))?;
+    // The request's record shares the reply's round trip.
+    let (event_id, request) = tx.repeat.records.pop().unzip();
     sqlx::query!(
-        "insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body)
+        "with recorded as (
+             insert into mesh.request (event_id, request) select $8, $9 where $8::uuid is not null on conflict do nothing
+         )
+         insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body)
          values ($1, $2, $3, $4, $5, $6, $7)",
         operation,
         key,
@@ -217,6 +222,8 @@ async fn insert(
         status,
         headers,
         &reply.body[..],
+        event_id,
+        request,
     )
     .execute(&mut **tx)
     .await?;

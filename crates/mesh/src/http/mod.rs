@@ -18,7 +18,9 @@ mod operation;
 mod path;
 mod problem;
 mod query;
+pub(crate) mod record;
 mod reply;
+mod rerun;
 mod route;
 mod server;
 mod shared;
@@ -37,6 +39,7 @@ pub use path::Path;
 pub use problem::{FieldError, Problem};
 pub use query::Query;
 pub use reply::Reply;
+pub use rerun::Rerun;
 pub use route::{post, put};
 pub(crate) use server::{router, serve, serve_while_starting};
 

@@ -74,6 +74,13 @@ pub trait Operation: Send + Sync + 'static {
     /// recovery needs no [`Replay::redo`](crate::Replay::redo).
     const ONLY_PUBLISHES: bool = false;
 
+    /// Whether the path and the body of a request that publishes an event are stored, for as long as that event, so that a replay
+    /// can run it again. Turn it off when they hold a secret, such as a password or a card number.
+    const RECORDED: bool = true;
+
+    /// The body's fields and the path's parameters that get pseudonyms in a capture, besides the personal fields of events.
+    const PERSONAL: &'static [&'static str] = &[];
+
     /// The parameters of the route: `()` for none, a type for one, a tuple or a struct for several.
     type Path: DeserializeOwned + Clone + Send + Sync + 'static;
 

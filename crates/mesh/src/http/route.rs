@@ -15,9 +15,10 @@ use super::call::{Call, MAY_BE_DONE};
 use super::gather::Gathering;
 use super::idempotency::{Claim, Key, fingerprint};
 use super::operation::Operation;
+use super::record::Record;
 use super::shared::{self, Member};
 use super::wait::{self, Wait, Waiters};
-use super::{Path, Problem, RequestHead, body, transaction};
+use super::{Path, Problem, RequestHead, Rerun, body, transaction};
 use crate::Mesh;
 
 /// The state that all requests to one route share.
@@ -60,6 +61,11 @@ async fn accept<O: Operation>(
     let (parts, body) = request.into_parts();
     // Read the body first, so that slow clients take no admission slots and a rejection leaves the connection usable.
     let bytes = body::read(body).await?;
+    if let Some(rerun) = parts.extensions.get::<Rerun>() {
+        let body = body::parse(&parts.headers, &bytes)?.value;
+        // Boxed, so that the future of an ordinary request stays small.
+        return Box::pin(rerun.execute(&*route.operation, &mesh, path, body)).await;
+    }
     if route.admission.begin_asking(Instant::now()) {
         tokio::spawn(check_backlog(Arc::clone(&route), mesh.clone()));
     }
@@ -75,7 +81,9 @@ async fn accept<O: Operation>(
         key,
         fingerprint: fingerprint(parts.method.as_str(), O::NAME, &raw, &body.canonical, &context),
     });
-    let call = Call { path, body: body.value, context, claim, root_id: mesh.context().clock.draw_id() };
+    let record = (O::RECORDED && mesh.records_requests).then(|| Record::encode(parts, &raw, &bytes));
+    let record = record.transpose().map_err(Problem::internal)?;
+    let call = Call { path, body: body.value, context, claim, record, root_id: mesh.context().clock.draw_id() };
     let owned = (Arc::clone(&route), mesh.clone());
     let settle = async move {
         let ((route, mesh), _admitted) = (owned, admitted);

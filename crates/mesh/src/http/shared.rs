@@ -13,7 +13,7 @@ use super::gather::Gathering;
 use super::idempotency::{self, Claim, Found};
 use super::operation::Operation;
 use super::reply::Rendered;
-use super::{Problem, transaction};
+use super::{Problem, record, transaction};
 use crate::base::{failpoints, metrics};
 use crate::handler::tx::Origin;
 use crate::postgres::errors::is_outage;
@@ -112,5 +112,6 @@ async fn work<O: Operation>(
         .filter_map(|(member, reply)| Some((member.call.claim.as_ref()?, member.call.root_id, reply.as_ref()?)))
         .collect();
     idempotency::store_all(tx, O::NAME, &done).await?;
+    record::store(tx).await?;
     Ok(replies)
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
 
-use super::Problem;
 use super::call::{Call, MAY_BE_DONE, undo};
 use super::idempotency::{self, Claim, Found};
 use super::operation::Operation;
 use super::problem::Race;
 use super::reply::Rendered;
+use super::{Problem, record};
 use crate::base::{clock, failpoints, metrics};
 use crate::postgres::errors::is_outage;
 use crate::{Mesh, Tx};
@@ -85,6 +85,7 @@ async fn work<O: Operation>(operation: &O, tx: &mut Tx, call: &Call<O>) -> Resul
     if let Some(claim) = &call.claim {
         idempotency::store(tx, claim, call.root_id, &reply).await?;
     }
+    record::store(tx).await?;
     Ok(Outcome::Done(reply))
 }
 

@@ -115,7 +115,8 @@ impl Backend for Service {
         let (handover, handed) = Handover::new();
         let sessions = Sessions::over(pools.work.clone(), context.links.clone());
         let database = Database { sessions, handover, worker: Worker::Runtime };
-        let (mesh, soft) = (Mesh::new(database.clone(), Arc::clone(context), lifecycle.clone()), lifecycle.soft());
+        let mesh = Mesh::new(database.clone(), Arc::clone(context), lifecycle.clone()).recording(self.records_requests);
+        let soft = lifecycle.soft();
         lifecycle.spawn_essential("sessions", database.sessions.clone().keep(soft.clone()));
         if relays(*role, config) {
             let mut relay =

@@ -13,6 +13,8 @@ use super::description::{Declarations, describe};
 use super::kv_service::KvService;
 use super::startup;
 use crate::admin::replay::Replayer;
+use crate::admin::replay::state::State;
+use crate::admin::replay::tables::Table;
 use crate::base::clock::{SharedClock, System};
 use crate::delivery::Registry;
 use crate::handler::call::CallSubscriber;
@@ -63,6 +65,10 @@ pub struct Service {
     declared: Declarations,
     pub(super) replay: Option<Arc<dyn ErasedReplay>>,
     pub(super) sagas: Vec<SagaOutline>,
+    tables: Vec<Table>,
+    pub(crate) records_requests: bool,
+    /// The personal fields of requests and captured tables.
+    personal: Vec<&'static str>,
     /// The operations with [`Operation::ONLY_PUBLISHES`].
     pub(super) only_publishing: Vec<&'static str>,
     timer_names: Vec<&'static str>,
@@ -90,6 +96,9 @@ impl Service {
             declared: Declarations::default(),
             replay: None,
             sagas: Vec::new(),
+            tables: Vec::new(),
+            records_requests: true,
+            personal: Vec::new(),
             only_publishing: Vec::new(),
             timer_names: Vec::new(),
             has_external_consumer: false,
@@ -191,6 +200,7 @@ impl Service {
     #[must_use]
     pub fn operation<O: Operation>(mut self) -> Self {
         self.declared.actions.push((O::NAME, O::PUBLISHES));
+        self.personal.extend(O::PERSONAL);
         self.only_publishing.extend(O::ONLY_PUBLISHES.then_some(O::NAME));
         self
     }
@@ -224,6 +234,20 @@ impl Service {
         self
     }
 
+    /// Adds rows of `table` to the captures of flows, for handlers that read rows which the flow did not create.
+    #[must_use]
+    pub fn capture(mut self, table: Table) -> Self {
+        self.personal.extend(table.personal);
+        self.tables.push(table);
+        self
+    }
+
+    /// With `false`, records no request for replays, whatever [`Operation::RECORDED`] says.
+    #[must_use]
+    pub fn record_requests(self, records_requests: bool) -> Self {
+        Self { records_requests, ..self }
+    }
+
     /// Registers a [`Replay`], so that captures include the state that handlers read, and replays repeat requests and timer
     /// ticks. So does the recovery of a database that has gone back in time.
     #[must_use]
@@ -235,9 +259,18 @@ impl Service {
     /// Creates the replayer that serves `meshctl capture` and `meshctl replay`.
     pub(crate) fn replayer(&self, mesh: &Mesh, in_sandbox: bool) -> Replayer<SqlInbox> {
         let inbox = SqlInbox::new(mesh.pool().clone(), Arc::clone(mesh.context())).replaying(true);
-        Replayer::new(inbox, mesh.context(), self.registry.clone(), in_sandbox)
-            .with_state(self.replay.clone(), &self.timer_names)
-            .with_sagas(self.sagas.clone())
+        let mut replayer = Replayer::new(inbox, mesh.context(), self.registry.clone(), in_sandbox);
+        replayer.state = State {
+            own: self.replay.clone(),
+            tables: self.tables.clone(),
+            sagas: self.sagas.clone(),
+            makes_calls: self.registry.makes_calls(),
+        };
+        replayer.timers = self.timer_names.iter().map(ToString::to_string).collect();
+        if in_sandbox {
+            replayer.routes = self.routes.clone().with_state(mesh.clone());
+        }
+        replayer
     }
 
     /// Takes time, ids and randomness from `clock`.
@@ -264,7 +297,8 @@ impl Service {
     pub fn description(&self) -> serde_json::Value {
         let mut description = describe(self.name, self.build, &self.registry, &self.declared);
         description.database = true;
-        description.personal = self.sagas.iter().flat_map(|saga| saga.personal).map(ToString::to_string).collect();
+        let of_sagas = self.sagas.iter().flat_map(|saga| saga.personal);
+        description.personal = of_sagas.chain(&self.personal).map(ToString::to_string).collect();
         serde_json::json!(description)
     }
 }

@@ -3,6 +3,7 @@
 
 mod advance;
 mod conformance;
+mod exploring;
 #[cfg(feature = "testing")]
 pub(crate) mod kv;
 mod replaying;
@@ -33,6 +34,7 @@ use crate::store::postgres::SqlInbox;
 use crate::{Failure, http};
 
 pub use conformance::{ConformanceError, Declared, Rule, conformance};
+pub use exploring::explore;
 pub use kv::RunningKv;
 pub use saga::SagaTest;
 
@@ -197,7 +199,7 @@ impl TestBed {
         let inbox = SqlInbox::new(pool.clone(), Arc::clone(&context));
         let delivery = Delivery::new(inbox, Arc::clone(&context), Duration::from_secs(600));
         let stored_at = context.clock.now();
-        let mesh = Mesh::new(pool, context, Lifecycle::new());
+        let mesh = Mesh::new(pool, context, Lifecycle::new()).recording(service.records_requests);
         let replayer = service.replayer(&mesh, true);
         Self {
             mesh,

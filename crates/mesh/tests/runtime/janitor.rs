@@ -89,6 +89,9 @@ async fn expired_rows_are_removed_and_waiting_dead_letters_stay() {
              values ('o', 'k{days}', '', gen_random_uuid(), 201, '[]', '', now() - interval '{days} days');"
         )
     }));
+    rows.extend([15, 13].map(|days| {
+        format!("insert into mesh.request values (gen_random_uuid(), '', now() - interval '{days} days');")
+    }));
     rows.extend([29, 27].map(|days| {
         format!(
             "insert into mesh.delivery_attempt (event_id, subscriber, attempts, first_at)
@@ -115,6 +118,7 @@ async fn expired_rows_are_removed_and_waiting_dead_letters_stay() {
     world.until_count("select count(*) from mesh.outbox_sent", 2).await;
     world.until_count("select count(*) from mesh.inbox", 3).await;
     world.until_count("select count(*) from mesh.idempotency", 1).await;
+    world.until_count("select count(*) from mesh.request", 1).await;
     world.until_count("select count(*) from mesh.delivery_attempt", 1).await;
     world.until_count("select count(*) from mesh.dead_letter where state = 'discarded'", 1).await;
     world.until_count("select count(*) from mesh.operation", 1).await;

@@ -5,6 +5,7 @@
 
 mod background;
 mod calls;
+mod capture;
 mod check;
 mod conformance;
 mod consumer;

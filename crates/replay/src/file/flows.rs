@@ -18,6 +18,10 @@ pub(super) struct Flows {
 }
 
 impl Flows {
+    pub(super) fn has(&self, id: Uuid) -> bool {
+        self.by_id.contains_key(&id)
+    }
+
     /// Adds an event, unless it is a second copy of one. Returns its flow.
     pub(super) fn add(&mut self, event: StoredEvent, number: usize) -> &mut Flow {
         let id = event.metadata().correlation_id;

@@ -29,7 +29,7 @@ const ROUTE_PROBE: &str = "route_probed";
 /// The time of an event that has none.
 const DEFAULT_TIME: &str = "1970-01-01T00:00:00Z";
 
-pub(super) fn read(first: Vec<u8>, mut lines: Records<'_>) -> Result<Capture, FileError> {
+pub(super) fn read(first: Vec<u8>, lines: &mut Records<'_>) -> Result<Capture, FileError> {
     let (mut log, mut next) = (Log::default(), Some(first));
     while let Some(line) = next {
         log.add(&line, lines.number)?;

@@ -1,16 +1,18 @@
 //! Reads the lines of a capture file.
 
+use std::collections::HashSet;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 
 use serde::Deserialize;
+use uuid::Uuid;
 
 use super::flows::Flows;
 use super::line::{DeliveryLine, EndLine, HeaderLine, Kind, StateLine, parse};
 use super::text::Records;
-use super::{FORMAT, FileError, at, log};
-use crate::{Capture, Header};
+use super::{Counts, FORMAT, FileError, at, log};
+use crate::{Capture, Header, StoredEvent};
 
 /// Reads a capture or a plain event log.
 ///
@@ -25,64 +27,126 @@ pub fn read(path: &Path) -> Result<Capture, FileError> {
 /// # Errors
 /// As [`read`].
 pub fn read_from(input: impl BufRead) -> Result<Capture, FileError> {
-    /// The fields that distinguish a capture from a log, and one format from another.
-    #[derive(Deserialize)]
-    struct First {
-        kind: Option<String>,
-        format: Option<String>,
-        specversion: Option<serde_json::Value>,
-    }
-    let mut lines = Records::new(input)?;
-    let first = lines.next()?.ok_or(FileError::Empty)?;
-    let capture = match parse(&first, lines.number)? {
-        First { kind: None, .. } | First { specversion: Some(_), .. } => log::read(first, lines)?,
-        First { format: Some(format), .. } if format == FORMAT => read_capture(&first, lines)?,
-        First { format: Some(format), .. } => {
-            return Err(at(lines.number, format!("the format {format:?} is unknown; this build reads {FORMAT}")));
-        }
-        First { .. } => return Err(at(lines.number, "a capture begins with a line of the kind `capture`")),
-    };
-    if capture.flows.is_empty() { Err(FileError::Empty) } else { Ok(capture) }
+    Parts::new(input, usize::MAX)?.next().unwrap_or(Err(FileError::Empty))
 }
 
-fn read_capture(first: &[u8], mut lines: Records<'_>) -> Result<Capture, FileError> {
-    #[derive(Deserialize)]
-    struct Kinded {
-        kind: Kind,
-    }
-    let HeaderLine { time, selection, builds, pseudonyms, gaps, .. } = parse(first, lines.number)?;
-    let mut flows = Flows::default();
-    let (mut states, mut deliveries) = (Vec::new(), Vec::new());
-    let mut events = 0;
-    let end: EndLine = loop {
-        let cut_short = at(lines.number, "the file is cut short: no line of the kind `end` follows");
-        let line = lines.next()?.ok_or(cut_short)?;
-        let number = lines.number;
-        match parse::<Kinded>(&line, number)?.kind {
-            Kind::Capture => return Err(at(number, "a second capture begins here: give each its own file")),
-            Kind::State => states.push((number, parse::<StateLine>(&line, number)?)),
-            Kind::Delivery => deliveries.push((number, parse::<DeliveryLine>(&line, number)?)),
-            Kind::Event => {
-                flows.add_line(parse(&line, number)?, number)?;
-                events += 1;
-            }
-            Kind::End => break parse(&line, number)?,
+/// Reads a capture some flows at a time, so that a large one need not be in memory. A plain event log is one part.
+///
+/// The lines of each flow have to stand together, as they are written. An error may therefore come from a file that [`read`] accepts.
+pub struct Parts<'a> {
+    lines: Records<'a>,
+    flows_max: usize,
+    /// None for a plain event log.
+    header: Option<Header>,
+    /// The first line of the next part. None after the last part.
+    ahead: Option<Vec<u8>>,
+    earlier_flows: HashSet<Uuid>,
+    counts: Counts,
+}
+
+impl<'a> Parts<'a> {
+    /// Reads the header. Each part will have up to `flows_max` flows.
+    ///
+    /// # Errors
+    /// As [`read`].
+    pub fn new(input: impl BufRead + 'a, flows_max: usize) -> Result<Self, FileError> {
+        /// The fields that distinguish a capture from a log, and one format from another.
+        #[derive(Deserialize)]
+        struct First {
+            kind: Option<String>,
+            format: Option<String>,
+            specversion: Option<serde_json::Value>,
         }
-    };
-    let counts = [
-        ("events", end.events, events),
-        ("states", end.states, states.len()),
-        ("deliveries", end.deliveries, deliveries.len()),
-        ("flows", end.flows, flows.all.len()),
-    ];
-    if let Some((name, counted, found)) = counts.into_iter().find(|(_, counted, found)| counted != found) {
-        let remedy = "if you edited it, correct this line too";
-        return Err(at(lines.number, format!("`{name}` is {counted}, and the file has {found}: {remedy}")));
+        let mut lines = Records::new(input)?;
+        let first = lines.next()?.ok_or(FileError::Empty)?;
+        let (header, ahead) = match parse(&first, lines.number)? {
+            First { kind: None, .. } | First { specversion: Some(_), .. } => (None, first),
+            First { format: Some(format), .. } if format == FORMAT => {
+                let HeaderLine { time, selection, builds, pseudonyms, gaps, .. } = parse(&first, lines.number)?;
+                (Some(Header { time, selection, builds, pseudonyms, gaps }), next_line(&mut lines)?)
+            }
+            First { format: Some(format), .. } => {
+                return Err(at(lines.number, format!("the format {format:?} is unknown; this build reads {FORMAT}")));
+            }
+            First { .. } => return Err(at(lines.number, "a capture begins with a line of the kind `capture`")),
+        };
+        let (earlier_flows, counts) = Default::default();
+        Ok(Self { lines, flows_max, header, ahead: Some(ahead), earlier_flows, counts })
     }
-    if lines.next()?.is_some() {
-        return Err(at(lines.number, "it comes after the line of the kind `end`"));
+
+    fn read_part(&mut self, mut line: Vec<u8>) -> Result<Capture, FileError> {
+        #[derive(Deserialize)]
+        struct Kinded {
+            kind: Kind,
+        }
+        let (mut flows, mut states, mut deliveries) = (Flows::default(), Vec::new(), Vec::new());
+        let end = loop {
+            let (number, kind) = (self.lines.number, parse::<Kinded>(&line, self.lines.number)?.kind);
+            if flows.all.len() >= self.flows_max && flow_of(kind, &line).is_some_and(|id| !flows.has(id)) {
+                break None;
+            }
+            match kind {
+                Kind::Capture => return Err(at(number, "a second capture begins here: give each its own file")),
+                Kind::State => states.push((number, parse::<StateLine>(&line, number)?)),
+                Kind::Delivery => deliveries.push((number, parse::<DeliveryLine>(&line, number)?)),
+                Kind::Event => {
+                    flows.add_line(parse(&line, number)?, number)?;
+                    self.counts.events += 1;
+                }
+                Kind::End => break Some(parse(&line, number)?),
+            }
+            line = next_line(&mut self.lines)?;
+        };
+        if let Some(flow) = flows.all.iter().find(|flow| !self.earlier_flows.insert(flow.id)) {
+            return Err(at(self.lines.number, format!("the lines of flow {} do not stand together", flow.id)));
+        }
+        self.counts.flows += flows.all.len();
+        self.counts.states += states.len();
+        self.counts.deliveries += deliveries.len();
+        end.iter().try_for_each(|end| self.check_end(end))?;
+        states.into_iter().try_for_each(|(number, state)| flows.add_state(state, number))?;
+        deliveries.into_iter().try_for_each(|(number, delivery)| flows.add_delivery(delivery, number))?;
+        self.ahead = end.is_none().then_some(line);
+        Ok(flows.into_capture(self.header.clone()))
     }
-    states.into_iter().try_for_each(|(number, state)| flows.add_state(state, number))?;
-    deliveries.into_iter().try_for_each(|(number, delivery)| flows.add_delivery(delivery, number))?;
-    Ok(flows.into_capture(Some(Header { time, selection, builds, pseudonyms, gaps })))
+
+    fn check_end(&mut self, end: &EndLine) -> Result<(), FileError> {
+        let counts = [
+            ("events", end.events, self.counts.events),
+            ("states", end.states, self.counts.states),
+            ("deliveries", end.deliveries, self.counts.deliveries),
+            ("flows", end.flows, self.counts.flows),
+        ];
+        if let Some((name, counted, found)) = counts.into_iter().find(|(_, counted, found)| counted != found) {
+            let remedy = "if you edited it, correct this line too";
+            return Err(at(self.lines.number, format!("`{name}` is {counted}, and the file has {found}: {remedy}")));
+        }
+        match self.lines.next()? {
+            Some(_) => Err(at(self.lines.number, "it comes after the line of the kind `end`")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Iterator for Parts<'_> {
+    type Item = Result<Capture, FileError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let first = self.ahead.take()?;
+        let part = if self.header.is_some() { self.read_part(first) } else { log::read(first, &mut self.lines) };
+        Some(part.and_then(|part| if part.flows.is_empty() { Err(FileError::Empty) } else { Ok(part) }))
+    }
+}
+
+fn next_line(lines: &mut Records<'_>) -> Result<Vec<u8>, FileError> {
+    lines.next()?.ok_or_else(|| at(lines.number, "the file is cut short: no line of the kind `end` follows"))
+}
+
+/// The flow of a line that can be a flow's first.
+fn flow_of(kind: Kind, line: &[u8]) -> Option<Uuid> {
+    match kind {
+        Kind::State => serde_json::from_slice(line).ok().map(|state: StateLine| state.flow),
+        Kind::Event => serde_json::from_slice(line).ok().map(|event: StoredEvent| event.metadata().correlation_id),
+        Kind::Capture | Kind::Delivery | Kind::End => None,
+    }
 }

@@ -177,3 +177,36 @@ fn a_state_keeps_its_numbers_in_files_and_messages() {
     let part = serde_json::to_string(&Part { state: Some(held.clone()), ..Part::default() }).unwrap();
     assert!(part.contains(state) && serde_json::from_str::<Part>(&part).unwrap().state == Some(held), "{part}");
 }
+
+#[test]
+fn parts_hold_the_same_flows_as_the_whole_file_or_are_refused() {
+    let one = text(&flow());
+    let lines: Vec<&str> = one.lines().collect();
+    // Each copy of the flow's four lines gets ids of its own.
+    let copy = |number: u8| lines[1..5].iter().map(move |line| line.replace("00000000-", &format!("0000000{number}-")));
+    let rekeyed = |line: String, number: u8| {
+        let buckets = [FLOW.to_string(), FLOW.to_string().replace("00000000-", &format!("0000000{number}-"))];
+        let [old, new] = buckets.map(|key| format!(".v1.{}\"", envelope::bucket(&key)));
+        line.replace(&old, &new)
+    };
+    let written: Vec<String> = (0..5).flat_map(|number| copy(number).map(move |line| rekeyed(line, number))).collect();
+    let mut random = fastrand::Rng::with_seed(1);
+    for round in 0..200 {
+        let (mut edited, flows_max) = (written.clone(), random.usize(1..7));
+        if round % 2 == 1 {
+            edited.swap(random.usize(..20), random.usize(..20));
+        }
+        let end = r#"{"kind":"end","flows":5,"states":5,"events":10,"deliveries":5}"#;
+        let file = [lines[0], &edited.join("\n"), end].join("\n");
+        match Parts::new(file.as_bytes(), flows_max).unwrap().collect::<Result<Vec<_>, _>>() {
+            Ok(parts) => {
+                assert!(parts.iter().all(|part| part.flows.len() <= flows_max));
+                assert_eq!(
+                    parts.into_iter().flat_map(|part| part.flows).collect::<Vec<_>>(),
+                    parsed(&file).unwrap().flows
+                );
+            }
+            Err(error) => assert_ne!(edited, written, "{error}"),
+        }
+    }
+}

@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use envelope::json::Json;
 use envelope::{Metadata, RawMessage, Subject};
+use serde_json::Value;
 
-use crate::StoredEvent;
 use crate::personal::tokens::{self, Kind, Token};
 use crate::personal::{PersonalValues, Scope};
+use crate::{StoredEvent, state};
 
-/// The field of a captured outside call that names its subscriber. A replay finds the call by that name.
-const CALL_SUBSCRIBER: &[u8] = br#""mesh.subscriber""#;
+/// The fields of a captured state that hold a name from the service's code, by which a replay finds a call, a table or a route.
+const CODE_NAMES: [&[u8]; 3] = [br#""mesh.subscriber""#, br#""mesh.table""#, br#""mesh.route""#];
 /// The field of a captured saga state that holds its key, which has to match the key in the events however short it is.
 const SAGA_KEY: &[u8] = br#""mesh.key""#;
 
@@ -30,7 +32,7 @@ impl Rewriter<'_> {
         let metadata = Metadata::from_headers(headers.iter().map(|(name, value)| (name.as_str(), value.as_str())));
         let metadata = metadata.map_err(|error| error.to_string())?;
         let subject = Subject::new(&metadata.event_type, &metadata.key).map_err(|error| error.to_string())?;
-        let raw = RawMessage { subject: subject.to_string(), headers, body: self.json(&event.raw().body) };
+        let raw = RawMessage { subject: subject.to_string(), headers, body: self.json(&event.raw().body, Scope::Text) };
         StoredEvent::new(raw, event.sequence(), event.stored_at()).map_err(|error| error.to_string())
     }
 
@@ -38,16 +40,22 @@ impl Rewriter<'_> {
         self.values.replace(text, scope, |found| found.respell(self.pseudonym(found.value)))
     }
 
-    pub(super) fn json(&self, json: &[u8]) -> Vec<u8> {
+    /// Rewrites a service's state, or a part of it. Its strings are searched in `scope`.
+    pub(super) fn state(&self, held: &Value, scope: Scope) -> Result<Value, String> {
+        let json = self.json(state::to_json(held).to_string().as_bytes(), scope);
+        Ok(state::from_json(&Json::parse(&json).map_err(|error| error.to_string())?))
+    }
+
+    fn json(&self, json: &[u8], scope: Scope) -> Vec<u8> {
         let is_json = tokens::is_json(json);
         let (mut out, mut unparsed, mut name) = (Vec::with_capacity(json.len()), Vec::new(), &b""[..]);
         for token in tokens::scan(json, self.fields) {
             let rewritten = match token.kind {
-                Kind::String if name == CALL_SUBSCRIBER && !token.is_personal => Some(token.bytes.to_vec()),
+                Kind::String if CODE_NAMES.contains(&name) && !token.is_personal => Some(token.bytes.to_vec()),
                 Kind::String if name == SAGA_KEY => {
-                    Some(serde_json::Value::from(self.text(&token.text(), Scope::Key)).to_string().into_bytes())
+                    Some(Value::from(self.text(&token.text(), Scope::Key)).to_string().into_bytes())
                 }
-                _ => self.token(&token, is_json),
+                _ => self.token(&token, is_json, scope),
             };
             if token.kind != Kind::Syntax {
                 name = token.bytes;
@@ -62,19 +70,19 @@ impl Rewriter<'_> {
     }
 
     /// None for a token that can only be searched as text, together with its neighbours.
-    fn token(&self, token: &Token<'_>, is_json: bool) -> Option<Vec<u8>> {
+    fn token(&self, token: &Token<'_>, is_json: bool, scope: Scope) -> Option<Vec<u8>> {
         let text = token.text();
         let rewritten = match token.kind {
             _ if token.is_personal && token.is_value() => self.pseudonym(&text).to_owned(),
             Kind::Name => self.text(&token.decoded()?, Scope::Name),
             _ if !is_json => return None,
-            Kind::String => self.text(&token.decoded()?, Scope::Text),
+            Kind::String => self.text(&token.decoded()?, scope),
             Kind::Number if self.values.recognises(&text) => self.pseudonym(&text).to_owned(),
             _ => return Some(token.bytes.to_vec()),
         };
         Some(match token.kind {
             _ if rewritten == text => token.bytes.to_vec(),
-            Kind::Name | Kind::String => serde_json::Value::from(rewritten).to_string().into_bytes(),
+            Kind::Name | Kind::String => Value::from(rewritten).to_string().into_bytes(),
             _ => rewritten.into_bytes(),
         })
     }

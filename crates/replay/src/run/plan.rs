@@ -81,6 +81,17 @@ pub(super) fn queues(flow: &Flow, services: &Services, actions: &BTreeSet<String
     queues.into_values().map(|steps| in_captured_order(flow, steps)).collect()
 }
 
+/// The transactions of a flow that no step in the sandbox leads to: requests, timer ticks, and those of other services. Each is
+/// given by its events. `actions` is as in [`Options`](super::Options).
+pub fn inputs(flow: &Flow, services: &Services, actions: &BTreeSet<String>) -> Vec<Vec<StoredEvent>> {
+    let is_input = |event: &&StoredEvent| match publisher(flow, event, services, actions) {
+        // An earlier step schedules the event, unless the flow begins with it.
+        Some(Action::Redo) if event.is_scheduled() => flow.events.first() == Some(event),
+        action => action.is_some() && transaction_of(flow, event).next() == Some(event),
+    };
+    flow.events.iter().filter(is_input).map(|event| transaction_of(flow, event).cloned().collect()).collect()
+}
+
 /// The action that produces an event in a replay; none for one that a subscriber in the sandbox has to publish.
 fn publisher(flow: &Flow, event: &StoredEvent, services: &Services, actions: &BTreeSet<String>) -> Option<Action> {
     let Some(description) = services.get(event.service()) else { return Some(Action::Inject) };
@@ -102,7 +113,7 @@ fn publisher(flow: &Flow, event: &StoredEvent, services: &Services, actions: &BT
                 || (description.is_some() && !is_subscriber && cause.service() == event.service())
         }
     };
-    let redoes = description.as_ref().is_some_and(|description| description.has_state);
+    let redoes = description.as_ref().is_some_and(|description| flow.is_restored_by(event.service(), description));
     is_root.then_some(if redoes { Action::Redo } else { Action::Inject })
 }
 

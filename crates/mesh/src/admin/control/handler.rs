@@ -45,7 +45,7 @@ impl<S: DeadLetterStore> Control<S> {
             Endpoint::Status => self.reply(self.status()),
             Endpoint::Explain => match read(body) {
                 Ok(SagasRequest { sagas_of }) => {
-                    self.reply(sagas::states(mesh()?.pool(), &self.replayer.sagas, sagas_of).await?)
+                    self.reply(sagas::states(mesh()?.pool(), &self.replayer.state.sagas, sagas_of).await?)
                 }
                 Err(_) => self.reply(self.explain(read(body)?).await?),
             },

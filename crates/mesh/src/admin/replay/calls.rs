@@ -1,6 +1,5 @@
 //! The results of outside calls in a capture. They travel inside the service's state, so they get the same pseudonyms.
 
-use anyhow::Context;
 use envelope::json::Json;
 use replay::{StoredEvent, state};
 use serde::{Deserialize, Serialize};
@@ -8,18 +7,9 @@ use serde_json::Value;
 use sqlx::PgPool;
 use uuid::Uuid;
 
-/// The captured state. Field names are prefixed, so that none is mistaken for a personal field of an event.
+/// Field names are prefixed, so that none is mistaken for a personal field of an event.
 #[derive(Serialize, Deserialize)]
-struct State {
-    #[serde(rename = "mesh.calls")]
-    calls: Vec<CapturedCall>,
-    /// The state that the service's [`Replay`](crate::Replay) exported.
-    #[serde(rename = "mesh.state", default, skip_serializing_if = "Option::is_none")]
-    own: Option<Value>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct CapturedCall {
+pub(super) struct CapturedCall {
     #[serde(rename = "mesh.event")]
     event_id: Uuid,
     #[serde(rename = "mesh.subscriber")]
@@ -36,8 +26,8 @@ enum Ending {
     Rejection(String),
 }
 
-/// Adds the calls of a flow to the service's own state.
-pub(super) async fn export(pool: &PgPool, flow: &[StoredEvent], own: Option<Value>) -> anyhow::Result<Option<Value>> {
+/// Lists the calls of a flow.
+pub(super) async fn export(pool: &PgPool, flow: &[StoredEvent]) -> anyhow::Result<Vec<CapturedCall>> {
     let events: Vec<Uuid> = flow.iter().map(StoredEvent::occurrence).collect();
     let rows = sqlx::query!(
         "select event_id, subscriber, result, rejection from mesh.call where event_id = any ($1) order by 1, 2",
@@ -52,15 +42,10 @@ pub(super) async fn export(pool: &PgPool, flow: &[StoredEvent], own: Option<Valu
         };
         calls.push(CapturedCall { event_id: row.event_id, subscriber: row.subscriber, ending });
     }
-    Ok(if calls.is_empty() { own } else { Some(serde_json::to_value(State { calls, own })?) })
+    Ok(calls)
 }
 
-/// Stores the captured calls, and returns the service's own state.
-pub(super) async fn import(pool: &PgPool, exported: Value) -> anyhow::Result<Option<Value>> {
-    if exported.get("mesh.calls").is_none() {
-        return Ok(Some(exported));
-    }
-    let State { calls, own } = serde_json::from_value(exported).context("the captured calls cannot be read")?;
+pub(super) async fn import(pool: &PgPool, calls: Vec<CapturedCall>) -> sqlx::Result<()> {
     for CapturedCall { event_id, subscriber, ending } in calls {
         let (result, rejection) = match ending {
             Ending::Result(result) => (Some(state::to_json(&result).to_string()), None),
@@ -79,5 +64,5 @@ pub(super) async fn import(pool: &PgPool, exported: Value) -> anyhow::Result<Opt
         .execute(pool)
         .await?;
     }
-    Ok(own)
+    Ok(())
 }

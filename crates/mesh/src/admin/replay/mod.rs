@@ -2,15 +2,19 @@
 
 mod calls;
 mod records;
+mod requests;
 mod sagas;
 pub(crate) mod sandbox;
+pub(crate) mod state;
+pub(crate) mod tables;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use replay::protocol::{CaptureReply, CaptureRequest, Description, Part, Published, Reply, Request};
+use axum::Router;
+use replay::protocol::{CaptureReply, CaptureRequest, Description, Part, Published, REFUSED, Reply, Request};
 use replay::{Ending, StoredEvent};
 use serde_json::Value;
 use sqlx::PgPool;
@@ -19,11 +23,12 @@ use uuid::Uuid;
 
 use crate::base::context::ServiceContext;
 use crate::delivery::{Delivery, ErasedSubscriber, Held, Incoming, Next, Registry, RetryCause, Verdict};
-use crate::handler::replayable::{ErasedReplay, Redo};
-use crate::handler::saga::outline::SagaOutline;
+use crate::handler::replayable::Redo;
 use crate::handler::tx::Tx;
+use crate::http::{Problem, Rerun};
 use crate::outbox::schedule::firing;
 use crate::store::Records;
+use state::State;
 
 /// The pause before a delivery that could not begin is tried again.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -38,9 +43,10 @@ const RUNNING_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Replayer<I: Records> {
     registry: Registry<I::Context>,
     delivery: Delivery<I>,
-    state: Option<Arc<dyn ErasedReplay>>,
-    timers: Vec<String>,
-    pub(super) sagas: Vec<SagaOutline>,
+    pub(crate) state: State,
+    pub(crate) timers: Vec<String>,
+    /// The routes to which recorded requests are sent again.
+    pub(crate) routes: Router,
     /// Replay steps are accepted only in a sandbox.
     pub(crate) in_sandbox: bool,
 }
@@ -61,21 +67,7 @@ impl<I: Records> Replayer<I> {
         // A sandbox neither waits for a newer build nor parks retries.
         let mut delivery = Delivery::new(inbox, Arc::clone(context), Duration::ZERO);
         delivery.held = Held::unlimited();
-        Self { registry, delivery, state: None, timers: Vec::new(), sagas: Vec::new(), in_sandbox }
-    }
-
-    /// Adds the replay state and timers of a service with a database.
-    pub(crate) fn with_state(self, state: Option<Arc<dyn ErasedReplay>>, timers: &[&str]) -> Self {
-        Self { state, timers: timers.iter().map(|name| (*name).to_owned()).collect(), ..self }
-    }
-
-    pub(crate) fn with_sagas(self, sagas: Vec<SagaOutline>) -> Self {
-        Self { sagas, ..self }
-    }
-
-    /// The database, if the service has sagas.
-    fn saga_pool(&self) -> Option<&PgPool> {
-        self.delivery.inbox.pool().filter(|_| !self.sagas.is_empty())
+        Self { registry, delivery, state: State::default(), timers: Vec::new(), routes: Router::new(), in_sandbox }
     }
 
     /// Returns the service's part in each flow. Read-only.
@@ -99,7 +91,7 @@ impl<I: Records> Replayer<I> {
                 published: published.remove(&index).unwrap_or_default(),
                 last_sequence: last_sequences.get(index).copied(),
             };
-            sagas::date_published(&self.sagas, flow, &mut part);
+            sagas::date_published(&self.state.sagas, flow, &mut part);
             flows.push(part);
         }
         let subscribers = self.registry.iter().map(|subscriber| subscriber.name().to_owned()).collect();
@@ -146,27 +138,9 @@ impl<I: Records> Replayer<I> {
         records::deliveries(&self.delivery.inbox, self.delivery.context.name, wanted).await
     }
 
-    fn state(&self) -> Option<(&dyn ErasedReplay, &PgPool)> {
-        self.state.as_deref().zip(self.delivery.inbox.pool())
-    }
-
     async fn export(&self, flow: &[StoredEvent]) -> anyhow::Result<Option<Value>> {
-        let mut own = self.export_own(flow).await?;
-        if let Some(pool) = self.saga_pool() {
-            own = sagas::export(pool, &self.sagas, flow, own).await?;
-        }
-        match self.delivery.inbox.pool().filter(|_| self.registry.makes_calls()) {
-            Some(pool) => calls::export(pool, flow, own).await,
-            None => Ok(own),
-        }
-    }
-
-    async fn export_own(&self, flow: &[StoredEvent]) -> anyhow::Result<Option<Value>> {
-        let Some((state, pool)) = self.state().filter(|_| !flow.is_empty()) else { return Ok(None) };
-        let mut transaction = pool.begin_with("begin read only").await?;
-        let exported = state.export(&mut transaction, flow).await;
-        transaction.rollback().await?;
-        exported
+        let Some(pool) = self.delivery.inbox.pool() else { return Ok(None) };
+        self.state.export(pool, &self.delivery.context, flow).await
     }
 
     /// Takes one step of a replay.
@@ -195,34 +169,43 @@ impl<I: Records> Replayer<I> {
             build: self.delivery.context.build.to_owned(),
             subscribers: self.registry.iter().map(subscriber).collect(),
             timers: self.timers.clone(),
-            has_state: self.state.is_some() || self.registry.makes_calls() || !self.sagas.is_empty(),
+            has_state: !self.state.is_empty(),
         }
     }
 
     async fn import(&self, exported: Value) -> anyhow::Result<Reply> {
         let pool = self.delivery.inbox.pool().context("the service has no database")?;
-        let Some(exported) = calls::import(pool, exported).await? else { return Ok(Reply::Done) };
-        let Some(exported) = sagas::import(pool, &self.sagas, exported).await? else { return Ok(Reply::Done) };
-        let (state, pool) = self.state().context("the service does not implement mesh::Replay")?;
-        let mut transaction = pool.begin().await?;
-        state.import(&mut transaction, exported).await?;
-        transaction.commit().await?;
-        Ok(Reply::Done)
+        self.state.import(pool, exported).await.map(|()| Reply::Done)
     }
 
     async fn redo(&self, event: &StoredEvent) -> anyhow::Result<Reply> {
-        if let Some(pool) = self.delivery.inbox.pool().filter(|_| event.is_scheduled()) {
+        let Some(pool) = self.delivery.inbox.pool() else { return Ok(Reply::Unknown) };
+        if event.is_scheduled() {
             return self.fire(pool, event).await;
         }
-        let Some((state, pool)) = self.state() else { return Ok(Reply::Unknown) };
-        let mut tx = Tx::begin_redo(&pool.clone().into(), &self.delivery.context, event).await?;
-        let redone = state.redo(&mut tx, event).await;
-        if matches!(redone, Ok(Redo::Done)) {
-            tx.commit().await?;
-            return Ok(Reply::Done);
+        let is_refusal = |problem: &Problem| problem.status().is_client_error();
+        match self.run_again(pool, event).await {
+            Ok(Redo::Done) => Ok(Reply::Done),
+            Ok(Redo::Unknown) => Ok(Reply::Unknown),
+            Err(error) if error.downcast_ref().is_some_and(is_refusal) => Err(error.context(REFUSED)),
+            Err(error) => Err(error),
         }
-        tx.rollback().await?;
-        redone.map(|_| Reply::Unknown)
+    }
+
+    /// Repeats the request or timer tick that published `event`: by the service's own `Replay`, or else from the request's record.
+    async fn run_again(&self, pool: &PgPool, event: &StoredEvent) -> anyhow::Result<Redo> {
+        if let Some(own) = &self.state.own {
+            let mut tx = Tx::begin_redo(&pool.clone().into(), &self.delivery.context, event).await?;
+            let redone = own.redo(&mut tx, event).await;
+            if matches!(redone, Ok(Redo::Done)) {
+                tx.commit().await?;
+                return redone;
+            }
+            tx.rollback().await?;
+            redone?;
+        }
+        let Some(record) = requests::find(pool, event).await? else { return Ok(Redo::Unknown) };
+        Rerun::send(&self.routes, &record, event).await
     }
 
     /// Publishes a scheduled event now. An event scheduled by a request that was not redone comes from the capture instead.
@@ -238,7 +221,7 @@ impl<I: Records> Replayer<I> {
     /// The production path of a delivery, without the pauses between its attempts.
     async fn deliver(&self, event: &StoredEvent, name: &str, again: bool, once: bool) -> anyhow::Result<Reply> {
         let subscriber = self.registry.iter().find(|it| it.name() == name).context("it has no such subscriber")?;
-        if let Some(pool) = self.saga_pool() {
+        if let Some(pool) = self.delivery.inbox.pool().filter(|_| !self.state.sagas.is_empty()) {
             sagas::restore(pool, event.occurrence(), name).await?;
         }
         let incoming = Arc::new(Incoming::new(event.raw().clone(), event.sequence(), event.stored_at(), again));

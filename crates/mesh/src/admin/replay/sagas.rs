@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use anyhow::Context;
 use envelope::json::Json;
 use replay::protocol::Part;
 use replay::{StoredEvent, state};
@@ -17,19 +16,9 @@ use uuid::Uuid;
 use crate::handler::saga::outline::SagaOutline;
 use crate::handler::saga::table::{self, Row};
 
-/// The captured state. Field names are prefixed, so that none is mistaken for a personal field of an event.
+/// A state as one delivery found it. Field names are prefixed, so that none is mistaken for a personal field of an event.
 #[derive(Serialize, Deserialize)]
-struct State {
-    #[serde(rename = "mesh.sagas")]
-    sagas: Vec<Snapshot>,
-    /// The rest of the service's state.
-    #[serde(rename = "mesh.state", default, skip_serializing_if = "Option::is_none")]
-    rest: Option<Value>,
-}
-
-/// A state as one delivery found it.
-#[derive(Serialize, Deserialize)]
-struct Snapshot {
+pub(super) struct Snapshot {
     #[serde(rename = "mesh.event")]
     event_id: Uuid,
     #[serde(rename = "mesh.subscriber")]
@@ -51,13 +40,12 @@ struct Found {
     row: Row,
 }
 
-/// Adds the states that a flow's steps found to the rest of the service's state.
+/// Lists the states that a flow's steps found.
 pub(super) async fn export(
     pool: &PgPool,
     sagas: &[SagaOutline],
     flow: &[StoredEvent],
-    rest: Option<Value>,
-) -> anyhow::Result<Option<Value>> {
+) -> anyhow::Result<Vec<Snapshot>> {
     let (mut snapshots, mut left_at) = (Vec::new(), HashMap::new());
     for Found { event_id, subscriber, saga, row } in found(pool, sagas, flow).await? {
         // More steps than the flow's previous one left mean that another flow came between.
@@ -68,7 +56,7 @@ pub(super) async fn export(
             snapshots.push(Snapshot { event_id, subscriber, key: row.key, version: row.version, value });
         }
     }
-    Ok(if snapshots.is_empty() { rest } else { Some(serde_json::to_value(State { sagas: snapshots, rest })?) })
+    Ok(snapshots)
 }
 
 /// Lists the state that each step of the flow found, in order. A step that has not committed would find the current one.
@@ -96,14 +84,9 @@ async fn found(pool: &PgPool, sagas: &[SagaOutline], flow: &[StoredEvent]) -> sq
     Ok(found)
 }
 
-/// Stores the captured states, and returns the rest of the service's state.
-pub(super) async fn import(pool: &PgPool, sagas: &[SagaOutline], exported: Value) -> anyhow::Result<Option<Value>> {
-    if exported.get("mesh.sagas").is_none() {
-        return Ok(Some(exported));
-    }
-    let captured: State = serde_json::from_value(exported).context("the captured saga states cannot be read")?;
+pub(super) async fn import(pool: &PgPool, sagas: &[SagaOutline], snapshots: Vec<Snapshot>) -> sqlx::Result<()> {
     let mut seen = HashSet::new();
-    for Snapshot { event_id, subscriber, key, version, value } in captured.sagas {
+    for Snapshot { event_id, subscriber, key, version, value } in snapshots {
         // A step that the code has lost shows as a difference of the replay.
         let has_step = |saga: &&SagaOutline| saga.steps.iter().any(|step| step.subscriber == subscriber);
         let Some(saga) = sagas.iter().find(has_step) else { continue };
@@ -116,7 +99,7 @@ pub(super) async fn import(pool: &PgPool, sagas: &[SagaOutline], exported: Value
             restore(pool, event_id, &subscriber).await?;
         }
     }
-    Ok(captured.rest)
+    Ok(())
 }
 
 /// Applies the snapshot that was imported for a delivery, once. A row of a settled delivery is the step's own record.

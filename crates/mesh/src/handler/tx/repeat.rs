@@ -4,6 +4,7 @@ use bytes::Bytes;
 use envelope::{FlowContext, Timestamp};
 use replay::StoredEvent;
 use std::sync::Arc;
+use uuid::Uuid;
 
 use super::{Cause, Database, Tx};
 use crate::base::context::ServiceContext;
@@ -26,6 +27,8 @@ pub(crate) struct StoredReply {
 pub(crate) struct Repeat {
     /// The value of [`REQUEST_DIGEST`] for the current request.
     pub(crate) request_digest: Option<String>,
+    /// The records of requests that are not stored yet, each with its first event.
+    pub(crate) records: Vec<(Uuid, String)>,
     /// The reply of a request that was redone.
     pub(crate) reply: Option<StoredReply>,
     /// Whether staged events are compared with the held ones before the commit. If so, publishing does not refuse held keys.
@@ -63,6 +66,13 @@ impl Tx {
     /// Checks that these events are staged, and leaves them out of the outbox.
     pub(crate) fn take_published(&mut self, published: &[Published]) -> Result<(), Diverged> {
         held::take(&mut self.staged, published)
+    }
+
+    /// Keeps the record of the current request, if that has published an event.
+    pub(crate) fn record_request(&mut self, record: &str) {
+        self.repeat
+            .records
+            .extend(self.staged.get(self.staged_before).map(|first| (first.event_id, record.to_owned())));
     }
 
     pub(crate) fn staged_keys(&self) -> Vec<String> {

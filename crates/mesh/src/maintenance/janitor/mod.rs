@@ -1,4 +1,4 @@
-//! Removes expired data: published events, settled deliveries, stored replies, attempts and ended sagas.
+//! Removes expired data: published events, settled deliveries, requests and their replies, attempts and ended sagas.
 //!
 //! The janitor drops whole partitions where it can, and otherwise deletes rows in bounded batches. It never removes anything
 //! that waits for an operator. It blocks others for at most its short lock timeout, and leaves locked data for the next round.
@@ -114,6 +114,7 @@ impl Janitor {
         let inbox = self.inbox_retention().await;
         let tables = [
             (Kept::OutboxSent, Some(outbox_sent)),
+            (Kept::Requests, Some(outbox_sent)),
             (Kept::Idempotency, Some(idempotency)),
             (Kept::Discarded, Some(discarded)),
             (Kept::Operations, Some(discarded)),

@@ -3,7 +3,7 @@
 use std::ops::BitAndAssign;
 use std::time::Duration;
 
-use sqlx::PgPool;
+use sqlx::{AssertSqlSafe, PgPool};
 
 /// A kind of record that has a retention period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,6 +11,7 @@ pub(super) enum Kept {
     OutboxSent,
     Inbox,
     Idempotency,
+    Requests,
     Attempts,
     Calls,
     SagaSteps,
@@ -26,6 +27,7 @@ impl Kept {
             Self::OutboxSent => "outbox_sent",
             Self::Inbox => "inbox",
             Self::Idempotency => "idempotency",
+            Self::Requests => "request",
             Self::Attempts => "delivery_attempt",
             Self::Calls => "call",
             Self::SagaSteps => "saga_step",
@@ -68,9 +70,10 @@ pub(super) async fn delete(pool: &PgPool, kept: Kept, retention: Duration, most:
     match kept {
         Kept::OutboxSent | Kept::Inbox => from_default(pool, kept, seconds, most).await,
         Kept::Idempotency => idempotency(pool, seconds, most).await,
+        Kept::Requests => by_age(pool, kept, "recorded_at", seconds, most).await,
         Kept::Attempts => attempts(pool, seconds, most).await,
         Kept::Calls => calls(pool, seconds, most).await,
-        Kept::SagaSteps => saga_steps(pool, seconds, most).await,
+        Kept::SagaSteps => by_age(pool, kept, "handled_at", seconds, most).await,
         Kept::EndedSagas => ended_sagas(pool, seconds, most).await,
         Kept::Discarded => discarded(pool, seconds, most).await,
         Kept::Operations => operations(pool, seconds, most).await,
@@ -109,12 +112,15 @@ async fn calls(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
     Ok(deleted.rows_affected())
 }
 
-async fn saga_steps(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let delete = "
-        delete from mesh.saga_step where ctid = any (array(
-            select ctid from mesh.saga_step where handled_at < now() - make_interval(secs => $1) limit $2 for update skip locked
-        ))";
-    Ok(sqlx::query(delete).bind(seconds).bind(most).execute(pool).await?.rows_affected())
+/// Deletes from a table whose rows expire by the time in one column alone.
+async fn by_age(pool: &PgPool, kept: Kept, column: &'static str, seconds: f64, most: i64) -> sqlx::Result<u64> {
+    let table = kept.name();
+    let delete = format!(
+        "delete from mesh.{table} where ctid = any (array(
+             select ctid from mesh.{table} where {column} < now() - make_interval(secs => $1) limit $2 for update skip locked
+         ))"
+    );
+    Ok(sqlx::query(AssertSqlSafe(delete)).bind(seconds).bind(most).execute(pool).await?.rows_affected())
 }
 
 /// Deletes the states of ended sagas, except those that a dead letter or an unpublished event may still lead to.

@@ -147,6 +147,6 @@ async fn captured_failure(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sq
     );
     Ok(match rejection.fetch_one(pool).await? {
         Some(error) => Failure::Reject(anyhow!(error)),
-        None => Failure::Retry(anyhow!("the capture has no result of this call, and a replay makes none")),
+        None => Failure::Retry(anyhow!(replay::protocol::NO_CALL_RESULT)),
     })
 }

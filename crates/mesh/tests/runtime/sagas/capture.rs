@@ -1,53 +1,20 @@
 //! Captures and replays of saga state, in a service without a `Replay`.
 
-use envelope::RawMessage;
-use mesh::StoredEvent;
-use mesh::clock::{Clock, System};
 use mesh::prelude::*;
 use mesh::testing::TestBed;
-use replay::protocol::{CaptureReply, CaptureRequest};
-use replay::{Flow, Header, Pseudonyms, file};
+use replay::{Flow, Pseudonyms};
 use serde_json::{Value, json};
-use testkit::wait;
 use uuid::Uuid;
 
 use super::events::{HotelRefused, TripExpired, TripRequested};
 use super::{Tally, added, fresh};
+use crate::capture::{ask, capture, replay_on};
 use crate::probe::{SERVICE, service};
-use crate::world::{PATIENCE, Stored, World, execute};
-
-async fn ask(world: &World, endpoint: &str, request: Value) -> Vec<u8> {
-    let client = world.nats.admin().await.unwrap();
-    let ask = || client.request(format!("mesh.ctl.{SERVICE}.{endpoint}"), request.to_string().into());
-    wait::until(endpoint, PATIENCE, ask).await.unwrap().payload.into()
-}
-
-async fn capture(world: &World, id: Uuid, expired: usize) -> Flow {
-    let event = |Stored { sequence, subject, headers, body }| {
-        let headers = headers.iter().map(|(name, values)| (name.to_string(), values[0].to_string())).collect();
-        StoredEvent::new(RawMessage { subject, headers, body }, sequence, System.now()).unwrap()
-    };
-    let events = world.stored().await.into_iter().map(event).filter(|it| it.metadata().correlation_id == id);
-    let events: Vec<_> = events.skip(expired).collect();
-    let reply = ask(world, "capture", json!(CaptureRequest { flows: vec![events.clone()] })).await;
-    let CaptureReply { subscribers, mut flows, .. } = serde_json::from_slice(&reply).unwrap();
-    let (part, flow) = (flows.remove(0), Flow { id, events, ..Flow::default() });
-    let turns = replay::turns(&flow, SERVICE, &subscribers, &part);
-    let deliveries =
-        part.deliveries.into_iter().map(|(it, _)| it).filter(|it| it.ending != replay::Ending::Handled).collect();
-    Flow { states: [(SERVICE.to_owned(), part.state.unwrap())].into(), deliveries, turns, ..flow }
-}
+use crate::world::{World, execute};
 
 async fn replay(flow: &Flow) -> anyhow::Result<()> {
-    let (selection, pseudonyms, gaps, mut counts) = Default::default();
-    let builds = [(SERVICE.to_owned(), "test".to_owned())].into();
-    let folder = testkit::scratch::dir("sagas")?;
-    let mut out = std::fs::File::create(folder.path().join("flow.jsonl"))?;
-    file::write_header(&mut out, &Header { time: System.now(), selection, builds, pseudonyms, gaps })?;
-    file::write_flow(&mut out, flow, &mut counts)?;
-    file::write_end(&mut out, counts)?;
     let (_database, bed) = TestBed::start(service().saga::<Tally>().saga::<Renewal>()).await?;
-    bed.replay(folder.path().join("flow.jsonl")).await
+    replay_on(&bed, flow).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -68,6 +68,7 @@ pub(super) const TABLES: &[Table] = &[
     Table { name: "call", texts: "result, rejection", about: "event_id", is_open: IS_UNSETTLED, ..PLAIN },
     Table { name: "saga_state", texts: "key, state", about: "key", is_open: "quiet_from is null", ..PLAIN },
     Table { name: "saga_step", texts: "key, state", about: "event_id", ..PLAIN },
+    Table { name: "request", texts: "request", about: "event_id", ..PLAIN },
     // A request's key stays unless it holds the value. Otherwise a client's retry would do the work again.
     Table { name: "idempotency", texts: "key", ..PLAIN },
     Table {

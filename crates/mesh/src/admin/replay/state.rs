@@ -1,0 +1,88 @@
+//! Exports and imports a service's state for one flow: its requests, rows, calls and sagas, and what its `Replay` adds.
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use envelope::json::Json;
+use replay::StoredEvent;
+use replay::state::Sections;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use sqlx::PgPool;
+use uuid::Uuid;
+
+use super::tables::{self, Table};
+use super::{calls, requests, sagas};
+use crate::base::context::ServiceContext;
+use crate::handler::replayable::ErasedReplay;
+use crate::handler::saga::outline::SagaOutline;
+
+/// The kinds of state that a service has, besides its recorded requests.
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) own: Option<Arc<dyn ErasedReplay>>,
+    pub(crate) tables: Vec<Table>,
+    pub(crate) sagas: Vec<SagaOutline>,
+    pub(crate) makes_calls: bool,
+}
+
+impl State {
+    pub(super) fn is_empty(&self) -> bool {
+        self.own.is_none() && self.tables.is_empty() && self.sagas.is_empty() && !self.makes_calls
+    }
+
+    pub(super) async fn export(
+        &self,
+        pool: &PgPool,
+        context: &ServiceContext,
+        flow: &[StoredEvent],
+    ) -> anyhow::Result<Option<Value>> {
+        let mut sections = Sections::default();
+        let published: Vec<Uuid> = flow.iter().filter(|it| it.service() == context.name).map(StoredEvent::id).collect();
+        if !published.is_empty() {
+            sections.requests = encode(&requests::export(pool, &published).await?)?;
+        }
+        if !self.tables.is_empty() {
+            let bodies = flow.iter().filter_map(|event| Json::parse(&event.raw().body).ok());
+            let documents = bodies.chain(sections.requests.iter().map(replay::state::to_json)).collect();
+            sections.tables = encode(&tables::export(pool, &self.tables, documents, context.clock.now()).await?)?;
+        }
+        if self.makes_calls {
+            sections.calls = encode(&calls::export(pool, flow).await?)?;
+        }
+        if !self.sagas.is_empty() {
+            sections.sagas = encode(&sagas::export(pool, &self.sagas, flow).await?)?;
+        }
+        if let Some(own) = self.own.as_ref().filter(|_| !flow.is_empty()) {
+            let mut transaction = pool.begin_with("begin read only").await?;
+            let exported = own.export(&mut transaction, flow).await;
+            transaction.rollback().await?;
+            sections.own = exported?;
+        }
+        Ok(sections.into_state())
+    }
+
+    pub(super) async fn import(&self, pool: &PgPool, exported: Value) -> anyhow::Result<()> {
+        let sections = Sections::of(Some(exported));
+        requests::import(pool, decode(sections.requests, "requests")?).await?;
+        tables::import(pool, &self.tables, decode(sections.tables, "rows")?).await?;
+        calls::import(pool, decode(sections.calls, "calls")?).await?;
+        sagas::import(pool, &self.sagas, decode(sections.sagas, "saga states")?).await?;
+        if let Some(exported) = sections.own {
+            let own = self.own.as_ref().context("the service does not implement mesh::Replay")?;
+            let mut transaction = pool.begin().await?;
+            own.import(&mut transaction, exported).await?;
+            transaction.commit().await?;
+        }
+        Ok(())
+    }
+}
+
+fn encode(items: &[impl Serialize]) -> serde_json::Result<Vec<Value>> {
+    items.iter().map(serde_json::to_value).collect()
+}
+
+fn decode<T: DeserializeOwned>(items: Vec<Value>, what: &str) -> anyhow::Result<Vec<T>> {
+    serde_json::from_value(items.into()).with_context(|| format!("the captured {what} cannot be read"))
+}
