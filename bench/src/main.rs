@@ -9,6 +9,7 @@ mod cores;
 mod drain;
 mod drained;
 mod event;
+mod explore;
 mod growth;
 mod latency;
 mod limit;
@@ -130,6 +131,8 @@ enum Benchmark {
     Soak(soak::Soak),
     /// Capture and replay, goals: one flow of a long stream in 2 s and 10 s, 10,000 flows in 128 MiB
     Replay(replay::Size),
+    /// An exploration, and a replay of 1,000 flows, each against one replay
+    Explore(explore::Size),
     /// The observer with a million flows, goals: pages in 50 ms, 5,000 events a second, live in 1 s, 128 MiB
     Observer(observer::Size),
     /// A million pending scheduled events, goal: everything else keeps 90 % of its speed
@@ -215,6 +218,7 @@ impl Benchmark {
             Self::Replicas => replicas::measure(report, runs).await,
             Self::Stream => ceiling::of_one_stream(report, runs, rows).await,
             Self::Soak(soak) => soak.run(report).await,
+            Self::Explore(size) => size.measure(report, runs).await,
             Self::Replay(size) => size.measure(report, runs).await,
             Self::Observer(size) => size.measure(report, runs).await,
             Self::SagaState(size) => saga_state::measure(report, runs, size).await,

@@ -20,7 +20,7 @@ use crate::shop::Shop;
 /// Messages of an atomic batch: the server's limit.
 const BATCH: u64 = 1_000;
 /// Orders per second: well below the shop's capacity, since one refused order ends the benchmark.
-const RATE: f64 = 70.0;
+pub(crate) const RATE: f64 = 70.0;
 /// The prefix of a command's peak memory, on the last line of its standard error.
 const PEAK: &str = "peak MiB ";
 
@@ -36,10 +36,10 @@ pub(crate) struct Size {
 }
 
 /// The measurements and the report of one command.
-struct Ran {
-    seconds: f64,
-    peak: f64,
-    report: Value,
+pub(crate) struct Ran<Report> {
+    pub(crate) seconds: f64,
+    pub(crate) peak: f64,
+    pub(crate) report: Report,
 }
 
 impl Size {
@@ -123,9 +123,15 @@ pub(crate) async fn publish_in_batches(
     Ok(count)
 }
 
-fn meshctl(nats: Option<&NatsRecord>, arguments: &[&str]) -> anyhow::Result<Ran> {
+/// Runs a command for its JSON.
+pub(crate) fn meshctl(nats: Option<&NatsRecord>, arguments: &[&str]) -> anyhow::Result<Ran<Value>> {
+    let Ran { seconds, peak, report } = timed(nats, &[arguments, &["--json"]].concat())?;
+    Ok(Ran { seconds, peak, report: serde_json::from_slice(&report)? })
+}
+
+pub(crate) fn timed(nats: Option<&NatsRecord>, arguments: &[&str]) -> anyhow::Result<Ran<Vec<u8>>> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.arg("meshctl").args(arguments).arg("--json").stdin(Stdio::null());
+    command.arg("meshctl").args(arguments).stdin(Stdio::null());
     if let Some(nats) = nats {
         command.env("MESH_NATS_URL", &nats.url).env("MESH_NATS_CREDS", &nats.operator_creds);
     }
@@ -134,7 +140,7 @@ fn meshctl(nats: Option<&NatsRecord>, arguments: &[&str]) -> anyhow::Result<Ran>
     let (seconds, errors) = (begun.elapsed().as_secs_f64(), String::from_utf8_lossy(&ended.stderr));
     ensure!(ended.status.success(), "meshctl {}: {errors}", arguments.join(" "));
     let peak = errors.rsplit_once(PEAK).context("it did not report its memory")?.1.trim().parse()?;
-    Ok(Ran { seconds, peak, report: serde_json::from_slice(&ended.stdout)? })
+    Ok(Ran { seconds, peak, report: ended.stdout })
 }
 
 /// Runs as `meshctl`, and reports its peak memory.

@@ -249,6 +249,7 @@ async fn flows_captured_after_state_changes_replay_identically_offline() {
     assert_eq!((&dead["ending"], &dead["reason"]), (&json!("dead"), &json!("attempts_exhausted")), "{dead}");
     project.expect(0, &["replay", "all.jsonl"]);
     assert!(project.expect(1, &["replay", "expired.jsonl"]).contains("likely cause: the file lacks earlier events"));
+    differences_are_summed_up_by_kind(&project.path("all.jsonl"));
     a_fix_finishes_the_flow_and_updates_the_capture(&files[6]);
     let loyalty = Project::loyalty();
     assert!(loyalty.expect(0, &["replay", &loyalty.write("tail.jsonl", &log)]).contains("events: 4"));
@@ -262,6 +263,10 @@ fn flows_are_selected_by_filter_or_dead_letter(mesh: &Mesh, flows: &[(&str, Uuid
     // All but the two confirmed orders and the two dead letters.
     assert_eq!(flows_in(&["--state", "cancelled", "--since", "2h", "-o", "some.jsonl"]), 8);
     assert_eq!(flows_in(&["--since", "2h", "-o", "all.jsonl"]), flows.len() + 1);
+    // Confirmed, declined, not in stock, cancelled and past the deadline; and the two dead letters, which differ in their publisher.
+    assert_eq!(flows_in(&["--sample", "1", "-o", "sample.jsonl"]), 7);
+    // Only the declined orders are three of one shape.
+    assert_eq!(flows_in(&["--sample", "2", "-o", "sample.jsonl"]), flows.len());
     let letters = mesh.project.json(1, &["dead", "list", "--state-dir", "state"]);
     let letters = letters["letters"].as_array().unwrap();
     let letter = letters.iter().find(|letter| letter["reason"] == "attempts_exhausted").unwrap();
@@ -317,6 +322,26 @@ async fn a_cancellation_far_down_the_stream_is_found(mesh: &Mesh) {
     let all = ids(&["--all"]);
     assert!(all.len() >= 4, "created, charged, cancelled and refunded: {all:?}");
     assert_eq!(ids(&[]), all);
+}
+
+/// This build refunds too little for the two orders that were not in stock, and charges the unlucky one.
+fn differences_are_summed_up_by_kind(file: &str) {
+    let project = Project::with_bug("wrong-refund");
+    // Empty lines make the file large enough to be read in parts.
+    let file = project.write("large.jsonl", &(fs::read_to_string(file).unwrap() + &"\n".repeat(256 << 10)));
+    let printed = project.expect(1, &["replay", &file]);
+    for line in [
+        "3 of 12 flows differ",
+        "  2 of 12 now have another data.amount.minor in RefundIssued; first in payments/refund-failed-order",
+        "  1 of 12 now end with OrderConfirmed; first in payments/charge-customer",
+    ] {
+        assert!(printed.lines().any(|printed| printed == line), "{printed}");
+    }
+    let kind = &project.json(1, &["replay", &file])["summary"]["kinds"][0];
+    assert_eq!((&kind["count"], &kind["example"]["difference"]["replayed"]), (&json!(2), &json!(1899)));
+    let markdown = project.expect(1, &["replay", &file, "--markdown"]);
+    let row = format!("| `{}` | `1999` | `1899` |\n", kind["example"]["flow_id"].as_str().unwrap());
+    assert!(markdown.starts_with("### Replay: 3 of 12 flows differ\n") && markdown.contains(&row), "{markdown}");
 }
 
 fn a_fix_finishes_the_flow_and_updates_the_capture(file: &str) {

@@ -4,6 +4,7 @@
 mod bad_input;
 mod bugs;
 mod captures;
+mod explore;
 mod live;
 mod safety;
 
@@ -44,6 +45,15 @@ impl Project {
     /// The shop with a buggy build of payments.
     fn with_bug(build: &str) -> Self {
         Self::with_payments(&other_build("payments", build))
+    }
+
+    /// The shop with a buggy build of orders.
+    fn with_orders(build: &str) -> Self {
+        Self::new(
+            "events",
+            "nats",
+            &[other_build("orders", build), of_the_shop("inventory"), of_the_shop("payments")].concat(),
+        )
     }
 
     fn with_payments(payments: &str) -> Self {

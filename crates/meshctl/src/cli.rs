@@ -14,6 +14,7 @@ use crate::commands::demo::Demo;
 use crate::commands::dev::Dev;
 use crate::commands::doctor::Doctor;
 use crate::commands::erase::Erase;
+use crate::commands::explore::Explore;
 use crate::commands::graph::Draw;
 use crate::commands::reconcile::Reconcile;
 use crate::commands::relay::Relay;
@@ -68,6 +69,9 @@ enum Verb {
     /// Replay captured flows in a private sandbox, and show the first difference
     #[command(after_help = crate::commands::replay::EXIT_CODES)]
     Replay(Replay),
+    /// Run every distinct order of a flow's steps on the real handlers, and show the shortest one that fails
+    #[command(after_help = crate::commands::explore::EXIT_CODES)]
+    Explore(Explore),
     /// Draw or check the graph of events, publishers and subscribers
     Graph(Draw),
     /// Check, document and list event contracts
@@ -156,6 +160,7 @@ impl Cli {
             Verb::Observer(config) => crate::commands::observer::run(&config, &selection, format).await,
             Verb::Capture(capture) => capture.run(&selection, format).await,
             Verb::Replay(replay) => replay.run(&selection, format).await,
+            Verb::Explore(explore) => explore.run(&selection, format).await,
             Verb::Graph(draw) => draw.run_for(&selection, format).await,
             Verb::Contracts(command) => command.run_for(&selection, format).await,
             Verb::Streams(streams) => streams.run(&selection.resolve()?, selection.project()?.as_ref(), format).await,

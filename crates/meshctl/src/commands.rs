@@ -7,6 +7,7 @@ pub mod demo;
 pub(crate) mod dev;
 pub mod doctor;
 pub(crate) mod erase;
+pub(crate) mod explore;
 pub mod flows;
 pub mod graph;
 pub mod nats;

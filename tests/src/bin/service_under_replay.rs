@@ -1,25 +1,34 @@
-//! Extra services for the replay tests: loyalty, and builds of payments with one bug each. The variable `BUILD` selects one.
+//! Extra services for the replay tests: loyalty, and builds of payments and orders with one bug each. `BUILD` selects one.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
-use anyhow::anyhow;
-use events::{InventoryFailed, OrderCancelled, OrderCreated, RefundIssued, RefundReason};
-use mesh::{Failure, Handled, Received, Service, Subscriber, Tx};
+use anyhow::{Context, anyhow};
+use events::{
+    CancelReason, InventoryFailed, InventoryReserved, OrderCancelled, OrderConfirmed, OrderCreated, PaymentProcessed,
+    RefundIssued, RefundReason,
+};
+use mesh::prelude::*;
 use payments::domain::Payment;
 use payments::store;
 use payments::subscribers::{ChargeCustomer, RefundCancelledOrder, RefundFailedOrder};
+use uuid::Uuid;
 
 /// The total that the build `superstitious` rejects.
 const UNLUCKY: i64 = 1_313;
 
+fn build() -> String {
+    std::env::var("BUILD").unwrap_or_default()
+}
+
 #[tokio::main]
 async fn main() -> ExitCode {
-    let build = std::env::var("BUILD").unwrap_or_default();
+    let orders = Service::new("orders", env!("CARGO_PKG_VERSION"), sqlx::migrate::Migrator::DEFAULT).saga::<Order>();
     let payments = Service::new("payments", env!("CARGO_PKG_VERSION"), sqlx::migrate!("../migrations/payments"))
         .routes(payments::http::routes())
         .replay(payments::replay::Balances);
     let charges = |service: Service| service.subscribe(ChargeCustomer);
-    let service = match build.as_str() {
+    let service = match build().as_str() {
         "loyalty" => loyalty::service(),
         "superstitious" => {
             payments.subscribe(Superstitious).subscribe(RefundFailedOrder).subscribe(RefundCancelledOrder)
@@ -29,6 +38,10 @@ async fn main() -> ExitCode {
         "removed-refund" => charges(payments).subscribe(RefundCancelledOrder),
         // Without `RefundFailedOrder`, which makes up for the bug whenever inventory gets the cancellation first.
         "no-tombstone" => charges(payments).subscribe(NoTombstone),
+        "deferred-refund" => charges(payments).subscribe(DeferredRefund).subscribe(RefundCancelledOrder),
+        "assumed-payment" => charges(payments).subscribe(RefundFailedOrder).subscribe(AssumedPayment),
+        "eager-join" | "unnoticed-deadline" => orders,
+        "pruned-inbox" => orders.subscribe(PruneInbox),
         _ => return ExitCode::from(2),
     };
     service.main().await
@@ -95,5 +108,64 @@ impl Subscriber for NoTombstone {
             return Ok(Handled::NoEffect("nothing_charged"));
         }
         RefundCancelledOrder.handle(tx, received).await
+    }
+}
+
+/// The bug: leaves the refund of a cancelled order to the cancellation, which then finds it marked as done.
+#[subscriber("refund-failed-order")]
+async fn deferred_refund(tx: &mut Tx, received: Received<InventoryFailed>) -> Result<Handled, Failure> {
+    let (order_id, refund_id) = (received.event.order_id, tx.derive_id("refund"));
+    match store::lock(tx, order_id).await? {
+        Some(Payment::Charged(charge)) if received.event.shortages.is_empty() => {
+            store::refund(tx, order_id, charge.payment_id, refund_id).await?;
+            Ok(Handled::Effect)
+        }
+        _ => RefundFailedOrder.handle(tx, received).await,
+    }
+}
+
+/// The bug: fails without the row that `OrderCreated` writes.
+#[subscriber("refund-cancelled-order")]
+async fn assumed_payment(tx: &mut Tx, received: Received<OrderCancelled>) -> Result<Handled, Failure> {
+    store::lock(tx, received.event.order_id).await?.context("no payment")?;
+    RefundCancelledOrder.handle(tx, received).await
+}
+
+/// The bug: forgets a delivery that can still be repeated.
+#[subscriber("prune-inbox")]
+async fn prune_inbox(tx: &mut Tx, _event: OrderConfirmed) -> Result<Handled, Failure> {
+    sqlx::query("delete from mesh.inbox where subscriber = 'confirm-order'").execute(&mut **tx).await?;
+    Ok(Handled::Effect)
+}
+
+/// Orders as a join of the payment and the reservation.
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Order {
+    paid: bool,
+    reserved: bool,
+}
+
+#[saga("order", ends_when = self.paid && self.reserved)]
+impl Order {
+    #[step(on = [OrderCreated], publishes![OrderConfirmed, OrderCancelled])]
+    fn created(&mut self, effects: &mut Effects, order_id: Uuid) {
+        // The bug: checks the join in a step that is no part of it.
+        effects.publish_if(build() == "eager-join" && self.has_ended(), OrderConfirmed { order_id });
+        // The bug: the saga does not learn that its deadline has cancelled the order.
+        if build() == "unnoticed-deadline" && !self.has_ended() {
+            effects.schedule(OrderCancelled { order_id, reason: CancelReason::Deadline }, Duration::from_mins(2));
+        }
+    }
+
+    #[step(on = [PaymentProcessed], publishes![OrderConfirmed])]
+    fn paid(&mut self, effects: &mut Effects, order_id: Uuid) {
+        self.paid = true;
+        effects.publish_if(self.reserved, OrderConfirmed { order_id });
+    }
+
+    #[step(on = [InventoryReserved], name = "confirm-order", publishes![OrderConfirmed])]
+    fn reserved(&mut self, effects: &mut Effects, order_id: Uuid) {
+        self.reserved = true;
+        effects.publish_if(self.paid, OrderConfirmed { order_id });
     }
 }

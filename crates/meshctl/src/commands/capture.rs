@@ -8,6 +8,7 @@ pub(crate) mod spool;
 
 use std::fmt;
 use std::io::Read;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -32,7 +33,7 @@ pub(crate) use select::Wanted;
 /// The arguments of `capture`.
 #[derive(Debug, Clone, Args)]
 #[command(group = clap::ArgGroup::new("which").required(true).multiple(true)
-    .args(["flows", "dead", "since", "state", "anomalous", "fact", "service"]))]
+    .args(["flows", "dead", "since", "state", "anomalous", "fact", "service", "sample"]))]
 pub struct Capture {
     /// The flows, each by its id or by the key that started it
     #[arg(value_name = "FLOW", conflicts_with = "Selector")]
@@ -42,6 +43,9 @@ pub struct Capture {
     dead: Vec<String>,
     #[command(flatten)]
     selector: Selector,
+    /// Of the selected flows, take only the newest N of each shape: the same state, and the same events from the same subscribers
+    #[arg(long, value_name = "N", conflicts_with_all = ["flows", "dead"])]
+    sample: Option<NonZeroUsize>,
     /// The file to write, or - for standard output
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
@@ -75,7 +79,7 @@ impl Capture {
         let personal =
             if self.raw { None } else { Some(personal_fields(&broker, selection.project()?.as_ref()).await?) };
         let wanted = if self.flows.is_empty() && self.dead.is_empty() {
-            Wanted::Selected(self.selector)
+            Wanted::Selected { selector: self.selector, sample: self.sample }
         } else {
             Wanted::Named { flows: self.flows, dead: self.dead, all: self.all }
         };

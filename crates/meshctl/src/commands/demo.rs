@@ -54,20 +54,41 @@ impl Demo {
         requests::check(&project)?;
         let mut signals = Signals::new()?;
         let logs = testkit::scratch::dir("demo")?;
-        let options = Options {
-            data: None,
-            logs: logs.path().to_owned(),
-            replicas: 1,
-            declaration: self.folders,
-            build: !self.no_build,
-            demo_data: true,
-        };
+        let options = options(logs.path(), self.folders, !self.no_build);
         tokio::select! {
             outcome = show(&project, &options, format) => outcome,
             // Dropping the other future stops all of the demo's processes.
             () = signals.end() => Ok(Outcome::No),
         }
     }
+}
+
+fn options(logs: &Path, declaration: Folders, build: bool) -> Options {
+    Options { data: None, logs: logs.to_owned(), replicas: 1, declaration, build, demo_data: true }
+}
+
+/// Runs the demo's requests on a mesh of their own, and captures all their flows.
+pub(super) async fn capture_all(project: &Project, build: bool) -> anyhow::Result<::replay::Capture> {
+    requests::check(project)?;
+    let folder = testkit::scratch::dir("demo")?;
+    let mesh = DevMesh::start_project(project, &options(folder.path(), Folders::default(), build)).await?;
+    let flows = match project.demo.is_shop() {
+        #[cfg(feature = "shop")]
+        true => shop::demo::all(&mesh).await?.order_ids(),
+        _ => requests::send_all(project, &mesh).await?.flow_ids(),
+    };
+    anyhow::ensure!(!flows.is_empty(), "no demo request published an event");
+    let file = folder.path().join(CAPTURE_FILE);
+    capture_flows(&mesh, project, &flows, &file).await?;
+    mesh.stop().await?;
+    replay::source::read_whole(&file)
+}
+
+async fn capture_flows(mesh: &DevMesh, project: &Project, flows: &[Uuid], file: &Path) -> anyhow::Result<()> {
+    let broker = Broker::connect(&mesh.target(), OPERATOR).await?;
+    let wanted = Wanted::Named { flows: flows.iter().map(Uuid::to_string).collect(), dead: Vec::new(), all: false };
+    let personal = capture::personal_fields(&broker, Some(project)).await?;
+    capture::capture(&broker, &wanted, Some(personal), file).await.map(drop)
 }
 
 /// The result of running a demo's requests.
@@ -121,10 +142,7 @@ async fn replay_and_print(
     let file = folder.path().join(CAPTURE_FILE);
     if let Some(flow) = flow {
         say(format_args!("capturing flow {flow}"));
-        let broker = Broker::connect(&mesh.target(), OPERATOR).await?;
-        let wanted = Wanted::Named { flows: vec![flow.to_string()], dead: Vec::new(), all: false };
-        capture::capture(&broker, &wanted, Some(capture::personal_fields(&broker, Some(project)).await?), &file)
-            .await?;
+        capture_flows(&mesh, project, &[flow], &file).await?;
     }
     say("stopping");
     mesh.stop().await?;

@@ -1,15 +1,18 @@
 //! `replay`: runs captured flows again in a private sandbox, against the code in the working tree.
 
-mod contracts;
-mod judge;
+pub(super) mod contracts;
+pub(super) mod judge;
 mod report;
-mod sandbox;
-mod stepped;
+pub(super) mod sandbox;
+pub(super) mod source;
+pub(super) mod stepped;
+mod summary;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
-use replay::{Capture, FlowReport, Mutations, Options, Replayed, RunError, Sandbox};
+use replay::{Flow, FlowReport, Header, Mutations, Options, Replayed, RunError, Sandbox};
 
 use crate::base::clock;
 use crate::base::outcome::{Failure, Outcome};
@@ -20,9 +23,11 @@ use crate::commands::dev::Signals;
 use crate::project::Project;
 use crate::project::catalogue::Catalogue;
 pub(crate) use report::Report;
-use report::{FailedRun, FileReport};
+use report::{FailedRun, FileReport, Run};
 use sandbox::{Load, Servers};
+use source::Source;
 use stepped::SteppedMesh;
+use summary::Markdown;
 
 /// The exit codes section of `replay --help`.
 pub const EXIT_CODES: &str = "Exit codes:
@@ -61,6 +66,9 @@ pub struct Replay {
     /// Write the replay's results into the file, as the new expected results
     #[arg(long, conflicts_with_all = ["mutate", "times", "service"])]
     update: bool,
+    /// Print only the summary of the differences, as Markdown for a pull request
+    #[arg(long, conflicts_with_all = ["dry", "mutate", "keep"])]
+    markdown: bool,
     /// Use the services' existing binaries instead of building them
     #[arg(long)]
     no_build: bool,
@@ -82,13 +90,16 @@ impl Replay {
     /// # Errors
     /// A usage error for an invalid file; unreachable for a sandbox that does not start or become idle.
     pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+        if self.markdown && format == Format::Json {
+            return Err(Failure::usage("give either --markdown or --json"));
+        }
         if selection.has_address_flag() {
             return Err(Failure::usage("replay takes no address: it always starts a sandbox of its own"));
         }
         let project = Project::find_or_shop(selection.project_dir())?;
         let mut signals = Signals::new()?;
         let (mut report, kept) = tokio::select! {
-            replayed = self.replay(&project) => replayed?,
+            replayed = self.replay(&project, format) => replayed?,
             // Dropping the other future stops the sandbox.
             () = signals.end() => return Err(Failure::unreachable("interrupted before the replay finished")),
         };
@@ -96,7 +107,7 @@ impl Replay {
             Some((mesh, servers)) => Some(servers.announce(mesh, &mut report).await?),
             None => None,
         };
-        format.print(&report)?;
+        if self.markdown { format.print(&Markdown(&report.summary)) } else { format.print(&report) }?;
         if state.is_some() {
             signals.end().await;
         }
@@ -105,11 +116,18 @@ impl Replay {
 
     /// Replays one file with default options, using existing binaries.
     pub(crate) async fn of_file(file: &Path, project: &Project) -> anyhow::Result<Report> {
-        Ok(Self { files: vec![file.to_owned()], no_build: true, ..Self::default() }.replay(project).await?.0)
+        Ok(Self { files: vec![file.to_owned()], no_build: true, ..Self::default() }
+            .replay(project, Format::Json)
+            .await?
+            .0)
     }
 
     /// Reads all files before starting anything, then replays them. With `--keep`, also returns the sandbox.
-    async fn replay(&self, project: &Project) -> anyhow::Result<(Report, Option<(SteppedMesh, Servers)>)> {
+    async fn replay(
+        &self,
+        project: &Project,
+        format: Format,
+    ) -> anyhow::Result<(Report, Option<(SteppedMesh, Servers)>)> {
         if self.keep && self.files.len() > 1 {
             return Err(Failure::usage("--keep takes one file"));
         }
@@ -117,24 +135,41 @@ impl Replay {
         let contracts = contracts::Contracts::of(project, &catalogue)?;
         let mut files = Vec::new();
         for path in &self.files {
-            let capture =
-                replay::file::read(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
-            if self.update && capture.header.is_none() {
+            let source = Source::open(path)?;
+            if self.update && source.header.is_none() {
                 return Err(Failure::usage(format!(
                     "{} is a plain event log; --update takes a capture",
                     path.display()
                 )));
             }
-            files.push((FileReport::new(path, &capture, contracts.check(path, &capture)?), capture));
+            let (mut report, mut findings, mut undeclared) =
+                (FileReport::new(&source, format), contracts::Findings::default(), 0);
+            for part in source.parts()? {
+                let part = part?;
+                report.add_part(&part);
+                findings = contracts.check(path, &part, findings)?;
+                undeclared += part
+                    .flows
+                    .iter()
+                    .filter(|it| !self.mutate.is_empty() && !judge::is_declared(it, &catalogue))
+                    .count();
+            }
+            report.add_findings(findings);
+            if undeclared > 0 {
+                report.gaps.push(format!(
+                    "flows.json does not say how {undeclared} of the flows end: only dead letters count"
+                ));
+            }
+            files.push((report, source));
         }
         if self.dry {
             return Ok((Report::dry(files.into_iter().map(|(report, _)| report).collect()), None));
         }
         let mut servers = Servers::start(&running, !self.no_build, &self.load).await.map_err(did_not_start)?;
         let (mut reports, mut last) = (Vec::new(), None);
-        for (mut report, capture) in files {
+        for (mut report, source) in files {
             drop(last.take());
-            last = self.replay_file(&mut servers, &catalogue, &capture, &mut report).await?;
+            last = self.replay_file(&mut servers, &catalogue, &source, &mut report).await?;
             reports.push(report);
         }
         Ok((Report::new(reports), last.filter(|_| self.keep).map(|mesh| (mesh, servers))))
@@ -156,37 +191,35 @@ impl Replay {
         &self,
         servers: &mut Servers,
         catalogue: &Catalogue,
-        capture: &Capture,
+        source: &Source,
         report: &mut FileReport,
     ) -> anyhow::Result<Option<SteppedMesh>> {
         let times = self.times.unwrap_or(1);
         let first_seed = self.seed.unwrap_or_else(|| clock::draw_id().as_u64_pair().1 % 1_000_000);
-        let mut progress = Progress::new("replaying", times * capture.flows.len() as u64);
+        let mut progress = Progress::new("replaying", times * report.flow_count as u64);
         let (mut done, mut last) = (0, None);
-        let undeclared = capture.flows.iter().filter(|flow| !judge::is_declared(flow, catalogue)).count();
-        if undeclared > 0 && !self.mutate.is_empty() {
-            report
-                .gaps
-                .push(format!("flows.json does not say how {undeclared} of the flows end: only dead letters count"));
-        }
-        for run in 0..times {
+        for number in 0..times {
             drop(last.take());
             let mesh = last.insert(servers.open().await.map_err(did_not_start)?);
-            let options = self.options(catalogue, first_seed.wrapping_add(run));
-            let mut flows = Vec::new();
-            for flow in &capture.flows {
-                flows.push(replay::run(mesh, flow, &options).await.map_err(|error| failed(&report.file, error))?);
-                done += 1;
-                progress.at(done);
-            }
-            match options.mutations {
-                Some(Mutations { seed, .. }) => {
-                    report.add_mutated_run(seed, judge_all(capture, &flows, catalogue, mesh, seed));
+            let options = self.options(catalogue, first_seed.wrapping_add(number));
+            let mut run = report.begin_run(options.mutations.map(|mutations| mutations.seed));
+            let mut update =
+                source.header.clone().filter(|_| self.update).map(|it| Update::new(source, it)).transpose()?;
+            for part in source.parts()? {
+                for flow in &part?.flows {
+                    let replayed =
+                        replay::run(mesh, flow, &options).await.map_err(|error| failed(&source.path, error))?;
+                    assess(&mut run, source, (flow, &replayed), catalogue, mesh);
+                    if let Some(update) = &mut update {
+                        update.add(&replayed.into_expectation(flow, mesh.services()))?;
+                    }
+                    done += 1;
+                    progress.at(done);
                 }
-                None => report.add_run(compare_all(capture, &flows, catalogue, mesh)),
             }
-            if self.update && !report.passed {
-                update(&report.file, capture, flows, mesh)?;
+            report.add_run(run);
+            if let Some(update) = update.filter(|_| !report.passed) {
+                update.finish(mesh)?;
                 (report.updated, report.passed) = (true, true);
             }
         }
@@ -196,68 +229,75 @@ impl Replay {
     fn options(&self, catalogue: &Catalogue, seed: u64) -> Options {
         let has = |mutation| self.mutate.contains(&mutation);
         let (duplicate, reorder, crash) = (has(Mutation::Duplicate), has(Mutation::Reorder), has(Mutation::Crash));
-        let actions = catalogue
-            .services
-            .iter()
-            .flat_map(|entry| entry.actions.iter().map(|action| format!("{}/{}", entry.service, action.name)));
         let mutations = (!self.mutate.is_empty()).then_some(Mutations { duplicate, reorder, crash, seed });
-        Options { actions: actions.collect(), mutations }
+        Options { actions: actions(catalogue), mutations }
     }
 }
 
-fn compare_all(capture: &Capture, flows: &[Replayed], catalogue: &Catalogue, mesh: &SteppedMesh) -> Vec<FlowReport> {
-    let compare = |(captured, replayed): (&replay::Flow, &Replayed)| {
-        let mut report = FlowReport::new(captured, capture.header.as_ref(), replayed, mesh.services());
-        report.captured_state = judge::state(captured, catalogue);
-        report.replayed_state = judge::state(&replayed.flow, catalogue);
-        report
-    };
-    capture.flows.iter().zip(flows).map(compare).collect()
+/// The operations and timers of all services, as `<service>/<name>`.
+pub(super) fn actions(catalogue: &Catalogue) -> BTreeSet<String> {
+    let services = catalogue.services.iter();
+    services.flat_map(|entry| entry.actions.iter().map(|action| format!("{}/{}", entry.service, action.name))).collect()
 }
 
-fn judge_all(
-    capture: &Capture,
-    flows: &[Replayed],
+/// Adds a flow to its run. A mutated run is judged by the flow's declaration, and any other by its capture.
+fn assess(
+    run: &mut Run,
+    source: &Source,
+    (captured, replayed): (&Flow, &Replayed),
     catalogue: &Catalogue,
     mesh: &SteppedMesh,
-    seed: u64,
-) -> Vec<FailedRun> {
-    let judge = |(captured, replayed): (&replay::Flow, &Replayed)| {
+) {
+    if let Some(seed) = run.seed {
         let problems = judge::problems(captured, &replayed.flow, catalogue, mesh.services());
-        (!problems.is_empty()).then(|| FailedRun {
-            seed,
-            flow_id: captured.id,
-            problems,
-            steps: replayed.steps.clone(),
-        })
-    };
-    capture.flows.iter().zip(flows).filter_map(judge).collect()
+        if !problems.is_empty() {
+            run.failed.push(FailedRun { seed, flow_id: captured.id, problems, steps: replayed.steps.clone() });
+        }
+    } else {
+        let mut report = FlowReport::new(captured, source.header.as_ref(), replayed, mesh.services());
+        report.captured_state = judge::state(captured, catalogue);
+        report.replayed_state = judge::state(&replayed.flow, catalogue);
+        run.add(&source.path, report);
+    }
 }
 
-fn update(file: &Path, capture: &Capture, flows: Vec<Replayed>, mesh: &SteppedMesh) -> anyhow::Result<()> {
-    let Some(mut header) = capture.header.clone() else { return Ok(()) };
-    let stepped = mesh.services().iter().filter_map(|(name, it)| Some((name.clone(), it.as_ref()?.build.clone())));
-    header.builds.extend(stepped);
-    let mut output = Output::new(file, header.pseudonyms.is_empty())?;
-    for (captured, replayed) in capture.flows.iter().zip(flows) {
-        if replayed.flow.events.is_empty() {
-            let (file, flow) = (file.display(), captured.id);
-            anyhow::bail!("{file} was not updated: flow {flow} no longer has any event, so it would test nothing");
-        }
-        output.add(&replayed.into_expectation(captured, mesh.services()))?;
+/// The new content of a file, for `--update`. It replaces the file only when it is finished.
+struct Update<'a> {
+    file: &'a Path,
+    header: Header,
+    output: Output,
+}
+
+impl<'a> Update<'a> {
+    fn new(source: &'a Source, header: Header) -> anyhow::Result<Self> {
+        Ok(Self { file: &source.path, output: Output::new(&source.path, header.pseudonyms.is_empty())?, header })
     }
-    output.finish(&header).map(drop)
+
+    fn add(&mut self, expected: &Flow) -> anyhow::Result<()> {
+        let (file, flow) = (self.file.display(), expected.id);
+        anyhow::ensure!(
+            !expected.events.is_empty(),
+            "{file} was not updated: flow {flow} no longer has any event, so it would test nothing"
+        );
+        self.output.add(expected)
+    }
+
+    fn finish(mut self, mesh: &SteppedMesh) -> anyhow::Result<()> {
+        let stepped = mesh.services().iter().filter_map(|(name, it)| Some((name.clone(), it.as_ref()?.build.clone())));
+        self.header.builds.extend(stepped);
+        self.output.finish(&self.header).map(drop)
+    }
 }
 
 /// Wraps a start-up error as unreachable. A usage error is passed through unchanged.
-fn did_not_start(error: anyhow::Error) -> anyhow::Error {
+pub(super) fn did_not_start(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref() {
         Some(Failure::Usage(_)) => error,
         _ => Failure::unreachable(format!("the sandbox did not start: {error:#}")),
     }
 }
 
-fn failed(file: &Path, error: RunError<anyhow::Error>) -> anyhow::Error {
+pub(super) fn failed(file: &Path, error: RunError<anyhow::Error>) -> anyhow::Error {
     match error {
         RunError::State(..) => Failure::usage(format!("{}: {error}", file.display())),
         other => Failure::unreachable(format!("{}: the sandbox did not become idle: {other}", file.display())),

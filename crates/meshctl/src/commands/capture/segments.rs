@@ -3,11 +3,11 @@
 use std::collections::HashSet;
 
 use replay::protocol::{CaptureReply, Part};
-use serde_json::{Map, Value};
+use replay::state::Sections;
+use serde_json::Value;
 
-/// The lists that the runtime adds to a service's state. Each holds the next under [`REST`].
-const LISTS: [&str; 2] = ["mesh.calls", "mesh.sagas"];
-const REST: &str = "mesh.state";
+/// The field of a captured table that holds its rows.
+const ROWS: &str = "mesh.rows";
 
 /// Joins the answers for two consecutive segments of one flow.
 pub(super) fn join(mut first: CaptureReply, second: CaptureReply) -> CaptureReply {
@@ -25,25 +25,20 @@ pub(super) fn join(mut first: CaptureReply, second: CaptureReply) -> CaptureRepl
 }
 
 /// Concatenates the runtime's lists. A service's own state is opaque, so it is left out, and the second value is then false.
-fn join_states(mut states: [Option<Value>; 2]) -> (Option<Value>, bool) {
-    let lists = LISTS.map(|name| {
-        let mut list = Vec::new();
-        for state in &mut states {
-            if let Some(Value::Object(fields)) = state
-                && let Some(Value::Array(items)) = fields.remove(name)
-            {
-                list.extend(items);
-                *state = fields.remove(REST);
-            }
+fn join_states(states: [Option<Value>; 2]) -> (Option<Value>, bool) {
+    let [mut first, second] = states.map(Sections::of);
+    let is_whole = first.own.take().is_none() && second.own.is_none();
+    first.requests.extend(second.requests);
+    first.calls.extend(second.calls);
+    first.sagas.extend(second.sagas);
+    // Both segments list the same tables, and may have selected the same rows.
+    for (table, more) in first.tables.iter_mut().zip(&second.tables) {
+        if let (Some(Value::Array(rows)), Value::Array(more)) = (table.get_mut(ROWS), &more[ROWS]) {
+            rows.retain(|row| !more.contains(row));
+            rows.extend_from_slice(more);
         }
-        (name, list)
-    });
-    let joined = lists.into_iter().rev().filter(|(_, list)| !list.is_empty()).fold(None, |rest, (name, list)| {
-        let mut fields = Map::from_iter([(name.to_owned(), list.into())]);
-        fields.extend(rest.map(|rest| (REST.to_owned(), rest)));
-        Some(Value::Object(fields))
-    });
-    (joined, states == [None, None])
+    }
+    (first.into_state(), is_whole)
 }
 
 #[cfg(test)]

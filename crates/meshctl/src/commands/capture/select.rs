@@ -1,18 +1,22 @@
 //! Resolves the flows to capture, and finds their events in the stream.
 
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use ::control::Endpoint;
 use ::control::dead::{Details, ShowRequest};
 use async_nats::jetstream::consumer::DeliverPolicy;
 use envelope::{RawMessage, Timestamp, ids};
+use flows::Timeline;
 use replay::StoredEvent;
 use serde_json::json;
 use uuid::Uuid;
 
 use super::spool::{Searched, Spool, own_subjects};
 use crate::base::outcome::Failure;
+use crate::base::output::say;
 use crate::client::broker::{Broker, RequestError};
 use crate::client::control::{self, Received};
 use crate::commands::flows::list::Selector;
@@ -32,19 +36,22 @@ const BUCKET_PASSES_MAX: usize = 32;
 pub(crate) enum Wanted {
     /// By id or key, and by dead letter.
     Named { flows: Vec<String>, dead: Vec<String>, all: bool },
-    /// As `flows list` selects them.
-    Selected(Selector),
+    /// As `flows list` selects them, or a sample of each shape among those.
+    Selected { selector: Selector, sample: Option<NonZeroUsize> },
 }
 
 impl Wanted {
     pub(super) async fn read(&self, broker: &Broker) -> anyhow::Result<Spool> {
         let mut spool = match self {
             Self::Named { flows, dead, all } => named(broker, flows, dead, *all).await?,
-            Self::Selected(selector) => {
-                let flows = selector.flows(broker).await?;
+            Self::Selected { selector, sample } => {
+                let mut flows = selector.flows(broker).await?;
+                if let Some(size) = sample {
+                    keep_sample(&mut flows, size.get());
+                }
                 let none = || Failure::usage("no flow is selected; `meshctl flows list` takes the same flags");
-                let start_sequence = flows.first().ok_or_else(none)?.0;
-                let mut spool = Spool::new(flows.into_iter().map(|(_, flow)| flow))?;
+                let start_sequence = flows.iter().filter_map(first_sequence).min().ok_or_else(none)?;
+                let mut spool = Spool::new(flows.into_iter().map(|flow| flow.flow_id))?;
                 spool.read(broker, EVERYTHING, DeliverPolicy::ByStartSequence { start_sequence }, u64::MAX).await?;
                 spool
             }
@@ -52,6 +59,24 @@ impl Wanted {
         spool.close();
         Ok(spool)
     }
+}
+
+fn first_sequence(flow: &Timeline) -> Option<u64> {
+    flow.facts.first().map(|event| event.stream_sequence)
+}
+
+/// Keeps the newest flows of each shape. The order and the number of events do not count, or every race and every further renewal
+/// would make a shape of its own.
+fn keep_sample(flows: &mut Vec<Timeline>, size: usize) {
+    let (selected, mut counts) = (flows.len(), HashMap::new());
+    flows.sort_by_key(|flow| std::cmp::Reverse(first_sequence(flow)));
+    flows.retain(|flow| {
+        let events: BTreeSet<_> = flow.facts.iter().map(|it| (it.event_type.clone(), it.speaker.clone())).collect();
+        let count = counts.entry((flow.state.to_string(), events)).or_insert(0);
+        *count += 1;
+        *count <= size
+    });
+    say(format_args!("selected flows: {selected}, shapes: {}", counts.len()));
 }
 
 async fn named(broker: &Broker, flows: &[String], dead: &[String], all: bool) -> anyhow::Result<Spool> {
@@ -145,7 +170,8 @@ impl fmt::Display for Wanted {
                     named.into_iter().chain(dead.iter().map(|name| format!("--dead {name}"))).collect();
                 f.write_str(&parts.join(" "))
             }
-            Self::Selected(selector) => selector.fmt(f),
+            Self::Selected { selector, sample: None } => selector.fmt(f),
+            Self::Selected { selector, sample: Some(size) } => write!(f, "{selector} --sample {size}"),
         }
     }
 }

@@ -94,6 +94,10 @@ async fn finished(broker: &Broker, flow_id: Uuid) -> anyhow::Result<Option<Exact
 }
 
 impl Report {
+    pub(super) fn flow_ids(&self) -> Vec<Uuid> {
+        self.timelines().map(|timeline| timeline.flow_id).collect()
+    }
+
     fn timelines(&self) -> impl Iterator<Item = &ExactTimeline> {
         self.requests.iter().filter_map(|sent| sent.timeline.as_ref())
     }

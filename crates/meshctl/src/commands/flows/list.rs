@@ -149,14 +149,11 @@ impl Page {
 }
 
 impl Selector {
-    /// The ids of the selected flows, each with the stream sequence of its first event, oldest first.
-    pub(crate) async fn flows(&self, broker: &Broker) -> anyhow::Result<Vec<(u64, Uuid)>> {
+    /// The selected flows.
+    pub(crate) async fn flows(&self, broker: &Broker) -> anyhow::Result<Vec<Timeline>> {
         let now = clock::now();
-        let scanned = scan::since(broker, self.since.before(now), now).await?;
-        let selected = scanned.flows.iter().filter(|flow| self.wants(flow));
-        let mut flows: Vec<_> =
-            selected.filter_map(|flow| Some((flow.facts.first()?.stream_sequence, flow.flow_id))).collect();
-        flows.sort_unstable();
+        let mut flows = scan::since(broker, self.since.before(now), now).await?.flows;
+        flows.retain(|flow| self.wants(flow));
         Ok(flows)
     }
 

@@ -12,7 +12,7 @@ use crate::project::catalogue::Catalogue;
 use crate::project::contracts::folder::ContractFolder;
 
 /// The event types of a project.
-pub(super) struct Contracts {
+pub(crate) struct Contracts {
     /// The newest schema of each type that has one.
     schemas: BTreeMap<String, jsonschema::Validator>,
     /// Types that a service of the catalogue publishes or consumes.
@@ -23,15 +23,17 @@ pub(super) struct Contracts {
 
 /// Problems in a file that do not prevent a replay.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub(crate) struct Findings {
     /// Gaps in addition to those that the file lists.
-    pub(super) gaps: Vec<String>,
+    pub(crate) gaps: Vec<String>,
     /// Events that violate their schema.
-    pub(super) unreadable: Vec<String>,
+    pub(crate) unreadable: Vec<String>,
+    /// The unknown types that `gaps` names already.
+    foreign: BTreeSet<String>,
 }
 
 impl Contracts {
-    pub(super) fn of(project: &Project, catalogue: &Catalogue) -> anyhow::Result<Self> {
+    pub(crate) fn of(project: &Project, catalogue: &Catalogue) -> anyhow::Result<Self> {
         let mut schemas = BTreeMap::new();
         if project.contracts.join("schemas").is_dir() {
             // The files are sorted by revision, so the newest wins.
@@ -49,10 +51,11 @@ impl Contracts {
         Ok(Self { schemas, listed, publishers: catalogue.services.iter().map(|entry| entry.service.clone()).collect() })
     }
 
+    /// Adds the findings of a file, or of its next part.
+    ///
     /// # Errors
     /// A usage error for an unknown event type from one of the project's own services.
-    pub(super) fn check(&self, path: &Path, capture: &Capture) -> anyhow::Result<Findings> {
-        let (mut findings, mut foreign) = (Findings::default(), BTreeSet::new());
+    pub(crate) fn check(&self, path: &Path, capture: &Capture, mut findings: Findings) -> anyhow::Result<Findings> {
         for flow in &capture.flows {
             let line = |event: &StoredEvent| capture.lines.get(&event.id()).copied().unwrap_or_default();
             for event in &flow.events {
@@ -72,7 +75,7 @@ impl Contracts {
                             path.display()
                         )));
                     }
-                    if foreign.insert(name.clone()) {
+                    if findings.foreign.insert(name.clone()) {
                         findings.gaps.push(format!(
                             "line {line}: event type {name} is unknown to this project, and is not checked"
                         ));

@@ -8,6 +8,9 @@ use crate::commands::flows::progress::Expected;
 use crate::commands::flows::timeline::Timeline;
 use crate::project::catalogue::Catalogue;
 
+/// How the [`state`] of a finished flow begins.
+pub(super) const FINISHED_WITH: &str = "finished with ";
+
 /// The timeline of a flow that a declaration covers.
 fn declared(flow: &Flow, catalogue: &Catalogue) -> Option<Timeline> {
     let events = flow.events.iter().zip(1..);
@@ -24,17 +27,22 @@ fn owed(step: &Expected) -> String {
 }
 
 /// Summarises the flow's state in a few words; `None` for an undeclared flow.
-pub(super) fn state(flow: &Flow, catalogue: &Catalogue) -> Option<String> {
+pub(crate) fn state(flow: &Flow, catalogue: &Catalogue) -> Option<String> {
     let timeline = declared(flow, catalogue)?;
     Some(if timeline.finished {
-        format!("finished with {}", names(&timeline.ended_with, " and "))
+        format!("{FINISHED_WITH}{}", names(&timeline.ended_with, " and "))
     } else {
         "not finished".to_owned()
     })
 }
 
-/// Lists the reasons why a mutated run failed.
-pub(super) fn problems(captured: &Flow, replayed: &Flow, catalogue: &Catalogue, services: &Services) -> Vec<String> {
+/// The terminal events that the flow has, as `<domain>.<event>`.
+pub(crate) fn ends(flow: &Flow, catalogue: &Catalogue) -> Vec<String> {
+    declared(flow, catalogue).map(|timeline| timeline.ended_with).unwrap_or_default()
+}
+
+/// Lists the reasons why a run that departs from its capture failed.
+pub(crate) fn problems(captured: &Flow, replayed: &Flow, catalogue: &Catalogue, services: &Services) -> Vec<String> {
     let mut problems = Vec::new();
     for delivery in replayed.deliveries.iter().filter(|delivery| delivery.ending.is_failure()) {
         let event = replayed.events.iter().find(|event| event.occurrence() == delivery.event);

@@ -8,7 +8,9 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::contracts::Findings;
-use crate::base::output::Escaped;
+use super::source::Source;
+use super::summary::Summary;
+use crate::base::output::{Escaped, Format};
 use crate::client::target::DevRecord;
 
 /// The maximum number of flows, or failed runs, that the text shows for one file. JSON has all.
@@ -20,6 +22,7 @@ pub(crate) struct Report {
     /// Whether all files passed; determines the exit code.
     pub(crate) passed: bool,
     files: Vec<FileReport>,
+    pub(super) summary: Summary,
     /// The sandbox, with `--keep`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) sandbox: Option<Kept>,
@@ -34,12 +37,12 @@ pub(super) struct Kept {
 }
 
 /// The results of one file.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub(super) struct FileReport {
     pub(super) file: PathBuf,
     pub(super) passed: bool,
     pub(super) updated: bool,
-    flow_count: usize,
+    pub(super) flow_count: usize,
     event_count: usize,
     /// Data that is missing from the file.
     pub(super) gaps: Vec<String>,
@@ -52,6 +55,32 @@ pub(super) struct FileReport {
     /// The seeds of the mutated runs.
     seeds: Vec<u64>,
     failed_runs: Vec<FailedRun>,
+    /// Of the same run as `flows`.
+    #[serde(skip)]
+    summary: Summary,
+    /// Whether `flows` has all, or only those that the text can show.
+    #[serde(skip)]
+    keeps_all: bool,
+}
+
+/// One run of a file.
+#[derive(Default)]
+pub(super) struct Run {
+    /// None unless it is mutated.
+    pub(super) seed: Option<u64>,
+    pub(super) failed: Vec<FailedRun>,
+    flows: Vec<FlowReport>,
+    summary: Summary,
+    keeps_all: bool,
+}
+
+impl Run {
+    pub(super) fn add(&mut self, file: &Path, flow: FlowReport) {
+        self.summary.add(file, &flow);
+        if self.keeps_all || self.flows.iter().filter(|kept| kept.same == flow.same).count() < SHOWN_MAX {
+            self.flows.push(flow);
+        }
+    }
 }
 
 /// A flow that failed in a mutated run.
@@ -65,7 +94,8 @@ pub(super) struct FailedRun {
 
 impl Report {
     pub(super) fn new(files: Vec<FileReport>) -> Self {
-        Self { passed: files.iter().all(|file| file.passed), files, sandbox: None }
+        let summary = files.iter().map(|file| &file.summary).fold(Summary::default(), Summary::merge);
+        Self { passed: files.iter().all(|file| file.passed), files, summary, sandbox: None }
     }
 
     /// Replaces the file's name in the report, for a file whose real path is useless to the reader.
@@ -81,39 +111,32 @@ impl Report {
 }
 
 impl FileReport {
-    pub(super) fn new(file: &Path, capture: &Capture, findings: Findings) -> Self {
-        let listed = capture.header.iter().flat_map(|header| &header.gaps).map(ToString::to_string);
-        Self {
-            file: file.to_owned(),
-            passed: true,
-            updated: false,
-            flow_count: capture.flows.len(),
-            event_count: capture.flows.iter().map(|flow| flow.events.len()).sum(),
-            gaps: listed.chain(findings.gaps).collect(),
-            unreadable: findings.unreadable,
-            runs: 0,
-            runs_passed: 0,
-            flows: Vec::new(),
-            seeds: Vec::new(),
-            failed_runs: Vec::new(),
+    pub(super) fn new(source: &Source, format: Format) -> Self {
+        let gaps = source.header.iter().flat_map(|header| &header.gaps).map(ToString::to_string).collect();
+        Self { file: source.path.clone(), passed: true, gaps, keeps_all: format == Format::Json, ..Self::default() }
+    }
+
+    pub(super) fn add_part(&mut self, part: &Capture) {
+        self.flow_count += part.flows.len();
+        self.event_count += part.flows.iter().map(|flow| flow.events.len()).sum::<usize>();
+    }
+
+    pub(super) fn add_findings(&mut self, findings: Findings) {
+        self.gaps.extend(findings.gaps);
+        self.unreadable.extend(findings.unreadable);
+    }
+
+    pub(super) fn begin_run(&self, seed: Option<u64>) -> Run {
+        Run { seed, keeps_all: self.keeps_all, ..Run::default() }
+    }
+
+    pub(super) fn add_run(&mut self, run: Run) {
+        let passed = run.summary.differing == 0 && run.failed.is_empty();
+        if self.runs == 0 || (self.passed && !passed) {
+            (self.flows, self.summary) = (run.flows, run.summary);
         }
-    }
-
-    pub(super) fn add_run(&mut self, flows: Vec<FlowReport>) {
-        let is_same = flows.iter().all(|flow| flow.same);
-        if self.runs == 0 || (self.passed && !is_same) {
-            self.flows = flows;
-        }
-        self.count(is_same);
-    }
-
-    pub(super) fn add_mutated_run(&mut self, seed: u64, failed: Vec<FailedRun>) {
-        self.count(failed.is_empty());
-        self.seeds.push(seed);
-        self.failed_runs.extend(failed);
-    }
-
-    fn count(&mut self, passed: bool) {
+        self.seeds.extend(run.seed);
+        self.failed_runs.extend(run.failed);
         self.runs += 1;
         self.runs_passed += u64::from(passed);
         self.passed &= passed;
@@ -121,7 +144,7 @@ impl FileReport {
 
     fn verdict(&self) -> String {
         let Self { flow_count: flows, event_count: events, runs, runs_passed, .. } = self;
-        let differing = self.flows.iter().filter(|flow| !flow.same).count();
+        let differing = self.summary.differing;
         match (self.seeds.first(), runs) {
             (_, 0) if self.passed => format!("whole, and the contracts read it; flows: {flows}, events: {events}"),
             (_, 0) => format!("whole, and the contracts refuse {} of {events} events", self.unreadable.len()),
@@ -142,6 +165,9 @@ impl fmt::Display for Report {
             file.details(f, self.files.len() == 1)?;
             writeln!(f, "{}: {}", Escaped(file.file.display()), file.verdict())?;
         }
+        if self.summary.flows > 1 && self.summary.differing > 0 {
+            write!(f, "\n{}", self.summary)?;
+        }
         let Some(Kept { state_dir, record }) = &self.sandbox else { return Ok(()) };
         writeln!(f, "\nThe sandbox stays up until Ctrl-C. Its services answer requests, and consume nothing more.")?;
         for (name, replica) in record.services.iter().filter_map(|(name, replicas)| Some((name, replicas.first()?))) {
@@ -153,7 +179,7 @@ impl fmt::Display for Report {
 
 impl FileReport {
     fn details(&self, f: &mut fmt::Formatter<'_>, is_alone: bool) -> fmt::Result {
-        let shows_same = is_alone && self.flows.len() <= SHOWN_MAX;
+        let shows_same = is_alone && self.flow_count <= SHOWN_MAX;
         let (same, differing): (Vec<_>, Vec<_>) = self.flows.iter().partition(|flow| flow.same);
         for flow in differing.into_iter().chain(same.into_iter().filter(|_| shows_same)).take(SHOWN_MAX) {
             writeln!(f, "{flow}")?;

@@ -30,14 +30,14 @@ const INJECTOR: &str = "meshctl-replay";
 
 /// SQL for the database of a service.
 #[derive(Debug, Clone)]
-pub(super) struct Load {
+pub(crate) struct Load {
     service: String,
     file: PathBuf,
 }
 
 /// The resources that all runs of a replay share. Its processes end when it is dropped, or when this process exits in any way.
 #[derive(Debug)]
-pub(super) struct Servers {
+pub(crate) struct Servers {
     postgres: Option<Postgres>,
     launches: Vec<Launch>,
     declaration: Declaration,
@@ -57,7 +57,7 @@ impl FromStr for Load {
 }
 
 impl Load {
-    pub(super) fn check(&self, project: &Project) -> anyhow::Result<()> {
+    pub(crate) fn check(&self, project: &Project) -> anyhow::Result<()> {
         if !project.service(&self.service)?.database {
             return Err(Failure::usage(format!("--load: {} has no database", self.service)));
         }
@@ -79,7 +79,7 @@ impl Load {
 }
 
 impl Servers {
-    pub(super) async fn start(project: &Project, build: bool, loads: &[Load]) -> anyhow::Result<Self> {
+    pub(crate) async fn start(project: &Project, build: bool, loads: &[Load]) -> anyhow::Result<Self> {
         let declaration = project.declaration()?;
         let launches = if build { programs::build(project).await? } else { programs::find(project).await? };
         for service in &project.services {
@@ -106,7 +106,7 @@ impl Servers {
     }
 
     /// Starts a mesh with an empty stream and empty databases. The previous mesh must have been dropped.
-    pub(super) async fn open(&mut self) -> anyhow::Result<SteppedMesh> {
+    pub(crate) async fn open(&mut self) -> anyhow::Result<SteppedMesh> {
         self.runs += 1;
         let injector = NatsUser::new(INJECTOR).publish(["evt.>"]).subscribe(["_INBOX.>"]);
         let users = nats_users(&self.declaration.users).into_iter().chain([injector]);
@@ -135,6 +135,12 @@ impl Servers {
             }
         }
         Ok(mesh)
+    }
+
+    /// The superuser's address of a service's database in the current mesh.
+    pub(crate) fn superuser_url(&self, service: &str) -> Option<String> {
+        let has_database = self.launches.iter().any(|it| it.service.name == service && it.service.database);
+        self.postgres.as_ref().filter(|_| has_database).map(|postgres| postgres.url(&database(service, self.runs)))
     }
 
     /// Starts the process that consumes a service's events, and its companion if it has one.

@@ -28,7 +28,7 @@ const AT_REST_WITHIN: Duration = Duration::from_secs(30);
 const PUBLISHES_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
-pub(super) struct SteppedMesh {
+pub(crate) struct SteppedMesh {
     // The services are dropped before the server that they connect to.
     pub(super) replicas: Vec<Replica>,
     /// The processes that take no steps: the relay of a program that consumes for itself, or the program behind a sidecar.

@@ -177,6 +177,9 @@ async fn the_tools_show_and_replay(dev: Dev, flow: Uuid) {
     dev.project.expect(0, &format!("capture {flow} --output flow.jsonl")).await;
     assert!(dev.process.shutdown(PATIENCE).await.success());
 
+    let explored = dev.project.expect(0, "explore flow.jsonl --no-build").await.out;
+    assert!(explored.contains("which is all; failed: 0;") && !explored.contains("left out"), "{explored}");
+
     // The last step differs, so the replay has run all three subscribers.
     dev.project.replace(
         "apps/credits/main.py",

@@ -52,6 +52,10 @@ impl Report {
         self.orders.iter().all(|order| order.problems.is_empty())
     }
 
+    pub(crate) fn order_ids(&self) -> Vec<uuid::Uuid> {
+        self.orders.iter().map(|ended| ended.order.order_id).collect()
+    }
+
     pub(crate) fn out_of_stock_order(&self) -> Option<uuid::Uuid> {
         let mut orders = self.orders.iter().map(|ended| &ended.order);
         orders.find(|order| order.cancel_reason.as_deref() == Some("out_of_stock")).map(|order| order.order_id)

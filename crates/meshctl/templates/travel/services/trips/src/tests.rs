@@ -41,3 +41,9 @@ async fn the_captured_flow_replays() {
     let (_database, bed) = bed().await;
     bed.replay("../../flows/sold_out.jsonl").await.unwrap();
 }
+
+/// Runs the demo requests of `mesh.toml` on all services, in every order of their deliveries and of the deadline.
+#[test]
+fn every_order_of_a_trip_ends_well() -> anyhow::Result<()> {
+    mesh::testing::explore(&[])
+}

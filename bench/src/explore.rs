@@ -1,0 +1,67 @@
+//! Measures an exploration and a replay of many flows, each against one replay. Each command runs in its own process.
+
+use anyhow::{Context, ensure};
+use clap::Args;
+
+use crate::replay::{RATE, meshctl, timed};
+use crate::report::{Goal, Report, Series};
+use crate::shop::Shop;
+
+/// An order with a cancellation.
+const CANCELLED: &str = "../tests/flows/cancelled_in_flight.jsonl";
+
+/// How much there is to replay.
+#[derive(Debug, Clone, Copy, PartialEq, Args)]
+pub(crate) struct Size {
+    /// Flows that are replayed at once
+    #[arg(long, default_value_t = 1_000)]
+    flows: u64,
+}
+
+impl Size {
+    pub(crate) async fn measure(self, report: &mut Report, runs: usize) -> anyhow::Result<()> {
+        exploration(report, runs)?;
+        self.many_flows(report, runs).await
+    }
+
+    async fn many_flows(self, report: &mut Report, runs: usize) -> anyhow::Result<()> {
+        report.section(&format!("Behaviour diff: {} confirmed orders", self.flows));
+        let (shop, folder) = (Shop::start().await?, tempfile::tempdir()?);
+        let files = ["one", "all"].map(|name| folder.path().join(name).display().to_string());
+        let flow = shop.send(self.flows, RATE).await?.orders.first().context("no order")?.to_string();
+        shop.rest().await?;
+        meshctl(Some(&shop.nats()), &["capture", &flow, "-o", &files[0]])?;
+        let captured = meshctl(Some(&shop.nats()), &["capture", "--state", "completed", "-o", &files[1]])?.report;
+        ensure!(captured["flows"] == self.flows, "{captured}");
+        drop(shop);
+
+        let mut times = ["replay of one flow, s", "replay of all, s"].map(Series::new);
+        let mut peaks = ["most memory for one flow, MiB", "most memory for all, MiB"].map(Series::new);
+        for _ in 0..runs {
+            for (index, file) in files.iter().enumerate() {
+                let ran = timed(None, &["replay", file, "--no-build", "--markdown"])?;
+                times[index].push(ran.seconds);
+                peaks[index].push(ran.peak);
+            }
+        }
+        times.iter().chain(&peaks).for_each(|series| report.series(series));
+        report.ratio("all / one", &times[1], &times[0], Goal::Under(60.0));
+        Ok(())
+    }
+}
+
+fn exploration(report: &mut Report, runs: usize) -> anyhow::Result<()> {
+    report.section("Explore: an order with a cancellation");
+    let [mut replay, mut explore, mut orders] = ["one replay, s", "exploration, s", "distinct orders"].map(Series::new);
+    for _ in 0..runs {
+        replay.push(meshctl(None, &["replay", CANCELLED, "--no-build"])?.seconds);
+        let explored = meshctl(None, &["explore", CANCELLED, "--no-build"])?;
+        let flow = &explored.report["flows"][0];
+        ensure!(flow["ended_by"].is_null(), "the search was not whole: {flow}");
+        explore.push(explored.seconds);
+        orders.push(flow["orders"].as_f64().context("no count of orders")?);
+    }
+    [&replay, &explore, &orders].into_iter().for_each(|series| report.series(series));
+    report.ratio("exploration / one replay", &explore, &replay, Goal::Under(30.0));
+    Ok(())
+}

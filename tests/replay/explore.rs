@@ -1,0 +1,156 @@
+//! `explore` runs every order of the shop's flows, and finds the bugs that only some orders show.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::{Project, checkout, each, flow};
+
+const LEDGER_CHECK: &str = "checks/payments/ledger_matches_events.sql";
+
+/// What orders, payments and inventory have each consumed.
+type Histories = [Vec<&'static str>; 3];
+
+const CONSUMED: [&[&str]; 3] = [
+    &["cancel request", "reserved", "declined", "refunded"],
+    &["created", "failed", "cancelled"],
+    &["created", "paid", "cancelled"],
+];
+
+/// The event that a service publishes at the end of its history, by the tables in docs/services/.
+fn published(service: usize, history: &[&str]) -> Option<&'static str> {
+    Some(match (service, history) {
+        (0, ["reserved"]) => "confirmed",
+        (0, [_]) => "cancelled",
+        (1, ["created"]) => "paid",
+        (1, [.., "created"]) => "declined",
+        (1, ["created", _]) => "refunded",
+        (2, ["created", "paid"] | ["paid", "created"]) => "reserved",
+        (2, [_, _, "cancelled"]) => "released",
+        (2, [_, .., "paid"] | ["paid", "cancelled", "created"]) => "failed",
+        _ => return None,
+    })
+}
+
+/// Walks every interleaving, with no reduction, and collects how each ends.
+fn enumerate(histories: &Histories, events: &[&'static str], ends: &mut BTreeSet<Histories>) {
+    let mut has_ended = true;
+    for (service, history) in histories.iter().enumerate() {
+        for event in events.iter().filter(|event| CONSUMED[service].contains(event) && !history.contains(event)) {
+            // Only a pending order can be cancelled.
+            if *event != "cancel request" || history.is_empty() {
+                let mut next = histories.clone();
+                next[service].push(event);
+                enumerate(&next, &[events, published(service, &next[service]).as_slice()].concat(), ends);
+                has_ended = false;
+            }
+        }
+    }
+    ends.extend(has_ended.then(|| histories.clone()));
+}
+
+fn with_check(project: Project, sql: &str) -> Project {
+    fs::create_dir_all(project.path("checks/payments")).unwrap();
+    project.write(LEDGER_CHECK, sql);
+    project
+}
+
+/// Adds the shop's own check, as Windows saves it.
+fn with_ledger_check(project: Project) -> Project {
+    with_check(
+        project,
+        &format!("\u{feff}{}", fs::read_to_string(checkout(LEDGER_CHECK)).unwrap().replace('\n', "\r\n")),
+    )
+}
+
+/// Explores a capture with a build that is wrong in some orders only. Checks the shortest of those, and that it replays.
+fn finds(project: &Project, capture: &str, problem: &str, steps: usize) -> Value {
+    let found = project.json(1, &["explore", &flow(capture)])["flows"][0].take();
+    assert!(found["problems"].as_array().unwrap().contains(&json!(problem)), "{found:#}");
+    assert!(found["failed_orders"].as_u64() < found["orders"].as_u64() && found["ended_by"].is_null(), "{found:#}");
+    assert_eq!(each(&found["timeline"], "name").len(), steps, "{found:#}");
+    project.expect(0, &["replay", "failed_order.jsonl"]);
+    found
+}
+
+#[test]
+fn the_demo_passes_in_as_many_orders_as_a_brute_force_enumeration_has() {
+    let mut cancelled = BTreeSet::new();
+    enumerate(&Histories::default(), &["created", "cancel request"], &mut cancelled);
+    let report = with_ledger_check(Project::shop()).json(0, &["explore"]);
+    let flows = report["flows"].as_array().unwrap();
+    assert!(flows.iter().all(|flow| flow["ended_by"].is_null() && flow["cut_short"] == json!([])), "{report:#}");
+    // Without a cancellation, only inventory has a choice: which of its first two events comes first.
+    assert_eq!(flows.iter().map(|flow| flow["orders"].clone()).collect::<Value>(), json!([2, 2, 2, cancelled.len()]));
+}
+
+#[tokio::test]
+async fn a_missing_tombstone_is_found_each_time_and_kept_as_a_test() {
+    let project = Project::with_bug("no-tombstone");
+    // Two requests, two deliveries to payments and three to inventory.
+    let find = || finds(&project, "cancelled_in_flight", "PaymentProcessed is not undone by RefundIssued", 7);
+    assert_eq!(find(), find());
+
+    let (_database, fixed) = mesh::testing::TestBed::start(payments::service()).await.unwrap();
+    let differs = fixed.replay(project.path("failed_order.jsonl")).await.unwrap_err().to_string();
+    assert!(differs.contains("payments.payment_declined.v1"), "{differs}");
+    Project::shop().expect(0, &["explore", &project.path("failed_order.jsonl")]);
+}
+
+#[test]
+fn a_refund_that_is_forgotten_in_one_order_is_found() {
+    let problem = "payments owes RefundIssued, because of PaymentProcessed and InventoryFailed";
+    finds(&Project::with_bug("deferred-refund"), "cancelled_in_flight", problem, 8);
+}
+
+#[test]
+fn a_failed_delivery_is_shown_without_the_steps_that_it_does_not_need() {
+    let problem = "payments/refund-cancelled-order fails on OrderCancelled: no payment";
+    let found = finds(&Project::with_bug("assumed-payment"), "cancelled_in_flight", problem, 3);
+    assert_eq!(each(&found["timeline"], "name"), ["place-order", "cancel-order", "refund-cancelled-order"]);
+}
+
+#[test]
+fn a_join_that_fires_twice_is_found() {
+    // The request, one delivery to payments, two to inventory and three to orders.
+    finds(&Project::with_orders("eager-join"), "confirmed", "it ended 2 times with OrderConfirmed", 7);
+}
+
+#[test]
+fn a_deadline_that_races_with_the_confirmation_is_found() {
+    let problem = "it ended in more than one way: OrderCancelled, OrderConfirmed";
+    // As for the join; then the deadline, and its deliveries to payments and inventory.
+    finds(&Project::with_orders("unnoticed-deadline"), "confirmed", problem, 10);
+}
+
+#[test]
+fn a_duplicate_with_an_effect_is_found() {
+    let printed = Project::with_orders("pruned-inbox").expect(1, &["explore", &flow("confirmed")]);
+    assert!(printed.contains("a duplicate publishes OrderConfirmed"), "{printed}");
+}
+
+#[test]
+fn a_check_in_sql_finds_a_refund_that_the_ledger_lacks() {
+    let printed = with_ledger_check(Project::with_bug("wrong-refund")).expect(1, &["explore", &flow("out_of_stock")]);
+    assert!(
+        printed.contains(&format!("{LEDGER_CHECK} returns order_id = ")) && printed.contains("unexplained = 1899"),
+        "{printed}"
+    );
+}
+
+#[test]
+fn a_wrong_or_misplaced_check_is_refused_by_name() {
+    let (project, file) = (with_check(Project::shop(), "select from ledger"), flow("confirmed"));
+    assert!(
+        project.expect(2, &["explore", &file]).contains(&format!("{LEDGER_CHECK}: relation \"ledger\" does not exist"))
+    );
+    project.write("checks/loose.sql", "select");
+    assert!(project.expect(2, &["explore", &file]).contains("checks/loose.sql: a check belongs in checks/SERVICE/"));
+}
+
+#[test]
+fn a_budget_that_ends_the_search_is_stated() {
+    let printed = Project::shop().expect(0, &["explore", &flow("deadline"), "--budget", "20"]);
+    assert!(printed.contains("NOT ALL: --budget ended the search"), "{printed}");
+}
