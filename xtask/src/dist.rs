@@ -34,34 +34,41 @@ pub(crate) struct Dist {
 
 impl Dist {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
-        let (processor, system) = (std::env::consts::ARCH, std::env::consts::OS);
-        let suffix = if self.debug { "-debug" } else { "" };
-        let name = format!("event-mesh-{}-{processor}-{system}{suffix}", env!("CARGO_PKG_VERSION"));
         let staging = testkit::scratch::dir("dist")?;
-        let prefix = staging.path().join(&name);
-
-        // Run the quick steps first, so that they fail before the long build.
-        copy_sources(&prefix.join("share/event-mesh/source"))?;
-        fs::copy(tree::root().join("LICENSE"), prefix.join("LICENSE")).context("cannot copy LICENSE")?;
-        package_charts(&prefix.join("share/event-mesh/charts"))?;
-        programs::install(&prefix.join("bin"), self.debug)?;
-        for (shell, file) in COMPLETIONS {
-            let script = tree::output(Command::new(prefix.join("bin/meshctl")).args(["completions", shell]))?;
-            fs::write(with_folder(prefix.join(file))?, script)?;
-        }
-
+        let name = stage(staging.path(), self.debug)?;
         let out = std::path::absolute(self.out.clone().unwrap_or_else(|| tree::target().join("dist")))?;
-        println!("{}", pack(staging.path(), &name, &out, self.debug)?.display());
+        let file = pack(staging.path(), &name, &out, self.debug)?;
+        let checksum = tree::output(Command::new("sha256sum").arg(&file).current_dir(&out))?;
+        fs::write(out.join(format!("{file}.sha256")), checksum)?;
+        println!("{}", out.join(file).display());
         Ok(())
     }
+}
+
+/// Writes the contents of the archive to a folder in `staging`, and returns its name.
+pub(crate) fn stage(staging: &Path, debug: bool) -> anyhow::Result<String> {
+    let (processor, system) = (std::env::consts::ARCH, std::env::consts::OS);
+    let suffix = if debug { "-debug" } else { "" };
+    let name = format!("event-mesh-{}-{processor}-{system}{suffix}", env!("CARGO_PKG_VERSION"));
+    let prefix = staging.join(&name);
+
+    // Run the quick steps first, so that they fail before the long build.
+    copy_sources(&prefix.join("share/event-mesh/source"))?;
+    fs::copy(tree::root().join("LICENSE"), prefix.join("LICENSE")).context("cannot copy LICENSE")?;
+    package_charts(&prefix.join("share/event-mesh/charts"))?;
+    programs::install(&prefix.join("bin"), debug)?;
+    for (shell, file) in COMPLETIONS {
+        let script = tree::output(Command::new(prefix.join("bin/meshctl")).args(["completions", shell]))?;
+        fs::write(with_folder(prefix.join(file))?, script)?;
+    }
+    Ok(name)
 }
 
 /// Copies the whole workspace, since Cargo needs every member's manifest to use any of them. Copies only files that git tracks,
 /// so that keys and other stray files stay out.
 fn copy_sources(into: &Path) -> anyhow::Result<()> {
     let root = tree::root();
-    let tracked = tree::output(Command::new("git").args(["ls-files", "-z"]).current_dir(&root))?;
-    for path in tracked.split_terminator('\0') {
+    for path in &tree::tracked()? {
         let (from, to) = (root.join(path), with_folder(into.join(path))?);
         let copied = match fs::read_link(&from) {
             Ok(target) => std::os::unix::fs::symlink(target, to),
@@ -72,21 +79,19 @@ fn copy_sources(into: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn package_charts(into: &Path) -> anyhow::Result<()> {
+pub(crate) fn package_charts(into: &Path) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut helm = Command::new(runtime.block_on(install::helm(HelmMajor::Four))?);
     tree::output(helm.arg("package").args(CHARTS).arg("--destination").arg(into).current_dir(tree::root())).map(drop)
 }
 
-/// Writes `NAME.tar.gz` and `NAME.tar.gz.sha256`, and returns the first.
-fn pack(staging: &Path, name: &str, out: &Path, quickly: bool) -> anyhow::Result<PathBuf> {
+/// Packs the folder `name` of `staging` into a file in `out`, and returns the name of that file.
+pub(crate) fn pack(staging: &Path, name: &str, out: &Path, quickly: bool) -> anyhow::Result<String> {
     let file = format!("{name}.tar.gz");
     let archive = with_folder(out.join(&file))?;
     let mut tar = Command::new("tar");
     tar.args(["--use-compress-program", if quickly { "gzip --fast" } else { "gzip" }]);
     tar.args(["--create", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mode=go=rX"]);
     tree::output(tar.arg("--file").arg(&archive).arg(name).current_dir(staging))?;
-    let checksum = tree::output(Command::new("sha256sum").arg(&file).current_dir(out))?;
-    fs::write(out.join(format!("{file}.sha256")), checksum)?;
-    Ok(archive)
+    Ok(file)
 }

@@ -6,6 +6,7 @@ mod ci;
 mod cluster;
 mod dist;
 mod image;
+mod release;
 mod released;
 mod schemas;
 mod site;
@@ -46,6 +47,10 @@ enum Task {
     Dist(dist::Dist),
     /// Build the manual as a site with search, in target/site; needs mdBook
     Site(site::Site),
+    /// Write the crates, archive, charts, site and checksums of a release to target/dist/VERSION; uploads nothing
+    Release(release::Release),
+    /// Install from those files with the checkout hidden, and run a new project's demo and tests
+    TryRelease(release::trial::TryRelease),
     /// Record the public API or the stored data of a release, which later commits are checked against
     Released(released::Released),
     /// Lint and type-check the observer's JavaScript
@@ -79,6 +84,8 @@ fn main() -> ExitCode {
         Task::Cluster(cluster) => cluster.run().map(|()| ExitCode::SUCCESS),
         Task::Dist(dist) => dist.run().map(|()| ExitCode::SUCCESS),
         Task::Site(site) => site.run().map(|()| ExitCode::SUCCESS),
+        Task::Release(release) => release.run().map(|()| ExitCode::SUCCESS),
+        Task::TryRelease(trial) => trial.run().map(|()| ExitCode::SUCCESS),
         Task::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
         Task::Scripts => ci::scripts::check().map(|()| ExitCode::SUCCESS),
         Task::Lint { build_lints } => ci::lint(build_lints).map(|()| ExitCode::SUCCESS),

@@ -24,7 +24,7 @@ pub(crate) struct Site {
 
 impl Site {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
-        tree::output(Command::new("mdbook").arg("--version")).context("the site needs mdBook on the PATH")?;
+        require_mdbook()?;
         if self.meshctl.is_none() {
             tree::run(&mut tree::cargo(&["build", "--workspace", "--bin", "meshctl"]))?;
         }
@@ -36,8 +36,12 @@ impl Site {
     }
 }
 
+pub(crate) fn require_mdbook() -> anyhow::Result<()> {
+    tree::output(Command::new("mdbook").arg("--version")).map(drop).context("the site needs mdBook on the PATH")
+}
+
 /// Replaces the contents of `out` with the site.
-fn build(meshctl: &Path, out: &Path) -> anyhow::Result<()> {
+pub(crate) fn build(meshctl: &Path, out: &Path) -> anyhow::Result<()> {
     let mut tree = Tree::read()?;
     tree.files.entry(COMMANDS.to_owned()).or_default().push_str(&commands::reference(meshctl, &[])?);
     let book = testkit::scratch::dir("site")?;

@@ -52,8 +52,17 @@ pub(crate) fn run(command: &mut Command) -> anyhow::Result<()> {
 
 /// The files that git tracks, and those that are new and not ignored.
 pub(crate) fn paths() -> anyhow::Result<Vec<String>> {
+    list_files(&["--cached", "--others", "--exclude-standard"])
+}
+
+/// The files that git tracks.
+pub(crate) fn tracked() -> anyhow::Result<Vec<String>> {
+    list_files(&["--cached"])
+}
+
+fn list_files(flags: &[&str]) -> anyhow::Result<Vec<String>> {
     let mut git = Command::new("git");
-    git.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]).current_dir(root());
+    git.args(["ls-files", "-z"]).args(flags).current_dir(root());
     let list = output(&mut git).context("the list of files comes from git")?;
     Ok(list.split_terminator('\0').map(str::to_owned).collect())
 }

@@ -1,6 +1,6 @@
 //! Locates the sources of the mesh's libraries for this copy of `meshctl`.
 //!
-//! The libraries are not in a public registry, so a new project depends on them by git revision or by path. They are located at
+//! Unless `meshctl` came from a registry, a new project depends on them by git revision or by path. They are located at
 //! run time, because the binary contains no path from the build machine.
 
 use std::fs;

@@ -23,13 +23,24 @@ const ALLOCATOR: &str = "libmimalloc-sys";
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     Folder(PathBuf),
-    Git { url: String, revision: Option<String> },
+    Git {
+        url: String,
+        revision: Option<String>,
+    },
+    /// A registry, where the runtime is the package `family`, and the others have that prefix.
+    Registry {
+        family: &'static str,
+    },
 }
 
 impl Origin {
     /// The source given by `--mesh`, or else the one that this program was installed from.
     pub(super) fn choose(chosen: Option<&str>) -> anyhow::Result<Self> {
         let Some(chosen) = chosen else {
+            // `cargo xtask release` renames the packages for a registry.
+            if let Some(family) = env!("CARGO_PKG_NAME").strip_suffix("-meshctl") {
+                return Ok(Self::Registry { family });
+            }
             return Ok(match source::installed()? {
                 Source::Git { url, revision } => Self::Git { url, revision: Some(revision) },
                 Source::Archive(folder) | Source::Checkout(folder) => Self::Folder(folder),
@@ -56,6 +67,10 @@ impl Origin {
             Self::Folder(folder) => format!("path = {}", quoted(&folder.join("crates").join(name).to_string_lossy())),
             Self::Git { url, revision: None } => format!("git = {}", quoted(url)),
             Self::Git { url, revision: Some(revision) } => format!("git = {}, rev = {}", quoted(url), quoted(revision)),
+            Self::Registry { family } => {
+                let package = if name == "mesh" { (*family).to_owned() } else { format!("{family}-{name}") };
+                format!("package = {}, version = {}", quoted(&package), quoted(env!("CARGO_PKG_VERSION")))
+            }
         };
         let features = if name == "contracts" { "" } else { ", default-features = false" };
         format!("{name} = {{ {place}{features} }}")

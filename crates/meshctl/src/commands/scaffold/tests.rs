@@ -174,6 +174,17 @@ fn a_call_is_added_after_the_named_services_constructor() {
 }
 
 #[test]
+fn a_project_names_a_registrys_packages_under_their_library_names() {
+    let manifest: toml::Table = manifest::of("travel", &Origin::Registry { family: "sagamesh" }).parse().unwrap();
+    for (name, package) in [("mesh", "sagamesh"), ("contracts", "sagamesh-contracts"), ("testkit", "sagamesh-testkit")]
+    {
+        let dependency = &manifest["workspace"]["dependencies"][name];
+        assert_eq!(dependency["package"].as_str(), Some(package));
+        assert_eq!(dependency["version"].as_str(), Some(env!("CARGO_PKG_VERSION")));
+    }
+}
+
+#[test]
 fn a_project_names_the_mesh_by_git_and_has_our_features_and_profile() {
     let origin = Origin::choose(Some("ssh://git@example.org/mesh.git#0a1b")).unwrap();
     let theirs: toml::Table = manifest::of("travel", &origin).parse().unwrap();

@@ -1,0 +1,71 @@
+//! Writes every file of a release: crates, archive, charts, site and checksums. It uploads nothing.
+
+mod crates;
+mod manifests;
+pub(crate) mod trial;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::{dist, site, tree};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const CHECKSUMS: &str = "SHA256SUMS";
+
+/// Arguments of `cargo xtask release`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Release {
+    /// Pack the programs of `cargo build`, to try a release without waiting for an optimised build
+    #[arg(long)]
+    debug: bool,
+}
+
+impl Release {
+    pub(crate) fn run(&self) -> anyhow::Result<()> {
+        site::require_mdbook()?;
+        let (out, scratch) = (emptied(folder())?, testkit::scratch::dir("release")?);
+        let staging = scratch.path();
+        let pack = |name: &str| dist::pack(staging, name, &out, self.debug);
+
+        // `cargo publish` takes sources and no `.crate` file, so the release has both.
+        let sources = format!("event-mesh-{VERSION}-crates");
+        crates::stage(&staging.join(&sources))?;
+        for file in crates::package(&staging.join(&sources), &staging.join("target"))? {
+            fs::copy(&file, out.join(file.file_name().unwrap_or_default()))?;
+        }
+        pack(&sources)?;
+        dist::package_charts(&out)?;
+
+        let archive = dist::stage(staging, self.debug)?;
+        pack(&archive)?;
+        let manual = format!("event-mesh-{VERSION}-site");
+        site::build(&staging.join(archive).join("bin/meshctl"), &staging.join(&manual))?;
+        pack(&manual)?;
+
+        let checksums = tree::output(Command::new("sha256sum").args(file_names(&out)?).current_dir(&out))?;
+        fs::write(out.join(CHECKSUMS), checksums)?;
+        println!("{}", out.display());
+        Ok(())
+    }
+}
+
+/// The folder with the files of this release.
+fn folder() -> PathBuf {
+    tree::target().join("dist").join(VERSION)
+}
+
+fn emptied(folder: PathBuf) -> anyhow::Result<PathBuf> {
+    if folder.exists() {
+        fs::remove_dir_all(&folder)?;
+    }
+    fs::create_dir_all(&folder)?;
+    Ok(folder)
+}
+
+fn file_names(folder: &Path) -> anyhow::Result<Vec<String>> {
+    let names = fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let mut names = names.collect::<anyhow::Result<Vec<_>>>()?;
+    names.sort();
+    Ok(names)
+}
