@@ -1,4 +1,4 @@
-//! Builds the benchmarks in release mode and runs them: `cargo xtask bench p1`.
+//! Builds the benchmarks in release mode and runs them: `cargo xtask bench sagas`.
 
 use clap::Args;
 
@@ -8,7 +8,7 @@ use crate::tree;
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Bench {
-    /// sagas, overload, p1 to p9, p1-r3, all, soak, replay, observer, scheduled, sidecar, criterion, page; `pure` for what needs no server; `--help` says more
+    /// A measure, such as sagas, relay or all; `pure` for what needs no server; `--help` lists the others
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }

@@ -2,6 +2,8 @@
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 mod browser;
+#[path = "scaffold/tutorial.rs"]
+mod tutorial;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -95,33 +97,46 @@ impl Project {
             ("CARGO_BUILD_BUILD_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap().into()),
             ("CARGO_TARGET_DIR", self.0.join("target").into()),
             ("CARGO_NET_OFFLINE", "true".into()),
+            ("MESHCTL", MESHCTL.into()),
         ]
     }
 
-    /// Runs a command line and asserts its exit code. Returns standard output, plus standard error for a failure.
     fn run(&self, code: i32, line: &str) -> String {
         let mut words = line.split_whitespace();
-        let mut command = Command::new(if words.next() == Some("cargo") { env!("CARGO") } else { MESHCTL });
+        let program = if words.next() == Some("cargo") { env!("CARGO") } else { MESHCTL };
+        expect_exit(code, self.command(program).args(words))
+    }
+
+    fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(program);
         // Build scripts would see this package's variables as a change, and rebuild.
         for (name, _) in
             std::env::vars().filter(|(name, _)| name.starts_with("CARGO_PKG") || name.starts_with("CARGO_MANIFEST"))
         {
             command.env_remove(name);
         }
-        let output = command.envs(self.environment()).args(words).current_dir(&self.0).output().unwrap();
-        let (printed, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-        assert_eq!(output.status.code(), Some(code), "{line}:\n{printed}\n{stderr}");
-        let warnings = [
-            "warning: unused",
-            "warning: profile",
-            "warning: `mesh`",
-            "warning: `testkit`",
-            "warning: `travel-",
-            "warning: `billing-",
-        ];
-        assert!(!warnings.iter().any(|warning| stderr.contains(warning)), "{line}:\n{stderr}");
-        if code == 0 { printed.into_owned() } else { format!("{printed}{stderr}") }
+        command.envs(self.environment()).current_dir(&self.0);
+        command
     }
+}
+
+/// Runs a command and asserts its exit code. Returns standard output, plus standard error for a failure.
+fn expect_exit(code: i32, command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    let line = format!("{:?}", command.get_args().collect::<Vec<_>>());
+    let (printed, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert_eq!(output.status.code(), Some(code), "{line}:\n{printed}\n{stderr}");
+    let warnings = [
+        "warning: unused",
+        "warning: profile",
+        "warning: `mesh`",
+        "warning: `testkit`",
+        "warning: `travel-",
+        "warning: `billing-",
+        "warning: `holiday-",
+    ];
+    assert!(!warnings.iter().any(|warning| stderr.contains(warning)), "{line}:\n{stderr}");
+    if code == 0 { printed.into_owned() } else { format!("{printed}{stderr}") }
 }
 
 impl<'a> Run<'a> {

@@ -133,7 +133,7 @@ impl User {
         let manifest = fs::read_to_string(project.join("Cargo.toml"))?;
         ensure!(manifest.contains(&format!("\nmesh = {{ {dependency}")), "expected `{dependency}` in:\n{manifest}");
         tree::run(self.command(&meshctl).arg("demo").current_dir(&project))?;
-        tree::run(self.command("cargo").arg("test").current_dir(&project))
+        tree::run(self.command("cargo").arg("test").env("MESHCTL", &meshctl).current_dir(&project))
     }
 
     /// A command in a mount namespace of its own, without the checkout and the settings of its builds.
