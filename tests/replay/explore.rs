@@ -9,7 +9,7 @@ use crate::{Project, checkout, each, flow};
 
 const LEDGER_CHECK: &str = "checks/payments/ledger_matches_events.sql";
 
-/// What orders, payments and inventory have each consumed.
+/// The events that orders, payments and inventory have each consumed.
 type Histories = [Vec<&'static str>; 3];
 
 const CONSUMED: [&[&str]; 3] = [

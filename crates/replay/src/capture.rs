@@ -9,7 +9,6 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::StoredEvent;
-use crate::protocol::Description;
 use crate::state::Sections;
 
 /// The most flows that a gap lists, which keeps the first line of a file short.
@@ -180,11 +179,6 @@ impl Flow {
     /// The sections of a service's state.
     pub fn sections(&self, service: &str) -> Sections {
         Sections::of(self.states.get(service).cloned())
-    }
-
-    /// Whether the service can import a state for this flow, or redo its requests.
-    pub(crate) fn is_restored_by(&self, service: &str, description: &Description) -> bool {
-        description.has_state || !self.sections(service).requests.is_empty()
     }
 
     /// The recorded ending of a delivery.

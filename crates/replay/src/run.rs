@@ -135,7 +135,7 @@ pub async fn run<S: Sandbox>(
 /// When the sandbox fails, or a service refuses its state.
 pub async fn import<S: Sandbox>(sandbox: &mut S, captured: &Flow) -> Result<(), RunError<S::Error>> {
     for (service, state) in &captured.states {
-        if matches!(sandbox.services().get(service), Some(Some(it)) if captured.is_restored_by(service, it))
+        if matches!(sandbox.services().get(service), Some(Some(it)) if plan::has_state(captured, service, it))
             && let Reply::Failed(why) =
                 sandbox.ask(service, Request::Import(state.clone())).await.map_err(RunError::Sandbox)?
         {

@@ -26,7 +26,7 @@ pub struct Sections {
     pub calls: Vec<Value>,
     /// The saga states that the flow's steps found.
     pub sagas: Vec<Value>,
-    /// What the service's own code exported.
+    /// The state that the service's own code exported.
     pub own: Option<Value>,
 }
 

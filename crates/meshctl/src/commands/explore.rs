@@ -151,6 +151,7 @@ impl Explore {
             ended_by: searched.ended_by,
             cut_short: explorer.cut_short,
             steps_run: runner.steps_run,
+            not_redone: runner.not_redone.clone(),
             problems,
             timeline: order.timeline,
         };

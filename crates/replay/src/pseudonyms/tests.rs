@@ -1,5 +1,6 @@
 //! Tests the replacement of personal values.
 
+use envelope::json::Json;
 use serde_json::{Value, json};
 
 use super::*;

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::Services;
 use crate::order::publishing_turn;
+use crate::protocol::Description;
 use crate::{Flow, StoredEvent};
 
 /// One transaction of one service.
@@ -113,8 +114,13 @@ fn publisher(flow: &Flow, event: &StoredEvent, services: &Services, actions: &BT
                 || (description.is_some() && !is_subscriber && cause.service() == event.service())
         }
     };
-    let redoes = description.as_ref().is_some_and(|description| flow.is_restored_by(event.service(), description));
+    let redoes = description.as_ref().is_some_and(|description| has_state(flow, event.service(), description));
     is_root.then_some(if redoes { Action::Redo } else { Action::Inject })
+}
+
+/// Whether a service can import a state for this flow, and may redo its requests.
+pub(super) fn has_state(flow: &Flow, service: &str, description: &Description) -> bool {
+    description.has_state || !flow.sections(service).requests.is_empty()
 }
 
 /// All events that were published in one transaction with this one, in stream order.

@@ -1,4 +1,4 @@
-//! What has to hold at the end of every order: the flow's declaration, and the project's queries in `checks/<service>/*.sql`.
+//! The checks at the end of every order: the flow's declaration, and the project's queries in `checks/<service>/*.sql`.
 
 use std::collections::BTreeMap;
 

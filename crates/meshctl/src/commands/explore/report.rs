@@ -35,6 +35,8 @@ pub(super) struct FlowReport {
     pub(super) ended_by: Option<String>,
     /// Why some orders were not followed to their end.
     pub(super) cut_short: BTreeSet<String>,
+    /// The publishers that did not run. Their captured events came in every order, which they might have refused.
+    pub(super) not_redone: BTreeSet<String>,
     /// The problems of the shortest order that fails.
     pub(super) problems: Vec<String>,
     /// The steps of that order.
@@ -66,6 +68,9 @@ impl fmt::Display for FlowReport {
             .map_or("which is all".to_owned(), |limit| format!("NOT ALL: {limit} ended the search"));
         writeln!(f, "  distinct orders: {orders}, {extent}; failed: {failed}; steps run: {steps}")?;
         self.cut_short.iter().try_for_each(|why| writeln!(f, "  some orders stop early: {}", Escaped(why)))?;
+        self.not_redone
+            .iter()
+            .try_for_each(|name| writeln!(f, "  {} did not run: its events are the captured ones", Escaped(name)))?;
         if self.problems.is_empty() {
             return Ok(());
         }

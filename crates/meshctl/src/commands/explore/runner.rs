@@ -1,6 +1,6 @@
 //! Runs one step on a real service, from any snapshot of its database.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use flows::display_name;
@@ -21,9 +21,11 @@ pub(super) struct Runner {
     pub(super) databases: BTreeMap<String, Database>,
     /// The number of steps that were run for the current flow.
     pub(super) steps_run: u64,
+    /// The publishers of the current flow whose events were taken from the capture, as `<service>/<name>`.
+    pub(super) not_redone: BTreeSet<String>,
 }
 
-/// What a step did.
+/// The effects of a step.
 #[derive(Default)]
 pub(super) struct Ran {
     pub(super) snapshot: Snapshot,
@@ -55,12 +57,13 @@ impl Runner {
                 services.insert(name.clone(), description.clone());
             }
         }
-        Ok(Self { mesh, services, databases, steps_run: 0 })
+        Ok(Self { mesh, services, databases, steps_run: 0, not_redone: BTreeSet::new() })
     }
 
     /// Imports a flow's state into fresh databases, and returns their snapshots by service.
     pub(super) async fn begin(&mut self, flow: &Flow) -> anyhow::Result<BTreeMap<String, Snapshot>> {
         self.steps_run = 0;
+        self.not_redone.clear();
         for database in self.databases.values_mut() {
             database.reset().await?;
         }
@@ -87,7 +90,10 @@ impl Runner {
             Reply::Failed(why) if why.starts_with(REFUSED) => return Ok(Err(Refusal::Declined(why))),
             // A scheduled event whose cause has left the stream waits in no table.
             Reply::Failed(why) if !first.is_scheduled() => ran.error = Some(why),
-            Reply::Failed(_) | Reply::Unknown => ran.events.published = events.to_vec(),
+            Reply::Failed(_) | Reply::Unknown => {
+                self.not_redone.insert(format!("{}/{}", first.service(), first.emitter()));
+                ran.events.published = events.to_vec();
+            }
             _ if ran.events.published.is_empty() => {
                 return Ok(Err(Refusal::Declined("it published nothing".to_owned())));
             }

@@ -35,7 +35,7 @@ pub(super) enum Action {
     },
 }
 
-/// What one service has done, regardless of the order.
+/// The steps and events of one service, regardless of their order.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct History {
     pub(super) done: BTreeSet<Action>,
@@ -176,5 +176,57 @@ impl Steps {
 
     fn metadata(&self, event: usize) -> &Metadata {
         self.events[event].metadata()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use replay::protocol::Description;
+
+    use super::*;
+
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Due {
+        key: String,
+    }
+
+    impl envelope::Event for Due {
+        const DOMAIN: &'static str = "plans";
+        const NAME: &'static str = "due";
+        const MAJOR: u16 = 1;
+        const REVISION: u16 = 1;
+
+        fn key(&self) -> String {
+            self.key.clone()
+        }
+    }
+
+    /// The next actions of a service with one subscriber. Events 0 and 1 share a key, and event 2 has another.
+    fn possible(history: &History, rounds: usize) -> Vec<Action> {
+        let description =
+            Description { subscribers: vec![("renew".into(), vec!["plans.due.v1".into()])], ..Description::default() };
+        let mut steps =
+            Steps::new(&Flow::default(), &[("plans".into(), Some(description))].into(), &BTreeSet::new(), rounds);
+        for (key, id) in ["a", "a", "b"].into_iter().zip(1..) {
+            let raw = mesh::testing::message(&Due { key: key.into() }, Uuid::from_u128(id)).unwrap();
+            steps.add_event(StoredEvent::new(raw, 1, crate::base::clock::now()).unwrap());
+        }
+        steps.possible(&[history], steps.queues(history).iter()).iter().map(|step| step.action).collect()
+    }
+
+    #[test]
+    fn a_subscriber_gets_the_events_of_a_key_in_order() {
+        let deliver = |event| Action::Deliver { event, subscriber: 0 };
+        let history = History { published: [0, 1, 2].into(), ..History::default() };
+        assert_eq!(possible(&history, 1), [0, 2].map(deliver));
+        assert_eq!(possible(&History { done: [deliver(0)].into(), ..history }, 1), [1, 2].map(deliver));
+    }
+
+    #[test]
+    fn the_scheduled_events_of_a_key_fire_by_due_time_and_for_some_rounds() {
+        let fire = |event| Action::Fire { event };
+        assert_eq!(possible(&History { scheduled: vec![1, 0, 2], ..History::default() }, 1), [1, 2].map(fire));
+        let history = History { scheduled: vec![0], done: [fire(1)].into(), ..History::default() };
+        assert_eq!((possible(&history, 1), possible(&history, 2)), (vec![], vec![fire(0)]));
     }
 }

@@ -28,7 +28,7 @@ pub(super) struct Summary {
 #[derive(Debug, Clone, Serialize)]
 struct Kind {
     count: u64,
-    /// What the flows do now, such as `now end with OrderCancelled`.
+    /// The new behaviour, such as `now end with OrderCancelled`.
     change: String,
     /// The `<service>/<subscriber>` of their first difference.
     first_in: String,
