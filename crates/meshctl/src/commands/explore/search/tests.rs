@@ -16,6 +16,8 @@ struct Toy(Vec<Rule>);
 
 /// The steps that are done, and those that failed, as bits.
 type State = (u32, u32);
+/// The service and the rule.
+type Step = (usize, usize);
 
 impl Toy {
     fn next(&self, (done, failed): State, step: usize) -> Option<State> {
@@ -27,7 +29,7 @@ impl Toy {
     }
 
     /// Lists every path, with its state and whether it is complete.
-    fn interleavings(&self, state: State, path: &[(usize, usize)]) -> Vec<(Vec<(usize, usize)>, State, bool)> {
+    fn interleavings(&self, state: State, path: &[Step]) -> Vec<(Vec<Step>, State, bool)> {
         let taken = self.steps(&state).into_iter().filter_map(|step| Some((step, self.next(state, step.1)?)));
         let mut all: Vec<_> =
             taken.flat_map(|(step, next)| self.interleavings(next, &[path, &[step]].concat())).collect();
@@ -38,7 +40,7 @@ impl Toy {
 
 impl System for Toy {
     type State = State;
-    type Step = (usize, usize);
+    type Step = Step;
 
     fn service_of((service, _): Self::Step) -> usize {
         service
