@@ -274,6 +274,7 @@ fn grow(travel: &Project) {
         "it_completes_in_every_order",
         "book_flight_conforms",
         "the_captured_flow_replays",
+        "every_order_of_a_trip_ends_well",
     ] {
         assert!(tests.contains(&format!("{test} ... ok")), "{tests}");
     }
