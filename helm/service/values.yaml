@@ -11,7 +11,7 @@ image:
   registry: ""
   # -- Image name, required. Its entry point must be the service's program.
   repository: ""
-  # -- Image tag. Defaults to the chart's `appVersion`.
+  # -- Image tag. Defaults to 0.1.0, or to the chart's `appVersion` for an image below `event-mesh/`.
   tag: ""
   # -- Image digest, `sha256:` and 64 hex digits. Overrides the tag.
   digest: ""

@@ -9,8 +9,14 @@
 {{- if not (regexMatch "^sha256:[0-9a-f]{64}$" $image.digest) }}{{ fail (printf "%s: image.digest must be sha256: and 64 hexadecimal digits" .Chart.Name) }}{{ end -}}
 {{- printf "%s@%s" $repository $image.digest -}}
 {{- else -}}
-{{- printf "%s:%s" $repository ($image.tag | default .Chart.AppVersion) -}}
+{{- printf "%s:%s" $repository (include "mesh-common.tag" .) -}}
 {{- end -}}
+{{- end }}
+
+{{/* The image's tag. Only our own images follow the chart's version: a newer chart must not ask for a tag that a team never pushed. */}}
+{{- define "mesh-common.tag" -}}
+{{- $isOurs := regexMatch "(^|/)event-mesh/|meshctl$" (.Values.image.repository | default "") -}}
+{{- .Values.image.tag | default (ternary .Chart.AppVersion "0.1.0" $isOurs) -}}
 {{- end }}
 
 {{- define "mesh-common.imagePullSecrets" -}}

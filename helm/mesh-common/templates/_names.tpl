@@ -53,7 +53,7 @@ helm.sh/chart: {{ printf "%s-%s" .root.Chart.Name .root.Chart.Version | replace 
 
 {{/* As a label: a tag may hold what a label may not. */}}
 {{- define "mesh-common.version" -}}
-{{- regexReplaceAll "[^A-Za-z0-9._-]" (.Values.image.tag | default .Chart.AppVersion) "_" | trunc 63 | trimAll "-_." }}
+{{- regexReplaceAll "[^A-Za-z0-9._-]" (include "mesh-common.tag" .) "_" | trunc 63 | trimAll "-_." }}
 {{- end }}
 
 {{- define "mesh-common.serviceAccountName" -}}

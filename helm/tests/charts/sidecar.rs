@@ -59,3 +59,11 @@ fn the_hook_migrates_the_schema_mesh_before_the_tables_of_the_program() {
     assert_eq!(pod["containers"][0]["command"], json!(["node", "--import", "tsx", "migrate.ts"]));
     assert_eq!(pod["containers"][0]["volumeMounts"][0]["name"], pod["volumes"][0]["name"]);
 }
+
+#[test]
+fn a_teams_image_keeps_its_released_default_tag_while_ours_follows_the_chart() {
+    let rendering = members(&[]);
+    let containers = &rendering.manifest.of("Deployment")[0].pod()["containers"];
+    assert_eq!(containers[0]["image"], concat!("event-mesh/meshctl:", env!("CARGO_PKG_VERSION")));
+    assert_eq!(containers[1]["image"], "polyglot/members:0.1.0");
+}

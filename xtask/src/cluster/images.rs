@@ -19,6 +19,8 @@ pub(super) const POSTGRES: &str = "docker.io/library/postgres:18";
 const NATS: &str = "docker.io/library/nats:2.15.1";
 /// The version that an upgrade goes to: the same programs under another tag.
 pub(super) const NEXT: &str = concat!(env!("CARGO_PKG_VERSION"), "-next");
+/// The tag that the chart `service` takes for a team's own image.
+pub(super) const TEAM_TAG: &str = "0.1.0";
 /// The services of `meshctl init`.
 const TRAVEL: [&str; 3] = ["trips", "flights", "hotels"];
 
@@ -47,7 +49,8 @@ pub(super) fn build(tools: &Tools, built: Option<&Path>, state: &Path, with_serv
         if !with_services && name != "meshctl" {
             continue;
         }
-        let names = [env!("CARGO_PKG_VERSION"), NEXT].map(|tag| format!("{REGISTRY}/{project}/{name}:{tag}"));
+        let first = if project == "event-mesh" { env!("CARGO_PKG_VERSION") } else { TEAM_TAG };
+        let names = [first, NEXT].map(|tag| format!("{REGISTRY}/{project}/{name}:{tag}"));
         let image = Image::new(state, name)?;
         image.add_program(&program(name)?, "app")?;
         image.pack(&names, &json!({ "Entrypoint": ["/app"], "User": "65532:65532" }))?;

@@ -10,7 +10,7 @@ use serde_json::json;
 use testkit::install;
 
 use super::evidence::nothing_has_failed;
-use super::images::{Image, REGISTRY};
+use super::images::{Image, REGISTRY, TEAM_TAG};
 use super::shell::Shell;
 use super::{given, page};
 use crate::tree;
@@ -36,7 +36,7 @@ pub(super) async fn build_image(state: &Path) -> anyhow::Result<()> {
     }
     let path = format!("PATH={}", node.parent().context("Node.js is in no folder")?.display());
     let config = json!({ "Cmd": ["node", "--import", "tsx", "main.ts"], "WorkingDir": "/app", "Env": [path], "User": "65532:65532" });
-    image.pack(&[format!("{REGISTRY}/{NAMESPACE}/notes:{}", env!("CARGO_PKG_VERSION"))], &config)
+    image.pack(&[format!("{REGISTRY}/{NAMESPACE}/notes:{TEAM_TAG}")], &config)
 }
 
 pub(super) async fn run(shell: &Shell) -> anyhow::Result<()> {

@@ -114,7 +114,6 @@ impl Init {
             ("service", first),
             ("about", about),
             ("rust", env!("CARGO_PKG_RUST_VERSION")),
-            ("version", env!("CARGO_PKG_VERSION")),
         ];
         changes.create(project::FILE, fill(template!("project/mesh.toml.in"), &values) + &services);
         changes.create("README.md", fill(template!("project/README.md.in"), &values));
