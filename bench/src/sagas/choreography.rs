@@ -173,6 +173,9 @@ impl Choreography {
         // Match the orchestrators' log level.
         let log = std::env::var_os("MESH_LOG").unwrap_or_else(|| "warn".into());
         let mut program = Program::new(&service.name, &command.program).args(&command.arguments).env("MESH_LOG", log);
+        if self.system == Kind::MeshUnrecorded {
+            program = program.env("MESH_RECORD_REQUESTS", "false");
+        }
         for (name, template) in &service.env {
             let value = template.replace("{data}", &self.files.path().to_string_lossy());
             if template.starts_with("{data}") && template.ends_with('/') {

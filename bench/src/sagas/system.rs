@@ -18,6 +18,8 @@ pub(super) enum Kind {
     MeshOneAccount,
     /// The mesh with the observer
     MeshObserved,
+    /// The mesh without recording requests for replay; runs only when it is named
+    MeshUnrecorded,
     /// Three services with the tables and statements of the orchestrators
     Mesh,
     /// One Restate server and an application on its Rust SDK
@@ -43,9 +45,10 @@ impl Kind {
         match self {
             Self::MeshOneAccount => "mesh in one account",
             Self::MeshObserved => "mesh with observer",
+            Self::MeshUnrecorded => "mesh without recorded requests",
             Self::Mesh => "mesh",
             Self::RestateRust => "Restate with Rust",
-            Self::Restate => "Restate",
+            Self::Restate => "Restate with Node.js",
             Self::ShopOneAccount => "shop in one account",
             Self::Shop => "shop",
             Self::ShopUnordered => "shop without order across replicas",
@@ -62,13 +65,13 @@ impl Kind {
 
     /// Whether its services are those of `bench/lean`.
     pub(super) fn is_lean(self) -> bool {
-        matches!(self, Self::MeshOneAccount | Self::MeshObserved | Self::Mesh)
+        matches!(self, Self::MeshOneAccount | Self::MeshObserved | Self::MeshUnrecorded | Self::Mesh)
     }
 
     /// The system from which it leaves one feature out, to show what that costs.
     pub(super) fn variant_of(self) -> Option<Self> {
         match self {
-            Self::MeshOneAccount => Some(Self::Mesh),
+            Self::MeshOneAccount | Self::MeshUnrecorded => Some(Self::Mesh),
             Self::ShopOneAccount | Self::ShopUnordered => Some(Self::Shop),
             _ => None,
         }
