@@ -1,4 +1,4 @@
-//! P5: measures how fast a deep backlog is consumed. Each message writes an inbox row, updates an account and publishes an
+//! Measures how fast a deep backlog is consumed. Each message writes an inbox row, updates an account and publishes an
 //! event. The baseline is a textbook consumer with one worker and one transaction per message.
 
 use std::time::{Duration, Instant};
@@ -94,7 +94,7 @@ pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usi
         parties.map(|party| Series::new(format!("time of a core for a message, {way}: {party}, us")))
     });
     for run in 0..=runs {
-        eprintln!("P5 run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
+        eprintln!("Consumer run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
         let rig = Rig::start(Sync::Always).await?;
         prepare(&rig, rows).await?;
         let (seen, slow) = textbook_rate(&rig).await?;
@@ -115,7 +115,7 @@ pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usi
             }
         }
     }
-    report.section("P5: consuming a backlog, same PostgreSQL and nats-server, synchronous commit");
+    report.section("Consumer: consuming a backlog, same PostgreSQL and nats-server, synchronous commit");
     report.ratio("Subscriber / textbook consumer with one worker", &single, &textbook, Goal::AtLeast(8.0));
     report.ratio("BatchSubscriber / textbook consumer with one worker", &batch, &textbook, Goal::AtLeast(25.0));
     report.limit("bare sets / textbook consumer with one worker", &limit, &textbook);

@@ -1,4 +1,4 @@
-//! P3: measures how fast the relay drains a backlog, against the textbook poller on the same servers.
+//! Measures how fast the relay drains a backlog, against the textbook poller on the same servers.
 
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,7 @@ pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usi
     let mut relay = Series::new("relay, events/s");
     let mut textbook = Series::new("textbook poller, events/s");
     for run in 0..=runs {
-        eprintln!("P3 run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
+        eprintln!("Polling run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
         let rig = Rig::start(Sync::Always).await?;
         let rate = drain(&rig, rows, rows).await?.rate;
         let slow = textbook::rate(&rig, 10_000, TEXTBOOK_TIME).await?;
@@ -29,7 +29,7 @@ pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usi
             textbook.push(slow);
         }
     }
-    report.section("P3: relay against the textbook poller, same PostgreSQL and nats-server, sync always");
+    report.section("Polling: relay against the textbook poller, same PostgreSQL and nats-server, sync always");
     report.ratio("relay / textbook poller", &relay, &textbook, Goal::AtLeast(100.0));
     for series in [&relay, &textbook] {
         report.series(series);

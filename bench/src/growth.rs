@@ -1,4 +1,4 @@
-//! P8: measures whether table size affects speed, with backlogs of ten thousand to a million events and inboxes of a hundred
+//! Measures whether table size affects speed, with backlogs of ten thousand to a million events and inboxes of a hundred
 //! thousand to ten million rows.
 
 use std::process::Stdio;
@@ -67,14 +67,14 @@ pub(crate) async fn against_size(report: &mut Report, runs: usize) -> anyhow::Re
         size(Table::Inbox, 10_000_000, "inbox of 10,000,000 rows", "messages"),
     ];
     for run in 1..=runs {
-        eprintln!("P8 run {run} of {runs}");
+        eprintln!("Growth run {run} of {runs}");
         for size in backlogs.iter_mut().chain(&mut inboxes) {
             let measured = size.filled.in_child_process().await?;
             size.rate.push(measured.rate);
             size.memory.push(measured.memory);
         }
     }
-    report.section("P8: speed and memory against size, sync always");
+    report.section("Growth: speed and memory against size, sync always");
     let [tiny, small, large] = &backlogs;
     report.ratio("backlog of 1,000,000 / 10,000", &large.rate, &tiny.rate, STEADY);
     report.ratio("backlog of 1,000,000 / 100,000", &large.rate, &small.rate, STEADY);

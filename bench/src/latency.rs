@@ -1,4 +1,4 @@
-//! P4: measures the latency from the return of COMMIT to the arrival at a stream reader, at 200 events per second on an
+//! Measures the latency from the return of COMMIT to the arrival at a stream reader, at 200 events per second on an
 //! otherwise idle service. The figure includes delivery to the reader, so the event is stored slightly earlier.
 
 use std::collections::HashMap;
@@ -31,14 +31,14 @@ pub(crate) async fn commit_to_stored(report: &mut Report, runs: usize) -> anyhow
         let mut p50 = Series::new("p50, ms");
         let mut p99 = Series::new("p99, ms");
         for run in 0..=runs {
-            eprintln!("P4 {} run {run} of {runs}", sync.label());
+            eprintln!("Latency with {} run {run} of {runs}", sync.label());
             let histogram = measure(&Rig::start(sync).await?).await?;
             if run > 0 {
                 p50.push(histogram.value_at_quantile(0.5) as f64 / 1_000.0);
                 p99.push(histogram.value_at_quantile(0.99) as f64 / 1_000.0);
             }
         }
-        report.section(&format!("P4 {}: commit to stored at {RATE} events/s", sync.label()));
+        report.section(&format!("Latency with {}: commit to stored at {RATE} events/s", sync.label()));
         report.value(&p50, Goal::Under(p50_goal));
         report.value(&p99, Goal::Under(p99_goal));
     }

@@ -1,4 +1,4 @@
-//! P1 and P2: compare the relay with bare publishing on the same servers, and with the CPU limit.
+//! Compares the relay with bare publishing on the same servers, and with the CPU limit.
 //!
 //! Bare publishing neither reads nor moves rows, so the second ratio counts both: the CPU time of a bare publish plus a bare
 //! row move is the least that any relay needs.
@@ -95,9 +95,9 @@ impl Costs {
 /// The name of the section, and the part of its title that describes the servers.
 fn title(copies: Copies, sync: Sync) -> (&'static str, &'static str) {
     match (copies, sync) {
-        (Copies::One, Sync::Always) => ("P1", ""),
-        (Copies::One, Sync::Default) => ("P2", ""),
-        (Copies::Three, Sync::Always) => ("P1 R3", " on three servers"),
-        (Copies::Three, Sync::Default) => ("P2 R3", " on three servers"),
+        (Copies::One, Sync::Always) => ("Relay", ""),
+        (Copies::One, Sync::Default) => ("Relay with default sync", ""),
+        (Copies::Three, Sync::Always) => ("Relay on three servers", " on three servers"),
+        (Copies::Three, Sync::Default) => ("Relay on three servers with default sync", " on three servers"),
     }
 }

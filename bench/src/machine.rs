@@ -3,11 +3,10 @@
 use std::fmt;
 
 use anyhow::Context;
-use serde::{Deserialize, Serialize};
 use testkit::install;
 
 /// The machine and the servers on it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug)]
 pub(crate) struct Machine {
     cores: usize,
     processor: String,

@@ -88,8 +88,8 @@ struct Size {
 
 #[derive(Debug, Clone, PartialEq, Subcommand)]
 enum Benchmark {
-    /// Whole sagas on the shop, Restate and DBOS, goal: ahead of Restate; and the memory of the services (P10)
-    #[command(visible_aliases = ["p6", "p10"])]
+    /// Whole sagas on the mesh, Restate and DBOS, goal: ahead of Restate; and the memory of the services
+    #[command(aliases = ["p6", "p10"])]
     Sagas(Sagas),
     /// The shop at three times its capacity, goals: 80 % of its best throughput, 64 MiB, quick refusals
     Overload(Overload),
@@ -97,27 +97,35 @@ enum Benchmark {
     #[command(hide = true)]
     Trial(sagas::trial::Child),
     /// Relay against bare publishing, goals: 85 % of atomic batches and 7 times pipelined singles
-    P1,
-    /// P1 with three servers and a replicated stream, goal: 85 % of the faster bare method
-    #[command(name = "p1-r3")]
-    P1Replicated,
-    /// P1 with the default sync of nats-server, goal: 85 % of the faster bare method
-    P2,
+    #[command(alias = "p1")]
+    Relay,
+    /// `relay` with three servers and a replicated stream, goal: 85 % of the faster bare method
+    #[command(alias = "p1-r3")]
+    RelayReplicated,
+    /// `relay` with the default sync of nats-server, goal: 85 % of the faster bare method
+    #[command(alias = "p2")]
+    RelayDefaultSync,
     /// Relay against the textbook poller, goal: at least 100 times
-    P3,
+    #[command(alias = "p3")]
+    Polling,
     /// Latency from commit to stored in the stream, at 200 events per second
-    P4,
+    #[command(alias = "p4")]
+    Latency,
     /// Consumer against the textbook consumer, goals: at least 8 and 25 times
-    P5,
+    #[command(alias = "p5")]
+    Consumer,
     /// Relay while a snapshot is held, goal: at least 80 % of its speed without
-    P7,
+    #[command(alias = "p7")]
+    Snapshot,
     /// Relay over backlogs and consumer over inboxes of growing size, goal: within 15 %
-    P8,
-    /// One of the sizes of P8
+    #[command(alias = "p8")]
+    Growth,
+    /// One of the sizes of `growth`
     #[command(hide = true)]
     Filled(growth::Filled),
     /// Relay against outboxes of other projects, goal: ahead of every one; needs Python 3.11 and Node.js 20
-    P9,
+    #[command(alias = "p9")]
+    Outboxes,
     /// Four replicas against one, goals: 3.4 times the events; a takeover in 1 s after SIGTERM and in 10 s after SIGKILL
     Replicas,
     /// One process of `replicas`
@@ -125,7 +133,7 @@ enum Benchmark {
     Replica(replicas::Replica),
     /// The most that one stream stores and delivers, on one server and on three
     Stream,
-    /// Sagas, overload, and P1 to P10
+    /// Everything from `sagas` to `outboxes`
     All,
     /// Whole flows at 70 % of capacity for 20 minutes, goal: no leaks
     Soak(soak::Soak),
@@ -178,15 +186,20 @@ async fn run() -> anyhow::Result<()> {
         Benchmark::Trial(child) => return child.run().await,
         Benchmark::Replica(replica) => return replica.run().await,
         Benchmark::All => {
-            for one in
-                [Benchmark::P1, Benchmark::P1Replicated, Benchmark::P2, Benchmark::P3, Benchmark::P4, Benchmark::P5]
-            {
+            for one in [
+                Benchmark::Relay,
+                Benchmark::RelayReplicated,
+                Benchmark::RelayDefaultSync,
+                Benchmark::Polling,
+                Benchmark::Latency,
+                Benchmark::Consumer,
+            ] {
                 one.measure(&mut report, size).await?;
             }
             for one in [
-                Benchmark::P7,
-                Benchmark::P8,
-                Benchmark::P9,
+                Benchmark::Snapshot,
+                Benchmark::Growth,
+                Benchmark::Outboxes,
                 Benchmark::Sagas(Sagas::default()),
                 Benchmark::Overload(Overload::default()),
             ] {
@@ -206,15 +219,15 @@ impl Benchmark {
         match self {
             Self::Sagas(sagas) => sagas.measure(report, runs).await,
             Self::Overload(overload) => overload.measure(report, runs).await,
-            Self::P1 => limit::against_bare(report, runs, rows, Copies::One, Sync::Always).await,
-            Self::P1Replicated => limit::against_bare(report, runs, rows, Copies::Three, Sync::Always).await,
-            Self::P2 => limit::against_bare(report, runs, rows, Copies::One, Sync::Default).await,
-            Self::P3 => drain::against_textbook(report, runs, rows).await,
-            Self::P4 => latency::commit_to_stored(report, runs).await,
-            Self::P5 => consume::against_textbook(report, runs, rows).await,
-            Self::P7 => snapshot::held(report, runs, rows).await,
-            Self::P8 => growth::against_size(report, runs).await,
-            Self::P9 => peers::against_peers(report, runs, rows).await,
+            Self::Relay => limit::against_bare(report, runs, rows, Copies::One, Sync::Always).await,
+            Self::RelayReplicated => limit::against_bare(report, runs, rows, Copies::Three, Sync::Always).await,
+            Self::RelayDefaultSync => limit::against_bare(report, runs, rows, Copies::One, Sync::Default).await,
+            Self::Polling => drain::against_textbook(report, runs, rows).await,
+            Self::Latency => latency::commit_to_stored(report, runs).await,
+            Self::Consumer => consume::against_textbook(report, runs, rows).await,
+            Self::Snapshot => snapshot::held(report, runs, rows).await,
+            Self::Growth => growth::against_size(report, runs).await,
+            Self::Outboxes => peers::against_peers(report, runs, rows).await,
             Self::Replicas => replicas::measure(report, runs).await,
             Self::Stream => ceiling::of_one_stream(report, runs, rows).await,
             Self::Soak(soak) => soak.run(report).await,

@@ -2,20 +2,21 @@
 
 mod summary;
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use crate::plot::{self, number};
+use crate::plot;
 use crate::report::{Figure, Results, Section, Timeline};
 
-/// The markers around the generated part of the page.
-const BEGIN: &str = "<!-- results: written by `cargo xtask bench page` -->";
-const END: &str = "<!-- end of the results -->";
+/// Ends a generated part of the page.
+const END: &str = "<!-- end -->";
 const DETAILS: &str = "details.md";
-const DETAILS_HEAD: &str = "# All benchmark figures\n\n<!-- written by `cargo xtask bench page` -->\n\n\
-                            [Performance](../performance.md) has the method and the figures of whole sagas.";
+const DETAILS_HEAD: &str = "# More benchmark figures\n\n<!-- written by `cargo xtask bench page` -->\n\n\
+                            [Performance](../performance.md) has the main figures and the method. Under Sagas are the \
+                            CPU milliseconds per saga of each process, saturated.\n";
 
 /// The paths of the page and of the folder with its results and plots.
 #[derive(Debug)]
@@ -39,30 +40,28 @@ impl Paths {
 
     /// Generates the page and its files in memory.
     fn generated(&self) -> anyhow::Result<Generated> {
-        let results = Results::read(&self.folder.join("results.json"))?;
-        let page = std::fs::read_to_string(&self.page)?;
-        let (before, rest) = page.split_once(BEGIN).with_context(|| format!("the page has no line {BEGIN}"))?;
-        let (_, after) = rest.split_once(END).with_context(|| format!("the page has no line {END}"))?;
-        let mut benchmarks: Vec<_> =
-            results.benchmarks.iter().map(|(name, section)| (name.as_str(), section)).collect();
-        benchmarks.sort_by_key(|(name, _)| place(name));
-        let (sagas, others): (Vec<_>, Vec<_>) = benchmarks.into_iter().partition(|(name, _)| saga_rank(name).is_some());
+        let Results { mut benchmarks } = Results::read(&self.folder.join("results.json"))?;
+        let mut plots: BTreeMap<_, _> =
+            benchmarks.iter().map(|(name, section)| (name.clone(), plots_of(name, section))).collect();
+        let captions: Vec<_> = benchmarks.values().map(Section::caption).collect();
 
-        let mut text = format!("{before}{BEGIN}\n\n{}.\n", results.machine);
-        for (name, section) in sagas {
-            summary::side_by_side(&mut text, name, section)?;
-        }
-        summary::goals(&mut text, &others)?;
-        write!(text, "\n[All figures and plots](performance/{DETAILS})\n\n{END}{after}")?;
+        let (mut sagas, mut headlines) = (String::new(), String::new());
+        summary::sagas(&mut sagas, benchmarks.get_mut("Sagas").context("the results have no sagas")?)?;
+        summary::headlines(&mut headlines, &mut benchmarks)?;
+        let text = fill(&fill(&std::fs::read_to_string(&self.page)?, "sagas", &sagas)?, "headlines", &headlines)?;
 
-        let (mut details, mut files) = (format!("{DETAILS_HEAD}\n\n{}.\n", results.machine), Vec::new());
-        for (name, section) in others {
-            write!(details, "\n## {name}: {}\n\n", section.title)?;
-            for (file, plot) in plots_of(name, section) {
+        let (mut details, mut files) = (DETAILS_HEAD.to_owned(), Vec::new());
+        for ((name, section), caption) in benchmarks.iter().zip(captions) {
+            write!(details, "\n## {name}\n\n{caption}\n\n")?;
+            for (file, plot) in plots.remove(name).unwrap_or_default() {
                 write!(details, "![{name}]({file})\n\n")?;
                 files.push((file, plot));
             }
-            table(&mut details, &section.figures)?;
+            if section.figures.is_empty() {
+                writeln!(details, "The figures are in [Performance](../performance.md).")?;
+            } else {
+                summary::table(&mut details, "measure", &section.figures)?;
+            }
         }
         files.push((DETAILS.to_owned(), details));
         Ok(Generated { text, files })
@@ -80,39 +79,20 @@ pub(crate) fn write() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The position of a saga benchmark on the page; `None` for other benchmarks.
-fn saga_rank(name: &str) -> Option<usize> {
-    ["Sagas", "Overload"].iter().position(|first| name.starts_with(first))
-}
-
-/// The sort key: sagas first, `P2` before `P10`, and unnumbered benchmarks last.
-fn place(name: &str) -> (usize, u32, String) {
-    let number = name.strip_prefix('P').and_then(|rest| rest.split(' ').next()?.parse().ok());
-    (saga_rank(name).unwrap_or(usize::MAX), number.unwrap_or(u32::MAX), name.to_owned())
-}
-
-fn table<'a>(text: &mut String, figures: impl IntoIterator<Item = &'a Figure>) -> std::fmt::Result {
-    writeln!(text, "| | median | range | runs | goal |\n|---|---|---|---|---|")?;
-    for figure @ Figure { name, median, min, max, runs, .. } in figures {
-        let range = if runs.len() > 1 { format!("{} - {}", number(*min), number(*max)) } else { String::new() };
-        writeln!(text, "| {name} | {} | {range} | {} | {} |", number(*median), runs.len(), verdict(figure))?;
-    }
-    Ok(())
-}
-
-fn verdict(Figure { goal, holds, aim, .. }: &Figure) -> String {
-    let Some(goal) = goal else { return String::new() };
-    let must = format!("{goal}: {}", if *holds == Some(true) { "holds" } else { "**missed**" });
-    match aim {
-        Some(aim) => format!("{must}; aim {}: {}", aim.goal, if aim.holds { "reached" } else { "not reached" }),
-        None => must,
-    }
+/// Replaces the generated part of the page that has this name.
+fn fill(page: &str, part: &str, content: &str) -> anyhow::Result<String> {
+    let begin = format!("<!-- {part}: written by `cargo xtask bench page` -->");
+    let (before, rest) = page.split_once(&begin).with_context(|| format!("the page has no line {begin}"))?;
+    let (_, after) = rest.split_once(END).with_context(|| format!("the page has no line {END} after {begin}"))?;
+    Ok(format!("{before}{begin}\n{content}\n{END}{after}"))
 }
 
 /// Plots rates as bars, and timelines as lines with one plot per kind of measurement.
 fn plots_of(name: &str, section: &Section) -> Vec<(String, String)> {
     let file = name.to_lowercase().replace(' ', "-");
-    let mut rates: Vec<&Figure> = section.figures.iter().filter(|figure| figure.name.ends_with("/s")).collect();
+    let is_rate =
+        |figure: &&Figure| ["events/s", "messages/s", "rows/s"].iter().any(|unit| figure.name.ends_with(unit));
+    let mut rates: Vec<&Figure> = section.figures.iter().filter(is_rate).collect();
     rates.sort_by(|one, two| two.median.total_cmp(&one.median));
     let mut plots = Vec::new();
     if rates.len() > 1 {
@@ -143,12 +123,5 @@ mod tests {
         for (file, text) in generated.files {
             assert_eq!(std::fs::read_to_string(place.folder.join(&file)).unwrap(), text, "{file}: {stale}");
         }
-    }
-
-    #[test]
-    fn sagas_come_first_and_the_others_in_the_order_of_their_numbers() {
-        let mut names = ["Soak", "P10", "Overload", "P4 sync always", "Sagas", "P2", "P4 default sync"];
-        names.sort_by_key(|name| super::place(name));
-        assert_eq!(names, ["Sagas", "Overload", "P2", "P4 default sync", "P4 sync always", "P10", "Soak"]);
     }
 }

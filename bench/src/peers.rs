@@ -1,4 +1,4 @@
-//! P9: compares the relay with other outbox libraries on the same PostgreSQL and nats-server. Each drains the same number of
+//! Compares the relay with other outbox libraries on the same PostgreSQL and nats-server. Each drains the same number of
 //! committed events of about 500 bytes to JetStream, and awaits every acknowledgement.
 
 mod peer;
@@ -33,7 +33,7 @@ pub(crate) async fn against_peers(report: &mut Report, runs: usize, rows: usize)
     let names = PEERS.iter().map(|peer| peer.name).chain(["textbook poller in Rust"]);
     let mut measured: Vec<Measured> = names.map(Measured::of).collect();
     for run in 0..=runs {
-        eprintln!("P9 run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
+        eprintln!("Other outboxes run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
         let rig = Rig::start(Sync::Always).await?;
         let rate = drain(&rig, events, events).await?.rate;
         let mut drained = Vec::new();
@@ -46,7 +46,9 @@ pub(crate) async fn against_peers(report: &mut Report, runs: usize, rows: usize)
             measured.iter_mut().zip(drained).for_each(|(measured, drained)| measured.push(&drained));
         }
     }
-    report.section(&format!("P9: relay against peers, {events} events, same PostgreSQL and nats-server, sync always"));
+    report.section(&format!(
+        "Other outboxes: relay against peers, {events} events, same PostgreSQL and nats-server, sync always"
+    ));
     for Measured { name, rate, .. } in &measured {
         report.ratio(&format!("relay / {name}"), &relay, rate, Goal::AtLeast(1.0));
     }

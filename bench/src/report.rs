@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::Machine;
@@ -60,16 +60,18 @@ pub(crate) struct Timeline {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Section {
     pub(crate) title: String,
+    /// The commit that was checked out.
+    pub(crate) build: String,
+    pub(crate) machine: String,
     pub(crate) figures: Vec<Figure>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) timelines: Vec<Timeline>,
 }
 
-/// The results file: the latest results of each benchmark, all from one machine.
-#[derive(Debug, Serialize, Deserialize)]
+/// The results file: the latest results of each benchmark.
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Results {
-    pub(crate) machine: Machine,
-    /// By the benchmark's name: `P1`, `Soak`.
+    /// By the benchmark's name: `Relay`, `Soak`.
     pub(crate) benchmarks: BTreeMap<String, Section>,
 }
 
@@ -209,16 +211,30 @@ impl Report {
             println!("\n{} goals were missed in this run", self.missed);
         }
         let Some(path) = json else { return Ok(()) };
-        let machine = Machine::this().await?;
-        let mut results = match path.exists() {
-            true => Results::read(path)?,
-            false => Results { machine: machine.clone(), benchmarks: BTreeMap::new() },
-        };
-        ensure!(results.machine == machine, "{} holds results of another machine: name another file", path.display());
-        results.benchmarks.extend(self.sections);
+        let (machine, build) = (Machine::this().await?, commit().unwrap_or_else(|| "unknown".to_owned()));
+        let mut results = if path.exists() { Results::read(path)? } else { Results::default() };
+        for (name, section) in self.sections {
+            results.benchmarks.insert(name, Section { build: build.clone(), machine: machine.to_string(), ..section });
+        }
         std::fs::write(path, serde_json::to_string_pretty(&results)? + "\n")
             .with_context(|| format!("cannot write {}", path.display()))
     }
+}
+
+impl Section {
+    /// Says what was measured, how often, and on which build and machine.
+    pub(crate) fn caption(&self) -> String {
+        let Self { title, build, machine, figures, .. } = self;
+        let runs = figures.first().map_or(0, |figure| figure.runs.len());
+        format!("{runs} {}: {title}.\nCommit {build} on {machine}.", if runs == 1 { "run" } else { "runs" })
+    }
+}
+
+/// The commit of the checkout; `None` in an archive.
+fn commit() -> Option<String> {
+    let mut git = std::process::Command::new("git");
+    let output = git.args(["-C", env!("CARGO_MANIFEST_DIR"), "rev-parse", "--short", "HEAD"]).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 impl Results {

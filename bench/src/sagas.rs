@@ -3,6 +3,7 @@
 //! Each measurement is a [`Trial`]: one system on fresh servers, in a process and a network namespace of its own.
 
 mod books;
+mod cargo;
 mod choreography;
 mod cpu;
 mod databases;
@@ -105,7 +106,7 @@ impl Sagas {
         report.section(&setup.title("Sagas", &load));
         figures::comparison(report, &measured, *rate);
         if let Some(shop) = measured.iter().find(|runs| runs.kind == Kind::ShopFull && setup.replicas == 1) {
-            report.section("P10: peak memory of each service of the saturated shop");
+            report.section("Memory: peak memory of each service of the saturated shop");
             figures::memory(report, "", &shop.outcomes);
         }
         Ok(())

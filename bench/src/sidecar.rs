@@ -1,4 +1,4 @@
-//! Compares a TypeScript subscriber behind the sidecar with the Rust subscriber of P5. Both update a row and publish an event.
+//! Compares a TypeScript subscriber behind the sidecar with the Rust subscriber of `consume`. Both update a row and publish an event.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};

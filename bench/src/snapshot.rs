@@ -1,4 +1,4 @@
-//! P7: measures the relay while another session holds a snapshot, as a long report or a forgotten session does. Moved outbox
+//! Measures the relay while another session holds a snapshot, as a long report or a forgotten session does. Moved outbox
 //! rows cannot be vacuumed until the snapshot ends.
 
 use sqlx::{Connection, PgConnection};
@@ -15,7 +15,7 @@ pub(crate) async fn held(report: &mut Report, runs: usize, rows: usize) -> anyho
     let mut free = Series::new("relay, events/s");
     let mut held = Series::new("relay with a held snapshot, events/s");
     for run in 0..=runs {
-        eprintln!("P7 run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
+        eprintln!("Snapshot run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
         let without = one(rows, false).await?;
         let with = one(rows, true).await?;
         if run > 0 {
@@ -23,7 +23,7 @@ pub(crate) async fn held(report: &mut Report, runs: usize, rows: usize) -> anyho
             held.push(with);
         }
     }
-    report.section("P7: relay with a snapshot held for the whole run, sync always");
+    report.section("Snapshot: relay with a snapshot held for the whole run, sync always");
     report.ratio("with a held snapshot / without", &held, &free, Goal::AtLeast(0.8));
     for series in [&free, &held] {
         report.series(series);

@@ -61,6 +61,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[tokio::main]
 async fn main() -> std::process::ExitCode {
     Service::new("orders", env!("CARGO_PKG_VERSION"), sqlx::migrate!("migrations/orders"))
+        .record_requests(std::env::var_os("LEAN_UNRECORDED").is_none())
         .post("/orders", Place)
         .subscribe(Confirm)
         .main()

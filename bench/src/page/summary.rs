@@ -1,94 +1,60 @@
-//! Writes the summary tables of `docs/performance.md`.
+//! Writes the tables of `docs/performance.md`. Each takes its figures out of the results, so that the details do not repeat them.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
-use super::{table, verdict};
 use crate::plot::number;
 use crate::report::{Figure, Section};
 
-/// A benchmark with more goals than this lists only those that it misses.
-const GOALS_LISTED: usize = 5;
+/// The figures that follow the sagas on the page: the benchmark, the figure, and its description there.
+const HEADLINES: [(&str, &str, &str); 6] = [
+    ("Relay", "relay, events/s", "Publishing a backlog, events/s"),
+    ("Consumer", "Subscriber, messages/s", "Consuming a backlog with a `Subscriber`, events/s"),
+    ("Consumer", "BatchSubscriber, messages/s", "The same with a `BatchSubscriber`"),
+    (
+        "Consumer",
+        "textbook consumer, one worker, messages/s",
+        "The same without the mesh, with a commit for each event",
+    ),
+    ("Latency with sync always", "p50, ms", "From commit to stream at 200 events/s, p50, ms"),
+    ("Latency with sync always", "p99, ms", "The same, p99"),
+];
 
-/// A figure named `column: row`.
-struct Cell<'a> {
-    column: &'a str,
-    row: &'a str,
-    figure: &'a Figure,
+/// The system and the measure of a figure named `system: measure`.
+fn cell(figure: &Figure) -> Option<(&str, &str)> {
+    figure.name.split_once(": ")
 }
 
-/// All figures of a benchmark: first those that stand alone, then those named `column: row` in one table.
-pub(super) fn side_by_side(text: &mut String, name: &str, section: &Section) -> fmt::Result {
-    let runs = section.figures.first().map(|figure| figure.runs.len()).unwrap_or_default();
-    let basis = if runs == 1 { "One run".to_owned() } else { format!("Medians and ranges of {runs} runs") };
-    write!(text, "\n### {name}\n\n{basis}: {}.\n\n", section.title)?;
-    let (mut alone, mut cells) = (Vec::new(), Vec::new());
-    for figure in &section.figures {
-        match figure.name.split_once(": ") {
-            Some((column, row)) => cells.push(Cell { column, row, figure }),
-            None => alone.push(figure),
+/// A row for each system, then the ratios between them. The CPU time of single processes is left for the details.
+pub(super) fn sagas(text: &mut String, section: &mut Section) -> fmt::Result {
+    write!(text, "\n{}\n\n", section.caption())?;
+    let is_part = |(_, measure): (&str, &str)| measure.starts_with("of which") || measure.starts_with("besides");
+    let shown = section.figures.extract_if(.., |figure| !cell(figure).is_some_and(is_part));
+    let (cells, ratios): (Vec<_>, Vec<_>) = shown.partition(|figure| cell(figure).is_some());
+    let system = |figure: &Figure| cell(figure).unwrap_or_default().0.to_owned();
+    for (index, row) in cells.chunk_by(|one, next| system(one) == system(next)).enumerate() {
+        if index == 0 {
+            let measures: Vec<_> = row.iter().filter_map(cell).map(|(_, measure)| measure).collect();
+            writeln!(text, "| | {} |\n|---|{}", measures.join(" | "), "--:|".repeat(measures.len()))?;
         }
+        writeln!(text, "| {} | {} |", system(&row[0]), row.iter().map(with_range).collect::<Vec<_>>().join(" | "))?;
     }
-    if !alone.is_empty() {
-        table(text, alone)?;
-        writeln!(text)?;
-    }
-    grid(text, &cells)
+    writeln!(text)?;
+    table(text, "ratio within each run", &ratios)
 }
 
-fn grid(text: &mut String, cells: &[Cell<'_>]) -> fmt::Result {
-    let mut columns: Vec<&str> = cells.iter().map(|cell| cell.column).collect();
-    columns.dedup();
-    let has_goals = cells.iter().any(|cell| cell.figure.goal.is_some());
-    let heads: Vec<&str> = columns.iter().copied().chain(has_goals.then_some("goal")).collect();
-    writeln!(text, "| | {} |\n|---|{}", heads.join(" | "), "---|".repeat(heads.len()))?;
-    for row in rows(cells) {
-        let in_row = || cells.iter().filter(|cell| cell.row == row);
-        let shown = |cell: &Cell<'_>| {
-            let missed = if cell.figure.holds == Some(false) { " **missed**" } else { "" };
-            format!("{}{missed}", with_range(cell.figure))
-        };
-        let of_column = |column: &&str| in_row().find(|cell| cell.column == *column).map(shown).unwrap_or_default();
-        let goal = has_goals.then(|| in_row().find_map(|cell| cell.figure.goal.clone()).unwrap_or_default());
-        let values: Vec<String> = columns.iter().map(of_column).chain(goal).collect();
-        writeln!(text, "| {row} | {} |", values.join(" | "))?;
-    }
-    Ok(())
+pub(super) fn headlines(text: &mut String, benchmarks: &mut BTreeMap<String, Section>) -> fmt::Result {
+    let take = |(benchmark, name, description): (&str, &str, &str)| {
+        let figure = benchmarks.get_mut(benchmark)?.figures.extract_if(.., |figure| figure.name == name).next()?;
+        Some(Figure { name: description.to_owned(), ..figure })
+    };
+    writeln!(text)?;
+    table(text, "measure", &HEADLINES.into_iter().filter_map(take).collect::<Vec<_>>())
 }
 
-/// The row names in order. A row that only a later column has follows its predecessor in that column.
-fn rows<'a>(cells: &[Cell<'a>]) -> Vec<&'a str> {
-    let (mut rows, mut next) = (Vec::new(), 0);
-    for cell in cells {
-        let known = rows.iter().position(|row| *row == cell.row);
-        if known.is_none() {
-            rows.insert(next, cell.row);
-        }
-        next = known.unwrap_or(next) + 1;
-    }
-    rows
-}
-
-/// One table for the other benchmarks: the first rate of each, and its goals.
-pub(super) fn goals(text: &mut String, benchmarks: &[(&str, &Section)]) -> fmt::Result {
-    writeln!(text, "\n### Relay, consumer and the rest\n\n| | | median (range) | goal |\n|---|---|---|---|")?;
-    for (name, Section { figures, .. }) in benchmarks {
-        let rate = figures.iter().find(|figure| figure.goal.is_none() && is_own_rate(&figure.name));
-        let mut goals: Vec<&Figure> = figures.iter().filter(|figure| figure.goal.is_some()).collect();
-        let count = goals.len();
-        if count > GOALS_LISTED {
-            goals.retain(|figure| figure.holds == Some(false));
-            writeln!(text, "| {name} | goals that hold | {} of {count} | |", count - goals.len())?;
-        }
-        for figure in rate.into_iter().chain(goals) {
-            writeln!(text, "| {name} | {} | {} | {} |", figure.name, with_range(figure), verdict(figure))?;
-        }
-    }
-    Ok(())
-}
-
-/// A rate of the mesh, as opposed to that of a baseline.
-fn is_own_rate(name: &str) -> bool {
-    name.ends_with("/s") && !name.starts_with("bare") && !name.starts_with("textbook")
+pub(super) fn table(text: &mut String, head: &str, figures: &[Figure]) -> fmt::Result {
+    writeln!(text, "| {head} | median (range) |\n|---|--:|")?;
+    figures.iter().try_for_each(|figure| writeln!(text, "| {} | {} |", figure.name, with_range(figure)))
 }
 
 fn with_range(Figure { median, min, max, .. }: &Figure) -> String {
@@ -102,22 +68,27 @@ mod tests {
     use crate::report::{Goal, Report, Series};
 
     #[test]
-    fn systems_are_columns_and_a_row_of_one_system_keeps_its_place() {
+    fn systems_are_rows_and_only_their_parts_are_left_for_the_details() {
         let mut report = Report::default();
         report.section("Sagas: a load");
         report.value(&Series::of("a: rate", [100.0, 300.0, 200.0]), Goal::AtLeast(250.0));
-        for (name, value) in [("a: last", 1.0), ("b: rate", 400.0), ("b: engine", 2.0), ("b: last", 3.0)] {
+        for (name, value) in
+            [("a: p50", 1.0), ("a: of which x", 2.0), ("b: rate", 400.0), ("b: p50", 3.0), ("a / b", 0.5)]
+        {
             report.series(&Series::of(name, [value; 3]));
         }
         let figures = report.figures().cloned().collect();
-        let mut text = String::new();
-        side_by_side(&mut text, "Sagas", &Section { title: "a load".to_owned(), figures, ..Section::default() })
-            .unwrap();
-        let expected = "\n### Sagas\n\nMedians and ranges of 3 runs: a load.\n\n\
-                        | | a | b | goal |\n|---|---|---|---|\n\
-                        | rate | 200 (100 - 300) **missed** | 400 | at least 250 |\n\
-                        | engine |  | 2.00 |  |\n\
-                        | last | 1.00 | 3.00 |  |\n";
+        let [title, build, machine] = ["a load", "0a1b", "2 cores"].map(str::to_owned);
+        let (mut text, mut section) =
+            (String::new(), Section { title, build, machine, figures, timelines: Vec::new() });
+        sagas(&mut text, &mut section).unwrap();
+        let expected = "\n3 runs: a load.\nCommit 0a1b on 2 cores.\n\n\
+                        | | rate | p50 |\n|---|--:|--:|\n\
+                        | a | 200 (100 - 300) | 1.00 |\n\
+                        | b | 400 | 3.00 |\n\n\
+                        | ratio within each run | median (range) |\n|---|--:|\n\
+                        | a / b | 0.50 |\n";
         assert_eq!(text, expected);
+        assert_eq!(section.figures.iter().map(|figure| &figure.name).collect::<Vec<_>>(), ["a: of which x"]);
     }
 }

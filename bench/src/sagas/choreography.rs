@@ -69,10 +69,12 @@ pub(super) struct Health {
 }
 
 pub(super) async fn build() -> anyhow::Result<()> {
-    for folder in [CHECKOUT, LEAN] {
-        programs::build(&Project::load(Path::new(folder))?).await?;
-    }
-    Ok(())
+    // With the benchmark's own package and features, the libraries that were compiled for it are used again.
+    let packages =
+        ["bench", "lean", "orders", "payments", "inventory", "notifications"].map(|name| ["--package", name]);
+    let programs = ["lean-*", "orders", "payments", "inventory", "notifications"].map(|name| ["--bin", name]);
+    let arguments = [packages.as_flattened(), programs.as_flattened(), &["--features", "mesh/shared-features"]];
+    super::cargo::build(Path::new(CHECKOUT), &arguments.concat()).await
 }
 
 /// Generates the declarations of the lean saga in `folder`, so that they are always those of a new project.
@@ -174,7 +176,7 @@ impl Choreography {
         let log = std::env::var_os("MESH_LOG").unwrap_or_else(|| "warn".into());
         let mut program = Program::new(&service.name, &command.program).args(&command.arguments).env("MESH_LOG", log);
         if self.system == Kind::MeshUnrecorded {
-            program = program.env("MESH_RECORD_REQUESTS", "false");
+            program = program.env("LEAN_UNRECORDED", "1");
         }
         for (name, template) in &service.env {
             let value = template.replace("{data}", &self.files.path().to_string_lossy());

@@ -1,4 +1,4 @@
-//! Turns the trials of `sagas` into figures. A name such as `Restate: sagas/s, saturated` is a column and a row of the page.
+//! Turns the trials of `sagas` into figures. A name such as `Restate: sagas/s, saturated` is a row and a column of the page.
 
 use std::collections::BTreeSet;
 
@@ -93,10 +93,14 @@ pub(super) fn comparison(report: &mut Report, measured: &[Runs], rate: u32) {
     compare(&format!("p50 at {rate}/s"), &|runs| runs.p50(rate), &shop);
     compare(&format!("p99 at {rate}/s"), &|runs| runs.p99(rate), &shop);
     if let (Some(shop), Some(restate)) = (of(ShopFull), of(Restate)) {
-        let name = "sagas/s, shop with mails and observer / Restate without";
+        let name = "sagas/s, shop with mails and observer / Restate with Node.js, without";
         report.ratio_with_aim(name, &shop.throughput(), &restate.throughput(), AtLeast(0.7), AtLeast(1.0));
     }
-    for runs in measured {
+    // The page leads with the systems that do the same work.
+    let mut rows: Vec<&Runs> = measured.iter().collect();
+    let first = [Mesh, RestateRust, Restate, Kind::Dbos, Bare];
+    rows.sort_by_key(|runs| first.iter().position(|kind| *kind == runs.kind).unwrap_or(first.len()));
+    for runs in rows {
         for series in [runs.throughput(), runs.p50(rate), runs.p99(rate), runs.steady_cpu(rate)] {
             report.series(&series);
         }

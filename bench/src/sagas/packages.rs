@@ -33,8 +33,7 @@ pub(super) struct Packages {
 
 impl Packages {
     pub(super) async fn install(builds: bool) -> anyhow::Result<Self> {
-        let own = std::env::current_exe()?;
-        let target = own.ancestors().nth(2).context("this program is not in a target directory")?;
+        let target = super::cargo::target()?;
         let packages = Self { node: testkit::install::node().await?, folder: target.join("orchestrators") };
         for package in ["", SERVER] {
             packages.npm_ci(&Path::new(SOURCES).join(package), &packages.folder.join(package)).await?;
@@ -44,10 +43,7 @@ impl Packages {
             copy(&Path::new(SOURCES).join(file), &packages.folder.join(file))?;
         }
         if builds {
-            let mut cargo = Command::new(env!("CARGO"));
-            cargo.args(["build", "--release", "--locked", "--target-dir"]).arg(target);
-            let status = cargo.current_dir(Path::new(SOURCES).join("rust")).status().await?;
-            ensure!(status.success(), "the applications in Rust do not build ({status})");
+            super::cargo::build(&Path::new(SOURCES).join("rust"), &[]).await?;
         }
         Ok(packages)
     }
