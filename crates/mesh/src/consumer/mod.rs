@@ -5,6 +5,7 @@
 //! of its lane, so that the retry preserves order per key; it returns to the broker only when the process stops. Messages from
 //! a pull that has ended are not acknowledged ([`Source`]). [`ordering`] extends the order to all replicas.
 
+mod ack_batch;
 mod batching;
 mod durable;
 mod gate;
@@ -32,6 +33,7 @@ use crate::base::lifecycle::Readiness;
 use crate::base::metrics;
 use crate::delivery::{Delivery, Inbox, Registry};
 use crate::nats::{Broker, answers};
+use ack_batch::AckBatch;
 use batching::Sharing;
 use gate::Gate;
 use lanes::Lanes;
@@ -70,6 +72,7 @@ pub(crate) struct Consumer<I: Inbox> {
     lanes: Lanes<Pending<I::Context>>,
     workers: Workers<I::Context>,
     sharing: Sharing,
+    acks: AckBatch<Pending<I::Context>>,
     pull: Pull,
     /// The pin of the previous pull.
     pin: Option<Pin>,
@@ -104,6 +107,7 @@ impl<I: Inbox> Consumer<I> {
             lanes: Lanes::new(),
             workers: Workers::new(concurrency),
             sharing,
+            acks: AckBatch::new(),
             pull: Pull::Closed { failures: 0, due: Instant::now() },
             pin: None,
             share: None,
@@ -122,6 +126,10 @@ impl<I: Inbox> Consumer<I> {
         let context = Arc::clone(&self.delivery.context);
         while !soft.is_cancelled() {
             let is_verified = context.history.is_verified();
+            if self.acks.is_due(Instant::now(), self.lanes.waiting().map(drop).chain(self.workers.in_work().map(drop)))
+            {
+                self.send_acks().await;
+            }
             self.update_share(false).await;
             let (now, wants_more) = (Instant::now(), self.wants_more());
             let warm_at = self.lanes.release_due(now);
@@ -135,7 +143,7 @@ impl<I: Inbox> Consumer<I> {
                 next = next(&mut self.pull, &self.broker, wants_more), if !self.is_paused => self.follow(next).await,
                 Some(()) = OptionFuture::from(self.share.as_mut().map(|share| share.changed(&mut self.lanes))) => {}
                 Some(ended) = self.workers.next() => self.finish_worker(ended, &soft).await,
-                () = sleep_until(warm_at.into_iter().chain(due).min()) => {}
+                () = sleep_until(warm_at.into_iter().chain(due).chain(self.acks.due_at()).min()) => {}
                 () = self.gate.opened(), if !self.gate.is_open() => {}
                 () = context.history.verified(), if !is_verified => {}
                 () = context.links.back(), if self.is_paused => (self.is_paused, self.last_message) = (false, Instant::now()),
@@ -146,6 +154,7 @@ impl<I: Inbox> Consumer<I> {
                 _ = watchdog.tick() => self.watch().await,
             }
         }
+        self.send_acks().await;
         if self.share.as_ref().is_some_and(Share::has_available_peer) {
             self.hand_over(&soft).await;
         } else {

@@ -92,6 +92,7 @@ impl<I: Inbox> Consumer<I> {
     /// Drains the pull and queues its remaining messages. Otherwise they would be redelivered only after `ack_wait`, behind
     /// newer messages of their keys.
     pub(super) async fn finish_pull(&mut self) {
+        self.send_acks().await;
         if let Pull::Open(puller) = &mut self.pull
             && self.broker.events().is_connected()
         {
@@ -136,6 +137,7 @@ impl<I: Inbox> Consumer<I> {
                 self.last_message = Instant::now();
                 self.empty_pulls = self.empty_pulls.saturating_add(1);
                 self.resume_share(&puller);
+                self.acks.set_window(puller.consumer.cached_info().config.max_ack_pending);
                 self.pull = Pull::Open(puller);
             }
             Err(error) => {

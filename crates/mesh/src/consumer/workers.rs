@@ -179,6 +179,14 @@ impl<I: Inbox> Consumer<I> {
         }
     }
 
+    /// Acknowledges all settled messages.
+    pub(super) async fn send_acks(&mut self) {
+        for settled in self.acks.take() {
+            settled.acknowledge().await;
+            failpoints::hit("consume.after_ack");
+        }
+    }
+
     /// Feeds a worker's duration into the batching decision, unless an outage, an outside call or a lone failure distorted it.
     fn measure(&mut self, done: &Done<I::Context>, was_concurrent: bool) {
         let settled = done.answers.iter().filter(|answer| **answer == Answer::Acknowledge).count();
@@ -191,8 +199,10 @@ impl<I: Inbox> Consumer<I> {
     async fn conclude(&mut self, key: &str, pending: Pending<I::Context>, answer: Answer, soft: &CancellationToken) {
         match answer {
             Answer::Acknowledge => {
-                pending.acknowledge().await;
-                failpoints::hit("consume.after_ack");
+                self.acks.push(pending, Instant::now());
+                if soft.is_cancelled() {
+                    self.send_acks().await;
+                }
                 self.lanes.settled(key);
             }
             Answer::Alone => self.lanes.again_alone(key, pending),

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::durable::until_trouble;
 use super::faults::until_entered;
-use crate::probe::{Act, AnswerOpened, Opened, service};
+use crate::probe::{Act, AnswerOpened, Opened, SERVICE, service};
 use crate::world::{PATIENCE, World, durable, stream};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -159,4 +159,29 @@ async fn an_event_queued_behind_a_running_handler_is_returned_after_it_ends() {
     world.until_count("select count(*) from effect", 2).await;
     assert_eq!((slow.entries().len(), other.entries().len()), (1, 1));
     running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_in_steady_traffic_sends_the_acknowledgements_that_wait() {
+    // The last handler's own event could arrive during the stop, and would be returned to the broker.
+    let mut only_opened = durable();
+    only_opened["filter_subject"] = json!("evt.probe.opened.>");
+    let world = World::declared(&stream(), &only_opened).await;
+    let subscriber = AnswerOpened::always();
+    let running = world.run(service().subscribe(subscriber.clone())).await;
+    let (begun, mut n) = (Instant::now(), 0);
+    // Acknowledgements are batched after a second of traffic.
+    while begun.elapsed() < Duration::from_secs(2) {
+        n += 1;
+        running.publish(&[Opened { id: Uuid::from_u128(n.into()), n }]).await.unwrap();
+        until_entered(&subscriber, n as usize).await;
+    }
+    running.stop().await.unwrap();
+    let stream = world.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
+    wait::until("the last acknowledgements", PATIENCE, || async {
+        let open = stream.consumer_info(SERVICE).await.unwrap().num_ack_pending;
+        if open == 0 { Ok(()) } else { Err(format!("{open} are missing")) }
+    })
+    .await
+    .unwrap();
 }
