@@ -232,12 +232,14 @@ impl Relay {
         if !handed.is_empty() || !self.reader.has_read_all {
             handed.extend(std::iter::from_fn(|| self.handover.try_recv().ok()));
         }
+        let own: usize = handed.iter().map(|committed| committed.rows.len()).sum();
         if let Some(rows) = self.reader.adopt(handed) {
             return Ok(rows);
         }
         self.last_claim = Instant::now();
         let rows = self.reader.claim().await?;
-        self.idle_polls = if rows.is_empty() { self.idle_polls.saturating_add(1) } else { 0 };
+        // Rows that were handed over are no reason to poll more often.
+        self.idle_polls = if rows.len() > own { 0 } else { self.idle_polls.saturating_add(1) };
         Ok(rows)
     }
 

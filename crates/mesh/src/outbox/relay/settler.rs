@@ -27,7 +27,10 @@ const MOVES_MAX: usize = 2;
 
 /// How long a move waits for the rows of further rounds. Each move is a commit, and no saga waits for it. After a crash the rows
 /// are published again, and the stream drops them as duplicates.
-const GATHER_FOR: Duration = Duration::from_millis(100);
+const GATHER_FOR: Duration = Duration::from_millis(400);
+
+/// A move stops waiting when no round has ended for this long.
+const GATHER_GAP: Duration = Duration::from_millis(100);
 
 /// This many rows are moved without waiting for more.
 const GATHER_MAX: usize = 256;
@@ -157,6 +160,7 @@ async fn gather(
                 None => return rows,
             },
             () = &mut over, if !more.is_closed() => more.close(),
+            () = tokio::time::sleep(GATHER_GAP), if !more.is_closed() => more.close(),
         }
     }
 }
