@@ -20,7 +20,7 @@ pub(super) fn spans_are_exported() {
     IS_EXPORTED.store(true, Ordering::Relaxed);
 }
 
-fn is_exported() -> bool {
+pub(super) fn is_exported() -> bool {
     IS_EXPORTED.load(Ordering::Relaxed)
 }
 

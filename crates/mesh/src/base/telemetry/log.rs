@@ -106,7 +106,10 @@ where
         .with_tracer(provider.tracer_with_scope(scope))
         .with_location(false)
         .with_threads(false)
-        .with_filter(filter_fn(is_traced))
+        // Busy and idle times cost two clock readings in each poll, and only an exporter reads them.
+        .with_tracked_inactivity(super::conventions::is_exported())
+        // The hint lets the `log` crate drop the debug line of each SQL statement without asking the subscriber.
+        .with_filter(filter_fn(is_traced).with_max_level_hint(LevelFilter::INFO))
 }
 
 /// Spans from info up, and the warnings and errors that happen in them.

@@ -13,7 +13,7 @@ use sqlx::{AssertSqlSafe, PgConnection, SqlSafeStr, SqlStr};
 const RESET: &str = "close all; discard temp; reset session authorization; reset role; reset all";
 
 /// Reads the deferrable constraints and the settings to restore. Runs in every transaction, since a migration may run at any
-/// time.
+/// time. The runtime's own deferred trigger is left out: it fires only in the transactions of a sidecar's program.
 ///
 /// A pooler applies a client's start-up parameters with `set`, so `reset all` would lose them. Setting one to null shows the value
 /// that a reset gives, and the outer `set_config` puts the first value back.
@@ -22,7 +22,7 @@ const SURVEY: &str = "
         select format('%s.%I', c.connamespace::regnamespace, c.conname) as name, c.condeferred
         from pg_trigger t
         cross join lateral (select * from pg_constraint where oid = t.tgconstraint offset 0) c
-        where t.tgdeferrable
+        where t.tgdeferrable and t.tgrelid <> 'mesh.held_event'::regclass
     ), parameter as materialized (
         select name, current_setting(name) as value
         from unnest('{application_name, client_encoding, DateStyle, IntervalStyle, search_path,
