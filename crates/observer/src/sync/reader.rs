@@ -21,6 +21,9 @@ const BATCH_MESSAGES: usize = 1_000;
 const BATCH_BYTES: usize = 4 << 20;
 /// Lets events gather at the head of the stream, so that there are at most 20 commits a second.
 const LINGER: Duration = Duration::from_millis(50);
+/// The wait after a batch of [`BUSY_FROM`] messages. Most flows then end within one batch, and are derived and written once.
+const LINGER_WHEN_BUSY: Duration = Duration::from_millis(250);
+const BUSY_FROM: usize = 8;
 const LONG_POLL: Duration = Duration::from_secs(1);
 /// A pull that is silent for this long was lost with its connection or its consumer.
 const PULL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -31,6 +34,7 @@ pub(super) struct Reader {
     stream: Stream<()>,
     consumer: PullConsumer,
     delivered: u64,
+    linger: Duration,
     /// Messages after the last one that was delivered.
     pub(super) pending: u64,
 }
@@ -66,7 +70,7 @@ impl Reader {
         };
         let consumer =
             stream.create_consumer(config).await.with_context(|| format!("cannot read the stream {STREAM}"))?;
-        Ok(Self { stream, pending: consumer.cached_info().num_pending, consumer, delivered: 0 })
+        Ok(Self { stream, pending: consumer.cached_info().num_pending, consumer, delivered: 0, linger: LINGER })
     }
 
     /// Compares the last message that was read with the one that the stream has at its sequence.
@@ -104,7 +108,7 @@ impl Reader {
     /// The next messages; none when a second passes without any.
     pub(super) async fn next(&mut self) -> anyhow::Result<Option<Batch>> {
         if self.pending == 0 {
-            sleep(LINGER).await;
+            sleep(self.linger).await;
         }
         let stored = self.consumer.fetch().max_messages(BATCH_MESSAGES).max_bytes(BATCH_BYTES).messages().await?;
         let (mut messages, _) = drain(stored).await;
@@ -113,6 +117,7 @@ impl Reader {
             let (next, error) = drain(self.consumer.batch().max_messages(1).expires(LONG_POLL).messages().await?).await;
             messages = error.map_or(Ok(next), Err)?;
         }
+        self.linger = if messages.len() >= BUSY_FROM { LINGER_WHEN_BUSY } else { LINGER };
         let (mut events, mut last) = (Vec::with_capacity(messages.len()), None);
         for message in messages {
             let info = message.info().map_err(|error| anyhow!("a delivery without its sequence: {error}"))?;
