@@ -225,6 +225,8 @@ fn the_example_works_unchanged(travel: &Project) {
     // `init` builds nothing: it uses `templates/travel/described.json`, the recorded `describe` output of its services.
     travel.run(0, "meshctl sync --check --no-build");
     travel.run(0, "meshctl contracts check");
+    let explored = travel.run(0, "meshctl explore --no-build");
+    assert_eq!(explored.matches("which is all; failed: 0;").count(), 2, "{explored}");
 }
 
 /// A second major version with an upcast, which needs `serde_json`.
@@ -268,6 +270,8 @@ fn grow(travel: &Project) {
     travel.run(0, "meshctl sync --no-build");
     // The check passes although the new event has no subscriber.
     travel.run(0, "meshctl graph --check");
+    // With the second saga and its deadline, the whole search takes over a minute.
+    travel.replace("services/trips/src/tests.rs", "explore(&[])", r#"explore(&["--budget", "100"])"#);
     let tests = travel.run(0, "cargo test");
     for test in [
         "issue_ticket::tests::it_conforms",
