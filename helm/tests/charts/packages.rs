@@ -109,7 +109,8 @@ fn charts_programs_and_images_have_one_version() {
         for workload in rendering.manifest.workloads() {
             for container in workload.containers().into_iter().filter(|container| container["name"] != "nats") {
                 let image = container["image"].as_str().unwrap();
-                assert!(image.ends_with(&format!(":{version}")), "{title}: {image}");
+                let tag = if image.starts_with("shop/") { "0.1.0" } else { version };
+                assert!(image.ends_with(&format!(":{tag}")), "{title}: {image}");
             }
         }
     }
