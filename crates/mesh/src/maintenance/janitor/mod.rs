@@ -114,8 +114,8 @@ impl Janitor {
         let inbox = self.inbox_retention().await;
         let tables = [
             (Kept::OutboxSent, Some(outbox_sent)),
-            (Kept::Requests, Some(outbox_sent)),
             (Kept::Idempotency, Some(idempotency)),
+            (Kept::Requests, Some(outbox_sent)),
             (Kept::Discarded, Some(discarded)),
             (Kept::Operations, Some(discarded)),
             (Kept::Inbox, inbox),
