@@ -109,7 +109,7 @@ fn charts_programs_and_images_have_one_version() {
         for workload in rendering.manifest.workloads() {
             for container in workload.containers().into_iter().filter(|container| container["name"] != "nats") {
                 let image = container["image"].as_str().unwrap();
-                let tag = if image.starts_with("shop/") { "0.1.0" } else { version };
+                let tag = if image.contains("event-mesh/") { version } else { "0.1.0" };
                 assert!(image.ends_with(&format!(":{tag}")), "{title}: {image}");
             }
         }
