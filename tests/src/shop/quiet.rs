@@ -1,6 +1,6 @@
 //! Waits until the shop is idle.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use async_nats::jetstream;
@@ -15,6 +15,8 @@ const STREAM: &str = "EVT";
 const PUBLISH_LIMIT: Duration = Duration::from_secs(60);
 /// How long the shop may take to become idle after the last fault.
 const QUIET_LIMIT: Duration = Duration::from_secs(120);
+/// The longest additional pause between two polls for idleness.
+const QUIET_PAUSE_MAX: Duration = Duration::from_millis(400);
 /// Counts the attempt rows that a killed process left behind for deliveries that another process has since settled.
 const ORPHANED_ATTEMPTS: &str =
     "select count(*) from mesh.delivery_attempt join mesh.inbox using (event_id, subscriber)
@@ -32,7 +34,10 @@ impl Shop {
         let jetstream = jetstream::new(self.nats().admin().await?);
         let mut durables = Service::ALL.map(Service::name).to_vec();
         durables.extend(self.mails.as_ref().map(|_| mails::SERVICE));
+        let begun = Instant::now();
         let poll = || async {
+            // A poll asks every server. At the usual rate, a few shops that wait for a redelivery would fill a core.
+            tokio::time::sleep((begun.elapsed() / 10).min(QUIET_PAUSE_MAX)).await;
             let before = idle_at(&jetstream, &durables).await?;
             self.nothing_to_send().await?;
             self.no_mail_waits().await?;
@@ -102,8 +107,8 @@ impl Shop {
 /// Returns the stream's last sequence, if every durable consumer has acknowledged all its messages.
 async fn idle_at(jetstream: &jetstream::Context, durables: &[&str]) -> Result<u64, String> {
     let text = |error: &dyn std::fmt::Display| error.to_string();
-    let mut stream = jetstream.get_stream(STREAM).await.map_err(|error| text(&error))?;
-    let last = stream.info().await.map_err(|error| text(&error))?.state.last_sequence;
+    let stream = jetstream.get_stream(STREAM).await.map_err(|error| text(&error))?;
+    let last = stream.cached_info().state.last_sequence;
     for service in durables {
         let durable = stream.consumer_info(*service).await.map_err(|error| text(&error))?;
         let (waiting, open) = (durable.num_pending, durable.num_ack_pending);
