@@ -4,7 +4,7 @@
 
 mod books;
 mod cargo;
-mod choreography;
+pub(crate) mod choreography;
 mod cpu;
 mod databases;
 mod figures;

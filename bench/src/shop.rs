@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
 use crate::orders::{self, Client, Workload};
+use crate::sagas::choreography;
 use crate::verify;
 
 const WORKLOAD: Workload = Workload::SPREAD;
@@ -73,13 +74,14 @@ struct Confirmations {
 impl Shop {
     /// Starts servers and services, opens accounts and fills the stock.
     pub(crate) async fn start() -> anyhow::Result<Self> {
+        choreography::build().await?;
         let logs = tempfile::tempdir()?;
         let options = Options {
             data: None,
             logs: logs.path().to_owned(),
             replicas: 1,
             declaration: Folders { dir: vec![PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../nats"))] },
-            build: true,
+            build: false,
             demo_data: false,
         };
         let mesh = DevMesh::start(&options).await?;

@@ -68,7 +68,8 @@ pub(super) struct Health {
     pub(super) dead: f64,
 }
 
-pub(super) async fn build() -> anyhow::Result<()> {
+/// Builds the services of the shop and of the lean saga.
+pub(crate) async fn build() -> anyhow::Result<()> {
     // With the benchmark's own package and features, the libraries that were compiled for it are used again.
     let packages =
         ["bench", "lean", "orders", "payments", "inventory", "notifications"].map(|name| ["--package", name]);
