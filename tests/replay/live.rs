@@ -264,7 +264,7 @@ fn flows_are_selected_by_filter_or_dead_letter(mesh: &Mesh, flows: &[(&str, Uuid
     assert_eq!(flows_in(&["--state", "cancelled", "--since", "2h", "-o", "some.jsonl"]), 8);
     assert_eq!(flows_in(&["--since", "2h", "-o", "all.jsonl"]), flows.len() + 1);
     // Confirmed, declined, not in stock, cancelled and past the deadline; and the two dead letters, which differ in their publisher.
-    assert_eq!(flows_in(&["--sample", "1", "-o", "sample.jsonl"]), 7);
+    assert_eq!(flows_in(&["--sample", "1", "-o", "new/folder/sample.jsonl"]), 7);
     // Only the declined orders are three of one shape.
     assert_eq!(flows_in(&["--sample", "2", "-o", "sample.jsonl"]), flows.len());
     let letters = mesh.project.json(1, &["dead", "list", "--state-dir", "state"]);

@@ -21,13 +21,14 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// Fails early if the path is not writable. A private file is readable only by its owner.
+    /// Creates the file's folder, and fails early if the path is not writable. A private file is readable only by its owner.
     pub(crate) fn new(path: &Path, is_private: bool) -> anyhow::Result<Self> {
         if path.exists() && !path.is_file() {
             return Err(Failure::usage(format!("cannot write {}: it is not a regular file", path.display())));
         }
         // Write to a symlink's target instead of replacing the link.
         let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        std::fs::create_dir_all(folder_of(&path)).map_err(|error| unwritable(&path, &error))?;
         let flows = tempfile::tempfile_in(folder_of(&path)).map_err(|error| unwritable(&path, &error))?;
         Ok(Self { path, flows: BufWriter::new(flows), counts: Counts::default(), is_private })
     }
