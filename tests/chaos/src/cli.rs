@@ -55,7 +55,7 @@ struct Options {
     /// Look for the smallest list of faults that still fails
     #[arg(long, global = true, default_value_t = true, action = clap::ArgAction::Set)]
     minimise: bool,
-    /// Number of shops to run concurrently; they are mostly idle
+    /// Number of shops to run concurrently; each needs about one core
     #[arg(long, global = true, default_value = "1", value_name = "N")]
     jobs: NonZeroUsize,
     /// nats-server version, such as "2.14.6"; repeat to run everything on each

@@ -19,7 +19,7 @@ pub(crate) struct Plan {
     pub(crate) minimise: bool,
     /// The time after which no new run starts.
     pub(crate) until: Option<Instant>,
-    /// The number of concurrent shops. They are mostly idle.
+    /// The number of concurrent shops.
     pub(crate) jobs: usize,
     /// Each schedule runs once on each of these.
     pub(crate) versions: Vec<Versions>,
