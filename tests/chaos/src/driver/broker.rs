@@ -173,8 +173,10 @@ impl Run<'_> {
         const ASK: &str = "update mesh.reconcile_state set requested_at = clock_timestamp()";
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
-        let (stored, forged) = (self.readable().await?, self.shop.expected().forged.clone());
-        let mut there: Vec<_> = stored.iter().map(|event| event.sequence).filter(|at| !forged.contains(at)).collect();
+        let (mut stored, forged) = (self.readable().await?, self.shop.expected().forged.clone());
+        // A forged message is in no outbox, so it is neither deleted nor expected back.
+        stored.retain(|message| !forged.contains(&message.sequence));
+        let mut there: Vec<_> = stored.iter().map(|event| event.sequence).collect();
         self.shop.expected().before_loss.extend(stored);
         let stream = jetstream::new(self.shop.nats().admin().await?).get_stream(STREAM).await?;
         let mut dice = SeededRng::new(self.schedule.seed ^ REPEATS);
