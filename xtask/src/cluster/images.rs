@@ -21,6 +21,8 @@ const NATS: &str = "docker.io/library/nats:2.15.1";
 pub(super) const NEXT: &str = concat!(env!("CARGO_PKG_VERSION"), "-next");
 /// The tag that the chart `service` takes for a team's own image.
 pub(super) const TEAM_TAG: &str = "0.1.0";
+/// The tag that `docs/install.md` upgrades a team's image to.
+pub(super) const TEAM_NEXT: &str = "0.2.0";
 /// The services of `meshctl init`.
 const TRAVEL: [&str; 3] = ["trips", "flights", "hotels"];
 
@@ -49,8 +51,8 @@ pub(super) fn build(tools: &Tools, built: Option<&Path>, state: &Path, with_serv
         if !with_services && name != "meshctl" {
             continue;
         }
-        let first = if project == "event-mesh" { env!("CARGO_PKG_VERSION") } else { TEAM_TAG };
-        let names = [first, NEXT].map(|tag| format!("{REGISTRY}/{project}/{name}:{tag}"));
+        let tags = if project == "event-mesh" { [env!("CARGO_PKG_VERSION"), NEXT] } else { [TEAM_TAG, TEAM_NEXT] };
+        let names = tags.map(|tag| format!("{REGISTRY}/{project}/{name}:{tag}"));
         let image = Image::new(state, name)?;
         image.add_program(&program(name)?, "app")?;
         image.pack(&names, &json!({ "Entrypoint": ["/app"], "User": "65532:65532" }))?;

@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use anyhow::ensure;
 
 use super::evidence::{has_captured, is_green, nothing_has_failed};
-use super::images::{NEXT, TEAM_TAG};
+use super::images::{NEXT, TEAM_NEXT, TEAM_TAG};
 use super::page::Page;
 use super::shell::Shell;
 use super::{given, production, sidecar};
@@ -136,10 +136,10 @@ async fn upgrade_project(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     let versions = r#"kubectl --namespace travel get statefulset/nats deployment/flights deployment/trips \
         --output 'jsonpath={.items[*].metadata.labels.app\.kubernetes\.io/version}'"#;
     production::set_version(shell, NEXT).await?;
-    for (block, of_trips) in [(upgrade, NEXT), (rollback, TEAM_TAG)] {
+    for (block, of_trips) in [(upgrade, TEAM_NEXT), (rollback, TEAM_TAG)] {
         shell.run(block).await?;
         let found = shell.run(versions).await?;
-        ensure!(found.split(' ').eq([NEXT, NEXT, of_trips]), "NATS, flights and trips have the versions {found}");
+        ensure!(found.split(' ').eq([NEXT, TEAM_NEXT, of_trips]), "NATS, flights and trips have the versions {found}");
     }
     shell
         .until("kubectl --namespace travel exec deployment/mesh-toolbox -- /app doctor --probe", |found| {
