@@ -3,6 +3,7 @@
 
 mod bare;
 mod broker;
+mod cargo;
 mod ceiling;
 mod consume;
 mod cores;

@@ -3,8 +3,7 @@
 //! Each measurement is a [`Trial`]: one system on fresh servers, in a process and a network namespace of its own.
 
 mod books;
-mod cargo;
-pub(crate) mod choreography;
+mod choreography;
 mod cpu;
 mod databases;
 mod figures;
@@ -128,7 +127,7 @@ impl Setup {
         namespace::check().await?;
         eprintln!("{}", crate::machine::Machine::this().await?);
         if !self.no_build && systems.iter().any(|kind| kind.is_choreography()) {
-            choreography::build().await?;
+            crate::cargo::build_services().await?;
         }
         Ok(())
     }

@@ -24,8 +24,7 @@ use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
 use crate::orders::{self, Client, Workload};
-use crate::sagas::choreography;
-use crate::verify;
+use crate::{cargo, verify};
 
 const WORKLOAD: Workload = Workload::SPREAD;
 /// The most requests in flight. At this limit the order rate falls behind.
@@ -74,7 +73,7 @@ struct Confirmations {
 impl Shop {
     /// Starts servers and services, opens accounts and fills the stock.
     pub(crate) async fn start() -> anyhow::Result<Self> {
-        choreography::build().await?;
+        cargo::build_services().await?;
         let logs = tempfile::tempdir()?;
         let options = Options {
             data: None,

@@ -68,16 +68,6 @@ pub(super) struct Health {
     pub(super) dead: f64,
 }
 
-/// Builds the services of the shop and of the lean saga.
-pub(crate) async fn build() -> anyhow::Result<()> {
-    // With the benchmark's own package and features, the libraries that were compiled for it are used again.
-    let packages =
-        ["bench", "lean", "orders", "payments", "inventory", "notifications"].map(|name| ["--package", name]);
-    let programs = ["lean-*", "orders", "payments", "inventory", "notifications"].map(|name| ["--bin", name]);
-    let arguments = [packages.as_flattened(), programs.as_flattened(), &["--features", "mesh/shared-features"]];
-    super::cargo::build(Path::new(CHECKOUT), &arguments.concat()).await
-}
-
 /// Generates the declarations of the lean saga in `folder`, so that they are always those of a new project.
 async fn lean_project(folder: &Path) -> anyhow::Result<Project> {
     std::fs::copy(Path::new(LEAN).join("mesh.toml"), folder.join("mesh.toml"))?;

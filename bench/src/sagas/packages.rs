@@ -33,7 +33,7 @@ pub(super) struct Packages {
 
 impl Packages {
     pub(super) async fn install(builds: bool) -> anyhow::Result<Self> {
-        let target = super::cargo::target()?;
+        let target = crate::cargo::target()?;
         let packages = Self { node: testkit::install::node().await?, folder: target.join("orchestrators") };
         for package in ["", SERVER] {
             packages.npm_ci(&Path::new(SOURCES).join(package), &packages.folder.join(package)).await?;
@@ -43,7 +43,7 @@ impl Packages {
             copy(&Path::new(SOURCES).join(file), &packages.folder.join(file))?;
         }
         if builds {
-            super::cargo::build(&Path::new(SOURCES).join("rust"), &[]).await?;
+            crate::cargo::build(&Path::new(SOURCES).join("rust"), &[]).await?;
         }
         Ok(packages)
     }

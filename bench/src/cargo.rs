@@ -6,13 +6,13 @@ use anyhow::{Context, ensure};
 use tokio::process::Command;
 
 /// The target directory that this program was built in.
-pub(super) fn target() -> anyhow::Result<PathBuf> {
+pub(crate) fn target() -> anyhow::Result<PathBuf> {
     let own = std::env::current_exe()?;
     Ok(own.ancestors().nth(2).context("this program is not in a target directory")?.to_owned())
 }
 
 /// Makes a release build of `workspace` in [`target`].
-pub(super) async fn build(workspace: &Path, arguments: &[&str]) -> anyhow::Result<()> {
+pub(crate) async fn build(workspace: &Path, arguments: &[&str]) -> anyhow::Result<()> {
     let mut cargo = Command::new(env!("CARGO"));
     // `cargo run` has set these for the benchmark. Build scripts that watch them would have nearly everything rebuilt.
     let is_ours = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
@@ -23,4 +23,14 @@ pub(super) async fn build(workspace: &Path, arguments: &[&str]) -> anyhow::Resul
     let status = cargo.current_dir(workspace).status().await.context("cannot run cargo")?;
     ensure!(status.success(), "the programs in {} do not build ({status})", workspace.display());
     Ok(())
+}
+
+/// Builds the services of the shop and of the lean saga.
+pub(crate) async fn build_services() -> anyhow::Result<()> {
+    // With the benchmark's own package and features, the libraries that were compiled for it are used again.
+    let packages =
+        ["bench", "lean", "orders", "payments", "inventory", "notifications"].map(|name| ["--package", name]);
+    let programs = ["lean-*", "orders", "payments", "inventory", "notifications"].map(|name| ["--bin", name]);
+    let arguments = [packages.as_flattened(), programs.as_flattened(), &["--features", "mesh/shared-features"]];
+    build(Path::new(env!("CARGO_MANIFEST_DIR")), &arguments.concat()).await
 }
