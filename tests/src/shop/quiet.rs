@@ -1,6 +1,6 @@
 //! Waits until the shop is idle.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use async_nats::jetstream;
@@ -15,8 +15,6 @@ const STREAM: &str = "EVT";
 const PUBLISH_LIMIT: Duration = Duration::from_secs(60);
 /// How long the shop may take to become idle after the last fault.
 const QUIET_LIMIT: Duration = Duration::from_secs(120);
-/// The longest additional pause between two polls for idleness.
-const QUIET_PAUSE_MAX: Duration = Duration::from_millis(400);
 /// Counts the attempt rows that a killed process left behind for deliveries that another process has since settled.
 const ORPHANED_ATTEMPTS: &str =
     "select count(*) from mesh.delivery_attempt join mesh.inbox using (event_id, subscriber)
@@ -34,10 +32,7 @@ impl Shop {
         let jetstream = jetstream::new(self.nats().admin().await?);
         let mut durables = Service::ALL.map(Service::name).to_vec();
         durables.extend(self.mails.as_ref().map(|_| mails::SERVICE));
-        let begun = Instant::now();
         let poll = || async {
-            // A poll asks every server. At the usual rate, a few shops that wait for a redelivery would fill a core.
-            tokio::time::sleep((begun.elapsed() / 10).min(QUIET_PAUSE_MAX)).await;
             let before = idle_at(&jetstream, &durables).await?;
             self.nothing_to_send().await?;
             self.no_mail_waits().await?;
