@@ -90,7 +90,7 @@ impl Run<'_> {
 
     /// The events that services have published so far.
     async fn published_events(&self) -> Result<Vec<Stored>> {
-        let mut stored = self.shop.stream().await?;
+        let mut stored = self.readable().await?;
         let expected = self.shop.expected();
         stored.retain(|stored| !expected.forged.contains(&stored.sequence));
         Ok(stored)
@@ -173,9 +173,7 @@ impl Run<'_> {
         const ASK: &str = "update mesh.reconcile_state set requested_at = clock_timestamp()";
         let lock = self.lock(BROKER);
         let _held = lock.lock().await;
-        let (mut stored, forged) = (self.readable().await?, self.shop.expected().forged.clone());
-        // A forged message is in no outbox, so it is neither deleted nor expected back.
-        stored.retain(|message| !forged.contains(&message.sequence));
+        let stored = self.published_events().await?;
         let mut there: Vec<_> = stored.iter().map(|event| event.sequence).collect();
         self.shop.expected().before_loss.extend(stored);
         let stream = jetstream::new(self.shop.nats().admin().await?).get_stream(STREAM).await?;
