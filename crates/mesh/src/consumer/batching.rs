@@ -78,6 +78,8 @@ pub(super) struct Sample {
     pub(super) settled: usize,
     pub(super) took: Duration,
     pub(super) was_concurrent: bool,
+    /// Whether a message may have run before, as is common after a restart or a takeover.
+    pub(super) has_redelivery: bool,
 }
 
 /// The next work to start.
@@ -131,7 +133,12 @@ impl Sharing {
         OVERDUE_AFTER + self.grouped.min(QUICK) * 3 * count(messages)
     }
 
-    pub(super) fn measured(&mut self, Sample { messages, settled, took, was_concurrent }: Sample) {
+    pub(super) fn measured(&mut self, Sample { messages, settled, took, was_concurrent, has_redelivery }: Sample) {
+        if has_redelivery {
+            // A redelivery leaves its batch unsettled, which would look like contention. If it is a duplicate it then skips the
+            // handler, which would make every later message look slowed down.
+            return;
+        }
         if settled < messages && was_concurrent && self.contended == 0 {
             // The batches may do well one at a time, so this sample does not count against batching.
             self.contended = AFTER_CONTENTION;
@@ -226,10 +233,14 @@ mod tests {
         Load { ready, singles: 0, groups, is_overdue: false, workers: 14 }
     }
 
+    /// A transaction of first deliveries that ran beside others.
+    fn sample(messages: usize, settled: usize, millis: u64) -> Sample {
+        Sample { messages, settled, took: Duration::from_millis(millis), was_concurrent: true, has_redelivery: false }
+    }
+
     /// Records many batches of ten messages that take `millis` each.
     fn measure(sharing: &mut Sharing, millis: u64, was_concurrent: bool) {
-        let took = Duration::from_millis(10 * millis);
-        (0..20).for_each(|_| sharing.measured(Sample { messages: 10, settled: 10, took, was_concurrent }));
+        (0..20).for_each(|_| sharing.measured(Sample { was_concurrent, ..sample(10, 10, 10 * millis) }));
     }
 
     #[test]
@@ -260,8 +271,18 @@ mod tests {
     fn contending_batches_run_one_at_a_time() {
         let mut sharing = Sharing::new(false);
         measure(&mut sharing, 2, false);
-        sharing.measured(Sample { messages: 25, settled: 0, took: Duration::from_millis(200), was_concurrent: true });
+        sharing.measured(sample(25, 0, 200));
         assert_eq!([0, 1].map(|groups| sharing.start(load(500, groups))), [Start::Shared(25), Start::Wait]);
+    }
+
+    #[test]
+    fn redeliveries_do_not_lower_the_concurrency_of_a_backlog() {
+        for (what, sample) in [("one leaves its batch", sample(4, 3, 60)), ("a duplicate", sample(1, 1, 1))] {
+            let mut sharing = Sharing::new(false);
+            measure(&mut sharing, 20, true);
+            sharing.measured(Sample { has_redelivery: true, ..sample });
+            assert_eq!(sharing.start(load(500, 13)), Start::Shared(SHARED_MIN), "{what}");
+        }
     }
 
     #[test]

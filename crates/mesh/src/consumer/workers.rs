@@ -38,6 +38,8 @@ pub(super) struct Done<Context> {
     begun: Instant,
     /// The task made the outside calls of its message.
     has_called: bool,
+    /// See [`Sample::has_redelivery`].
+    has_redelivery: bool,
 }
 
 /// How a task ended.
@@ -90,7 +92,7 @@ impl<Context: 'static> Workers<Context> {
         let task = self.tasks.spawn(async move {
             let begun = Instant::now();
             let answers = vec![work_calls(&delivery, &mut pending, answer).await];
-            Done { messages: vec![(key, pending)], answers, begun, has_called: true }
+            Done { messages: vec![(key, pending)], answers, begun, has_called: true, has_redelivery: false }
         });
         self.work.insert(task.id(), work);
     }
@@ -107,11 +109,12 @@ impl<Context: 'static> Workers<Context> {
 async fn deliver<I: Inbox>(delivery: Delivery<I>, messages: Messages<I::Context>) -> Done<I::Context> {
     let begun = Instant::now();
     let (keys, mut pending): (Vec<String>, Vec<Pending<I::Context>>) = messages.into_iter().unzip();
+    let has_redelivery = pending.iter().any(Pending::may_have_run);
     let answers = match &mut pending[..] {
         [single] => vec![work(&delivery, single).await],
         several => work_batch(&delivery, several).await,
     };
-    Done { messages: keys.into_iter().zip(pending).collect(), answers, begun, has_called: false }
+    Done { messages: keys.into_iter().zip(pending).collect(), answers, begun, has_called: false, has_redelivery }
 }
 
 impl<I: Inbox> Consumer<I> {
@@ -192,7 +195,8 @@ impl<I: Inbox> Consumer<I> {
         let settled = done.answers.iter().filter(|answer| **answer == Answer::Acknowledge).count();
         let messages = done.answers.len();
         if !done.has_called && !done.answers.contains(&Answer::Outage) && (messages > 1 || settled == 1) {
-            self.sharing.measured(Sample { messages, settled, took: done.begun.elapsed(), was_concurrent });
+            let (took, has_redelivery) = (done.begun.elapsed(), done.has_redelivery);
+            self.sharing.measured(Sample { messages, settled, took, was_concurrent, has_redelivery });
         }
     }
 
