@@ -4,6 +4,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use envelope::RawMessage;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 use time::OffsetDateTime;
 use time::serde::rfc3339;
@@ -20,6 +21,17 @@ pub(crate) struct ConsumerInfo {
     pub(crate) num_pending: u64,
     #[serde(default, with = "rfc3339::option")]
     pub(crate) ts: Option<OffsetDateTime>,
+    #[serde(default)]
+    pub(crate) cluster: Cluster,
+}
+
+/// The servers that hold a stream or a consumer.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Cluster {
+    pub(crate) leader: Option<String>,
+    /// The servers other than the one that replied.
+    pub(crate) replicas: Vec<IgnoredAny>,
 }
 
 #[derive(Deserialize)]

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::serde::rfc3339;
 
-use super::replies::{ConsumerInfo, MessageReply};
+use super::replies::{Cluster, ConsumerInfo, MessageReply};
 use super::{Broker, STREAM};
 
 /// JetStream's error codes for a missing consumer and a missing message.
@@ -91,15 +91,7 @@ impl Stream {
 
     pub(crate) async fn look(&self) -> Result<Look, StreamError> {
         let consumer = self.consumer().await?;
-        let StreamInfo { created, state } = self.info(json!({})).await?;
-        Ok(Look {
-            created,
-            first_sequence: state.first_seq,
-            first_stored_at: (state.messages > 0).then_some(state.first_ts),
-            last_sequence: state.last_seq,
-            last_stored_at: state.last_ts,
-            consumer: consumer.as_ref().map(Position::of),
-        })
+        Look::of(&self.info(json!({})).await?, consumer.as_ref())
     }
 
     /// The subject filters of the consumer; none if it does not exist.
@@ -249,6 +241,8 @@ struct StreamInfo {
     #[serde(with = "rfc3339")]
     created: OffsetDateTime,
     state: StreamState,
+    #[serde(default)]
+    cluster: Cluster,
 }
 
 #[derive(Deserialize)]
@@ -265,6 +259,25 @@ struct StreamState {
     last_ts: OffsetDateTime,
 }
 
+impl Look {
+    fn of(stream: &StreamInfo, consumer: Option<&ConsumerInfo>) -> Result<Self, StreamError> {
+        let StreamInfo { created, state, cluster } = stream;
+        // A server of a cluster that has just restarted can answer before the consumer's leader, with a position of zero.
+        // Recovery would conclude that nothing was delivered, and so that no delivery was lost.
+        if !cluster.replicas.is_empty() && consumer.is_some_and(|consumer| consumer.cluster.leader.is_none()) {
+            return Err(StreamError::Away("the consumer's position did not come from its leader".to_owned()));
+        }
+        Ok(Self {
+            created: *created,
+            first_sequence: state.first_seq,
+            first_stored_at: (state.messages > 0).then_some(state.first_ts),
+            last_sequence: state.last_seq,
+            last_stored_at: state.last_ts,
+            consumer: consumer.map(Position::of),
+        })
+    }
+}
+
 impl Position {
     /// The server's floor is 0 until the first acknowledgement, also for a consumer that began in the middle of the stream.
     fn of(info: &ConsumerInfo) -> Self {
@@ -279,5 +292,43 @@ impl Position {
             in_flight: info.num_ack_pending,
             waiting: info.num_pending,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIME: &str = "2026-01-01T00:00:00Z";
+
+    fn with_cluster<T: DeserializeOwned>(mut reply: Value, cluster: Option<&Value>) -> T {
+        if let Some(cluster) = cluster {
+            reply["cluster"] = cluster.clone();
+        }
+        serde_json::from_value(reply).unwrap()
+    }
+
+    #[test]
+    fn a_consumer_of_a_replicated_stream_is_believed_only_if_it_names_a_leader() {
+        let state = json!({ "messages": 5, "first_seq": 1, "first_ts": TIME, "last_seq": 5, "last_ts": TIME });
+        let stream = |cluster| with_cluster(json!({ "created": TIME, "state": state }), cluster);
+        let empty = json!({
+            "created": TIME, "config": {}, "ack_floor": { "stream_seq": 0 }, "delivered": { "stream_seq": 0 },
+            "num_ack_pending": 0, "num_pending": 0,
+        });
+        let (alone, leaderless) = (json!({ "leader": "a" }), json!({ "replicas": [{ "name": "b" }] }));
+        let replicated = json!({ "leader": "a", "replicas": [{ "name": "b" }, { "name": "c" }] });
+        for (of_stream, of_consumer, is_believed) in [
+            (None, None, true),
+            (Some(&alone), None, true),
+            (Some(&replicated), Some(&replicated), true),
+            (Some(&replicated), Some(&alone), true),
+            (Some(&replicated), Some(&leaderless), false),
+            (Some(&replicated), None, false),
+        ] {
+            let look = Look::of(&stream(of_stream), Some(&with_cluster(empty.clone(), of_consumer)));
+            assert_eq!(look.is_ok(), is_believed, "{of_stream:?}, {of_consumer:?}");
+        }
+        assert!(Look::of(&stream(Some(&replicated)), None).is_ok(), "the service has no consumer");
     }
 }

@@ -39,17 +39,19 @@ pub(super) struct Read {
 }
 
 impl<I: Inbox> CatchUp<I> {
-    pub(super) async fn read(&self, missing: Missing) -> anyhow::Result<Read> {
+    /// Returns `None` if the server reported an outdated position of the consumer, so that the read has to be tried again.
+    pub(super) async fn read(&self, missing: Missing) -> anyhow::Result<Option<Read>> {
         let consumer = verify(&self.broker.connection(), self.name, &self.registry).await?;
         let info = consumer.cached_info();
-        let (floor, until) = (floor(info), missing.until.unwrap_or(u64::MAX).min(info.delivered.stream_sequence));
-        let mut reads = Vec::new();
+        let until = missing.last_sequence(info.delivered.consumer_sequence, info.delivered.stream_sequence);
+        let Some(until) = until else { return Ok(None) };
+        let (floor, mut reads) = (floor(info), Vec::new());
         for (bucket, after) in missing.after {
             let subjects = filters(&info.config).into_iter().filter_map(|filter| narrow(filter, bucket));
             reads.extend(subjects.map(|subject| self.read_subject(subject, after.max(floor), until, info)));
         }
         let unsettled = stream::iter(reads).buffer_unordered(READERS).try_concat().await?;
-        Ok(Read { unsettled, floor, until })
+        Ok(Some(Read { unsettled, floor, until }))
     }
 
     async fn read_subject(

@@ -30,7 +30,19 @@ pub(super) struct Missing {
     /// Each bucket, with the sequence after which to read.
     pub(super) after: Vec<(usize, u64)>,
     /// The last sequence to read. `None` for as far as the consumer has delivered.
-    pub(super) until: Option<u64>,
+    until: Option<u64>,
+    /// The number of the latest delivery when the read began.
+    deliveries: u64,
+}
+
+impl Missing {
+    /// The last sequence to read, given the position that the server reports for the consumer.
+    ///
+    /// `None` if that position lacks deliveries that this replica knows of. A server of a cluster that has just restarted
+    /// can answer before the leader, with an old or empty position, and a read up to there would skip unsettled events.
+    pub(super) fn last_sequence(&self, deliveries: u64, reached: u64) -> Option<u64> {
+        (deliveries >= self.deliveries).then(|| self.until.unwrap_or(u64::MAX).min(reached))
+    }
 }
 
 impl Intake {
@@ -91,7 +103,8 @@ impl Intake {
 
     pub(super) fn begin_read(&mut self, buckets: Buckets) -> Missing {
         let after = buckets.iter().map(|bucket| (bucket, self.complete[bucket])).collect();
-        Missing { after, until: (!std::mem::take(&mut self.has_gap)).then_some(self.reached) }
+        let until = (!std::mem::take(&mut self.has_gap)).then_some(self.reached);
+        Missing { after, until, deliveries: self.deliveries }
     }
 
     /// Records that a read has failed, and with it the knowledge of how far it should have gone.
@@ -154,7 +167,7 @@ mod tests {
     fn a_missed_delivery_fences_a_bucket_until_a_read_that_began_after_it_has_ended() {
         let (mut intake, bucket) = (Intake::new(100), Buckets::only(7));
         intake.resume(10, 100);
-        assert_eq!(intake.begin_read(bucket), Missing { after: vec![(7, 0)], until: Some(100) });
+        assert_eq!(intake.begin_read(bucket), Missing { after: vec![(7, 0)], until: Some(100), deliveries: 10 });
         intake.end_read(bucket, 100);
         intake.delivered(11, 105, false);
         intake.delivered(12, 90, true);
@@ -162,13 +175,33 @@ mod tests {
 
         intake.delivered(14, 120, false);
         assert_eq!(intake.live(), Buckets::NONE);
-        assert_eq!(intake.begin_read(bucket), Missing { after: vec![(7, 105)], until: None });
+        assert_eq!(intake.begin_read(bucket), Missing { after: vec![(7, 105)], until: None, deliveries: 14 });
         intake.delivered(16, 140, false);
         intake.end_read(bucket, 120);
         assert_eq!(intake.live(), Buckets::NONE);
-        assert_eq!(intake.begin_read(bucket), Missing { after: vec![(7, 120)], until: None });
+        assert_eq!(intake.begin_read(bucket), Missing { after: vec![(7, 120)], until: None, deliveries: 16 });
         intake.end_read(bucket, 140);
         assert_eq!(intake.live(), bucket);
+    }
+
+    #[test]
+    fn a_read_refuses_a_consumer_position_that_lacks_known_deliveries() {
+        let mut intake = Intake::new(100);
+        intake.resume(10, 100);
+        let missing = intake.begin_read(Buckets::ALL);
+        let reported = [(0, 0), (9, 95), (10, 100), (12, 110)];
+        assert_eq!(reported.map(|(number, at)| missing.last_sequence(number, at)), [None, None, Some(100), Some(100)]);
+
+        // The pull itself began at an empty position, and a redelivery does not show how far the consumer has come.
+        intake.resume(0, 0);
+        intake.delivered(13, 90, true);
+        let missing = intake.begin_read(Buckets::ALL);
+        let reported = [(0, 0), (12, 110), (13, 110)];
+        assert_eq!(reported.map(|(number, at)| missing.last_sequence(number, at)), [None, None, Some(110)]);
+
+        // A rewind lowers the position for good, and its first delivery shows that.
+        intake.delivered(1, 40, false);
+        assert_eq!(intake.begin_read(Buckets::ALL).last_sequence(1, 40), Some(40));
     }
 
     #[test]

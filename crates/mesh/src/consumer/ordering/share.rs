@@ -31,6 +31,9 @@ const ANSWERS_WITHIN: Duration = Duration::from_millis(100);
 /// The name under which failed reads are reported.
 const CATCH_UP_TASK: &str = "catch_up";
 
+/// A running [`CatchUp::read`].
+type ReadTask = AbortOnDropHandle<anyhow::Result<Option<Read>>>;
+
 /// Whether the replica takes part in the group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Role {
@@ -58,7 +61,7 @@ pub(in crate::consumer) struct Share<I: Inbox> {
     /// Buckets that it no longer owns, and whose last handlers are still running.
     releasing: Buckets,
     /// The running read, and the buckets that are waiting for it.
-    reading: Option<(AbortOnDropHandle<anyhow::Result<Read>>, Buckets)>,
+    reading: Option<(ReadTask, Buckets)>,
     /// Messages of owned buckets that are not live yet, by stream sequence.
     fenced: BTreeMap<u64, Pending<I::Context>>,
     /// See [`Announcement::attempted`].
@@ -154,8 +157,8 @@ impl<I: Inbox> Share<I> {
         };
         let buckets = self.reading.take().map_or(Buckets::NONE, |(_, buckets)| buckets);
         match self.context.background.record(CATCH_UP_TASK, read.unwrap_or_else(|panic| Err(panic.into()))) {
-            Some(read) => self.caught_up(buckets, read, lanes),
-            None => self.intake.fail_read(),
+            Some(Some(read)) => self.caught_up(buckets, read, lanes),
+            Some(None) | None => self.intake.fail_read(),
         }
     }
 
@@ -242,7 +245,7 @@ impl<I: Inbox> Share<I> {
         let (catch_up, missing) = (Arc::clone(&self.catch_up), self.intake.begin_read(buckets));
         let task = tokio::spawn(async move {
             let read = catch_up.read(missing).await;
-            if read.is_err() {
+            if !matches!(read, Ok(Some(_))) {
                 // The next read begins as soon as this one has ended.
                 sleep(BEAT_EVERY).await;
             }
