@@ -40,6 +40,9 @@ pub(super) struct Read {
 
 impl<I: Inbox> CatchUp<I> {
     /// Returns `None` if the server reported an outdated position of the consumer, so that the read has to be tried again.
+    ///
+    /// That is no error, because errors raise an alert. After a rewind with nothing to deliver, a correct position also looks
+    /// outdated, until the next delivery.
     pub(super) async fn read(&self, missing: Missing) -> anyhow::Result<Option<Read>> {
         let consumer = verify(&self.broker.connection(), self.name, &self.registry).await?;
         let info = consumer.cached_info();
