@@ -28,6 +28,10 @@ pub(super) struct Announcement {
     pub(super) held: Buckets,
     /// For each bucket, the stream sequence up to which its events are settled.
     pub(super) settled: Vec<u64>,
+    /// For each bucket, the stream sequence up to which its events may have been running in a replica that died. Zero once the
+    /// bucket has been read. A bucket can move on before that, and its next owner must then count those attempts.
+    #[serde(default)]
+    pub(super) interrupted: Vec<u64>,
     /// The stream sequences of events that it has tried and now leaves to their next owner.
     pub(super) attempted: Vec<u64>,
 }

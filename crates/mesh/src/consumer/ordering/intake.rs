@@ -134,10 +134,15 @@ impl Intake {
     }
 
     /// Adopts the progress that the holder of these buckets has announced.
-    pub(super) fn follow(&mut self, buckets: Buckets, settled: &[u64]) {
+    pub(super) fn follow(&mut self, buckets: Buckets, settled: &[u64], interrupted: &[u64]) {
         for bucket in buckets.iter() {
-            (self.complete[bucket], self.interrupted[bucket]) = (settled.get(bucket).copied().unwrap_or(0), 0);
+            self.complete[bucket] = settled.get(bucket).copied().unwrap_or(0);
+            self.interrupted[bucket] = interrupted.get(bucket).copied().unwrap_or(0);
         }
+    }
+
+    pub(super) fn interrupted(&self) -> &[u64] {
+        &self.interrupted
     }
 
     /// Records that the holder of these buckets has died.
@@ -207,10 +212,20 @@ mod tests {
     #[test]
     fn only_a_death_or_an_earlier_try_counts_as_an_attempt() {
         let mut intake = Intake::new(100);
-        intake.follow(Buckets::only(1) | Buckets::only(2), &[50; COUNT]);
+        intake.follow(Buckets::only(1) | Buckets::only(2), &[50; COUNT], &[]);
         intake.orphaned(Buckets::only(2));
         intake.add_attempted(&[70]);
         let events = [(0, 60), (0, 101), (1, 60), (1, 70), (2, 60)];
         assert_eq!(events.map(|(bucket, at)| intake.may_have_run(bucket, at)), [true, false, false, true, true]);
+    }
+
+    #[test]
+    fn a_death_still_counts_if_its_bucket_is_handed_over_before_it_was_read() {
+        // Both replicas restart. The first takes every bucket, and has read only one when the second joins.
+        let (mut first, mut second) = (Intake::new(100), Intake::new(120));
+        first.end_read(Buckets::only(1), 100);
+        second.follow(Buckets::ALL, &[0; COUNT], first.interrupted());
+        let events = [(1, 60), (2, 60), (2, 110)];
+        assert_eq!(events.map(|(bucket, at)| second.may_have_run(bucket, at)), [false, true, false]);
     }
 }

@@ -135,7 +135,7 @@ impl<I: Inbox> Share<I> {
         let Ok(from) = &serde_json::from_slice::<Announcement>(announcement) else { return };
         self.must_announce |= self.group.is_newcomer(from);
         let theirs = self.group.receive(from) - (self.owned | self.releasing);
-        self.intake.follow(theirs, &from.settled);
+        self.intake.follow(theirs, &from.settled, &from.interrupted);
         self.intake.add_attempted(&from.attempted);
     }
 
@@ -287,6 +287,7 @@ impl<I: Inbox> Share<I> {
             is_available: matches!(self.role, Role::Joining(_) | Role::Working),
             held: self.owned | self.releasing,
             settled,
+            interrupted: self.intake.interrupted().to_vec(),
             attempted: std::mem::take(&mut self.attempted),
             ..self.group.announcement()
         }
