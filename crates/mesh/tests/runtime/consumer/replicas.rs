@@ -74,6 +74,19 @@ async fn until_progress(subscriber: &AnswerOpened) {
     until_entered(subscriber, subscriber.entries().len() + 20).await;
 }
 
+/// Waits until this many replicas have announced equal shares of the 64 buckets.
+async fn until_shared_by(replicas: usize, announcements: &mut async_nats::Subscriber) {
+    let mut shares = std::collections::HashSet::new();
+    let all_announced = async {
+        while shares.len() < replicas {
+            let announced: Value =
+                serde_json::from_slice(&announcements.next().await.unwrap().payload).unwrap_or_default();
+            shares.extend(announced["held"].as_u64().filter(|held| held.count_ones() as usize == 64 / replicas));
+        }
+    };
+    tokio::time::timeout(PATIENCE, all_announced).await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scaling_from_one_replica_to_four_and_back_keeps_order_and_uses_no_attempt() {
     let world = World::declared(&stream(), &ordered()).await;
@@ -165,6 +178,35 @@ async fn a_failing_event_changes_owner_with_its_attempts_and_ahead_of_its_key() 
     new.stop().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn attempts_survive_a_crash_and_a_handover_of_unread_buckets() {
+    let world = World::declared(&stream(), &ordered()).await;
+    let failing = AnswerOpened::script(|_| Act::Fail("in this build")).waiting(Duration::from_secs(200));
+    let old = Replica::start(service().subscribe(failing), world.config()).await;
+    let publisher = world.run(service()).await;
+    publisher.publish(&(0..KEYS).map(opened).collect::<Vec<_>>()).await.unwrap();
+    world.until_count("select count(*) from mesh.delivery_attempt", KEYS.into()).await;
+    old.crash();
+
+    // Reading a bucket needs the inbox, so the first replica has read none when the second takes half of them.
+    let mut lock = world.pool().begin().await.unwrap();
+    sqlx::raw_sql("lock table mesh.inbox").execute(&mut *lock).await.unwrap();
+    let mut announcements = world.nats.admin().await.unwrap().subscribe("mesh.replicas.probe").await.unwrap();
+    let fixed = AnswerOpened::always();
+    let first = world.run(service().subscribe(fixed.clone())).await;
+    until_shared_by(1, &mut announcements).await;
+    let second = world.run(service().subscribe(fixed.clone())).await;
+    until_shared_by(2, &mut announcements).await;
+    lock.rollback().await.unwrap();
+
+    world.until_count("select count(*) from effect", KEYS.into()).await;
+    let attempts: Vec<_> = fixed.entries().iter().map(|entry| entry.attempt).collect();
+    assert_eq!(attempts, [2; KEYS as usize]);
+    for running in [publisher, first, second] {
+        running.stop().await.unwrap();
+    }
+}
+
 struct CutOff;
 
 impl Subscriber for CutOff {
@@ -201,12 +243,7 @@ async fn a_running_service_changes_to_order_across_replicas_under_load() {
     let (events, ()) = under_load(&world, async {
         world.until_count("select least(count(*), 20) from effect", 20).await;
         turn_on(&world).await;
-        let mut halves = std::collections::HashSet::new();
-        while halves.len() < 2 {
-            let announced = tokio::time::timeout(PATIENCE, announcements.next()).await.unwrap().unwrap();
-            let announced: Value = serde_json::from_slice(&announced.payload).unwrap_or_default();
-            halves.extend(announced["held"].as_u64().filter(|held| held.count_ones() == 32));
-        }
+        until_shared_by(2, &mut announcements).await;
     })
     .await;
     assert_one_effect_each(&world, events).await;
