@@ -18,9 +18,10 @@ use super::shell::{Running, Shell};
 /// `meshctl` on the node, which reaches the cluster's Services.
 const MESHCTL: &str = "meshctl --nats-url tls://nats.shop.svc:4222 --nats-ca keys/ca.crt";
 const DOCTOR: &str = "kubectl --namespace shop exec deployment/shop-mesh-toolbox -- /app doctor";
-/// When each server last read its configuration.
-const LOADED: &str = r#"for server in 0 1 2; do
-    curl -sS "http://nats-$server.nats-headless.shop.svc:8222/varz" | grep config_load_time; done"#;
+/// The field of a server's `/varz` that changes with its users. The load time would also change on a reload of the same users.
+const DIGEST: &str = "config_digest";
+/// The field that changes on any reload. Certificates need it, because the digest covers only the names of their files.
+const LOAD_TIME: &str = "config_load_time";
 const REFUSED_WITHIN: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(shell: &Shell, page: &Page) -> anyhow::Result<()> {
@@ -106,12 +107,13 @@ async fn rotate(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     let pods = "kubectl --namespace shop get pods --selector app.kubernetes.io/name=orders --no-headers \
         --output 'custom-columns=:metadata.uid,:status.containerStatuses[0].restartCount'";
     let before = shell.run(&format!("cp keys/orders.nk first.nk; {pods}")).await?;
-    reloading(shell, add).await?;
-    shell.run(switch).await?;
+    reloading(shell, DIGEST, add).await?;
+    // The switch reorders the user's two keys. Its reload must not be taken for that of the last step.
+    reloading(shell, DIGEST, switch).await?;
     let mounted =
         r#"cat "$STATE"/kubelet/pods/*/volumes/kubernetes.io~secret/*/nats.creds | grep -c -F -f keys/orders.nk"#;
     shell.until(mounted, |count| count.trim() == "2").await?;
-    reloading(shell, finish).await?;
+    reloading(shell, DIGEST, finish).await?;
     let refused = shell.attempt(&format!("{MESHCTL} --nats-creds first.nk streams diff")).await?;
     ensure!(refused.err.contains("authorization violation"), "the old key still works: {}", refused.err);
     ensure!(shell.run(pods).await? == before, "a pod of orders was restarted");
@@ -128,7 +130,7 @@ async fn renew(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     let mounted = r#"for file in "$STATE"/kubelet/pods/*/volumes/kubernetes.io~secret/nats-credentials/ca.crt; do
         grep -c BEGIN "$file"; done | sort -u"#;
     for (server, (step, trusted)) in page.renewal.iter().zip(["2", "2", "1"]).enumerate() {
-        reloading(shell, step).await?;
+        reloading(shell, LOAD_TIME, step).await?;
         shell.until(mounted, |counts| counts.trim() == trusted).await?;
         shell.run(&format!("kubectl --namespace shop delete pod nats-{server}")).await?;
         let healthy = format!("curl -sS --fail-with-body http://nats-{server}.nats-headless.shop.svc:8222/healthz");
@@ -148,11 +150,15 @@ async fn renew(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs a script that changes the users or the certificates, and waits until every server has read them.
-async fn reloading(shell: &Shell, script: &str) -> anyhow::Result<()> {
-    let before = shell.run(LOADED).await?;
+/// Runs a script that changes the users or the certificates, and waits until `field` has changed on every server.
+async fn reloading(shell: &Shell, field: &str, script: &str) -> anyhow::Result<()> {
+    let loaded = format!(
+        r#"for server in 0 1 2; do
+        curl -sS "http://nats-$server.nats-headless.shop.svc:8222/varz" | grep {field}; done"#
+    );
+    let before = shell.run(&loaded).await?;
     shell.run(script).await?;
-    shell.until(LOADED, |now| now.lines().zip(before.lines()).all(|(now, before)| now != before)).await.map(drop)
+    shell.until(&loaded, |now| now.lines().zip(before.lines()).all(|(now, before)| now != before)).await.map(drop)
 }
 
 /// `load` checks outcomes on the stream. Also check the databases and the mail server, which share no code with it.
@@ -227,7 +233,7 @@ async fn a_refusal_fails_the_upgrade(shell: &Shell, page: &Page) -> anyhow::Resu
 }
 
 async fn uninstall(shell: &Shell, page: &Page) -> anyhow::Result<()> {
-    reloading(shell, "meshctl secrets revoke keys loyalty | kubectl apply --server-side --filename -").await?;
+    reloading(shell, DIGEST, "meshctl secrets revoke keys loyalty | kubectl apply --server-side --filename -").await?;
     let test = shell.attempt("helm test loyalty --namespace loyalty 2>&1").await?;
     ensure!(!test.succeeded && test.out.contains("authorization violation"), "a revoked user's test:\n{}", test.out);
     shell.run(&page.uninstall[0]).await?;
