@@ -1,5 +1,6 @@
 //! The consumer delivers every event once, in key order, through crashes and outages.
 
+mod cluster;
 mod durable;
 mod effects;
 mod fatal;
@@ -7,11 +8,13 @@ mod faults;
 mod gateway;
 mod isolation;
 mod late;
+mod numbered;
 mod order;
 mod pinned;
 mod poison;
 mod replicas;
 mod restored;
+mod rewind;
 mod shared;
 mod slow;
 mod stopping;

@@ -176,6 +176,11 @@ async fn hold_open(tx: &mut Tx, time: Duration) -> sqlx::Result<()> {
 
 /// The service without subscribers.
 pub(crate) fn service() -> Service {
+    service_named(SERVICE)
+}
+
+/// Another service with the same tables, for a test with several durable consumers.
+pub(crate) fn service_named(name: &'static str) -> Service {
     // No unique key on the event id, so that a duplicate effect is visible.
     let sql = "create table effect (
                    position bigint generated always as identity primary key,
@@ -184,5 +189,5 @@ pub(crate) fn service() -> Service {
                    n bigint not null
                )";
     let tables = Migration::new(1, "probe".into(), MigrationType::Simple, sql.into_sql_str(), false);
-    Service::new(SERVICE, "test", Migrator::with_migrations(vec![tables]))
+    Service::new(name, "test", Migrator::with_migrations(vec![tables]))
 }

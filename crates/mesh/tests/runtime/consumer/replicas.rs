@@ -17,7 +17,7 @@ use crate::world::{PATIENCE, World, durable, stream};
 const KEYS: u32 = 40;
 
 /// No redelivery comes by itself within a test, so only a takeover can bring a message back.
-fn ordered() -> Value {
+pub(super) fn ordered() -> Value {
     let mut ordered = durable();
     ordered["metadata"] = json!({ "mesh.order": "across_replicas" });
     ordered["ack_wait"] = json!(600_000_000_000_u64);
@@ -75,7 +75,7 @@ async fn until_progress(subscriber: &AnswerOpened) {
 }
 
 /// Waits until this many replicas have announced equal shares of the 64 buckets.
-async fn until_shared_by(replicas: usize, announcements: &mut async_nats::Subscriber) {
+pub(super) async fn until_shared_by(replicas: usize, announcements: &mut async_nats::Subscriber) {
     let mut shares = std::collections::HashSet::new();
     let all_announced = async {
         while shares.len() < replicas {
