@@ -7,6 +7,8 @@ mod accounts;
 mod declarations;
 #[path = "server/replies.rs"]
 mod replies;
+#[path = "server/rewind.rs"]
+mod rewind;
 
 use std::path::Path;
 use std::process::Command;

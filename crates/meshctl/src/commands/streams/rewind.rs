@@ -3,9 +3,12 @@
 //! All subscribers of a service share one durable consumer, so a new one starts at the service's current position.
 //! After a rewind, the inbox makes the other subscribers skip what they have already handled.
 
+mod pause;
+
 use std::fmt;
 use std::str::FromStr;
 
+use anyhow::Context;
 use async_nats::jetstream::consumer::DeliverPolicy;
 use clap::Args;
 use serde::Serialize;
@@ -19,6 +22,7 @@ use crate::client::broker::Broker;
 use crate::client::reader::Scan;
 use crate::commands::flows::read::STREAM;
 use crate::commands::flows::scan::Since;
+use pause::Pause;
 
 /// The arguments of `streams rewind`.
 #[derive(Debug, Clone, Args)]
@@ -79,11 +83,7 @@ impl Rewind {
     /// Returns the stream sequence to resume at, and the maximum number of events to redeliver. `None` if the service has not
     /// reached it, since a rewind never skips events.
     async fn place(&self, broker: &Broker) -> anyhow::Result<Option<(u64, u64)>> {
-        let info = broker.api(&format!("CONSUMER.INFO.{STREAM}.{}", self.service), &json!({})).await;
-        let info = info.map_err(|error| match error.is_not_found() {
-            true => Failure::usage(format!("{} has no durable consumer on {STREAM}", self.service)),
-            false => error.during(format!("cannot read the durable consumer of {}", self.service)),
-        })?;
+        let info = consumer_info(broker, &self.service).await?;
         let Some(beginning) = beginning(broker, &info["config"]).await? else { return Ok(None) };
         let asked = match self.to {
             Place::Start => Some(beginning),
@@ -93,22 +93,33 @@ impl Rewind {
     }
 }
 
+async fn consumer_info(broker: &Broker, service: &str) -> anyhow::Result<Value> {
+    let info = broker.api(&format!("CONSUMER.INFO.{STREAM}.{service}"), &json!({})).await;
+    info.map_err(|error| match error.is_not_found() {
+        true => Failure::usage(format!("{service} has no durable consumer on {STREAM}")),
+        false => error.during(format!("cannot read the durable consumer of {service}")),
+    })
+}
+
 /// Computes where a durable consumer resumes in order to redeliver from `asked` on, and by how many sequences it moves back.
 /// `None` if it has not reached `asked`.
-///
-/// A reset makes the server forget unacknowledged deliveries, including pending redeliveries. So the consumer never resumes
-/// after the first of them, which the service's other subscribers must still handle.
 fn resume_position(asked: u64, beginning: u64, info: &Value) -> Option<(u64, u64)> {
-    let place = |of: &str| info[of]["stream_seq"].as_u64().unwrap_or_default();
-    let (reached, settled) = (place("delivered"), place("ack_floor"));
+    let reached = info["delivered"]["stream_seq"].as_u64().unwrap_or_default();
     if asked.max(beginning) > reached {
         return None;
     }
-    // With no ack pending, the floor may lag behind sequences that the filter merely skipped, so ignore it.
-    let is_open = info["num_ack_pending"].as_u64() != Some(0);
-    let sequence = if is_open { asked.min(settled + 1) } else { asked };
-    let sequence = sequence.max(beginning);
+    let sequence = asked.min(first_unacknowledged(info)).max(beginning);
     Some((sequence, reached - sequence + 1))
+}
+
+/// The latest stream sequence at which a durable consumer may resume.
+///
+/// A reset makes the server forget unacknowledged deliveries, including pending redeliveries. So the consumer never resumes
+/// after the first of them, which the service's other subscribers must still handle.
+fn first_unacknowledged(info: &Value) -> u64 {
+    // With no ack pending, the floor may lag behind sequences that the filter merely skipped, so ignore it.
+    let settled = if info["num_ack_pending"].as_u64() == Some(0) { "delivered" } else { "ack_floor" };
+    info[settled]["stream_seq"].as_u64().unwrap_or_default() + 1
 }
 
 /// The earliest stream sequence to which a durable consumer can be rewound: the start that its deliver policy sets.
@@ -143,16 +154,30 @@ async fn first_since(broker: &Broker, since: Since) -> anyhow::Result<Option<u64
     Ok(Some(place.stream_sequence))
 }
 
-/// Makes a service's durable consumer resume at `sequence`.
+/// Makes a service's durable consumer resume at `sequence`, or at its first unacknowledged message if that is earlier. The
+/// service may be running: the consumer is paused for about two seconds.
 ///
 /// # Errors
-/// When the server refuses.
+/// When the server refuses, or the consumer does not stay paused until the reset.
 pub async fn rewind(broker: &Broker, service: &str, sequence: u64) -> anyhow::Result<Rewound> {
-    let reset = broker.api(&format!("CONSUMER.RESET.{STREAM}.{service}"), &json!({ "seq": sequence })).await;
-    let info: Value =
-        reset.map_err(|error| error.during(format!("the durable consumer of {service} was not rewound")))?;
-    let pending = info["num_pending"].as_u64().unwrap_or_default();
-    Ok(Rewound { service: service.to_owned(), sequence, pending })
+    let beginning = beginning(broker, &consumer_info(broker, service).await?["config"]).await?;
+    // Finding the beginning may take a while, and the pause is counted from the time in this reply.
+    let pause = Pause::begin(broker, service, &consumer_info(broker, service).await?).await?;
+    let rewound = async {
+        let not_rewound = || format!("the durable consumer of {service} was not rewound");
+        let info = pause.drain().await.with_context(not_rewound)?;
+        // A replicated consumer reports a floor of 0 until its first acknowledgement, wherever it began.
+        let latest = first_unacknowledged(&info).max(beginning.unwrap_or(sequence));
+        let sequence = sequence.min(latest);
+        let reset = broker.api(&format!("CONSUMER.RESET.{STREAM}.{service}"), &json!({ "seq": sequence })).await;
+        let info = reset.map_err(|error| error.during(not_rewound()))?;
+        pause.linger(&info).await;
+        let pending = info["num_pending"].as_u64().unwrap_or_default();
+        Ok(Rewound { service: service.to_owned(), sequence, pending })
+    };
+    let rewound = rewound.await;
+    pause.end().await;
+    rewound
 }
 
 impl fmt::Display for Rewound {
