@@ -30,6 +30,21 @@ fn sagas_buckets_and_control_endpoints_work_across_accounts_in_a_cluster() -> Re
     })
 }
 
+/// Through an account's import, the deliveries of a cluster reach a replica out of the order of their numbers.
+#[test]
+fn replicas_on_three_servers_get_one_delivery_for_each_event() -> Result<()> {
+    run(async {
+        let shop = shop("spread").separate_accounts().spread().replicas(3).start().await?;
+        shop.buckets_shared().await?;
+        Workload::prepare(&shop).await?.place_many(&shop, 40, 8).await?;
+        shop.quiet().await?;
+        let durables = shop.deliveries(&shop.stream().await?).await?;
+        let once = durables.iter().filter(|durable| durable.events >= 40 && durable.delivered == durable.events);
+        ensure!(once.count() == Service::ALL.len(), "{durables:?}");
+        shop.finish().await
+    })
+}
+
 #[test]
 fn doctor_points_a_shared_account_to_the_upgrade() -> Result<()> {
     in_shared_shop(async |shop| {

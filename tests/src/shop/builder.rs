@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::Result;
+use futures_util::future::try_join_all;
 use testkit::{AdjustableClock, NatsOptions, PostgresOptions, Smtp};
 
 use super::logs::Logs;
@@ -81,6 +82,14 @@ impl ShopBuilder {
     pub fn clustered(mut self) -> ShopBuilder {
         self.layout.clustered = true;
         self
+    }
+
+    /// Runs a [cluster](Self::clustered) behind [proxies](Self::linked), and starts the replicas of each service on different
+    /// servers.
+    #[must_use]
+    pub fn spread(mut self) -> ShopBuilder {
+        self.layout.spread = true;
+        self.clustered().linked()
     }
 
     /// Gives each service a NATS account of its own.
@@ -179,13 +188,9 @@ impl ShopBuilder {
         let servers = Servers::start(&self.layout, &self.declarations).await?;
         let [orders, payments, inventory] = Service::ALL.map(|service| self.migrate(service, &servers, &logs));
         tokio::try_join!(orders, payments, inventory)?;
-        let mut replicas = BTreeMap::new();
-        for service in Service::ALL {
-            let started: Result<Vec<Replica>> =
-                (0..self.replicas).map(|index| self.replica(service, index, &servers, &logs)).collect();
-            replicas.insert(service, started?);
-        }
-        let mails = if self.mailing > 0 { Some(self.mails(&servers, &logs).await?) } else { None };
+        let replicas = try_join_all(Service::ALL.map(|service| self.service(service, &servers, &logs)));
+        let (replicas, mails) = tokio::try_join!(replicas, self.mails(&servers, &logs))?;
+        let replicas: BTreeMap<_, _> = Service::ALL.into_iter().zip(replicas).collect();
         let http = reqwest::Client::builder().timeout(REQUEST_LIMIT).build()?;
         let (record, expected, answers) = (Mutex::default(), Mutex::default(), Mutex::default());
         let (names, turns) = (AtomicU64::new(1), Default::default());
@@ -206,22 +211,44 @@ impl ShopBuilder {
         Ok(shop)
     }
 
-    fn replica(&self, service: Service, index: usize, servers: &Servers, logs: &Logs) -> Result<Replica> {
+    async fn service(&self, service: Service, servers: &Servers, logs: &Logs) -> Result<Vec<Replica>> {
         let mut environment = servers.environment(service)?;
         environment.push(("ORDERS_FLOW_DEADLINE_SECONDS".to_owned(), FLOW_DEADLINE_SECONDS.to_owned()));
         if self.declarations.without_max_age {
             let retentions = ["MESH_IDEMPOTENCY_RETENTION_DAYS", "MESH_OUTBOX_SENT_RETENTION_DAYS"];
             environment.extend(retentions.map(|name| (name.to_owned(), "3650".to_owned())));
         }
-        self.launch(service.name(), index, environment, logs)
+        self.launch_all(service.name(), self.replicas, &environment, servers, logs).await
     }
 
-    async fn mails(&self, servers: &Servers, logs: &Logs) -> Result<Mails> {
+    async fn mails(&self, servers: &Servers, logs: &Logs) -> Result<Option<Mails>> {
+        if self.mailing == 0 {
+            return Ok(None);
+        }
         let smtp = Smtp::start().await?;
-        let mut environment = servers.nats_environment(mails::SERVICE, servers.broker().url())?;
+        let mut environment = servers.nats_environment(mails::SERVICE)?;
         environment.extend(mails::environment(&smtp));
-        let launch = |index| self.launch(mails::SERVICE, index, environment.clone(), logs);
-        Ok(Mails::new((0..self.mailing).map(launch).collect::<Result<_>>()?, smtp))
+        let replicas = self.launch_all(mails::SERVICE, self.mailing, &environment, servers, logs).await?;
+        Ok(Some(Mails::new(replicas, smtp)))
+    }
+
+    async fn launch_all(
+        &self,
+        service: &'static str,
+        count: usize,
+        environment: &Environment,
+        servers: &Servers,
+        logs: &Logs,
+    ) -> Result<Vec<Replica>> {
+        let mut replicas = Vec::new();
+        for index in 0..count {
+            let launch = async { self.launch(service, index, environment.clone(), logs) };
+            replicas.push(servers.at_home(service, index, launch).await?);
+        }
+        if self.layout.spread {
+            servers.verify_spread(service, count, self.layout.separate_accounts.then_some(service)).await?;
+        }
+        Ok(replicas)
     }
 
     fn launch(

@@ -17,6 +17,7 @@ use tokio::sync::Mutex;
 use uuid::Uuid;
 
 use super::replica::Environment;
+use super::spread::Spread;
 use super::{Broker, Secrets, Service, mails, repository};
 
 /// Which servers there are, and how they are linked.
@@ -30,6 +31,8 @@ pub(super) struct Layout {
     pub(super) separate_accounts: bool,
     /// Proxies between each service and its servers.
     pub(super) linked: bool,
+    /// The replicas of a service start on different nats-servers.
+    pub(super) spread: bool,
     /// Mutual TLS on every connection.
     pub(super) secured: bool,
     /// PostgreSQL flushes to disk at every commit.
@@ -67,6 +70,9 @@ pub struct Servers {
     broker: Broker,
     postgres: BTreeMap<Service, Arc<Postgres>>,
     links: BTreeMap<Service, Links>,
+    /// Proxies from the notifications service to each nats-server, if replicas are spread.
+    mail_links: Vec<Proxy>,
+    spread: Option<Spread>,
     secrets: BTreeMap<Service, Secrets>,
     declared: TempDir,
     /// Superuser sessions between two polls. A new session costs the server many times what the polled query does.
@@ -90,12 +96,14 @@ impl Servers {
         declare(declared.path(), declarations)?;
         let users = users(&declared.path().join("users.json"))?;
         let (postgres, broker) = tokio::try_join!(databases(layout), broker(layout, users, declared.path()))?;
+        let to_each_node = || try_join_all(broker.nodes().iter().map(|node| Proxy::start(node.address())));
         let mut links = BTreeMap::new();
         for service in Service::ALL.into_iter().filter(|_| layout.linked) {
             let database = Proxy::start(address_of(&postgres, service)?).await?;
-            let nats = try_join_all(broker.nodes().iter().map(|node| Proxy::start(node.address()))).await?;
-            links.insert(service, Links { database, nats });
+            links.insert(service, Links { database, nats: to_each_node().await? });
         }
+        let spread = layout.spread.then(Spread::new);
+        let mail_links = if layout.spread { to_each_node().await? } else { Vec::new() };
         let mut secrets = BTreeMap::new();
         for service in Service::ALL.into_iter().filter(|_| layout.secured) {
             let nats = broker.entry();
@@ -103,7 +111,8 @@ impl Servers {
             let of_database = postgres.get(&service).and_then(|postgres| postgres.tls_files());
             secrets.insert(service, Secrets::of(service.name(), seed, nats.tls_files(), of_database)?);
         }
-        let servers = Servers { broker, postgres, links, secrets, declared, idle: Mutex::default() };
+        let servers =
+            Servers { broker, postgres, links, mail_links, spread, secrets, declared, idle: Mutex::default() };
         if let Some(archive) = &layout.archive {
             servers.restore(archive).await?;
         }
@@ -144,6 +153,18 @@ impl Servers {
     /// When the shop was built without them.
     pub fn links(&self, service: Service) -> Result<&Links> {
         self.links.get(&service).ok_or_else(|| anyhow!("the shop of this test was built without links"))
+    }
+
+    /// The proxies between a service and each nats-server, if it has any.
+    pub(super) fn nats_links(&self, service: &str) -> &[Proxy] {
+        if service == mails::SERVICE {
+            return &self.mail_links;
+        }
+        self.links.iter().find(|(linked, _)| linked.name() == service).map_or(&[], |(_, links)| &links.nats)
+    }
+
+    pub(super) fn spread(&self) -> Option<&Spread> {
+        self.spread.as_ref()
     }
 
     /// The superuser URL of a service's database.
@@ -273,12 +294,10 @@ impl Servers {
     pub(super) fn environment(&self, service: Service) -> Result<Environment> {
         let name = service.name();
         let mut database_url = self.postgres(service)?.url_for(name, name);
-        let mut nats_url = self.broker.url();
         if let Some(links) = self.links.get(&service) {
             database_url = links.database.through(&database_url);
-            nats_url = links.nats.iter().fold(nats_url, |url, link| link.through(&url));
         }
-        let mut environment = self.nats_environment(name, nats_url)?;
+        let mut environment = self.nats_environment(name)?;
         environment.push(("MESH_DATABASE_URL".to_owned(), database_url.clone()));
         if let Some(secrets) = self.secrets.get(&service) {
             environment.retain(|(name, _)| name != "MESH_NATS_CREDS");
@@ -293,7 +312,8 @@ impl Servers {
     }
 
     /// The environment variables with which a service reaches NATS.
-    pub(super) fn nats_environment(&self, user: &str, url: String) -> Result<Environment> {
+    pub(super) fn nats_environment(&self, user: &str) -> Result<Environment> {
+        let url = self.nats_links(user).iter().fold(self.broker.url(), |url, link| link.through(&url));
         let creds = self.broker.entry().creds_file(user)?.display().to_string();
         let variables = [("MESH_NATS_URL", url), ("MESH_NATS_CREDS", creds)];
         Ok(variables.map(|(name, value)| (name.to_owned(), value)).into())
