@@ -70,7 +70,7 @@ struct Options {
 enum ChaosCommand {
     /// Run every set that a release must pass, with one report and one exit code
     Everything(Everything),
-    /// Inject each fault once; fails if a fail-point was never reached
+    /// Inject each fault once, and run once with "no fault"; fails if a fail-point was never reached
     Sweep {
         /// Only schedules whose name contains this text; may be repeated
         #[arg(long)]

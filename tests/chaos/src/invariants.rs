@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use acceptance::checker::{Evidence, Report, Stored};
-use acceptance::shop::{End, Placed, Service, Shop};
+use acceptance::shop::{Deliveries, End, Placed, Service, Shop};
 use anyhow::Result;
 use serde_json::Value;
 use testkit::{NatsCluster, wait};
@@ -154,6 +154,19 @@ pub(crate) fn handled_once(logs: impl Iterator<Item = String>) -> Own {
             check.items += 1;
             let entry = format!("{} has handled {}", line["subscriber"], line["event"]);
             check.violations.extend(handled.replace(entry).map(|entry| format!("{entry} again")));
+        }
+    }
+    check
+}
+
+/// Checks that each durable consumer delivered each of its events exactly once, as it must in a run without a fault. The inbox
+/// absorbs a redelivery, so no other check would notice.
+pub(crate) fn deliveries(durables: &[Deliveries]) -> Own {
+    let mut check = Own { name: "deliveries", ..Own::default() };
+    for Deliveries { service, events, delivered } in durables {
+        check.items += events;
+        if delivered != events || *events == 0 {
+            check.violations.push(format!("the {events} events of {service} took {delivered} deliveries"));
         }
     }
     check
@@ -321,6 +334,14 @@ mod tests {
         let beside = |other| handled_once([line("charge", "handled"), other].into_iter()).is_clean();
         assert!(beside(line("charge", "duplicate")) && beside(line("reserve", "handled")));
         assert!(!beside(line("charge", "handled")));
+    }
+
+    #[test]
+    fn a_redelivery_or_a_consumer_without_events_is_a_violation() {
+        let of = |events, delivered| Deliveries { service: "orders".to_owned(), events, delivered };
+        assert!(deliveries(&[of(5, 5), of(7, 7)]).is_clean());
+        assert_eq!(deliveries(&[of(5, 5), of(7, 8)]).violations, ["the 7 events of orders took 8 deliveries"]);
+        assert!(!deliveries(&[of(5, 5), of(0, 0)]).is_clean() && !deliveries(&[]).is_clean());
     }
 
     #[test]

@@ -19,7 +19,8 @@ pub(crate) use poison::{Corruption, PoisonTarget};
 pub(crate) enum Profile {
     /// Two processes of each service, one nats-server, one PostgreSQL server for all.
     Small,
-    /// Two processes of each service, a PostgreSQL server for each service, a cluster of three nats-servers.
+    /// The production layout: three nats-servers; each service has a NATS account, a PostgreSQL server, and two processes on
+    /// different nats-servers.
     Full,
 }
 

@@ -8,6 +8,8 @@ mod order;
 
 /// A small load, with several orders of each kind.
 const LOAD: Load = Load { orders: 40, clients: 6, per_second: 40 };
+/// The load of the run without a fault: long enough for the deliveries of a cluster to overtake each other many times.
+const FAULTLESS_LOAD: Load = Load { orders: 200, ..LOAD };
 /// The hits that kill: the first, and then a later one in the restarted process.
 const HITS: [u32; 2] = [1, 5];
 /// Points that need more than a kill at a hit; their schedules are written out below.
@@ -36,7 +38,10 @@ pub(crate) fn all(profile: Profile) -> Vec<Schedule> {
     ];
     lists.extend(flushes.map(|(name, fault)| (name.to_owned(), vec![at(15, fault)])));
     order::across_replicas(&mut lists);
-    numbered(SEEDS, profile, lists)
+    let mut schedules = numbered(SEEDS, profile, lists);
+    let seed = SEEDS + schedules.len() as u64;
+    schedules.push(Schedule::aimed(seed, "no fault".to_owned(), Profile::Full, FAULTLESS_LOAD, Vec::new()));
+    schedules
 }
 
 /// Turns lists of faults into schedules with the sweep's load and consecutive seeds from `first`. A schedule uses a larger
@@ -283,8 +288,8 @@ mod tests {
         assert_eq!(names(&small), names(&full));
         let larger = small.iter().filter(|(_, profile)| *profile == Profile::Full).count();
         // Four faults for each of two kinds of node, one damaged store, two rollbacks, seven kills of notifications, seven mail
-        // server failures, and a killed node while replicas change.
-        assert_eq!(larger, 8 + 1 + 2 + 7 + 7 + 1);
+        // server failures, a killed node while replicas change, and the run without a fault.
+        assert_eq!(larger, 8 + 1 + 2 + 7 + 7 + 1 + 1);
     }
 
     #[test]

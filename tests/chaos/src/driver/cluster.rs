@@ -5,7 +5,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use acceptance::shop::Broker;
+use acceptance::shop::{Broker, meshctl};
 use anyhow::{Context, Result, ensure};
 use async_nats::jetstream;
 use futures_util::TryStreamExt;
@@ -25,6 +25,8 @@ const FLAP_MILLIS: u64 = 1_500;
 const CATCH_UP: Duration = Duration::from_secs(15);
 /// The stream behind the notifications service's inbox bucket.
 const MAILED: &str = "KV_inbox_notifications";
+/// The account that holds the streams, and names their directory in a store.
+const JETSTREAM_ACCOUNT: &str = "MESH";
 /// How much a damaged store is truncated: about one and a half events.
 const CUT_BYTES: u64 = 1_500;
 
@@ -133,11 +135,11 @@ impl Run<'_> {
         let durables =
             retry("the names of the durable consumers", async || Ok(stream.consumer_names().try_collect().await?));
         let durables: Vec<String> = durables.await?;
-        for durable in durables {
-            let back = || async { stream.reset_consumer(&durable, Some(1)).await };
-            wait::until(&format!("{durable} to go back"), LEADER_LIMIT, back).await?;
-        }
-        Ok(())
+        let rewinds = durables.iter().map(async |durable| {
+            let command = ["streams", "rewind", durable, "--to", "start", "--yes"];
+            retry(&format!("{durable} to go back"), async || meshctl(self.shop.nats(), &command).await).await
+        });
+        try_join_all(rewinds).await.map(drop)
     }
 }
 
@@ -153,7 +155,7 @@ pub(super) async fn which(cluster: &NatsCluster, leads: bool) -> Result<usize> {
 
 /// Truncates the newest message block in a store.
 fn truncate_store(store: &Path) -> Result<()> {
-    let messages = store.join("jetstream/$G/streams").join(STREAM).join("msgs");
+    let messages = store.join("jetstream").join(JETSTREAM_ACCOUNT).join("streams").join(STREAM).join("msgs");
     let entries = std::fs::read_dir(&messages).with_context(|| format!("list {}", messages.display()))?;
     let files = entries.flatten().map(|entry| entry.path()).filter(|file| file.extension() == Some(OsStr::new("blk")));
     let number = |file: &PathBuf| file.file_stem().and_then(|name| name.to_str()?.parse::<u64>().ok());

@@ -64,9 +64,10 @@ impl Run<'_> {
 
     /// Restarts the notifications processes, armed to die at the n-th hit of a fail-point.
     pub(super) async fn arm_mailers(&self, point: &str, hit: u32) -> Result<()> {
-        let restarts = self.shop.mails()?.replicas().iter().map(|replica| {
+        let restarts = self.shop.mails()?.replicas().iter().enumerate().map(|(index, replica)| {
             self.mails_may_repeat();
-            replica.restart_with([("MESH_FAILPOINT", format!("{point}={hit}:kill"))])
+            let restart = replica.restart_with([("MESH_FAILPOINT", format!("{point}={hit}:kill"))]);
+            self.shop.servers().at_home("notifications", index, restart)
         });
         try_join_all(restarts).await.map(drop)
     }

@@ -134,8 +134,9 @@ impl Run<'_> {
             }
         }
         let restarts = armed.into_iter().map(|((service, replica), faults)| {
-            let replica = self.replica(Process::new(service, replica));
-            replica.restart_with(faults.into_iter().map(|fault| ("MESH_FAILPOINT", fault)))
+            let variables = faults.into_iter().map(|fault| ("MESH_FAILPOINT", fault));
+            let restart = self.replica(Process::new(service, replica)).restart_with(variables);
+            self.shop.servers().at_home(service.of_shop().name(), replica, restart)
         });
         try_join_all(restarts).await.map(drop)
     }

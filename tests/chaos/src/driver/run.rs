@@ -103,6 +103,10 @@ async fn start(bench: &Bench, schedule: &Schedule, outcome: &mut Outcome) -> Res
     if let Some((service, sql)) = bench.sabotage {
         shop.servers().execute(service.of_shop(), sql.to_owned()).await.context("apply the mutation to a service")?;
     }
+    if schedule.events.is_empty() {
+        // Such a run must have no redelivery, and a handover of buckets may rightly cause some.
+        shop.buckets_shared().await?;
+    }
     let workload = Workload::prepare(&shop).await.context("open accounts and create stock")?;
     let run = Run {
         shop: &shop,
@@ -191,8 +195,12 @@ impl Run<'_> {
         if self.schedule.events.iter().all(|event| event.what.keeps_order()) {
             own.push(invariants::order(&evidence.stream, &commits::of_each_service(self.shop).await?));
         }
+        let durables = self.shop.deliveries(&evidence.stream).await?;
+        if self.schedule.events.is_empty() {
+            own.push(invariants::deliveries(&durables));
+        }
         tally::of_evidence(&mut seen.tally, &evidence);
-        tally::of_durables(&mut seen.tally, self.shop, &evidence).await?;
+        tally::of_durables(&mut seen.tally, &durables);
         tally::of_metrics(&mut seen.tally, self.shop).await?;
         // These checks run last, because they change the stream's leader.
         if let Broker::Cluster(cluster) = self.shop.servers().broker() {

@@ -1,17 +1,13 @@
 //! Collects the statistics of a run.
 
 use std::collections::BTreeSet;
-use std::future::ready;
 use std::os::unix::process::ExitStatusExt;
 
 use acceptance::checker::Evidence;
-use acceptance::shop::Shop;
+use acceptance::shop::{Deliveries, Shop};
 use anyhow::Result;
-use async_nats::jetstream;
-use futures_util::TryStreamExt;
 use serde_json::Value;
 
-use super::broker::STREAM;
 use crate::outcome::Tally;
 
 /// Counts process exits, and reads from the logs which fail-points were reached and which fired.
@@ -52,17 +48,8 @@ pub(super) fn of_evidence(tally: &mut Tally, evidence: &Evidence) {
 }
 
 /// Counts redeliveries: how many more messages the durable consumers delivered than the stream holds for them.
-pub(super) async fn of_durables(tally: &mut Tally, shop: &Shop, evidence: &Evidence) -> Result<()> {
-    let stream = jetstream::new(shop.nats().admin().await?).get_stream(STREAM).await?;
-    let mut durables = stream.consumers().try_filter(|durable| ready(durable.config.durable_name.is_some()));
-    while let Some(durable) = durables.try_next().await? {
-        let filters = &durable.config.filter_subjects;
-        let is_subscribed =
-            |subject: &str| filters.iter().any(|filter| subject.starts_with(filter.trim_end_matches('*')));
-        let once = evidence.stream.iter().filter(|stored| is_subscribed(&stored.subject)).count();
-        tally.redeliveries += durable.delivered.consumer_sequence.saturating_sub(once as u64);
-    }
-    Ok(())
+pub(super) fn of_durables(tally: &mut Tally, durables: &[Deliveries]) {
+    tally.redeliveries = durables.iter().map(|durable| durable.delivered.saturating_sub(durable.events) as u64).sum();
 }
 
 /// Adds up the counters of the processes that are running at the end.

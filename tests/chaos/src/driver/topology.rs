@@ -53,6 +53,6 @@ pub(super) fn builder(bench: &Bench, schedule: &Schedule) -> ShopBuilder {
     let builder = builder.replicas(replicas).linked().ack_wait(ACK_WAIT);
     match schedule.profile {
         Profile::Small => builder,
-        Profile::Full => builder.own_postgres().clustered().mailing(REPLICAS),
+        Profile::Full => builder.own_postgres().spread().separate_accounts().mailing(REPLICAS),
     }
 }
