@@ -12,6 +12,7 @@ mod drained;
 mod event;
 mod explore;
 mod growth;
+mod isolation;
 mod latency;
 mod limit;
 mod machine;
@@ -152,6 +153,8 @@ enum Benchmark {
     Rebuild(rebuild::Size),
     /// A paused subscriber with a backlog of --rows, and its rate limit on two replicas, goal: within 10 %
     Pacing,
+    /// One event behind 10,000 of another key or tenant, goals: handled within 5 s; the busy key keeps half of its speed
+    Isolation,
     /// A TypeScript subscriber behind the sidecar, goals: half the speed of one in Rust, 64 MiB
     Sidecar(sidecar::Size),
     /// Import the latest results of `pure` into the results file
@@ -239,6 +242,7 @@ impl Benchmark {
             Self::Scheduled(size) => size.measure(report, runs, rows).await,
             Self::Rebuild(size) => size.measure(report, runs).await,
             Self::Pacing => pacing::measure(report, runs, rows).await,
+            Self::Isolation => isolation::measure(report, runs).await,
             Self::Sidecar(size) => sidecar::measure(report, runs, size).await,
             Self::Criterion => pure::measured(report),
             // These are not benchmarks themselves.

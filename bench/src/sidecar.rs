@@ -110,12 +110,16 @@ async fn start_program(rig: &Rig, folder: &Path) -> anyhow::Result<(ChildProcess
     Ok((program, address))
 }
 
-/// Starts `meshctl relay`. Like the Rust service, it neither relays nor logs each delivery.
 fn start_sidecar(meshctl: &Path, rig: &Rig, program: SocketAddr, route: &str) -> anyhow::Result<ChildProcess> {
     let subscribers = format!(
         "[subscribers.note]\nevent = 'bench.happened.v1'\nurl = 'http://{program}/events/{route}'\n\
          publishes = ['bench.noted.v1']\nconcurrency = 128"
     );
+    start_relay(meshctl, rig, subscribers)
+}
+
+/// Starts `meshctl relay` with this `subscribers.toml`. Like the Rust service, it neither relays nor logs each delivery.
+pub(crate) fn start_relay(meshctl: &Path, rig: &Rig, subscribers: String) -> anyhow::Result<ChildProcess> {
     let sidecar = Program::new("sidecar", meshctl)
         .args(["relay", "bench"])
         .env("MESH_SUBSCRIBERS_TOML", subscribers)

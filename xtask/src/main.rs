@@ -9,6 +9,7 @@ mod image;
 mod release;
 mod released;
 mod schemas;
+mod simulate;
 mod site;
 mod sqlx_prepare;
 mod tidy;
@@ -37,6 +38,8 @@ enum Task {
     Schemas(schemas::Schemas),
     /// Inject seeded faults into the running shop, and check every guarantee
     Chaos(chaos::Chaos),
+    /// Run the ordering of replicas against a model of JetStream, with seeded faults
+    Simulate(simulate::Simulate),
     /// Benchmark the mesh against hardware limits, textbook implementations and other projects
     Bench(bench::Bench),
     /// Build the images of the services and of `meshctl`, as the charts expect them
@@ -79,6 +82,7 @@ fn main() -> ExitCode {
         Task::SqlxPrepare(prepare) => prepare.run().map(|()| ExitCode::SUCCESS),
         Task::Schemas(schemas) => schemas.run().map(|()| ExitCode::SUCCESS),
         Task::Chaos(chaos) => chaos.run(),
+        Task::Simulate(simulate) => simulate.run().map(|()| ExitCode::SUCCESS),
         Task::Bench(bench) => bench.run().map(|()| ExitCode::SUCCESS),
         Task::Image(image) => image.run().map(|()| ExitCode::SUCCESS),
         Task::Cluster(cluster) => cluster.run().map(|()| ExitCode::SUCCESS),

@@ -10,7 +10,7 @@ use syn::{
     Error, Expr, FnArg, GenericArgument, Ident, ItemFn, LitBool, LitStr, PathArguments, Result, Token, Type, Visibility,
 };
 
-const ARGUMENTS: &str = r#"write `#[subscriber("book-flight", publishes![FlightBooked])]`, and optionally `shares_transactions = false`, `rate_limit = RATE` or `reset = FUNCTION`"#;
+const ARGUMENTS: &str = r#"write `#[subscriber("book-flight", publishes![FlightBooked])]`, and optionally `shares_transactions = false`, `rate_limit = RATE`, `fairness = FAIRNESS` or `reset = FUNCTION`"#;
 const SIGNATURE: &str = "write `async fn book_flight(tx: &mut Tx, event: TripRequested) -> Result<Handled, Failure>`";
 
 /// The arguments of the attribute.
@@ -19,13 +19,15 @@ struct Arguments {
     publishes: Option<Expr>,
     shares_transactions: Option<LitBool>,
     rate_limit: Option<Expr>,
+    fairness: Option<Expr>,
     reset: Option<Expr>,
 }
 
 impl Parse for Arguments {
     fn parse(input: ParseStream<'_>) -> Result<Self> {
         let name = input.parse().map_err(|_| input.error(format!("a subscriber needs a name: {ARGUMENTS}")))?;
-        let mut arguments = Self { name, publishes: None, shares_transactions: None, rate_limit: None, reset: None };
+        let mut arguments =
+            Self { name, publishes: None, shares_transactions: None, rate_limit: None, fairness: None, reset: None };
         while input.parse::<Option<Token![,]>>()?.is_some() && !input.is_empty() {
             let unexpected = input.error(format!("unexpected argument: {ARGUMENTS}"));
             let is_repeated = if input.peek2(Token![=]) {
@@ -34,6 +36,7 @@ impl Parse for Arguments {
                 match option.as_str() {
                     "shares_transactions" => arguments.shares_transactions.replace(input.parse()?).is_some(),
                     "rate_limit" => arguments.rate_limit.replace(input.parse()?).is_some(),
+                    "fairness" => arguments.fairness.replace(input.parse()?).is_some(),
                     "reset" => arguments.reset.replace(input.parse()?).is_some(),
                     _ => return Err(unexpected),
                 }
@@ -49,7 +52,7 @@ impl Parse for Arguments {
 }
 
 pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<TokenStream> {
-    let Arguments { name, publishes, shares_transactions, rate_limit, reset } = syn::parse2(arguments)?;
+    let Arguments { name, publishes, shares_transactions, rate_limit, fairness, reset } = syn::parse2(arguments)?;
     let mut function: ItemFn = syn::parse2(function)?;
     // The struct is what other modules register, so it takes over the function's visibility and documentation.
     let visibility = std::mem::replace(&mut function.vis, Visibility::Inherited);
@@ -69,6 +72,8 @@ pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<To
     let shares_transactions = shares_transactions.map(|shares| quote!(const SHARES_TRANSACTIONS: bool = #shares;));
     let rate_limit =
         rate_limit.map(|rate| quote!(fn rate_limit(&self) -> ::core::option::Option<::mesh::Rate> { (#rate).into() }));
+    let fairness =
+        fairness.map(|it| quote!(fn fairness(&self) -> ::core::option::Option<::mesh::Fairness> { (#it).into() }));
     let reset = reset.map(|hook| {
         quote! {
             const REBUILDS: bool = true;
@@ -91,6 +96,7 @@ pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<To
             #publishes
             #shares_transactions
             #rate_limit
+            #fairness
             #reset
 
             fn handle(

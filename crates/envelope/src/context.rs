@@ -39,6 +39,16 @@ impl<T> ContextKey<T> {
         assert!(is_name(name), "the name of a context value must be 1 to 17 lower-case letters and digits");
         Self { name, value: PhantomData }
     }
+
+    /// Like [`ContextKey::new`], for a name from a file. `None` if the name is invalid.
+    pub const fn checked(name: &'static str) -> Option<Self> {
+        if is_name(name) { Some(Self { name, value: PhantomData }) } else { None }
+    }
+
+    /// The name of the value.
+    pub const fn name(self) -> &'static str {
+        self.name
+    }
 }
 
 impl<T> Clone for ContextKey<T> {

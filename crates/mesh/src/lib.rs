@@ -125,6 +125,7 @@ pub use delivery::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
 pub use envelope::{ContextError, ContextKey, FlowContext};
 pub use handler::call::{Call, CallSubscriber};
 pub use handler::failure::{Failure, OrReject};
+pub use handler::fairness::Fairness;
 pub use handler::kv::Kv;
 pub use handler::mesh::Mesh;
 pub use handler::rate::Rate;
@@ -234,6 +235,7 @@ pub use contracts_derive::saga;
 /// | `publishes![A, B]` | [`Subscriber::PUBLISHES`]; optional |
 /// | `shares_transactions = false` | [`Subscriber::SHARES_TRANSACTIONS`]; optional |
 /// | `rate_limit = Rate::per_second(50)` | [`Subscriber::rate_limit`]; optional |
+/// | `fairness = Fairness::among(TENANT)` | [`Subscriber::fairness`]; optional |
 /// | `reset = clear` | [`Subscriber::reset`], to the `async fn clear(tx: &mut Tx) -> Result<(), Failure>`; optional |
 ///
 /// A subscriber that needs fields, a [`Policy`] or a probe implements the trait.
@@ -262,8 +264,8 @@ pub use envelope::Metadata;
 pub mod prelude {
     pub use crate::http::{NoBody, Operation, Problem, Reply, RequestHead};
     pub use crate::{
-        Backoff, BatchSubscriber, Call, CallSubscriber, ContextKey, Due, Effects, Failure, FlowContext, Handled, Kv,
-        KvService, OrReject, Policy, Progress, Publishes, Rate, Received, Saga, Service, Subscriber, Timer, Tx,
-        publishes, saga, subscriber,
+        Backoff, BatchSubscriber, Call, CallSubscriber, ContextKey, Due, Effects, Failure, Fairness, FlowContext,
+        Handled, Kv, KvService, OrReject, Policy, Progress, Publishes, Rate, Received, Saga, Service, Subscriber,
+        Timer, Tx, publishes, saga, subscriber,
     };
 }

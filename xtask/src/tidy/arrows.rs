@@ -8,6 +8,7 @@ use super::{Finding, metadata::Package};
 pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ("crates/envelope", &[]),
     ("crates/nats-rules", &[]),
+    ("crates/ordering", &[]),
     ("crates/testkit", &[]),
     ("crates/shared-features", &[]),
     ("crates/contracts-derive", &[]),
@@ -18,7 +19,10 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ("crates/terminal", &[]),
     ("crates/flows", &["contracts", "control", "envelope", "terminal"]),
     ("crates/observer", &["contracts", "control", "envelope", "flows", "replay"]),
-    ("crates/mesh", &["contracts", "contracts-derive", "control", "envelope", "nats-rules", "replay", "testkit"]),
+    (
+        "crates/mesh",
+        &["contracts", "contracts-derive", "control", "envelope", "nats-rules", "ordering", "replay", "testkit"],
+    ),
     ("services/orders", &["envelope", "events", "mesh", "testkit"]),
     ("services/payments", &["envelope", "events", "mesh", "testkit"]),
     ("services/inventory", &["envelope", "events", "mesh", "testkit"]),

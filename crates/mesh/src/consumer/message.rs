@@ -6,9 +6,9 @@ use std::time::Duration;
 use async_nats::jetstream::message::{AckKind, Acker};
 use async_nats::{Subject, jetstream};
 use envelope::{RawMessage, Timestamp};
+use ordering::{Message, Position, Tenant};
 use tokio::time::timeout;
 
-use super::lanes::Lanes;
 use super::puller::Source;
 use crate::delivery::{Delivery, ErasedSubscriber, Inbox, Incoming, Next, Registry};
 
@@ -24,6 +24,7 @@ pub(super) struct Pending<Context> {
     pub(super) open: Vec<(Arc<dyn ErasedSubscriber<Context>>, Next)>,
     /// Whether the message has any subscriber.
     pub(super) has_subscribers: bool,
+    pub(super) tenant: Option<Tenant>,
     position: Position,
     /// `None` for an event that was read from the stream, until the broker delivers it.
     receipt: Option<Receipt>,
@@ -35,19 +36,6 @@ struct Receipt {
     acker: Arc<Acker>,
     reply: Subject,
     source: Source,
-}
-
-/// Where a message is in the stream.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Position {
-    pub(super) bucket: usize,
-    pub(super) sequence: u64,
-}
-
-impl Position {
-    pub(super) fn of(incoming: &Incoming) -> Self {
-        Self { bucket: bucket_of(&incoming.raw().subject), sequence: incoming.stream_sequence() }
-    }
 }
 
 /// The bucket in which a subject ends. A subject without one counts as bucket 0, whose owner parks the message.
@@ -64,58 +52,95 @@ pub(super) struct NoMetadata {
     why: String,
 }
 
-impl<Context> Pending<Context> {
-    /// Wraps a received message.
-    pub(super) fn new(
-        message: jetstream::Message,
-        source: Source,
-        registry: &Registry<Context>,
-    ) -> Result<Self, NoMetadata> {
+/// A message as the consumer has delivered it.
+pub(super) struct Arrived {
+    pub(super) delivery: ordering::Delivery,
+    message: jetstream::Message,
+    reply: Subject,
+    stored_at: Timestamp,
+    is_redelivery: bool,
+}
+
+impl Arrived {
+    /// Reads the metadata of a delivery by the durable consumer `name`.
+    pub(super) fn new(message: jetstream::Message, name: &str) -> Result<Self, NoMetadata> {
         let without = |why: String| NoMetadata { subject: message.subject.to_string(), why };
         let reply = message.reply.clone().ok_or_else(|| without("it has no reply subject".to_owned()))?;
         let info = message.info().map_err(|error| without(error.to_string()))?;
-        let (sequence, delivered) = (info.stream_sequence, info.delivered);
-        let stored_at = Timestamp::from_offset(info.published);
+        if info.consumer != name {
+            return Err(without(format!("it is from the consumer {}", info.consumer)));
+        }
+        let position = Position { bucket: bucket_of(&message.subject), sequence: info.stream_sequence };
+        let delivery = ordering::Delivery { number: info.consumer_sequence, position };
+        let (stored_at, is_redelivery) = (Timestamp::from_offset(info.published), info.delivered > 1);
+        Ok(Self { delivery, message, reply, stored_at, is_redelivery })
+    }
+}
+
+impl<Context> Message for Pending<Context> {
+    fn key(&self) -> &str {
+        self.incoming.key()
+    }
+
+    fn position(&self) -> Position {
+        self.position
+    }
+
+    fn tenant(&self) -> Option<Tenant> {
+        self.tenant
+    }
+
+    fn is_first_delivery(&self) -> bool {
+        self.receipt.is_some() && !self.incoming.is_redelivery()
+    }
+
+    /// The id is compared too, because a restored stream uses sequences again.
+    fn is_copy_of(&self, other: &Self) -> bool {
+        self.position == other.position && self.incoming.id() == other.incoming.id()
+    }
+
+    /// Keeps what is known about the attempts.
+    fn merge(&mut self, copy: Self) {
+        self.receipt = copy.receipt.or(self.receipt.take());
+    }
+
+    fn may_have_run(&self) -> bool {
+        self.open.iter().any(|(_, next)| *next != Next::First)
+    }
+
+    fn mark_as_tried(&mut self) {
+        // Nothing shares an event that was just read.
+        if let Some(incoming) = Arc::get_mut(&mut self.incoming) {
+            incoming.mark_as_redelivered();
+        }
+        self.open.iter_mut().for_each(|(_, next)| *next = Next::Count);
+    }
+}
+
+impl<Context> Pending<Context> {
+    /// Wraps a received message.
+    pub(super) fn new(arrived: Arrived, source: Source, registry: &Registry<Context>) -> Self {
+        let Arrived { delivery, message, reply, stored_at, is_redelivery } = arrived;
         let (message, acker) = message.split();
-        let incoming = Incoming::new(raw(&message), sequence, stored_at, delivered > 1);
-        Ok(Self { receipt: Some(Receipt { acker: Arc::new(acker), reply, source }), ..Self::read(incoming, registry) })
+        let incoming = Incoming::new(raw(&message), delivery.position.sequence, stored_at, is_redelivery);
+        Self { receipt: Some(Receipt { acker: Arc::new(acker), reply, source }), ..Self::read(incoming, registry) }
     }
 
     /// Wraps an event that was read from the stream.
     pub(super) fn read(incoming: Incoming, registry: &Registry<Context>) -> Self {
-        let (next, position) = (Next::on_arrival(&incoming), Position::of(&incoming));
+        let position = Position { bucket: bucket_of(&incoming.raw().subject), sequence: incoming.stream_sequence() };
         let subscribers = incoming.subject_type().map(|it| registry.subscribed(&it)).unwrap_or_default();
-        let open: Vec<_> = subscribers.into_iter().map(|subscriber| (subscriber, next)).collect();
-        Self { has_subscribers: !open.is_empty(), incoming: Arc::new(incoming), open, position, receipt: None }
+        // Calls wait for their permits in the order of arrival, so one tenant starts no more than can run.
+        let running_max = subscribers.iter().filter_map(|it| it.calls_max()).min().unwrap_or(usize::MAX);
+        let tenant = subscribers.iter().find_map(|it| it.tenant(&incoming)).map(|id| Tenant { id, running_max });
+        let open: Vec<_> = subscribers.into_iter().map(|it| (it, Next::on_arrival(&incoming))).collect();
+        Self { has_subscribers: !open.is_empty(), incoming: Arc::new(incoming), open, tenant, position, receipt: None }
     }
 
-    /// Adds the message to its key's lane, unless it is waiting there already.
-    pub(super) fn queue(self, lanes: &mut Lanes<Self>) {
-        let incoming = Arc::clone(&self.incoming);
-        let may_be_queued = incoming.is_redelivery() || self.receipt.is_none();
-        if may_be_queued && let Some(queued) = lanes.queued(incoming.key()).find(|queued| self.is_copy_of(queued)) {
-            return queued.merge(self);
-        }
-        lanes.push(incoming.key(), self);
-    }
-
-    /// The id is compared too, because a restored stream uses sequences again.
-    pub(super) fn is_copy_of(&self, other: &Self) -> bool {
-        self.position == other.position && self.incoming.id() == other.incoming.id()
-    }
-
-    /// Takes the receipt of a later copy, and keeps what is known about the attempts.
-    pub(super) fn merge(&mut self, copy: Self) {
-        self.receipt = copy.receipt.or(self.receipt.take());
-    }
-
-    pub(super) fn position(&self) -> Position {
-        self.position
-    }
-
-    /// Whether a handler may have begun the message, here or in an earlier process.
-    pub(super) fn may_have_run(&self) -> bool {
-        self.open.iter().any(|(_, next)| *next != Next::First)
+    /// Whether the message may be parked with its backlog. One whose subject cannot be parsed becomes a dead letter instead.
+    pub(super) fn may_queue<I: Inbox<Context = Context>>(&self, delivery: &Delivery<I>) -> bool {
+        (self.has_subscribers || self.incoming.subject_type().is_some())
+            && self.open.iter().all(|(subscriber, _)| delivery.may_queue(subscriber.name(), &self.incoming))
     }
 
     /// The number of unsettled subscribers that call another system.

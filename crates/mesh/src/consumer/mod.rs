@@ -3,20 +3,22 @@
 //!
 //! Every message in flight is kept alive with progress acknowledgements. A message that must be retried waits here, at the head
 //! of its lane, so that the retry preserves order per key; it returns to the broker only when the process stops. Messages from
-//! a pull that has ended are not acknowledged ([`Source`]). [`ordering`] extends the order to all replicas.
+//! a pull that has ended are not acknowledged ([`Source`]). The crate [`ordering`] makes the decisions, and
+//! extends the order to all replicas.
 
 mod ack_batch;
+mod backlog;
 mod batching;
+mod catch_up;
 mod durable;
 mod gate;
-mod lanes;
 mod message;
-mod ordering;
 mod peers;
 mod pin;
 mod puller;
 mod pulling;
 mod resting;
+mod share;
 mod work;
 mod workers;
 
@@ -25,6 +27,7 @@ use std::time::Duration;
 
 use async_nats::jetstream;
 use futures_util::future::OptionFuture;
+use ordering::{Crowding, Lanes, Message};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
@@ -36,12 +39,11 @@ use crate::nats::{Broker, answers};
 use ack_batch::AckBatch;
 use batching::Sharing;
 use gate::Gate;
-use lanes::Lanes;
-use message::Pending;
-use ordering::Share;
+use message::{Arrived, Pending};
 use pin::Pin;
 use puller::Source;
 use pulling::{NextStep, Pull, next};
+use share::Replica;
 use workers::Workers;
 
 pub(crate) use durable::{DurableError, verify};
@@ -70,6 +72,7 @@ pub(crate) struct Consumer<I: Inbox> {
     readiness: Readiness,
     gate: Arc<Gate>,
     lanes: Lanes<Pending<I::Context>>,
+    crowding: Crowding,
     workers: Workers<I::Context>,
     sharing: Sharing,
     acks: AckBatch<Pending<I::Context>>,
@@ -77,7 +80,7 @@ pub(crate) struct Consumer<I: Inbox> {
     /// The pin of the previous pull.
     pin: Option<Pin>,
     /// Present if order holds across replicas.
-    share: Option<Share<I>>,
+    replica: Option<Replica<I>>,
     last_message: Instant,
     /// The number of consecutive pulls that failed before yielding a message.
     empty_pulls: u32,
@@ -104,13 +107,14 @@ impl<I: Inbox> Consumer<I> {
             delivery,
             readiness,
             gate: Arc::new(Gate::new()),
-            lanes: Lanes::new(),
+            lanes: Lanes::default(),
+            crowding: Crowding::new(usize::MAX),
             workers: Workers::new(concurrency),
             sharing,
             acks: AckBatch::new(),
             pull: Pull::Closed { failures: 0, due: Instant::now() },
             pin: None,
-            share: None,
+            replica: None,
             last_message: Instant::now(),
             empty_pulls: 0,
             is_paused: false,
@@ -132,7 +136,8 @@ impl<I: Inbox> Consumer<I> {
             }
             self.update_share(false).await;
             let (now, wants_more) = (Instant::now(), self.wants_more());
-            let warm_at = self.lanes.release_due(now);
+            let retry_at = self.lanes.release_due(now.into_std()).map(Instant::from_std);
+            let relieve_at = self.relieve_window(now);
             self.delivery.held.are(self.lanes.held());
             self.start_workers();
             let due = self.workers.overdue_at().filter(|at| *at > now && self.lanes.ready() > 0);
@@ -141,9 +146,9 @@ impl<I: Inbox> Consumer<I> {
             tokio::select! {
                 () = soft.cancelled() => {}
                 next = next(&mut self.pull, &self.broker, wants_more), if !self.is_paused => self.follow(next).await,
-                Some(()) = OptionFuture::from(self.share.as_mut().map(|share| share.changed(&mut self.lanes))) => {}
+                Some(()) = OptionFuture::from(self.replica.as_mut().map(|replica| replica.changed(&mut self.lanes))) => {}
                 Some(ended) = self.workers.next() => self.finish_worker(ended, &soft).await,
-                () = sleep_until(warm_at.into_iter().chain(due).chain(self.acks.due_at()).min()) => {}
+                () = sleep_until([retry_at, relieve_at, due, self.acks.due_at()].into_iter().flatten().min()) => {}
                 () = self.gate.opened(), if !self.gate.is_open() => {}
                 () = context.history.verified(), if !is_verified => {}
                 () = context.links.back(), if self.is_paused => (self.is_paused, self.last_message) = (false, Instant::now()),
@@ -155,7 +160,7 @@ impl<I: Inbox> Consumer<I> {
             }
         }
         self.send_acks().await;
-        if self.share.as_ref().is_some_and(Share::has_available_peer) {
+        if self.replica.as_ref().is_some_and(|replica| replica.share.has_available_peer()) {
             self.hand_over(&soft).await;
         } else {
             self.shut_down(&soft).await;
@@ -168,7 +173,7 @@ impl<I: Inbox> Consumer<I> {
         match next {
             NextStep::Message(message, source) => self.take(*message, source),
             NextStep::Announcement(announcement) => {
-                self.share.iter_mut().for_each(|share| share.receive(&announcement));
+                self.replica.iter_mut().for_each(|replica| replica.receive(&announcement));
             }
             NextStep::Trouble(trouble) => self.rebuild(&trouble),
             NextStep::BuildDue => self.build().await,
@@ -180,24 +185,14 @@ impl<I: Inbox> Consumer<I> {
     fn take(&mut self, message: jetstream::Message, source: Source) {
         self.last_message = Instant::now();
         self.empty_pulls = 0;
-        if self.share.as_mut().is_some_and(|share| !share.accepts(&message)) {
-            return;
-        }
-        match (Pending::new(message, source, &self.registry), &mut self.share) {
-            (Ok(pending), Some(share)) => share.admit(pending, &mut self.lanes),
-            (Ok(pending), None) => pending.queue(&mut self.lanes),
-            (Err(error), _) => tracing::error!(%error, "ignored a message that is not from the durable consumer"),
-        }
-    }
-
-    /// Takes over and releases buckets, and tells the other replicas.
-    async fn update_share(&mut self, is_stopping: bool) {
-        let Some(share) = &mut self.share else { return };
-        let announcement = share.update(&mut self.lanes, self.workers.in_work().map(|it| it.position), is_stopping);
-        if let (Some(announcement), Pull::Open(puller)) = (announcement, &self.pull)
-            && let Some(peers) = &puller.peers
-        {
-            peers.announce(announcement).await;
+        let arrived = match Arrived::new(message, self.name) {
+            Ok(arrived) => arrived,
+            Err(error) => return tracing::error!(%error, "ignored a message that is not from the durable consumer"),
+        };
+        let (delivery, pending) = (arrived.delivery, || Pending::new(arrived, source, &self.registry));
+        match &mut self.replica {
+            Some(replica) => replica.share.deliver(delivery, pending, &mut self.lanes, self.last_message.into_std()),
+            None => self.lanes.push(pending()),
         }
     }
 
@@ -221,7 +216,7 @@ impl<I: Inbox> Consumer<I> {
             self.update_share(true).await;
             tokio::select! {
                 Some(ended) = self.workers.next() => self.finish_worker(ended, soft).await,
-                Some(()) = OptionFuture::from(self.share.as_mut().map(|share| share.changed(&mut self.lanes))) => {}
+                Some(()) = OptionFuture::from(self.replica.as_mut().map(|replica| replica.changed(&mut self.lanes))) => {}
                 _ = progress.tick() => self.keep_alive().await,
             }
         }
@@ -280,8 +275,8 @@ impl<I: Inbox> Consumer<I> {
                     continue;
                 }
             }
-            if let Some(share) = &mut self.share {
-                share.lost(pending.position());
+            if let Some(replica) = &mut self.replica {
+                replica.share.lost(pending.position());
             }
             pending.hand_back(HAND_BACK_DELAY).await;
         }

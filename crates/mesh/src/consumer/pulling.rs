@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use async_nats::jetstream;
+use ordering::Crowding;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::durable::{DurableError, verify};
-use super::ordering::Share;
 use super::peers::Peers;
 use super::pin::Pin;
 use super::puller::{Pulled, Puller, Source, Trouble};
@@ -137,7 +137,9 @@ impl<I: Inbox> Consumer<I> {
                 self.last_message = Instant::now();
                 self.empty_pulls = self.empty_pulls.saturating_add(1);
                 self.resume_share(&puller);
-                self.acks.set_window(puller.consumer.cached_info().config.max_ack_pending);
+                let window = puller.consumer.cached_info().config.max_ack_pending;
+                self.acks.set_window(window);
+                self.crowding = Crowding::new(usize::try_from(window).unwrap_or(usize::MAX));
                 self.pull = Pull::Open(puller);
             }
             Err(error) => {
@@ -148,21 +150,9 @@ impl<I: Inbox> Consumer<I> {
         }
     }
 
-    /// Keeps, starts or ends this replica's share of the buckets, as the new pull requires.
-    fn resume_share(&mut self, puller: &Puller) {
-        let info = puller.consumer.cached_info();
-        if puller.peers.is_some() {
-            self.share
-                .get_or_insert_with(|| Share::new(&self.broker, &self.delivery, &self.registry, &self.gate, info))
-                .resume(info);
-        } else if self.share.take().is_some() {
-            metrics::consumer_buckets(0);
-        }
-    }
-
     /// Whether this replica has a use for more messages.
     pub(super) fn wants_more(&self) -> bool {
-        !self.is_paused && self.share.as_ref().is_none_or(Share::owns_buckets)
+        !self.is_paused && self.replica.as_ref().is_none_or(|replica| replica.share.buckets() > 0)
     }
 
     /// Rebuilds a pull that receives nothing although the server reports pending messages, or whose consumer now asks for
@@ -181,7 +171,7 @@ impl<I: Inbox> Consumer<I> {
         // No messages are expected while another replica fills the acknowledgement window or holds the pin.
         let has_room = (info.num_ack_pending as i64) < info.config.max_ack_pending;
         let is_expected = has_room && !puller.pin.as_ref().is_some_and(|pin| pin.is_elsewhere(&info));
-        let silent = self.last_message.elapsed() >= WATCHDOG_EVERY && self.lanes.len() == 0;
+        let silent = self.last_message.elapsed() >= WATCHDOG_EVERY && self.lanes.is_empty();
         let has_order_changed = match puller.peers {
             Some(_) => !Peers::are_needed(&info.config),
             None => matches!(Peers::join(&self.broker, &self.delivery.context, &info.config).await, Ok(Some(_))),

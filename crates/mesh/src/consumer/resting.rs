@@ -9,7 +9,7 @@ impl<I: Inbox> Consumer<I> {
     /// While the database is unavailable, pauses pulling and returns queued messages if another replica is pulling.
     pub(super) async fn follow_database(&mut self) {
         // A replica with a share of the buckets gives that up instead.
-        if self.share.is_some() || !self.delivery.context.links.is_unavailable() {
+        if self.replica.is_some() || !self.delivery.context.links.is_unavailable() {
             return;
         }
         if !self.is_paused {

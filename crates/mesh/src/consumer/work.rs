@@ -190,7 +190,7 @@ async fn report_duplicate<I: Inbox>(delivery: &Delivery<I>, subscriber: &'static
 }
 
 /// Logs a verdict and updates its metrics.
-fn report<I>(delivery: &Delivery<I>, subscriber: &'static str, incoming: &Incoming, delivered: &Delivered) {
+pub(super) fn report<I>(delivery: &Delivery<I>, subscriber: &'static str, incoming: &Incoming, delivered: &Delivered) {
     let Delivered { verdict, attempt } = delivered;
     metrics::verdict(verdict.label(), subscriber);
     let ops = &delivery.context.ops;

@@ -5,23 +5,25 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ordering::Message;
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Consumer;
+use super::backlog;
 use super::batching::{Load, Sample, Start};
 use super::message::{KeepAlive, Pending};
 use super::work::{Answer, work, work_batch, work_calls};
 use crate::base::failpoints;
 use crate::delivery::{Delivery, Inbox};
 
-/// Messages of different keys, each with its key.
-type Messages<Context> = Vec<(String, Pending<Context>)>;
+/// Messages of different keys.
+type Messages<Context> = Vec<Pending<Context>>;
 
 /// Running deliveries.
 pub(super) struct Workers<Context> {
-    tasks: JoinSet<Done<Context>>,
+    tasks: JoinSet<Finished<Context>>,
     /// Each task's keys and messages, so that the messages can be kept alive and the lanes freed.
     work: HashMap<Id, Vec<(String, KeepAlive)>>,
     /// The number of tasks that run a batch.
@@ -29,6 +31,13 @@ pub(super) struct Workers<Context> {
     most: usize,
     /// When each task is overdue, and whether another has run beside it. Tasks that make outside calls are not among them.
     timing: HashMap<Id, (Instant, bool)>,
+}
+
+/// The result of a task.
+pub(super) enum Finished<Context> {
+    Delivered(Done<Context>),
+    /// The backlogs of some keys, and whether they are stored.
+    Parked(Vec<Vec<Pending<Context>>>, bool),
 }
 
 /// The result of a worker.
@@ -43,7 +52,7 @@ pub(super) struct Done<Context> {
 }
 
 /// How a task ended.
-type Ended<Context> = Result<(Id, Done<Context>), JoinError>;
+type Ended<Context> = Result<(Id, Finished<Context>), JoinError>;
 
 impl<Context: 'static> Workers<Context> {
     /// Creates a set of at most `most` concurrent workers.
@@ -72,7 +81,7 @@ impl<Context: 'static> Workers<Context> {
         messages: Messages<Context>,
         patience: Duration,
     ) {
-        let work: Vec<_> = messages.iter().map(|(key, pending)| (key.clone(), pending.keep_alive())).collect();
+        let work = work_of(&messages);
         self.groups += usize::from(work.len() > 1);
         let task = self.tasks.spawn(deliver(delivery, messages));
         self.timing.values_mut().for_each(|(_, was_concurrent)| *was_concurrent = true);
@@ -85,47 +94,73 @@ impl<Context: 'static> Workers<Context> {
     fn start_calls<I: Inbox<Context = Context>>(
         &mut self,
         delivery: Delivery<I>,
-        (key, mut pending): (String, Pending<Context>),
+        mut pending: Pending<Context>,
         answer: Answer,
     ) {
-        let work = vec![(key.clone(), pending.keep_alive())];
+        let work = work_of([&pending]);
         let task = self.tasks.spawn(async move {
             let begun = Instant::now();
             let answers = vec![work_calls(&delivery, &mut pending, answer).await];
-            Done { messages: vec![(key, pending)], answers, begun, has_called: true, has_redelivery: false }
+            Finished::Delivered(Done {
+                messages: vec![pending],
+                answers,
+                begun,
+                has_called: true,
+                has_redelivery: false,
+            })
+        });
+        self.work.insert(task.id(), work);
+    }
+
+    /// Parks backlogs in a task that does not count as a worker, so that it need not wait for the handlers that are too slow.
+    fn start_parking<I: Inbox<Context = Context>>(
+        &mut self,
+        delivery: Delivery<I>,
+        backlogs: Vec<Vec<Pending<Context>>>,
+    ) {
+        let work = work_of(backlogs.iter().flatten());
+        let task = self.tasks.spawn(async move {
+            let are_stored = backlog::park(&delivery, &backlogs).await;
+            Finished::Parked(backlogs, are_stored)
         });
         self.work.insert(task.id(), work);
     }
 
     /// Removes a finished task and returns its lanes.
     fn ended(&mut self, id: Id) -> Vec<(String, KeepAlive)> {
-        self.timing.remove(&id);
+        let was_worker = self.timing.remove(&id).is_some();
         let work = self.work.remove(&id).unwrap_or_default();
-        self.groups -= usize::from(work.len() > 1);
+        self.groups -= usize::from(was_worker && work.len() > 1);
         work
     }
 }
 
-async fn deliver<I: Inbox>(delivery: Delivery<I>, messages: Messages<I::Context>) -> Done<I::Context> {
+fn work_of<'a, Context: 'a>(messages: impl IntoIterator<Item = &'a Pending<Context>>) -> Vec<(String, KeepAlive)> {
+    messages.into_iter().map(|pending| (pending.key().to_owned(), pending.keep_alive())).collect()
+}
+
+async fn deliver<I: Inbox>(delivery: Delivery<I>, mut messages: Messages<I::Context>) -> Finished<I::Context> {
     let begun = Instant::now();
-    let (keys, mut pending): (Vec<String>, Vec<Pending<I::Context>>) = messages.into_iter().unzip();
-    let has_redelivery = pending.iter().any(Pending::may_have_run);
-    let answers = match &mut pending[..] {
+    let has_redelivery = messages.iter().any(Pending::may_have_run);
+    let answers = match &mut messages[..] {
         [single] => vec![work(&delivery, single).await],
         several => work_batch(&delivery, several).await,
     };
-    Done { messages: keys.into_iter().zip(pending).collect(), answers, begun, has_called: false, has_redelivery }
+    Finished::Delivered(Done { messages, answers, begun, has_called: false, has_redelivery })
 }
 
 impl<I: Inbox> Consumer<I> {
     pub(super) fn start_workers(&mut self) {
         while self.gate.is_open() && self.delivery.context.history.is_verified() {
+            let backlogs = self.lanes.start_parking(|pending| pending.may_queue(&self.delivery));
+            if !backlogs.is_empty() {
+                self.workers.start_parking(self.delivery.clone(), backlogs);
+            }
             let mut messages = self.next_messages();
             if messages.is_empty() {
                 return;
             }
-            for only_calls in messages.extract_if(.., |(_, it)| !it.open.is_empty() && it.open_calls() == it.open.len())
-            {
+            for only_calls in messages.extract_if(.., |it| !it.open.is_empty() && it.open_calls() == it.open.len()) {
                 self.workers.start_calls(self.delivery.clone(), only_calls, Answer::Acknowledge);
             }
             if !messages.is_empty() {
@@ -157,15 +192,25 @@ impl<I: Inbox> Consumer<I> {
     /// Acknowledges or requeues a finished worker's messages, and frees their lanes.
     pub(super) async fn finish_worker(&mut self, ended: Ended<I::Context>, soft: &CancellationToken) {
         match ended {
-            Ok((id, done)) => {
+            Ok((id, Finished::Parked(backlogs, are_stored))) => {
+                self.workers.ended(id);
+                for backlog in backlogs {
+                    if are_stored {
+                        self.settle(backlog, soft).await;
+                    } else {
+                        self.lanes.restore(backlog);
+                    }
+                }
+            }
+            Ok((id, Finished::Delivered(done))) => {
                 self.measure(&done, self.workers.timing.get(&id).is_some_and(|(_, was_concurrent)| *was_concurrent));
                 self.workers.ended(id);
-                for ((key, pending), answer) in done.messages.into_iter().zip(done.answers) {
+                for (pending, answer) in done.messages.into_iter().zip(done.answers) {
                     let has_run_all = matches!(answer, Answer::Acknowledge | Answer::Again(_));
                     if has_run_all && !done.has_called && pending.open_calls() > 0 {
-                        self.workers.start_calls(self.delivery.clone(), (key, pending), answer);
+                        self.workers.start_calls(self.delivery.clone(), pending, answer);
                     } else {
-                        self.conclude(&key, pending, answer, soft).await;
+                        self.conclude(pending, answer, soft).await;
                     }
                 }
             }
@@ -174,8 +219,8 @@ impl<I: Inbox> Consumer<I> {
                 tracing::error!(%error, "a delivery worker ended unexpectedly");
                 for (key, message) in self.workers.ended(error.id()) {
                     self.lanes.settled(&key);
-                    if let Some(share) = &mut self.share {
-                        share.lost(message.position);
+                    if let Some(replica) = &mut self.replica {
+                        replica.share.lost(message.position);
                     }
                 }
             }
@@ -200,19 +245,24 @@ impl<I: Inbox> Consumer<I> {
         }
     }
 
-    async fn conclude(&mut self, key: &str, pending: Pending<I::Context>, answer: Answer, soft: &CancellationToken) {
+    /// Acknowledges the messages that were running in one lane, and frees it.
+    async fn settle(&mut self, messages: Vec<Pending<I::Context>>, soft: &CancellationToken) {
+        if let Some(first) = messages.first() {
+            self.lanes.settled(first.key());
+        }
+        messages.into_iter().for_each(|pending| self.acks.push(pending, Instant::now()));
+        if soft.is_cancelled() {
+            self.send_acks().await;
+        }
+    }
+
+    async fn conclude(&mut self, pending: Pending<I::Context>, answer: Answer, soft: &CancellationToken) {
         match answer {
-            Answer::Acknowledge => {
-                self.acks.push(pending, Instant::now());
-                if soft.is_cancelled() {
-                    self.send_acks().await;
-                }
-                self.lanes.settled(key);
-            }
-            Answer::Alone => self.lanes.again_alone(key, pending),
-            Answer::Again(after) => self.lanes.again(key, pending, Instant::now() + after),
+            Answer::Acknowledge => self.settle(vec![pending], soft).await,
+            Answer::Alone => self.lanes.retry_alone(pending),
+            Answer::Again(after) => self.lanes.retry(pending, (Instant::now() + after).into_std()),
             Answer::Outage => {
-                self.lanes.again(key, pending, Instant::now());
+                self.lanes.restore(vec![pending]);
                 if self.gate.close() {
                     let (gate, soft) = (Arc::clone(&self.gate), soft.clone());
                     let (inbox, registry) = (self.delivery.inbox.clone(), self.registry.clone());

@@ -45,10 +45,10 @@ impl<I: Inbox> Delivery<I> {
         let mut verdicts = vec![None; units.len()];
         let (mut to_run, mut to_park) = (Vec::new(), Vec::new());
         for (index, unit) in units.into_iter().enumerate() {
-            match self.known_obstacle(&*unit.subscriber, Source::Broker).await {
+            match self.known_obstacle(&*unit.subscriber, &unit.incoming, Source::Broker).await {
                 Ok(Some(why)) => to_park.push((index, (unit, Outcome::Postponed(Duration::ZERO, why)))),
                 // It reserves its start when it runs alone.
-                Ok(None) if unit.subscriber.rate_limit().is_some() => {}
+                Ok(None) if unit.subscriber.is_rate_limited() => {}
                 Ok(None) => to_run.push((index, unit)),
                 Err(error) => return vec![Some(self.unavailable(&error)); verdicts.len()],
             }

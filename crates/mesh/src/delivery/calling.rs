@@ -13,6 +13,7 @@ use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Reg
 use super::{Incoming, Outage};
 use crate::handler::call::{Call, CallSubscriber};
 use crate::handler::failure::{Failure, OrReject};
+use crate::handler::fairness::Fairness;
 use crate::handler::rate::Rate;
 use crate::handler::subscriber::{Handled, Policy, Received};
 use crate::handler::tx::Tx;
@@ -54,6 +55,14 @@ impl<S: CallSubscriber> ErasedSubscriber for Calling<S> {
 
     fn rate_limit(&self) -> Option<Rate> {
         self.subscriber.rate_limit()
+    }
+
+    fn fairness(&self) -> Option<Fairness> {
+        self.subscriber.fairness()
+    }
+
+    fn calls_max(&self) -> Option<usize> {
+        Some(self.subscriber.concurrency().get())
     }
 
     fn call_permits(&self) -> Option<&Semaphore> {

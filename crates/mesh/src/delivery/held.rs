@@ -13,7 +13,7 @@ use std::time::Duration;
 const HELD_MAX: usize = 100;
 
 /// The longest back-off that is spent in memory. A delivery with a longer one is parked.
-const WAIT_MAX: Duration = Duration::from_secs(300);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// The number of messages that wait in lanes whose head failed. Clones share it.
 #[derive(Debug, Clone, Default)]

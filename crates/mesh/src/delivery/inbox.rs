@@ -14,7 +14,7 @@ use super::content::Content;
 use super::dead_letter::DeadLetter;
 use super::registry::Prepared;
 use super::verdict::Outage;
-use super::{Attempts, ErasedSubscriber, Incoming, Next, Outcome, Verdict};
+use super::{Attempts, ErasedSubscriber, Incoming, Next, Outcome, Verdict, Waiting};
 use crate::handler::failure::Failure;
 use crate::handler::rate::Rate;
 use crate::handler::tx::Tx;
@@ -108,13 +108,21 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
         std::future::ready(Ok(vec![None; units.len()]))
     }
 
+    /// Whether the store can [queue](super::queue) a backlog.
+    const QUEUES: bool = false;
+
+    /// Parks all of the deliveries with one commit. Returns false for each that was already settled or dead-lettered.
+    fn queue(self, _: Vec<Waiting>) -> impl Future<Output = Result<Vec<bool>, Outage>> + Send {
+        std::future::ready(Err(Outage("this store cannot queue a backlog".to_owned())))
+    }
+
     /// The subscriber's pause, if it has one. An operator's comes before that of a rebuild.
     fn pause(&self, subscriber: &str) -> impl Future<Output = Result<Option<Pause>, Outage>> + Send;
 
-    /// Reserves the subscriber's next start if it is due `within` this time, and returns the wait for it.
+    /// Reserves the next start under the rate limit `name` if it is due `within` this time, and returns the wait for it.
     fn reserve_start(
         &self,
-        subscriber: &str,
+        name: &str,
         rate: Rate,
         within: Duration,
     ) -> impl Future<Output = Result<Option<Duration>, Outage>> + Send;
@@ -139,6 +147,8 @@ pub(crate) enum Ended {
     Settled(Verdict),
     /// An earlier event of the same key blocks the delivery.
     Behind(Uuid),
+    /// This earlier event of the same key is [queued](super::queue), so the delivery has to join the queue.
+    Queued(Uuid),
     /// Another execution is, or may be, in progress.
     Elsewhere,
     /// A dependency is unavailable, which is not the message's fault.

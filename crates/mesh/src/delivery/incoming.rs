@@ -49,8 +49,8 @@ impl Incoming {
     }
 
     /// Sets [`is_redelivery`](Self::is_redelivery).
-    pub(crate) fn redelivered(self, redelivered: bool) -> Self {
-        Self { redelivered, ..self }
+    pub(crate) fn mark_as_redelivered(&mut self) {
+        self.redelivered = true;
     }
 
     pub(crate) fn raw(&self) -> &RawMessage {

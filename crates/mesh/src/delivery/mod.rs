@@ -14,12 +14,14 @@ mod order;
 mod outcome;
 pub(crate) mod pacing;
 mod poison;
+pub(crate) mod queue;
 pub(crate) mod registry;
 pub(crate) mod remote;
 mod reporting;
 mod running;
 mod unscoped;
 mod verdict;
+mod waiting;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +34,7 @@ use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 use crate::base::errors::describe;
 use crate::handler::failure::Failure;
+use dead_letter::DeadLetter;
 use execution::execute;
 use order::KeyOrder;
 use pacing::{Pacing, Source};
@@ -39,14 +42,15 @@ use poison::{Admission, Suspects};
 use running::{Executions, RUNNING_DELAY};
 
 pub(crate) use attempts::{Attempts, Next};
-pub(crate) use held::Held;
+pub(crate) use held::{Held, WAIT_MAX};
 pub(crate) use inbox::{BatchError, Begun, Ended, Execution, Inbox, Unit};
 pub(crate) use incoming::Incoming;
-pub(crate) use outcome::Outcome;
+pub(crate) use outcome::{Outcome, QUEUED};
 pub(crate) use poison::Turn;
 pub(crate) use registry::{ErasedSubscriber, Prepared, Registry};
 pub(crate) use verdict::Outage;
 pub use verdict::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
+pub(crate) use waiting::Waiting;
 
 /// The retry delay after an outage. The consumer probes the dependency before it continues.
 const OUTAGE_DELAY: Duration = Duration::from_secs(1);
@@ -166,7 +170,7 @@ impl<I: Inbox> Delivery<I> {
         if self.is_running(incoming, subscriber.name()) {
             return Ended::Elsewhere;
         }
-        if let Err(ended) = self.pace(&**subscriber, Source::Parked).await {
+        if let Err(ended) = self.pace(&**subscriber, incoming, Source::Parked).await {
             return ended;
         }
         let Some(_permit) = self.call_permit(&**subscriber).await else { return Ended::Elsewhere };
@@ -198,7 +202,7 @@ impl<I: Inbox> Delivery<I> {
             Ok(metadata) => metadata,
             Err(error) => return self.undecodable(subscriber, incoming, attempt, error).await,
         };
-        let ended = match self.pace(&**subscriber, Source::Broker).await {
+        let ended = match self.pace(&**subscriber, incoming, Source::Broker).await {
             Ok(()) => execute(self, subscriber, incoming, attempt, None).await,
             Err(ended) => ended,
         };
@@ -229,15 +233,10 @@ impl<I: Inbox> Delivery<I> {
             Ended::Settled(verdict) => verdict,
             Ended::Behind(event) => {
                 let detail = format!("{event} of the same key is kept as a dead letter");
-                // The handler was not entered.
-                self.dead_letter(
-                    name,
-                    incoming,
-                    attempt.saturating_sub(1),
-                    &Outcome::Parked(ParkReason::Behind(event), detail),
-                )
-                .await
+                self.postpone(&**subscriber, incoming, attempt, &Outcome::Parked(ParkReason::Behind(event), detail))
+                    .await
             }
+            Ended::Queued(_) => self.postpone(&**subscriber, incoming, attempt, &Outcome::Queued).await,
             Ended::Undecodable(error) => self.undecodable(subscriber, incoming, attempt, &error).await,
             Ended::Elsewhere => self.running_already(),
             Ended::Outage(why) => self.unavailable(&why),
@@ -248,8 +247,7 @@ impl<I: Inbox> Delivery<I> {
             Ended::Failed(failure) => {
                 let error = failure.to_string();
                 if let Some(delay) = failure.requested_delay() {
-                    let outcome = Outcome::Postponed(delay, error);
-                    return self.dead_letter(name, incoming, attempt.saturating_sub(1), &outcome).await;
+                    return self.postpone(&**subscriber, incoming, attempt, &Outcome::Postponed(delay, error)).await;
                 }
                 tracing::warn!(subscriber = name, event = %metadata.id, attempt, %error, "the handler failed");
                 self.failed(subscriber, incoming, attempt, &error).await
@@ -282,10 +280,21 @@ impl<I: Inbox> Delivery<I> {
             } else {
                 Outcome::Parked(ParkReason::Retrying(after), error.to_owned())
             };
-            return self.dead_letter(subscriber.name(), incoming, attempt, &outcome).await;
+            return self.store(subscriber.name(), subscriber.tenant(incoming), incoming, attempt, &outcome).await;
         }
         reporting::retrying(&self.context, subscriber.name(), incoming, (attempt, policy.attempts_max), after, error);
         Verdict::Retry(Retry { after, cause: RetryCause::Failure })
+    }
+
+    /// Parks a delivery whose `attempt` has not used the handler, or was put off by it, and so does not count.
+    async fn postpone(
+        &self,
+        subscriber: &dyn ErasedSubscriber<I::Context>,
+        incoming: &Incoming,
+        attempt: u32,
+        outcome: &Outcome,
+    ) -> Verdict {
+        self.store(subscriber.name(), subscriber.tenant(incoming), incoming, attempt.saturating_sub(1), outcome).await
     }
 
     /// Parks or dead-letters a delivery. If that cannot be stored, the message stays with the broker.
@@ -296,11 +305,23 @@ impl<I: Inbox> Delivery<I> {
         attempt: u32,
         outcome: &Outcome,
     ) -> Verdict {
+        self.store(subscriber, None, incoming, attempt, outcome).await
+    }
+
+    async fn store(
+        &self,
+        subscriber: &'static str,
+        tenant: Option<i64>,
+        incoming: &Incoming,
+        attempt: u32,
+        outcome: &Outcome,
+    ) -> Verdict {
         let event_type = incoming.event_type_text();
-        let letter = outcome.letter(subscriber, incoming, &event_type, attempt, self.context.build);
+        let letter =
+            DeadLetter { tenant, ..outcome.letter(subscriber, incoming, &event_type, attempt, self.context.build) };
         match self.inbox.keep(&letter).await {
             Ok(false) => Verdict::Duplicate,
-            Ok(true) if matches!(outcome, Outcome::Postponed(..)) => outcome.verdict(),
+            Ok(true) if matches!(outcome, Outcome::Postponed(..) | Outcome::Queued) => outcome.verdict(),
             Ok(true) => {
                 reporting::kept(&self.context, &letter, incoming);
                 outcome.verdict()

@@ -9,6 +9,10 @@ use super::{DeadReason, Incoming, ParkReason, Verdict};
 use crate::handler::failure::{is_diverged, publish_error};
 use crate::outbox::PublishError;
 
+/// The detail of a [queued](super::queue) delivery.
+pub(crate) const QUEUED: &str =
+    "it waits in the backlog of its key or its tenant, which is parked so that others can go on";
+
 /// The outcome of a delivery that ends as a dead letter, with the error text to store.
 pub(crate) enum Outcome {
     Parked(ParkReason, String),
@@ -17,6 +21,8 @@ pub(crate) enum Outcome {
     Diverged(String),
     /// The delivery waits for this long, though nothing has failed.
     Postponed(Duration, String),
+    /// The delivery joins the queue of its key.
+    Queued,
 }
 
 impl Outcome {
@@ -52,6 +58,8 @@ impl Outcome {
             attempts,
             behind: self.behind(),
             retry_after: self.retry_after(),
+            is_queued: matches!(self, Self::Queued),
+            tenant: None,
             raw: incoming.raw(),
             stream_sequence: incoming.stream_sequence(),
             build,
@@ -65,6 +73,7 @@ impl Outcome {
             Self::Dead(reason, detail) => (State::Dead, reason.code(), detail),
             Self::Diverged(detail) => (State::Dead, DIVERGED, detail),
             Self::Postponed(delay, detail) => (State::Parked, ParkReason::Retrying(*delay).code(), detail),
+            Self::Queued => (State::Parked, ParkReason::Retrying(Duration::ZERO).code(), QUEUED),
         }
     }
 
@@ -75,6 +84,7 @@ impl Outcome {
             Self::Dead(reason, _) => Verdict::Dead(*reason),
             Self::Diverged(_) => Verdict::Dead(DeadReason::Rejected),
             Self::Postponed(delay, _) => Verdict::Parked(ParkReason::Retrying(*delay)),
+            Self::Queued => Verdict::Parked(ParkReason::Retrying(Duration::ZERO)),
         }
     }
 

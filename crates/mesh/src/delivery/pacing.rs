@@ -1,4 +1,4 @@
-//! Decides whether a handler may start now, given its subscriber's pause and rate limit.
+//! Decides whether a handler may start now, given its subscriber's pause and rate limits.
 //!
 //! A service's subscribers share one acknowledgement window, so a delivery that may not start is parked instead of waiting in it.
 //! Only parked deliveries reserve starts ahead of time, so new ones cannot starve a backlog.
@@ -11,7 +11,7 @@ use control::subscriber::Pause;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::{Delivery, Ended, ErasedSubscriber, Inbox, Outage};
+use super::{Delivery, Ended, ErasedSubscriber, Inbox, Incoming, Outage};
 use crate::handler::failure::Postponed;
 use crate::handler::rate::Rate;
 
@@ -48,7 +48,51 @@ pub(crate) struct Pacing {
 struct Cache {
     /// Each with the time at which its read began.
     pauses: HashMap<&'static str, (Instant, Option<Pause>)>,
-    exhausted_at: HashMap<(&'static str, Source), Instant>,
+    exhausted_at: HashMap<(Budget, Source), Instant>,
+}
+
+/// The starts that one rate limit counts: those of a subscriber, or those of one of its tenants.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct Budget {
+    subscriber: &'static str,
+    tenant: Option<i64>,
+}
+
+impl Budget {
+    /// The name under which it is stored.
+    fn name(self) -> String {
+        self.tenant.map_or_else(|| self.subscriber.to_owned(), |tenant| format!("{}@{tenant:x}", self.subscriber))
+    }
+}
+
+/// A rate limit that applies to a delivery.
+#[derive(Debug, Clone, Copy)]
+struct Limit {
+    budget: Budget,
+    rate: Rate,
+    /// The name of the context value, if the limit is for each of its values.
+    for_each: Option<&'static str>,
+}
+
+impl Limit {
+    /// The tenant's comes first, so that a tenant over its limit uses up no start of the others.
+    fn all<C>(subscriber: &dyn ErasedSubscriber<C>, incoming: &Incoming) -> impl Iterator<Item = Self> + use<C> {
+        let budget = |tenant| Budget { subscriber: subscriber.name(), tenant };
+        let of_tenant = subscriber.fairness().and_then(|fairness| {
+            let rate = fairness.rate?;
+            Some(Self { budget: budget(Some(subscriber.tenant(incoming)?)), rate, for_each: Some(fairness.name()) })
+        });
+        of_tenant.into_iter().chain(subscriber.rate_limit().map(|rate| Self {
+            budget: budget(None),
+            rate,
+            for_each: None,
+        }))
+    }
+
+    fn exceeded(self) -> String {
+        let for_each = self.for_each.map(|name| format!(" for each {name}")).unwrap_or_default();
+        format!("over the rate limit of {}{for_each}", self.rate)
+    }
 }
 
 impl Pacing {
@@ -57,8 +101,14 @@ impl Pacing {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn is_exhausted(&self, subscriber: &'static str, source: Source) -> bool {
-        self.cache().exhausted_at.get(&(subscriber, source)).is_some_and(|at| at.elapsed() < EXHAUSTED_FOR)
+    fn is_exhausted(&self, budget: Budget, source: Source) -> bool {
+        self.cache().exhausted_at.get(&(budget, source)).is_some_and(|at| at.elapsed() < EXHAUSTED_FOR)
+    }
+
+    fn mark_as_exhausted(&self, budget: Budget, source: Source) {
+        let exhausted_at = &mut self.cache().exhausted_at;
+        exhausted_at.retain(|_, at| at.elapsed() < EXHAUSTED_FOR);
+        exhausted_at.insert((budget, source), Instant::now());
     }
 }
 
@@ -69,18 +119,20 @@ impl<I: Inbox> Delivery<I> {
         self
     }
 
-    /// Whether it is worth loading one of the subscriber's parked deliveries.
-    pub(crate) async fn may_release(&self, subscriber: &'static str) -> bool {
-        !self.pacing.is_exhausted(subscriber, Source::Parked) && matches!(self.pause(subscriber).await, Ok(None))
+    /// Whether it is worth loading one of the subscriber's parked deliveries of this tenant.
+    pub(crate) async fn may_release(&self, subscriber: &'static str, tenant: Option<i64>) -> Result<bool, Outage> {
+        let is_exhausted = |tenant| self.pacing.is_exhausted(Budget { subscriber, tenant }, Source::Parked);
+        Ok(!is_exhausted(None) && !is_exhausted(tenant) && self.pause(subscriber).await?.is_none())
     }
 
     /// Returns when the handler may start. The error is how the execution ends instead.
     pub(super) async fn pace(
         &self,
         subscriber: &dyn ErasedSubscriber<I::Context>,
+        incoming: &Incoming,
         source: Source,
     ) -> Result<(), Ended> {
-        match self.obstacle(subscriber, source).await {
+        match self.obstacle(subscriber, incoming, source).await {
             Ok(None) => Ok(()),
             Ok(Some(why)) => Err(Ended::Failed(Postponed { delay: Duration::ZERO, why }.into())),
             Err(Outage(why)) => Err(Ended::Outage(why)),
@@ -90,14 +142,17 @@ impl<I: Inbox> Delivery<I> {
     async fn obstacle(
         &self,
         subscriber: &dyn ErasedSubscriber<I::Context>,
+        incoming: &Incoming,
         source: Source,
     ) -> Result<Option<String>, Outage> {
         let name = subscriber.name();
-        if let Some(rate) = subscriber.rate_limit().filter(|_| self.pacing.is_enforced)
-            && self.pause(name).await?.is_none()
-            && !self.wait_for_start(name, rate, source).await?
-        {
-            return Ok(Some(over_limit(rate)));
+        for limit in Limit::all(subscriber, incoming) {
+            if self.pacing.is_enforced
+                && self.pause(name).await?.is_none()
+                && !self.wait_for_start(limit, source).await?
+            {
+                return Ok(Some(limit.exceeded()));
+            }
         }
         // A pause may have begun during the wait.
         Ok(self.pause(name).await?.map(|pause| pause.to_string()))
@@ -107,10 +162,11 @@ impl<I: Inbox> Delivery<I> {
     pub(super) async fn known_obstacle(
         &self,
         subscriber: &dyn ErasedSubscriber<I::Context>,
+        incoming: &Incoming,
         source: Source,
     ) -> Result<Option<String>, Outage> {
-        let exhausted = subscriber.rate_limit().filter(|_| self.pacing.is_exhausted(subscriber.name(), source));
-        Ok(self.pause(subscriber.name()).await?.map(|pause| pause.to_string()).or(exhausted.map(over_limit)))
+        let exhausted = Limit::all(subscriber, incoming).find(|limit| self.pacing.is_exhausted(limit.budget, source));
+        Ok(self.pause(subscriber.name()).await?.map(|pause| pause.to_string()).or(exhausted.map(Limit::exceeded)))
     }
 
     /// The subscriber's pause, as of at most [`PAUSE_CACHED_FOR`] ago.
@@ -130,15 +186,15 @@ impl<I: Inbox> Delivery<I> {
     }
 
     /// Reserves a start and waits for it. Returns false if there is none soon enough, or the process stops first.
-    async fn wait_for_start(&self, subscriber: &'static str, rate: Rate, source: Source) -> Result<bool, Outage> {
-        if self.pacing.is_exhausted(subscriber, source) {
+    async fn wait_for_start(&self, Limit { budget, rate, .. }: Limit, source: Source) -> Result<bool, Outage> {
+        if self.pacing.is_exhausted(budget, source) {
             return Ok(false);
         }
         let within = if source == Source::Parked { RESERVE_AHEAD } else { Duration::ZERO };
-        if let Some(wait) = bounded(self.inbox.reserve_start(subscriber, rate, within)).await? {
+        if let Some(wait) = bounded(self.inbox.reserve_start(&budget.name(), rate, within)).await? {
             return Ok(wait.is_zero() || self.soft.run_until_cancelled(tokio::time::sleep(wait)).await.is_some());
         }
-        self.pacing.cache().exhausted_at.insert((subscriber, source), Instant::now());
+        self.pacing.mark_as_exhausted(budget, source);
         if source == Source::Broker {
             // The deliveries that are parked until then need not wait for the next poll.
             let released = Arc::clone(&self.pacing.released);
@@ -149,10 +205,6 @@ impl<I: Inbox> Delivery<I> {
         }
         Ok(false)
     }
-}
-
-fn over_limit(rate: Rate) -> String {
-    format!("over the rate limit of {rate}")
 }
 
 /// Gives up waiting for the store after [`STORE_TIMEOUT`].

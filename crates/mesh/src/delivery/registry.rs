@@ -12,6 +12,7 @@ use super::{Incoming, Outage, Verdict};
 use crate::base::metrics;
 use crate::handler::call::Call;
 use crate::handler::failure::Failure;
+use crate::handler::fairness::Fairness;
 use crate::handler::rate::Rate;
 use crate::handler::remote::RemoteSubscriber;
 use crate::handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber, no_reset_hook};
@@ -45,7 +46,16 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
         None
     }
 
+    /// The number of those permits.
+    fn calls_max(&self) -> Option<usize> {
+        None
+    }
+
     fn rate_limit(&self) -> Option<Rate> {
+        None
+    }
+
+    fn fairness(&self) -> Option<Fairness> {
         None
     }
 
@@ -117,6 +127,20 @@ impl<Context> dyn ErasedSubscriber<Context> + '_ {
         majors.push(current.major);
         majors.sort_unstable();
         majors.into_iter().map(|major| EventType { major, ..current.clone() }).collect()
+    }
+
+    /// Its rate limits: the one for all events, and the one for each tenant.
+    pub(crate) fn rates(&self) -> impl Iterator<Item = Rate> {
+        self.rate_limit().into_iter().chain(self.fairness().and_then(|fairness| fairness.rate))
+    }
+
+    pub(crate) fn is_rate_limited(&self) -> bool {
+        self.rates().next().is_some()
+    }
+
+    /// The event's tenant, if the subscriber is fair among tenants.
+    pub(crate) fn tenant(&self, incoming: &Incoming) -> Option<i64> {
+        Some(self.fairness()?.tenant(incoming.metadata().ok()?))
     }
 
     pub(crate) fn body_schema(&self) -> Option<serde_json::Value> {
@@ -193,6 +217,10 @@ impl<S: Subscriber<Context>, Context: Send + 'static> ErasedSubscriber<Context> 
 
     fn rate_limit(&self) -> Option<Rate> {
         self.0.rate_limit()
+    }
+
+    fn fairness(&self) -> Option<Fairness> {
+        self.0.fairness()
     }
 
     fn rebuilds(&self) -> bool {

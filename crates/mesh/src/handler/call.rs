@@ -11,6 +11,7 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::failure::Failure;
+use super::fairness::Fairness;
 use super::rate::Rate;
 use super::subscriber::{Handled, Policy, Received};
 use super::tx::Tx;
@@ -84,6 +85,11 @@ pub trait CallSubscriber: Send + Sync + 'static {
 
     /// The limit on calls across replicas; see [`Subscriber::rate_limit`](crate::Subscriber::rate_limit).
     fn rate_limit(&self) -> Option<Rate> {
+        None
+    }
+
+    /// See [`Subscriber::fairness`](crate::Subscriber::fairness).
+    fn fairness(&self) -> Option<Fairness> {
         None
     }
 

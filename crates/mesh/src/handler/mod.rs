@@ -4,6 +4,7 @@ pub(crate) mod call;
 #[cfg(feature = "cron")]
 pub(crate) mod cron;
 pub(crate) mod failure;
+pub(crate) mod fairness;
 pub(crate) mod kv;
 pub(crate) mod mesh;
 pub(crate) mod rate;

@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use super::failure::Failure;
+use super::fairness::Fairness;
 use super::subscriber::Policy;
 
 /// A subscriber that hands each event to another program.
@@ -27,6 +28,8 @@ pub struct RemoteSubscriber {
     pub policy: Policy,
     /// The maximum number of concurrent requests per process.
     pub concurrency: NonZeroUsize,
+    /// See [`Subscriber::fairness`](crate::Subscriber::fairness).
+    pub fairness: Option<Fairness>,
     /// Whether a replay starts a copy of the program. If not, a replay sends it nothing.
     pub is_sandboxed: bool,
     /// The way to the program.

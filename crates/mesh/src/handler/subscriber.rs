@@ -7,6 +7,7 @@ use contracts::Publishes;
 use envelope::{Event, Metadata};
 
 use super::failure::Failure;
+use super::fairness::Fairness;
 use super::rate::Rate;
 use super::tx::Tx;
 use crate::base::backoff::Backoff;
@@ -80,6 +81,11 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
     /// The limit on how often the handler starts, across replicas; none by default. Deliveries over it are parked and use no
     /// attempt, so the service's other subscribers continue.
     fn rate_limit(&self) -> Option<Rate> {
+        None
+    }
+
+    /// The context value, such as a tenant, whose backlog must not delay the events of other values; none by default.
+    fn fairness(&self) -> Option<Fairness> {
         None
     }
 

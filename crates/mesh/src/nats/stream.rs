@@ -1,5 +1,6 @@
 //! Reads the stream as far as a service is permitted to: its state, the service's consumer, and single messages from the leader.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::serde::rfc3339;
 
-use super::replies::{Cluster, ConsumerInfo, MessageReply};
+use super::replies::{Cluster, ConsumerInfo, MessageReply, StoredMessage};
 use super::{Broker, STREAM};
 
 /// JetStream's error codes for a missing consumer and a missing message.
@@ -70,6 +71,12 @@ pub(crate) struct Message {
     pub(crate) stored_at: Timestamp,
 }
 
+impl From<StoredMessage> for Message {
+    fn from(stored: StoredMessage) -> Self {
+        Self { sequence: stored.seq, stored_at: Timestamp::from_offset(stored.time), raw: stored.into_raw() }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Stream {
     broker: Arc<Broker>,
@@ -112,9 +119,22 @@ impl Stream {
     ///
     /// JetStream answers "no message found" to any failure to load one, so the end has to be confirmed.
     pub(crate) async fn next(&self, filter: &str, from: u64) -> Result<Option<Message>, StreamError> {
+        Ok(self.next_stored(filter, from).await?.map(Message::from))
+    }
+
+    /// Like [`Stream::next`], for the sequence and the exact time at which the message was stored.
+    pub(crate) async fn next_time(
+        &self,
+        filter: &str,
+        from: u64,
+    ) -> Result<Option<(u64, OffsetDateTime)>, StreamError> {
+        Ok(self.next_stored(filter, from).await?.map(|message| (message.seq, message.time)))
+    }
+
+    async fn next_stored(&self, filter: &str, from: u64) -> Result<Option<StoredMessage>, StreamError> {
         // The second try finds a message that was stored between the two requests.
         for _ in 0..2 {
-            let found = self.message(json!({ "seq": from.max(1), "next_by_subj": filter })).await?;
+            let found = self.stored(json!({ "seq": from.max(1), "next_by_subj": filter })).await?;
             if found.is_some() || self.ends_before(filter, from).await? {
                 return Ok(found);
             }
@@ -163,8 +183,13 @@ impl Stream {
 
     /// The number of messages whose subject matches `filter`.
     pub(crate) async fn count(&self, filter: &str) -> Result<u64, StreamError> {
+        Ok(self.subjects(filter).await?.into_values().sum())
+    }
+
+    /// The subjects that match `filter` and have messages, each with their number.
+    pub(crate) async fn subjects(&self, filter: &str) -> Result<BTreeMap<String, u64>, StreamError> {
         let StreamInfo { state, .. } = self.info(json!({ "subjects_filter": filter })).await?;
-        Ok(state.subjects.as_object().into_iter().flatten().filter_map(|(_, count)| count.as_u64()).sum())
+        Ok(serde_json::from_value(state.subjects).unwrap_or_default())
     }
 
     /// Reads a message that is known to have existed a moment ago.
@@ -206,12 +231,11 @@ impl Stream {
     }
 
     async fn message(&self, request: Value) -> Result<Option<Message>, StreamError> {
-        let answer = self.ask::<MessageReply>(format!("STREAM.MSG.GET.{STREAM}"), request).await?;
-        Ok(answer.map(|MessageReply { message }| Message {
-            sequence: message.seq,
-            stored_at: Timestamp::from_offset(message.time),
-            raw: message.into_raw(),
-        }))
+        Ok(self.stored(request).await?.map(Message::from))
+    }
+
+    async fn stored(&self, request: Value) -> Result<Option<StoredMessage>, StreamError> {
+        Ok(self.ask::<MessageReply>(format!("STREAM.MSG.GET.{STREAM}"), request).await?.map(|reply| reply.message))
     }
 
     async fn ask<T: DeserializeOwned>(&self, verb: String, request: Value) -> Result<Option<T>, StreamError> {

@@ -92,6 +92,8 @@ async fn insert(
         attempts: 1,
         behind: None,
         retry_after: None,
+        is_queued: false,
+        tenant: None,
         raw: incoming.raw(),
         stream_sequence: incoming.stream_sequence(),
         build: context.build,

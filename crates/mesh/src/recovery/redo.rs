@@ -286,7 +286,7 @@ fn outcome(ended: Ended) -> Result<Result<Verdict, String>, RecoveryError> {
             None if failure.error().is::<Unrepeatable>() => failure.to_string(),
             None => format!("fails: {failure}"),
         },
-        Ended::Behind(event) => format!("waits for the dead letter of {event}"),
+        Ended::Behind(event) | Ended::Queued(event) => format!("waits for the dead letter of {event}"),
         Ended::Elsewhere => "is a dead letter that is discarded or in use".to_owned(),
         Ended::Undecodable(error) => format!("cannot decode its cause: {error}"),
     }))

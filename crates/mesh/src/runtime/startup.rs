@@ -227,8 +227,13 @@ pub(super) async fn connect<B: Backend>(
     if let Some(name) = service.registry().duplicate_name() {
         return Err(DefinitionError::DuplicateSubscriber(name).into());
     }
-    if let Some(stopped) = service.registry().iter().find(|it| it.rate_limit().is_some_and(Rate::is_zero)) {
-        return Err(DefinitionError::ZeroRate(stopped.name()).into());
+    for subscriber in service.registry().iter() {
+        if subscriber.rates().any(Rate::is_zero) {
+            return Err(DefinitionError::ZeroRate(subscriber.name()).into());
+        }
+        if subscriber.fairness().is_some() && !<B::Store as DeadLetterStore>::Inbox::QUEUES {
+            return Err(DefinitionError::FairnessWithoutDatabase(subscriber.name()).into());
+        }
     }
     service.validate()?;
     metrics::build_info(context.name, context.build, context.instance.to_string());
@@ -320,6 +325,10 @@ pub(crate) enum DefinitionError {
     DuplicateSubscriber(&'static str),
     #[error("subscriber `{0}` has a rate limit of 0: raise it, or pause the subscriber")]
     ZeroRate(&'static str),
+    #[error(
+        "subscriber `{0}` asks for fairness, which parks backlogs in a database: give the service one, or remove it"
+    )]
+    FairnessWithoutDatabase(&'static str),
     #[error(
         "subscriber `{name}` may take {timeout:?}, and the database ends a transaction that stands still for {}s: lower the \
          timeout of its policy, and do what takes longer outside of the handler", IDLE_IN_TRANSACTION.as_secs()

@@ -98,6 +98,10 @@ impl SendNote {
         Self { policy: Policy { timeout: crate::world::PATIENCE, ..self.policy }, ..self }
     }
 
+    pub(crate) fn retrying_for_ever(self) -> Self {
+        Self { policy: Policy { attempts_max: u32::MAX, ..self.policy }, ..self }
+    }
+
     /// Sets a fixed back-off between attempts.
     pub(crate) fn waiting(self, wait: Duration) -> Self {
         Self { policy: Policy { backoff: Backoff { first: wait, longest: wait }, ..self.policy }, ..self }

@@ -1,5 +1,6 @@
 //! The consumer delivers every event once, in key order, through crashes and outages.
 
+mod backlog;
 mod cluster;
 mod durable;
 mod effects;

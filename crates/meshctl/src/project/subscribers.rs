@@ -9,7 +9,7 @@ use contracts::Flow;
 use contracts::catalogue::Reaction;
 use envelope::EventType;
 use mesh::remote::Mode;
-use mesh::{Backoff, Policy};
+use mesh::{Backoff, ContextKey, Fairness, Policy, Rate};
 use reqwest::Url;
 use serde::Deserialize;
 use toml::Spanned;
@@ -47,6 +47,7 @@ pub(crate) struct Subscriber {
     pub(crate) mode: Mode,
     pub(crate) policy: Policy,
     pub(crate) concurrency: NonZeroU16,
+    pub(crate) fairness: Option<Fairness>,
 }
 
 /// Where a subscriber's events are posted.
@@ -84,6 +85,8 @@ struct Table {
     backoff_max: Option<Spanned<String>>,
     timeout: Option<Spanned<String>>,
     concurrency: Option<NonZeroU16>,
+    fair_among: Option<Spanned<String>>,
+    rate_for_each: Option<Spanned<String>>,
     at_most_per_key: Option<u32>,
     #[serde(default)]
     recurring: bool,
@@ -147,7 +150,34 @@ fn subscriber(name: String, table: &Table, service: &str) -> Result<Subscriber, 
             timeout: duration(table.timeout.as_ref(), default.timeout)?,
         },
         concurrency: table.concurrency.unwrap_or(NonZeroU16::MIN.saturating_add(15)),
+        fairness: fairness(table)?,
     })
+}
+
+fn fairness(table: &Table) -> Result<Option<Fairness>, Located> {
+    let Some(name) = &table.fair_among else {
+        let problem = "`rate_for_each` needs the context value to count by: add `fair_among = \"tenant\"`";
+        return table.rate_for_each.as_ref().map_or(Ok(None), |rate| Err((rate.span(), problem.to_owned())));
+    };
+    // The runtime's names live as long as the process.
+    let key = ContextKey::<String>::checked(name.get_ref().clone().leak()).ok_or_else(|| {
+        (
+            name.span(),
+            format!("{:?} cannot name a context value: use 1 to 17 lower-case letters and digits", name.get_ref()),
+        )
+    })?;
+    let fairness = Fairness::among(key);
+    Ok(Some(table.rate_for_each.as_ref().map(rate).transpose()?.map_or(fairness, |rate| fairness.rate_for_each(rate))))
+}
+
+fn rate(text: &Spanned<String>) -> Result<Rate, Located> {
+    let parts = text.get_ref().split_once('/');
+    match parts.map(|(starts, unit)| (starts.trim().parse().map(NonZeroU32::get), unit.trim())) {
+        Some((Ok(starts), "s")) => Ok(Rate::per_second(starts)),
+        Some((Ok(starts), "min")) => Ok(Rate::per_minute(starts)),
+        Some((Ok(starts), "h")) => Ok(Rate::per_hour(starts)),
+        _ => Err((text.span(), format!("{:?} is no rate, such as \"10/s\", \"30/min\" or \"100/h\"", text.get_ref()))),
+    }
 }
 
 fn name(key: &Spanned<String>) -> Result<String, Located> {

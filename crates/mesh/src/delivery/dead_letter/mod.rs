@@ -27,6 +27,10 @@ pub(crate) struct DeadLetter<'a> {
     pub(crate) behind: Option<Uuid>,
     /// The delay before the automatic retry.
     pub(crate) retry_after: Option<Duration>,
+    /// See [`queue`](super::queue).
+    pub(crate) is_queued: bool,
+    /// See [`Fairness::tenant`](crate::Fairness::tenant).
+    pub(crate) tenant: Option<i64>,
     pub(crate) raw: &'a RawMessage,
     pub(crate) stream_sequence: u64,
     pub(crate) build: &'a str,

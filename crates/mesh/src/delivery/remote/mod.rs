@@ -16,6 +16,7 @@ use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Reg
 use super::{Incoming, Outage};
 use crate::handler::call::Call;
 use crate::handler::failure::{Failure, OrReject};
+use crate::handler::fairness::Fairness;
 use crate::handler::remote::{Mode, RemoteSubscriber, RepliedEvent};
 use crate::handler::subscriber::{Handled, Policy};
 use crate::handler::tx::Tx;
@@ -82,6 +83,14 @@ impl ErasedSubscriber for Remote {
             Mode::Claim => Box::new(Claiming(Arc::new(request))),
             Mode::Reply => Box::new(Replying { request, result: None }),
         })
+    }
+
+    fn fairness(&self) -> Option<Fairness> {
+        self.subscriber.fairness
+    }
+
+    fn calls_max(&self) -> Option<usize> {
+        Some(self.subscriber.concurrency.get())
     }
 
     fn call_permits(&self) -> Option<&Semaphore> {

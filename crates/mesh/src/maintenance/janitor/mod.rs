@@ -24,6 +24,9 @@ use crate::postgres::task_lease::{self, Task, TaskLease};
 use horizon::{InboxTooShort, inbox_retention};
 use removal::{Kept, Removed};
 
+/// A tenant's rate limit has no state that matters once its next start is this long past.
+const TENANT_RATES_KEPT_FOR: Duration = Duration::from_secs(60);
+
 /// The pause after a round that left nothing to do.
 const IDLE: Duration = Duration::from_secs(60);
 
@@ -118,6 +121,7 @@ impl Janitor {
             (Kept::Requests, Some(outbox_sent)),
             (Kept::Discarded, Some(discarded)),
             (Kept::Operations, Some(discarded)),
+            (Kept::TenantRates, Some(TENANT_RATES_KEPT_FOR)),
             (Kept::Inbox, inbox),
             (Kept::Attempts, inbox),
             (Kept::Calls, inbox),

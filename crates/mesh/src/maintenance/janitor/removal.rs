@@ -18,6 +18,7 @@ pub(super) enum Kept {
     EndedSagas,
     Discarded,
     Operations,
+    TenantRates,
 }
 
 impl Kept {
@@ -34,6 +35,7 @@ impl Kept {
             Self::EndedSagas => "saga_state",
             Self::Discarded => "dead_letter",
             Self::Operations => "operation",
+            Self::TenantRates => "subscriber",
         }
     }
 }
@@ -77,7 +79,22 @@ pub(super) async fn delete(pool: &PgPool, kept: Kept, retention: Duration, most:
         Kept::EndedSagas => ended_sagas(pool, seconds, most).await,
         Kept::Discarded => discarded(pool, seconds, most).await,
         Kept::Operations => operations(pool, seconds, most).await,
+        Kept::TenantRates => tenant_rates(pool, seconds, most).await,
     }
+}
+
+async fn tenant_rates(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
+    let deleted = sqlx::query!(
+        r#"
+        delete from mesh.subscriber where ctid = any (array(
+            select ctid from mesh.subscriber where name like '%@%' and next_start_at < now() - make_interval(secs => $1)
+            limit $2 for update skip locked
+        ))
+        "#,
+        seconds,
+        most,
+    );
+    Ok(deleted.execute(pool).await?.rows_affected())
 }
 
 async fn from_default(pool: &PgPool, kept: Kept, seconds: f64, most: i64) -> sqlx::Result<u64> {

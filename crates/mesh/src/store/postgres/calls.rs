@@ -85,7 +85,8 @@ async fn count(pool: &PgPool, delivery: &Delivery<'_>, first: i32) -> sqlx::Resu
         where not exists (select from mesh.inbox where event_id = $1 and subscriber = $2
                                                    and not ($4 and no_effect is not distinct from 'dead_letter'))
           and ($4 or not exists (select from mesh.dead_letter
-                                 where subscriber = $2 and partition_key = $3 and state <> 'discarded'))
+                                 where subscriber = $2 and partition_key = $3 and state <> 'discarded')
+                     and not exists (select from mesh.dead_letter where partition_key = $3 and is_queued and state = 'parked'))
         on conflict (event_id, subscriber)
             do update set attempts = c.attempts + (c.result is null)::integer, called_at = now()
         returning attempts, result

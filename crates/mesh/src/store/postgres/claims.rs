@@ -16,11 +16,14 @@ pub(crate) enum Claim {
     Duplicate,
     /// Blocked by this earlier event of the same key, which is dead-lettered.
     Behind(Uuid),
+    /// Blocked by this earlier event of the same key, which is [queued](crate::delivery::queue).
+    Queued(Uuid),
     /// Another transaction is working on it; the next execution sees the outcome.
     Elsewhere,
 }
 
-/// Claims the delivery of an event to a subscriber, unless an earlier event of its key is dead-lettered and not discarded.
+/// Claims the delivery of an event to a subscriber, unless an earlier event of its key is queued, or is dead-lettered
+/// for this subscriber and not discarded.
 pub(crate) async fn claim(
     connection: &mut PgConnection,
     event_id: Uuid,
@@ -34,7 +37,8 @@ pub(crate) async fn claim(
         select $1, $2, $4
         where not exists (
             select from mesh.dead_letter where subscriber = $2 and partition_key = $3 and state <> 'discarded'
-        ) and not exists (select from mesh.rebuild where subscriber = $2 and state in ('resetting', 'feeding'))
+        ) and not exists (select from mesh.dead_letter where partition_key = $3 and is_queued and state = 'parked')
+          and not exists (select from mesh.rebuild where subscriber = $2 and state in ('resetting', 'feeding'))
         on conflict do nothing
         "#,
         event_id,
@@ -55,9 +59,11 @@ async fn why_not(connection: &mut PgConnection, event_id: Uuid, subscriber: &str
     let row = sqlx::query!(
         r#"
         select exists (select from mesh.inbox where event_id = $1 and subscriber = $2) as "settled!",
-               (select event_id from mesh.dead_letter
+               (select case when not (is_queued and state = 'parked') then event_id end from mesh.dead_letter
                 where subscriber = $2 and partition_key = $3 and state <> 'discarded'
-                order by id desc limit 1) as last_kept
+                order by id desc limit 1) as last_kept,
+               (select event_id from mesh.dead_letter where partition_key = $3 and is_queued and state = 'parked'
+                order by stream_sequence desc, id desc limit 1) as last_queued
         "#,
         event_id,
         subscriber,
@@ -65,11 +71,12 @@ async fn why_not(connection: &mut PgConnection, event_id: Uuid, subscriber: &str
     )
     .fetch_one(connection)
     .await?;
-    match (row.settled, row.last_kept) {
-        (true, _) => Ok(Claim::Duplicate),
-        (false, Some(event)) => Ok(Claim::Behind(event)),
+    match (row.settled, row.last_kept, row.last_queued) {
+        (true, ..) => Ok(Claim::Duplicate),
+        (false, Some(event), _) => Ok(Claim::Behind(event)),
+        (false, None, Some(event)) => Ok(Claim::Queued(event)),
         // The dead letter that was in the way has just been redriven or discarded, or a rebuild has just begun.
-        (false, None) => Ok(Claim::Elsewhere),
+        (false, None, None) => Ok(Claim::Elsewhere),
     }
 }
 
@@ -133,6 +140,8 @@ pub(crate) async fn claim_all(connection: &mut PgConnection, claimants: &[Claima
         where not exists (select from mesh.dead_letter l
                           where l.subscriber = c.subscriber and l.partition_key = c.partition_key
                             and l.state <> 'discarded')
+          and not exists (select from mesh.dead_letter l
+                          where l.partition_key = c.partition_key and l.is_queued and l.state = 'parked' offset 0)
           and c.subscriber not in (select subscriber from mesh.rebuild where state in ('resetting', 'feeding'))
         order by c.event_id, c.subscriber, c.position
         on conflict do nothing

@@ -18,7 +18,9 @@ use crate::base::failpoints;
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
 use crate::delivery::registry::Prepared;
-use crate::delivery::{Attempts, BatchError, Begun, Ended, Execution, Inbox, Next, Outage, Outcome, Unit, Verdict};
+use crate::delivery::{
+    Attempts, BatchError, Begun, Ended, Execution, Inbox, Next, Outage, Outcome, Unit, Verdict, Waiting,
+};
 use crate::handler::failure::Failure;
 use crate::handler::rate::Rate;
 use crate::handler::subscriber::Handled;
@@ -116,12 +118,18 @@ impl Inbox for SqlInbox {
         self.ask(pacing::park_all(&self, &units)).await
     }
 
+    const QUEUES: bool = true;
+
+    async fn queue(self, waiting: Vec<Waiting>) -> Result<Vec<bool>, Outage> {
+        self.ask(dead_letter::queue::park_all(&self, &waiting)).await
+    }
+
     async fn pause(&self, subscriber: &str) -> Result<Option<Pause>, Outage> {
         self.ask(pacing::pause(&self.pool, subscriber)).await
     }
 
-    async fn reserve_start(&self, subscriber: &str, rate: Rate, within: Duration) -> Result<Option<Duration>, Outage> {
-        self.ask(pacing::reserve_start(&self.pool, subscriber, rate, within)).await
+    async fn reserve_start(&self, name: &str, rate: Rate, within: Duration) -> Result<Option<Duration>, Outage> {
+        self.ask(pacing::reserve_start(&self.pool, name, rate, within)).await
     }
 
     async fn probe(&self) -> Result<(), Outage> {
@@ -178,7 +186,7 @@ impl Execution<Letter> {
             Some(letter) => letter.claim(tx, self.name, &self.incoming).await?,
         };
         let is_redrive = self.letter.is_some();
-        if !is_redrive && matches!(claim, Claim::Claimed | Claim::Behind(_)) {
+        if !is_redrive && matches!(claim, Claim::Claimed | Claim::Behind(_) | Claim::Queued(_)) {
             held::admit(tx, &inbox.context, self.incoming.key()).await?;
         }
         match claim {
@@ -190,6 +198,7 @@ impl Execution<Letter> {
             }
             Claim::Duplicate => return Ok(Step::Stop(Ended::Settled(Verdict::Duplicate))),
             Claim::Behind(event) => return Ok(Step::Stop(Ended::Behind(event))),
+            Claim::Queued(event) => return Ok(Step::Stop(Ended::Queued(event))),
             Claim::Elsewhere => return Ok(Step::Stop(Ended::Elsewhere)),
         }
         failpoints::hit("consume.after_inbox_insert");

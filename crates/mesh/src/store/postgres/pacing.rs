@@ -8,6 +8,7 @@ use sqlx::PgPool;
 use time::OffsetDateTime;
 
 use super::{SqlInbox, dead_letter};
+use crate::delivery::dead_letter::DeadLetter;
 use crate::delivery::pacing::RESERVE_AHEAD;
 use crate::delivery::{Outcome, Unit, Verdict};
 use crate::handler::rate::Rate;
@@ -84,6 +85,7 @@ pub(super) async fn park_all(inbox: &SqlInbox, units: &[(Unit, Outcome)]) -> sql
     for (index, (Unit { subscriber, incoming, .. }, outcome)) in sorted {
         let event_type = incoming.event_type_text();
         let letter = outcome.letter(subscriber.name(), incoming, &event_type, 0, inbox.context.build);
+        let letter = DeadLetter { tenant: subscriber.tenant(incoming), ..letter };
         verdicts[index] = dead_letter::keep(&mut *tx, &letter).await?.then(|| outcome.verdict());
     }
     tx.commit().await?;

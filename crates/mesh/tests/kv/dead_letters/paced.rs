@@ -3,13 +3,14 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use mesh::Rate;
+use mesh::testing::RunningKv;
+use mesh::{Rate, Received};
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::asking::Operator;
 use super::{publish, since, until_left};
-use crate::probe::{Act, SendNote, service};
+use crate::probe::{Act, Happened, SendNote, service};
 use crate::world::{PATIENCE, World};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -49,4 +50,29 @@ async fn replicas_share_one_rate_limit() {
     for replica in replicas {
         replica.stop().await.unwrap();
     }
+}
+
+/// More events wait behind the failing one than the consumer's window of 256 holds.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failing_key_with_a_backlog_holds_up_no_other() {
+    let world = World::start().await;
+    publish(&world, &Vec::from_iter((1..=260).map(|n| (1, n)).chain([(2, 0)]))).await;
+    let script = |received: &Received<Happened>| if received.event.n == 1 { Act::Fail("a bug") } else { Act::Done };
+    let subscriber = SendNote::script(script).retrying_for_ever();
+    let running = world.run(service(subscriber.clone())).await;
+    let is_handled = || async { subscriber.notes().iter().any(|note| note.n == 0).then_some(()).ok_or("it waits") };
+    testkit::wait::until("the other key", PATIENCE, is_handled).await.unwrap();
+    assert!(subscriber.notes().iter().all(|note| note.n <= 1), "nothing passes the failing event");
+    running.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn fairness_is_refused_without_a_database() {
+    #[mesh::subscriber("fair", fairness = mesh::Fairness::among(mesh::ContextKey::<u32>::new("tenant")))]
+    async fn fair(_: &mut mesh::Kv, _: Happened) -> Result<mesh::Handled, mesh::Failure> {
+        Ok(mesh::Handled::Effect)
+    }
+    let world = World::start().await;
+    let error = RunningKv::start(service(SendNote::always()).subscribe(Fair), world.config()).await.unwrap_err();
+    assert!(error.to_string().contains("`fair` asks for fairness"), "{error}");
 }

@@ -35,7 +35,8 @@ pub(super) fn subscribers(
 }
 
 fn remote(subscriber: Subscriber, program: Option<&Url>, signer: Option<Signer>) -> anyhow::Result<RemoteSubscriber> {
-    let Subscriber { name, event, older_majors, address, publishes, mode, policy, concurrency, .. } = subscriber;
+    let Subscriber { name, event, older_majors, address, publishes, mode, policy, concurrency, fairness, .. } =
+        subscriber;
     let is_own_program = matches!(address, Address::Path(_));
     let url = match (address, program) {
         (Address::Url(url), _) => url,
@@ -64,6 +65,7 @@ fn remote(subscriber: Subscriber, program: Option<&Url>, signer: Option<Signer>)
         mode,
         policy,
         concurrency: concurrency.into(),
+        fairness,
         is_sandboxed: is_own_program,
         transport: Box::new(Webhook {
             client: webhook::client(policy.timeout)?,

@@ -129,3 +129,17 @@ async fn the_events_of_a_key_are_committed_in_order_across_replicas_and_retries(
     let overtaken = "select count(*) from note a join note b using (key) where a.n <= b.n and a.position > b.position";
     until(&world.pool, overtaken, 0).await;
 }
+
+/// The backlog is longer than the acknowledgement window, and would take twenty minutes at its rate.
+#[tokio::test]
+async fn a_tenant_over_its_rate_holds_up_no_other() {
+    let mut world = Scripted::new("fair_among = 'tenant'\nrate_for_each = '1/s'").await;
+    world.listen();
+    let _sidecar = world.sidecar();
+    let keys: Vec<String> = (0..1_200).map(|n| format!("noisy-{n}")).collect();
+    world.publish(&Vec::from_iter(keys.iter().map(String::as_str))).await;
+    until(&world.pool, "select count(*) from mesh.outbox where partition_key like 'noisy%'", 0).await;
+    world.publish_for("calm", &["calm", "calm"]).await;
+    until(&world.pool, "select count(*) from note where key = 'calm'", 2).await;
+    until(&world.pool, "select count(*) between 1 and 120 from note where key <> 'calm'", true).await;
+}

@@ -82,10 +82,14 @@ impl Scripted {
 
     /// Publishes one event for each key, numbered from 1.
     pub(super) async fn publish(&self, keys: &[&str]) {
-        let publish = "select mesh.set_context('tenant', 'acme'),
+        self.publish_for("acme", keys).await;
+    }
+
+    pub(super) async fn publish_for(&self, tenant: &str, keys: &[&str]) {
+        let publish = "select mesh.set_context('tenant', $2),
                               mesh.publish('notes.note_requested.v1', key, json_build_object('key', key, 'n', n))
                        from unnest($1::text[]) with ordinality as _ (key, n)";
-        sqlx::query(publish).bind(keys).execute(&self.pool).await.unwrap();
+        sqlx::query(publish).bind(keys).bind(tenant).execute(&self.pool).await.unwrap();
     }
 }
 

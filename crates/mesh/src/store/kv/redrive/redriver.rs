@@ -230,7 +230,7 @@ impl KvRedriver {
         }
         match self.delivery.redeliver(subscriber, incoming, *attempt, ()).await {
             Ended::Settled(verdict) => self.settled(run, read_as, &verdict).await,
-            Ended::Behind(event) => Ok(waits(event)),
+            Ended::Behind(event) | Ended::Queued(event) => Ok(waits(event)),
             Ended::Elsewhere => Ok(End::Again),
             Ended::Outage(why) => self.outage(run, read_as, &why).await,
             Ended::Failed(Failure::Outage(error)) => self.outage(run, read_as, &format!("{error:#}")).await,

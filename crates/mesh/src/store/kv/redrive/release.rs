@@ -59,7 +59,10 @@ impl KvRedriver {
         let ours = self.subscribers();
         for key in parked {
             let Some(&subscriber) = ours.get(key.split('.').next().unwrap_or_default()) else { continue };
-            if self.is_skipped(&key) || self.is_at_work(&key) || !self.delivery().may_release(subscriber).await {
+            if self.is_skipped(&key)
+                || self.is_at_work(&key)
+                || self.delivery().may_release(subscriber, None).await != Ok(true)
+            {
                 is_any_waiting = true;
                 continue;
             }

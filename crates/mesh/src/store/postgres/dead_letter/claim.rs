@@ -47,6 +47,10 @@ impl Letter {
         subscriber: &str,
         incoming: &Incoming,
     ) -> Result<Claim, Failure> {
+        if self.item.is_none() && self.claim_if_first(connection, subscriber, incoming).await? {
+            failpoints::hit("redrive.after_requeue");
+            return Ok(Claim::Claimed);
+        }
         let Some(locked) = self.lock(connection).await? else {
             return Ok(if self.is_kept(connection).await? { Claim::Elsewhere } else { Claim::Duplicate });
         };
@@ -70,6 +74,37 @@ impl Letter {
             (_, false) => Ok(Claim::Duplicate),
             (false, true) => Err(Failure::Reject(anyhow!("the inbox does not remember this delivery any more"))),
         }
+    }
+
+    /// Does all of [`Letter::claim`] in one statement if nothing is in the way, as in a backlog. Otherwise it changes nothing.
+    async fn claim_if_first(
+        &self,
+        connection: &mut PgConnection,
+        subscriber: &str,
+        incoming: &Incoming,
+    ) -> sqlx::Result<bool> {
+        let claimed = sqlx::query!(
+            r#"
+            with locked as materialized (
+                select id, event_id, partition_key, state from mesh.dead_letter where id = $1 for update skip locked
+            ), claimed as (
+                update mesh.inbox set no_effect = null, settled_at = now(), content = $5
+                where event_id = $2 and subscriber = $3 and no_effect = 'dead_letter'
+                  and exists (select from locked where event_id = $2 and partition_key = $4 and state = 'parked')
+                  and $1 = (select id from mesh.dead_letter where subscriber = $3 and partition_key = $4 and state <> 'discarded'
+                            order by stream_sequence, id limit 1)
+                  and not exists (select from mesh.rebuild where subscriber = $3 and state in ('resetting', 'feeding'))
+                returning event_id
+            )
+            delete from mesh.dead_letter where id = $1 and exists (select from claimed)
+            "#,
+            self.id,
+            incoming.id(),
+            subscriber,
+            incoming.key(),
+            incoming.content().0,
+        );
+        Ok(claimed.execute(connection).await?.rows_affected() == 1)
     }
 
     /// Locks the dead letter; `None` if it is gone or another transaction holds it.

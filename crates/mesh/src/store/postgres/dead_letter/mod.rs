@@ -6,14 +6,18 @@
 
 pub(crate) mod claim;
 pub(crate) mod counts;
+mod due;
+mod follow;
 pub(super) mod held_order;
 pub(crate) mod operation;
 pub(crate) mod preview;
+pub(super) mod queue;
 pub(crate) mod read;
 pub(super) mod record;
 pub(crate) mod redrive;
 mod release;
 
+use envelope::RawMessage;
 use sqlx::PgExecutor;
 
 use crate::delivery::content::Content;
@@ -29,7 +33,7 @@ pub(crate) use redrive::Redriver;
 /// Its attempt history moves to the dead letter. Returns false if it was already settled or dead-lettered, possibly by a
 /// concurrent transaction.
 pub(crate) async fn keep(executor: impl PgExecutor<'_>, letter: &DeadLetter<'_>) -> sqlx::Result<bool> {
-    let headers = serde_json::to_string(&letter.raw.headers).map_err(|error| sqlx::Error::Encode(error.into()))?;
+    let headers = header_list(letter.raw)?;
     let kept = sqlx::query!(
         r#"
         with claimed as (
@@ -41,13 +45,13 @@ pub(crate) async fn keep(executor: impl PgExecutor<'_>, letter: &DeadLetter<'_>)
         )
         insert into mesh.dead_letter
             (subscriber, event_id, event_type, partition_key, correlation_id, state, reason, detail, attempts, history,
-             behind_event, subject, headers, payload, stream_sequence, build, retry_at, retry_delay)
+             behind_event, subject, headers, payload, stream_sequence, build, retry_at, retry_delay, is_queued, tenant)
         select $1, event_id, $3, $4, $5, $6, $7, $8,
                -- An execution that was counted and did not begin is not in the history.
                greatest($9, (select max((entry ->> 'attempt')::integer)
                              from attempted, jsonb_array_elements(history) entry)),
                coalesce((select history from attempted), '[]'),
-               $10, $11, $12, $13, $14, $15, clock_timestamp() + make_interval(secs => $16), $16
+               $10, $11, $12, $13, $14, $15, clock_timestamp() + make_interval(secs => $16), $16, $18, $19
         from claimed
         -- A letter may outlive its row in the inbox.
         on conflict (event_id, subscriber) do nothing
@@ -69,10 +73,16 @@ pub(crate) async fn keep(executor: impl PgExecutor<'_>, letter: &DeadLetter<'_>)
         letter.build,
         letter.retry_after.map(|after| after.as_secs_f64()),
         Content::of(letter.raw, letter.key).0,
+        letter.is_queued,
+        letter.tenant,
     )
     .execute(executor)
     .await?;
     Ok(kept.rows_affected() == 1)
+}
+
+fn header_list(raw: &RawMessage) -> sqlx::Result<String> {
+    serde_json::to_string(&raw.headers).map_err(|error| sqlx::Error::Encode(error.into()))
 }
 
 /// The key is indexed, and a message that breaks the contract may have one that is too long for an index entry.

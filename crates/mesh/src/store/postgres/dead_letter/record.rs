@@ -9,15 +9,15 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::claim::{Item, Letter};
-use crate::delivery::Incoming;
 use crate::delivery::dead_letter::refusal::{AUTO_RETRIED, FAILURES_IN_ROW_MAX, Failed};
+use crate::delivery::{Incoming, WAIT_MAX};
 use crate::handler::failure::Postponed;
 
 /// A discarded or diverged dead letter must not become an automatic retry, so it stays as it is. Without a delay, a parked one
-/// keeps its place in the queue.
+/// keeps its place among those that are due. It leaves the queue, since it must hold up no other subscriber.
 const POSTPONE: &str = "
     update mesh.dead_letter
-    set state = 'parked', reason = 'retrying', detail = $2, attempts = $3, retry_delay = $4,
+    set state = 'parked', reason = 'retrying', detail = $2, attempts = $3, retry_delay = $4, is_queued = false,
         retry_at = case when $4 > 0 then clock_timestamp() + make_interval(secs => $4) else retry_at end
     where id = $1 and state <> 'discarded' and reason <> 'diverged'";
 
@@ -76,14 +76,8 @@ impl Letter {
     /// if it was already counted and then hit an outage.
     ///
     /// Without an operation, the dead letter must still be due for an automatic retry: it may have been discarded, exhausted or
-    /// postponed since it was found. `longest_wait` is in seconds.
-    pub(super) async fn begin(
-        self,
-        pool: &PgPool,
-        subscribers: &[String],
-        counted: bool,
-        longest_wait: f64,
-    ) -> sqlx::Result<Begun> {
+    /// postponed since it was found.
+    pub(super) async fn begin(self, pool: &PgPool, subscribers: &[String], counted: bool) -> sqlx::Result<Begun> {
         if let Some(event) = self.wait_for_held(pool).await? {
             return Ok(Begun::Waits(event));
         }
@@ -93,14 +87,12 @@ impl Letter {
             with locked as (
                 select d.id from mesh.dead_letter d
                 where d.id = $1 and d.subscriber = any ($2)
-                  and not exists (select from mesh.dead_letter e
-                                  where e.subscriber = d.subscriber and e.partition_key = d.partition_key
-                                    and e.state <> 'discarded'
-                                    and (e.stream_sequence, e.id) < (d.stream_sequence, d.id))
+                  and (select e.id from mesh.dead_letter e
+                       where e.subscriber = d.subscriber and e.partition_key = d.partition_key and e.state <> 'discarded'
+                         and (e.stream_sequence, e.id) < (d.stream_sequence, d.id)
+                       order by e.stream_sequence, e.id limit 1) is null
                   and ($4::uuid is not null
-                       or d.state = 'parked' and d.reason = any ($6)
-                          and not coalesce(d.retry_at, '-infinity') between clock_timestamp()
-                                  and clock_timestamp() + make_interval(secs => greatest($7, 2 * d.retry_delay)))
+                       or d.state = 'parked' and d.reason = any ($6) and coalesce(d.retry_at <= clock_timestamp(), true))
                 for update of d skip locked
             ), begun as (
                 update mesh.operation_item i set begun_at = clock_timestamp()
@@ -117,7 +109,6 @@ impl Letter {
             self.item.map(|item| item.operation_id),
             self.item.map(|item| item.position),
             &AUTO_RETRIED.map(str::to_owned),
-            longest_wait,
         )
         .fetch_optional(pool)
         .await?;
@@ -150,7 +141,10 @@ impl Letter {
 
     /// Records the failure in the dead letter and in its operation, which stops if the same failure keeps recurring. Returns
     /// false if the dead letter is gone or another transaction holds it.
-    pub(super) async fn fail(self, pool: &PgPool, failed: &Failed, build: &str) -> sqlx::Result<bool> {
+    ///
+    /// `attempt` is the number of the execution, in case that was not counted. A queued delivery stays in the queue for as long
+    /// as its lane would have waited for the retry.
+    pub(super) async fn fail(self, pool: &PgPool, attempt: i32, failed: &Failed, build: &str) -> sqlx::Result<bool> {
         let recorded = sqlx::query_scalar!(
             r#"
             with locked as (
@@ -158,9 +152,10 @@ impl Letter {
             ), letter as (
                 update mesh.dead_letter d
                 set state = case when d.state = 'discarded' then d.state else $2 end, reason = $3, detail = $4,
-                    retry_at = clock_timestamp() + make_interval(secs => $5),
+                    retry_at = clock_timestamp() + make_interval(secs => $5), retry_delay = $5,
+                    attempts = greatest(d.attempts, $11), is_queued = d.is_queued and coalesce($5 <= $12, false),
                     history = d.history || jsonb_build_array(jsonb_build_object(
-                        'attempt', d.attempts, 'at', clock_timestamp(), 'error', $4::text, 'build', $6::text,
+                        'attempt', greatest(d.attempts, $11), 'at', clock_timestamp(), 'error', $4::text, 'build', $6::text,
                         'operation', $7::uuid))
                 from locked where d.id = locked.id
                 returning d.id
@@ -192,6 +187,8 @@ impl Letter {
             self.item.map(|item| item.position),
             plain(&failed.signature),
             FAILURES_IN_ROW_MAX,
+            attempt,
+            WAIT_MAX.as_secs_f64(),
         )
         .fetch_one(pool)
         .await?;

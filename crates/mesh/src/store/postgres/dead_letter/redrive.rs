@@ -1,7 +1,7 @@
 //! Reruns one dead letter: only the failed handler, with the original bytes, through the same decoding, claim and commit as any
 //! delivery.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::claim::Letter;
+use super::due::Cursor;
 use super::operation::{self, Leased, Next};
 use super::record::{Begun, Kept};
 use super::{preview, read};
@@ -46,6 +47,8 @@ pub(crate) struct Redriver {
     pub(super) released: Arc<Notify>,
     /// Automatic retries whose counted execution was interrupted by an outage, not by a crash.
     unended: Mutex<HashSet<i64>>,
+    /// Where the next poll of each backlog continues.
+    cursors: Mutex<HashMap<String, Cursor>>,
 }
 
 /// The result of trying to run a dead letter.
@@ -70,6 +73,7 @@ impl Redriver {
             delivery,
             operations: Notify::new(),
             unended: Mutex::default(),
+            cursors: Mutex::default(),
         })
     }
 
@@ -93,6 +97,10 @@ impl Redriver {
         self.unended.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn cursors(&self) -> MutexGuard<'_, HashMap<String, Cursor>> {
+        self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// An upper bound on the retry delay of every subscriber of this build, in seconds.
     pub(super) fn longest_wait(&self) -> f64 {
         let waits = self.registry.iter().map(|subscriber| subscriber.policy().backoff.longest);
@@ -112,7 +120,7 @@ impl Redriver {
 
     /// Runs a dead letter, if it can be run now.
     pub(super) async fn run_letter(&self, letter: Letter, counted: bool) -> sqlx::Result<End> {
-        let kept = match letter.begin(&self.pool, &self.names(), counted, self.longest_wait()).await? {
+        let kept = match letter.begin(&self.pool, &self.names(), counted).await? {
             Begun::Kept(kept) => *kept,
             Begun::Gone => {
                 letter.conclude(&self.pool, "settled", None).await?;
@@ -126,19 +134,22 @@ impl Redriver {
             }
             Begun::Elsewhere => return Ok(End::Again { counted }),
         };
-        let named = self.registry.iter().find(|subscriber| subscriber.name() == kept.subscriber);
-        // `begin` accepts only dead letters of this build's subscribers.
-        let Some(subscriber) = named else { return Ok(End::Stays) };
+        self.run_kept(letter, &kept).await
+    }
+
+    /// Runs a dead letter that has been loaded.
+    pub(super) async fn run_kept(&self, letter: Letter, kept: &Kept) -> sqlx::Result<End> {
+        let Some(subscriber) = self.registry.named(&kept.subscriber) else { return Ok(End::Stays) };
         let (name, policy) = (subscriber.name(), subscriber.policy());
         let refusal = match kept.incoming() {
             // Automatic retries are unattended, so a dead letter must not be allowed to crash one process after another.
             Ok(_) if is_spent(&kept.reason, kept.attempts.unsigned_abs(), policy) => {
                 Refusal::Failed(anyhow!(SPENT).into())
             }
-            Ok(incoming) => return self.execute(letter, &kept, subscriber, &incoming).await,
+            Ok(incoming) => return self.execute(letter, kept, subscriber, &incoming).await,
             Err(error) => Refusal::Parked(ParkReason::Undecodable("malformed_headers"), error.to_string()),
         };
-        self.failed(letter, &kept, (name, policy), refusal).await
+        self.failed(letter, kept, (name, policy), refusal).await
     }
 
     async fn execute(
@@ -168,7 +179,7 @@ impl Redriver {
                 }
                 Ok(End::Settled)
             }
-            Ended::Behind(event) => self.waits(letter, &event.to_string()).await,
+            Ended::Behind(event) | Ended::Queued(event) => self.waits(letter, &event.to_string()).await,
             Ended::Elsewhere => Ok(End::Again { counted: true }),
             Ended::Outage(why) => Ok(outage(letter, &why)),
             Ended::Failed(Failure::Outage(error)) => Ok(outage(letter, &format_args!("{error:#}"))),
@@ -217,7 +228,7 @@ impl Redriver {
             error = failed.detail,
             "a dead letter failed again"
         );
-        if !letter.fail(&self.pool, &failed, self.delivery.context.build).await? {
+        if !letter.fail(&self.pool, kept.attempts, &failed, self.delivery.context.build).await? {
             return Ok(End::Again { counted: true });
         }
         metrics::redrive_failed(name);
@@ -237,10 +248,10 @@ impl Redriver {
         let signature = signature("-", &error);
         let reason = DeadReason::AttemptsExhausted.code();
         let failed = Failed { state: "dead", reason, detail: error, retry_after: None, signature };
-        if letter.fail(&self.pool, &failed, self.delivery.context.build).await? {
+        if letter.fail(&self.pool, 0, &failed, self.delivery.context.build).await? {
             return Ok(End::Failed);
         }
-        match letter.begin(&self.pool, &self.names(), true, self.longest_wait()).await? {
+        match letter.begin(&self.pool, &self.names(), true).await? {
             Begun::Gone => {
                 letter.conclude(&self.pool, "settled", None).await?;
                 Ok(End::Settled)
@@ -351,7 +362,7 @@ impl DeadLetterStore for Redriver {
 }
 
 /// The polling interval for new work. Polling is needed because other replicas accept requests too.
-const POLL: Duration = Duration::from_secs(1);
+pub(super) const POLL: Duration = Duration::from_secs(1);
 
 /// The retry delay when a dead letter is busy elsewhere or the database is unavailable.
 const AGAIN: Duration = Duration::from_millis(500);

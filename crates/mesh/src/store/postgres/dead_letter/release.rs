@@ -5,48 +5,21 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::claim::Letter;
-use super::redrive::{End, Redriver};
-use crate::delivery::Attempts;
-use crate::delivery::dead_letter::refusal::AUTO_RETRIED;
+use super::due::{self, First, QUEUE};
+use super::redrive::{POLL, Redriver};
 use crate::store::postgres::lease;
 
-/// The maximum number of keys that one poll returns.
-const KEYS_MAX: i64 = 100;
-
-/// A subscriber's backlog may use one in this many of the pool's connections.
+/// A backlog may use one in this many of the pool's connections.
 const POOL_SHARE: usize = 4;
-
-/// The subscribers that have parked deliveries, and are neither paused nor being rebuilt.
-const WITH_BACKLOG: &str = "
-    select n.name from unnest($1::text[]) as n (name)
-    cross join lateral (select from mesh.dead_letter
-                        where subscriber = n.name and reason in ('behind', 'retrying') and state = 'parked'
-                        order by coalesce(retry_at, '-infinity') limit 1) parked
-    where not exists (select from mesh.subscriber s where s.name = n.name and paused_at is not null)
-      and not exists (select from mesh.rebuild where subscriber = n.name and state in ('resetting', 'feeding'))";
 
 /// The name of the task.
 const TASK_NAME: &str = "releases";
 
-/// The first dead letter of a key.
-#[derive(Debug)]
-struct First {
-    id: i64,
-    subscriber: String,
-    key: String,
-    /// It is due for an automatic retry, and no operation is about to run it.
-    is_free: bool,
-    /// As in [`Attempts`].
-    begun: i32,
-    ended: i32,
-}
-
-/// The keys of one subscriber that are being released, each in its own task.
+/// The keys of one backlog that are being released, each in its own task.
 #[derive(Default)]
 struct InFlight {
     keys: HashSet<String>,
@@ -65,28 +38,35 @@ impl InFlight {
         }
         true
     }
+
+    /// Waits until a poll may find more. Returns false if every key has ended without moving.
+    async fn until_worth_polling(&mut self) -> bool {
+        while !std::mem::take(&mut self.has_moved) {
+            match timeout(POLL, self.join_one()).await {
+                Ok(true) => {}
+                Ok(false) => return false,
+                Err(_) => break,
+            }
+        }
+        true
+    }
 }
 
 impl Redriver {
-    /// Retries due deliveries until `soft` is cancelled. Each subscriber has its own task, so a slow or failing one delays no
-    /// other.
+    /// Retries due deliveries until `soft` is cancelled. Each backlog has its own task, so a slow or failing subscriber delays
+    /// no other.
     pub(crate) async fn follow_releases(self: Arc<Self>, soft: CancellationToken) {
         let mut at_work: HashMap<String, JoinHandle<()>> = HashMap::new();
         while !soft.is_cancelled() {
             at_work.retain(|_, task| !task.is_finished());
-            let idle: Vec<String> = self.names().into_iter().filter(|name| !at_work.contains_key(name)).collect();
-            let mut found: HashMap<String, Vec<First>> = HashMap::new();
-            let looked = self.delivery().context.links.bound(self.all_free(&idle)).await;
+            let looked = self.delivery().context.links.bound(self.poll_all(|name| !at_work.contains_key(name))).await;
             // A poll that finds dead letters is not a success yet: running them may fail each time.
-            let is_work_left = looked.as_ref().is_ok_and(|free| !free.is_empty() || !at_work.is_empty());
-            let free =
+            let is_work_left = looked.as_ref().is_ok_and(|found| !found.is_empty() || !at_work.is_empty());
+            let found =
                 if is_work_left { looked.ok() } else { self.delivery().context.background.record(TASK_NAME, looked) };
-            for first in free.unwrap_or_default() {
-                found.entry(first.subscriber.clone()).or_default().push(first);
-            }
-            for (subscriber, letters) in found {
-                let release = Arc::clone(&self).release(subscriber.clone(), letters, soft.child_token());
-                at_work.insert(subscriber, tokio::spawn(release));
+            for (backlog, letters) in found.unwrap_or_default() {
+                let release = Arc::clone(&self).release(backlog.clone(), letters, soft.child_token());
+                at_work.insert(backlog, tokio::spawn(release));
             }
             self.rest(&self.released, &soft).await;
         }
@@ -94,175 +74,68 @@ impl Redriver {
         join_all(at_work.into_values()).await;
     }
 
-    async fn release(self: Arc<Self>, subscriber: String, letters: Vec<First>, stop: CancellationToken) {
-        let work = self.release_all(&subscriber, letters, &stop);
-        if let Err(error) = lease::hold_during(&self.delivery().inbox, &subscriber, &stop, work).await {
+    async fn release(self: Arc<Self>, backlog: String, letters: Vec<First>, stop: CancellationToken) {
+        let work = self.release_all(&backlog, letters, &stop);
+        if let Err(error) = lease::hold_during(&self.delivery().inbox, &backlog, &stop, work).await {
             self.delivery().context.background.failed(TASK_NAME, &error);
         }
     }
 
-    /// Runs one subscriber's dead letters, and those that become due meanwhile, for as long as there is progress.
-    async fn release_all(self: &Arc<Self>, name: &str, mut letters: Vec<First>, stop: &CancellationToken) {
-        let Some(subscriber) = self.registry.named(name) else { return };
-        let connections = self.pool.options().get_max_connections() as usize / POOL_SHARE;
-        let mut concurrency = 1;
+    /// Runs one backlog's dead letters, and those that become due meanwhile, for as long as there is progress.
+    async fn release_all(self: &Arc<Self>, backlog: &str, mut letters: Vec<First>, stop: &CancellationToken) {
         let mut in_flight = InFlight::default();
         loop {
+            // With slow handlers the rest of the list is left to the next poll, which may find another tenant.
+            let stale_at = Instant::now() + POLL;
             for first in letters {
-                // The most permits that were ever free show how many calls the subscriber allows.
-                let free = subscriber.call_permits().map_or(connections, Semaphore::available_permits);
-                concurrency = free.max(concurrency);
-                // A delivery that has failed may hang again, so those take one connection at a time.
-                while in_flight.tasks.len() >= if first.ended == 0 { concurrency } else { 1 } {
+                while in_flight.tasks.len() >= self.concurrency(&first) {
                     in_flight.join_one().await;
                 }
-                if stop.is_cancelled() || !self.delivery().may_release(subscriber.name()).await {
+                if stop.is_cancelled() {
                     break;
                 }
-                let (redriver, key, stop) = (Arc::clone(self), first.key.clone(), stop.clone());
-                in_flight.keys.insert(key.clone());
-                in_flight
-                    .tasks
-                    .spawn(async move { (key, redriver.tried(TASK_NAME, redriver.release_key(first, &stop)).await) });
-            }
-            while !std::mem::take(&mut in_flight.has_moved) {
-                if !in_flight.join_one().await {
-                    return;
+                let (redriver, name, stop) = (Arc::clone(self), backlog.to_owned(), stop.clone());
+                in_flight.keys.insert(first.key.clone());
+                in_flight.tasks.spawn(async move {
+                    (first.key.clone(), redriver.tried(TASK_NAME, redriver.follow_key(&name, first, &stop)).await)
+                });
+                if Instant::now() >= stale_at && in_flight.has_moved {
+                    break;
                 }
             }
-            letters = self.tried(TASK_NAME, self.free(name)).await;
+            if !in_flight.until_worth_polling().await {
+                return;
+            }
+            letters = self.tried(TASK_NAME, self.poll(backlog)).await;
             letters.retain(|first| !in_flight.keys.contains(&first.key));
         }
     }
 
-    /// Runs a key's dead letters in order, until one has to wait. Returns whether any was settled or failed.
-    async fn release_key(&self, first: First, soft: &CancellationToken) -> sqlx::Result<bool> {
-        let mut has_moved = false;
-        let mut next = Some(first);
-        while let Some(first) = next.filter(|first| first.is_free && !soft.is_cancelled()) {
-            let past = Attempts { begun: first.begun.unsigned_abs(), ended: first.ended.unsigned_abs() };
-            let past = if self.unended().contains(&first.id) { past.before(past.begun) } else { past };
-            let Some(_permit) = self.turn(&first.subscriber, past) else { return Ok(has_moved) };
-            let is_counted = self.unended().remove(&first.id);
-            let ended = self.run_letter(Letter { id: first.id, item: None }, is_counted).await;
-            // An outage uses up no attempt: the next execution is this one.
-            let counts_on = match &ended {
-                Ok(End::Again { counted }) => *counted,
-                Ok(_) => false,
-                Err(_) => is_counted,
-            };
-            if counts_on {
-                self.unended().insert(first.id);
-            }
-            next = match ended? {
-                End::Settled => self.first_of(&first.subscriber, &first.key).await?,
-                // The dead letter now waits for its next retry time.
-                End::Failed => return Ok(true),
-                // An earlier dead letter blocks it, it is running elsewhere, or a dependency is unavailable.
-                End::Stays | End::Again { .. } => return Ok(has_moved),
-            };
-            has_moved = true;
+    /// How many keys of a backlog may run when this delivery starts.
+    fn concurrency(&self, first: &First) -> usize {
+        let calls = self.registry.named(&first.subscriber).and_then(|subscriber| subscriber.calls_max());
+        let connections = (self.pool.options().get_max_connections() as usize / POOL_SHARE).max(1);
+        // A delivery that has failed may hang again, so those take one connection at a time.
+        if first.ended == 0 { calls.unwrap_or(connections) } else { 1 }
+    }
+
+    /// The selected backlogs that have due deliveries, each with the first of them.
+    async fn poll_all(&self, is_selected: impl Fn(&String) -> bool) -> sqlx::Result<Vec<(String, Vec<First>)>> {
+        let mut found = Vec::new();
+        let backlogs = due::backlogs(&self.pool, &self.names()).await?;
+        // A process without subscribers would take every delivery out of the queue.
+        let is_ours = |backlog: &String| backlog != QUEUE || !self.registry.is_empty();
+        for backlog in backlogs.into_iter().filter(is_selected).filter(is_ours) {
+            let letters = self.poll(&backlog).await?;
+            found.extend((!letters.is_empty()).then_some((backlog, letters)));
         }
-        Ok(has_moved)
+        Ok(found)
     }
 
-    async fn all_free(&self, subscribers: &[String]) -> sqlx::Result<Vec<First>> {
-        let mut free = Vec::new();
-        for name in sqlx::query_scalar::<_, String>(WITH_BACKLOG).bind(subscribers).fetch_all(&self.pool).await? {
-            free.extend(self.free(&name).await?);
-        }
-        Ok(free)
-    }
-
-    /// Returns the subscriber's due dead letters that have no predecessor, the longest overdue first. One that fails thus
-    /// moves behind the others; in stream order it would keep them waiting until its retries are exhausted.
-    ///
-    /// A retry time beyond the longest possible delay was written before the database's clock was set back, and counts as due.
-    async fn free(&self, subscriber: &str) -> sqlx::Result<Vec<First>> {
-        sqlx::query_as!(
-            First,
-            r#"
-            select d.id, d.subscriber, d.partition_key as key, d.attempts as begun,
-                   coalesce((d.history -> -1 ->> 'attempt')::integer, 0) as "ended!", true as "is_free!"
-            from mesh.dead_letter d
-            where d.reason in ('behind', 'retrying') and d.state = 'parked' and d.subscriber = $1
-              and not coalesce(d.retry_at, '-infinity') between clock_timestamp()
-                      and clock_timestamp() + make_interval(secs => greatest($3, 2 * d.retry_delay))
-              and not exists (select from mesh.dead_letter e
-                              where e.subscriber = d.subscriber and e.partition_key = d.partition_key
-                                and e.state <> 'discarded' and (e.stream_sequence, e.id) < (d.stream_sequence, d.id))
-              and not exists (select from mesh.operation_item i join mesh.operation o on o.operation_id = i.operation_id
-                              where i.member = d.id and i.outcome is null and o.state = 'running' and o.action = 'redrive')
-            order by coalesce(d.retry_at, '-infinity'), d.stream_sequence, d.id
-            limit $2
-            "#,
-            subscriber,
-            KEYS_MAX,
-            self.longest_wait(),
-        )
-        .fetch_all(&self.pool)
-        .await
-    }
-
-    /// Returns the current first dead letter of a key.
-    async fn first_of(&self, subscriber: &str, key: &str) -> sqlx::Result<Option<First>> {
-        sqlx::query_as!(
-            First,
-            r#"
-            select d.id, d.subscriber, d.partition_key as key, d.attempts as begun,
-                   coalesce((d.history -> -1 ->> 'attempt')::integer, 0) as "ended!",
-                   d.reason = any ($3)
-                   and not coalesce(d.retry_at, '-infinity') between clock_timestamp()
-                           and clock_timestamp() + make_interval(secs => greatest($4, 2 * d.retry_delay))
-                   and not exists (select from mesh.operation_item i join mesh.operation o on o.operation_id = i.operation_id
-                                   where i.member = d.id and i.outcome is null and o.state = 'running'
-                                     and o.action = 'redrive') as "is_free!"
-            from mesh.dead_letter d
-            where d.subscriber = $1 and d.partition_key = $2 and d.state <> 'discarded'
-            order by d.stream_sequence, d.id
-            limit 1
-            "#,
-            subscriber,
-            key,
-            &AUTO_RETRIED.map(str::to_owned),
-            self.longest_wait(),
-        )
-        .fetch_optional(&self.pool)
-        .await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-    use crate::base::context::ServiceContext;
-    use crate::delivery::{Delivery, Registry};
-    use crate::postgres::schema;
-    use crate::store::postgres::SqlInbox;
-
-    #[tokio::test]
-    async fn the_longest_overdue_comes_first_and_key_order_holds() {
-        let database = schema::migrated().await;
-        // A hundred that have just failed once more are earlier in the stream than one that has waited for an hour.
-        sqlx::raw_sql(
-            "insert into mesh.dead_letter (subscriber, event_id, event_type, partition_key, state, reason, detail, attempts,
-                                           subject, headers, payload, stream_sequence, build, retry_at)
-             select 'slow', gen_random_uuid(), 't', 'key ' || least(n, 101), 'parked',
-                    case when n > 101 then 'behind' else 'retrying' end, '', 1, 's', '[]', '', n, 'b',
-                    case when n < 101 then now() - interval '1 second' when n = 101 then now() - interval '1 hour' end
-             from generate_series(1, 102) n",
-        )
-        .execute(database.pool())
-        .await
-        .unwrap();
-        let context = ServiceContext::new("orders", "test", Arc::new(crate::base::clock::System));
-        let inbox = SqlInbox::new(database.pool().clone(), Arc::clone(&context));
-        let delivery = Delivery::new(inbox, context, Duration::ZERO);
-        let redriver = Redriver::over(database.pool().clone(), Registry::default(), delivery);
-        let free = redriver.free("slow").await.unwrap();
-        let keys: Vec<&str> = free.iter().map(|first| first.key.as_str()).collect();
-        assert_eq!((keys.len(), &keys[..3]), (100, &["key 101", "key 1", "key 2"][..]));
+    async fn poll(&self, backlog: &str) -> sqlx::Result<Vec<First>> {
+        let mut cursor = self.cursors().remove(backlog).unwrap_or_default();
+        let letters = due::poll(&self.pool, backlog, &mut cursor, self.longest_wait()).await?;
+        self.cursors().insert(backlog.to_owned(), cursor);
+        Ok(letters)
     }
 }

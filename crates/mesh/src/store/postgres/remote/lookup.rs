@@ -18,7 +18,8 @@ const LOOKUP: &str = "
     select (select i.no_effect is distinct from 'dead_letter' from mesh.inbox i
             where i.event_id = d.event_id and i.subscriber = d.subscriber and i.event_id between $4 and $5),
            exists (select from mesh.dead_letter l
-                   where l.subscriber = d.subscriber and l.partition_key = d.key and l.state <> 'discarded' offset 0),
+                   where l.subscriber = d.subscriber and l.partition_key = d.key and l.state <> 'discarded' offset 0)
+           or exists (select from mesh.dead_letter l where l.partition_key = d.key and l.is_queued and l.state = 'parked' offset 0),
            extract(epoch from pg_postmaster_start_time())::text
     from unnest($1::uuid[], $2::text[], $3::text[]) with ordinality as d (event_id, subscriber, key, position)
     order by d.position";

@@ -12,7 +12,7 @@ async fn an_automatic_retry_that_is_no_longer_due_is_not_run() {
                                        headers, payload, stream_sequence, build, retry_at, discarded_at)
          select 's', gen_random_uuid(), 't', state || reason || retry_in, state, reason, '', 1, 's', '[]', '', 1, 'b',
                 now() + retry_in * interval '1 second', case when state = 'discarded' then now() end
-         from (values ('parked', 'behind', 0), ('parked', 'retrying', -5), ('parked', 'retrying', 30), ('parked', 'retrying', 3600),
+         from (values ('parked', 'behind', 0), ('parked', 'retrying', -5), ('parked', 'retrying', 30),
                       ('parked', 'loop', 0), ('dead', 'attempts_exhausted', 0), ('discarded', 'behind', 0)) v (state, reason, retry_in)
          returning id",
     )
@@ -21,9 +21,8 @@ async fn an_automatic_retry_that_is_no_longer_due_is_not_run() {
     .unwrap();
     let mut run = Vec::new();
     for id in ids {
-        let begun = Letter { id, item: None }.begin(database.pool(), &["s".to_owned()], false, 60.0).await.unwrap();
+        let begun = Letter { id, item: None }.begin(database.pool(), &["s".to_owned()], false).await.unwrap();
         run.push(matches!(begun, Begun::Kept(_)));
     }
-    // A retry time beyond the longest delay was written before the database's clock was set back.
-    assert_eq!(run, [true, true, false, true, false, false, false]);
+    assert_eq!(run, [true, true, false, false, false, false]);
 }

@@ -1,0 +1,36 @@
+//! A delivery on its way from a lane into the [queue](super::queue).
+
+use std::sync::Arc;
+
+use super::{ErasedSubscriber, Incoming, Next};
+
+/// One delivery of a backlog.
+#[derive(Debug, Clone)]
+pub(crate) struct Waiting {
+    pub(crate) subscriber: &'static str,
+    pub(crate) incoming: Arc<Incoming>,
+    /// The attempts that it has used; `None` if only the store knows.
+    pub(crate) attempts: Option<u32>,
+    pub(crate) tenant: Option<i64>,
+    /// False if its subscriber has a rate limit, which must slow no other subscriber.
+    pub(crate) is_queued: bool,
+}
+
+impl Waiting {
+    /// `tenant` is that of another subscriber of the message.
+    pub(crate) fn new<C>(
+        subscriber: &dyn ErasedSubscriber<C>,
+        incoming: Arc<Incoming>,
+        next: Next,
+        tenant: Option<i64>,
+    ) -> Self {
+        let attempts = match next {
+            Next::First => Some(0),
+            Next::Count => None,
+            Next::Failed(attempt) => Some(attempt),
+            Next::Counted(attempt) => Some(attempt.saturating_sub(1)),
+        };
+        let tenant = subscriber.tenant(&incoming).or(tenant);
+        Self { subscriber: subscriber.name(), incoming, attempts, tenant, is_queued: !subscriber.is_rate_limited() }
+    }
+}

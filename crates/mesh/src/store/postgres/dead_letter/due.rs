@@ -1,0 +1,234 @@
+//! Finds the parked deliveries that may run now. However many wait, one poll reads a bounded number of rows.
+//!
+//! A delivery with a retry time is found by that time. One that only waits for its predecessor has none: it runs right after
+//! that one. In case the predecessor was resolved another way, each poll also visits some of the keys that have such deliveries.
+
+use sqlx::{PgConnection, PgPool};
+
+/// The name of the backlog of [queued](crate::delivery::queue) deliveries. Each other backlog has the name of its subscriber.
+pub(super) const QUEUE: &str = "";
+
+/// The most deliveries that one poll finds by their time, and the most keys that it visits.
+const KEYS_MAX: i64 = 100;
+
+/// The most tenants that one poll visits, and the most deliveries that it finds for each.
+const TENANTS_MAX: i64 = 32;
+const OF_TENANT_MAX: i64 = 16;
+
+/// Each statement has one right plan, along its index. The planner's statistics may be those of a table that was empty a moment
+/// ago, and it would then read and sort a whole backlog. A disabled plan that it has to use costs enough to trigger JIT.
+const BEGIN: &str =
+    "begin isolation level read committed; set local enable_seqscan = off; set local enable_bitmapscan = off;
+                     set local enable_sort = off; set local jit = off; set local plan_cache_mode = force_generic_plan";
+
+/// A delivery that is due, and the first of its key in its backlog.
+#[derive(Debug)]
+pub(super) struct First {
+    pub(super) id: i64,
+    pub(super) subscriber: String,
+    pub(super) key: String,
+    pub(super) tenant: Option<i64>,
+    /// As in [`Attempts`](crate::delivery::Attempts).
+    pub(super) begun: i32,
+    pub(super) ended: i32,
+}
+
+/// Where the next poll of a backlog continues its visits.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Cursor {
+    key: Option<String>,
+    tenant: Option<i64>,
+}
+
+/// The backlogs that have parked deliveries, without those of subscribers that are paused or being rebuilt.
+pub(super) async fn backlogs(pool: &PgPool, subscribers: &[String]) -> sqlx::Result<Vec<String>> {
+    sqlx::query_scalar!(
+        r#"
+        select n.name as "name!" from unnest($1::text[]) as n (name)
+        cross join lateral (select from mesh.dead_letter
+                            where subscriber = n.name and reason in ('behind', 'retrying') and state = 'parked'
+                            order by coalesce(retry_at, '-infinity') limit 1) parked
+        where not exists (select from mesh.subscriber s where s.name = n.name and paused_at is not null)
+          and not exists (select from mesh.rebuild where subscriber = n.name and state in ('resetting', 'feeding'))
+        union all
+        (select '' from mesh.dead_letter where is_queued and state = 'parked' order by partition_key limit 1)
+        "#,
+        subscribers,
+    )
+    .fetch_all(pool)
+    .await
+}
+
+/// Returns deliveries of the backlog that may run, the longest overdue first. One that fails thus moves behind the others; in
+/// stream order it would keep them waiting until its retries are exhausted. Tenants take turns.
+///
+/// `longest_wait` bounds the back-off of every subscriber, in seconds.
+pub(super) async fn poll(
+    pool: &PgPool,
+    backlog: &str,
+    cursor: &mut Cursor,
+    longest_wait: f64,
+) -> sqlx::Result<Vec<First>> {
+    let mut tx = pool.begin_with(BEGIN).await?;
+    after_clock_change(&mut tx, longest_wait).await?;
+    let mut ids = of_tenants(&mut tx, backlog, &mut cursor.tenant).await?;
+    // The oldest are mostly those of one tenant.
+    let most = if ids.is_empty() { KEYS_MAX } else { OF_TENANT_MAX };
+    ids.extend(untimed(&mut tx, backlog, &mut cursor.key).await?);
+    ids.extend(timed(&mut tx, backlog, most).await?);
+    let mut seen = std::collections::HashSet::new();
+    ids.retain(|id| seen.insert(*id));
+    let free = if ids.is_empty() { Vec::new() } else { free(&mut tx, backlog, &ids).await? };
+    tx.commit().await?;
+    Ok(free)
+}
+
+/// A retry time that was set in the future was written before the database's clock was set back, and becomes due.
+async fn after_clock_change(connection: &mut PgConnection, longest_wait: f64) -> sqlx::Result<()> {
+    let update = sqlx::query!(
+        r#"
+        update mesh.dead_letter set retry_at = now(), retry_delay = 0
+        where id = any (array(
+            select id from mesh.dead_letter
+            where reason in ('behind', 'retrying') and state = 'parked' and retry_at is not null
+              and (retry_at at time zone 'UTC') - coalesce(retry_delay, 0) * interval '1 second'
+                  > (now() at time zone 'UTC') + make_interval(secs => $1)
+            order by (retry_at at time zone 'UTC') - coalesce(retry_delay, 0) * interval '1 second'
+            limit 1000 for update skip locked))
+        "#,
+        longest_wait,
+    );
+    update.execute(connection).await.map(drop)
+}
+
+async fn timed(connection: &mut PgConnection, backlog: &str, most: i64) -> sqlx::Result<Vec<i64>> {
+    sqlx::query_scalar!(
+        r#"
+        select id from mesh.dead_letter
+        where reason in ('behind', 'retrying') and state = 'parked' and case when is_queued then '' else subscriber end = $1
+          and retry_at <= now()
+        order by retry_at, stream_sequence limit $2
+        "#,
+        backlog,
+        most,
+    )
+    .fetch_all(connection)
+    .await
+}
+
+/// Visits the tenants after the cursor. Returns the oldest due delivery of each, then the second oldest of each, and so on.
+async fn of_tenants(connection: &mut PgConnection, backlog: &str, cursor: &mut Option<i64>) -> sqlx::Result<Vec<i64>> {
+    let visited = sqlx::query!(
+        r#"
+        with recursive timed as not materialized (
+            select id, tenant, retry_at, stream_sequence from mesh.dead_letter
+            where reason in ('behind', 'retrying') and state = 'parked' and case when is_queued then '' else subscriber end = $1
+              and retry_at is not null and tenant is not null
+        ), visited (tenant) as (
+            (select tenant from timed where tenant > $2 order by tenant limit 1)
+            union all
+            select (select t.tenant from timed t where t.tenant > v.tenant order by t.tenant limit 1)
+            from visited v where v.tenant is not null
+        )
+        select tenant as "tenant!",
+               array(select id from timed t where t.tenant = v.tenant and retry_at <= now()
+                     order by retry_at, stream_sequence limit $4) as "due!"
+        from visited v where tenant is not null limit $3
+        "#,
+        backlog,
+        cursor.unwrap_or(i64::MIN),
+        TENANTS_MAX,
+        OF_TENANT_MAX,
+    );
+    let visited = visited.fetch_all(connection).await?;
+    *cursor = visited.last().filter(|_| visited.len() as i64 == TENANTS_MAX).map(|last| last.tenant);
+    let turns = (0..OF_TENANT_MAX as usize).flat_map(|turn| visited.iter().filter_map(move |it| it.due.get(turn)));
+    Ok(turns.copied().collect())
+}
+
+/// Visits the keys after the cursor that have deliveries without a retry time. Returns the first delivery of each.
+async fn untimed(connection: &mut PgConnection, backlog: &str, cursor: &mut Option<String>) -> sqlx::Result<Vec<i64>> {
+    let visited = sqlx::query!(
+        r#"
+        with recursive untimed as not materialized (
+            select partition_key as key from mesh.dead_letter
+            where reason in ('behind', 'retrying') and state = 'parked' and case when is_queued then '' else subscriber end = $1
+              and retry_at is null
+        ), visited (key) as (
+            (select key from untimed where key > $2 order by key limit 1)
+            union all
+            select (select u.key from untimed u where u.key > v.key order by u.key limit 1)
+            from visited v where v.key is not null
+        )
+        select key as "key!",
+               case when $1 = '' then (select case when retry_at is null then id end from mesh.dead_letter
+                                       where partition_key = v.key and is_queued and state = 'parked'
+                                       order by stream_sequence, id limit 1)
+                    else (select case when retry_at is null then id end from mesh.dead_letter
+                          where subscriber = $1 and partition_key = v.key and state <> 'discarded'
+                          order by stream_sequence, id limit 1) end as first
+        from visited v where key is not null limit $3
+        "#,
+        backlog,
+        cursor.as_deref().unwrap_or_default(),
+        KEYS_MAX,
+    );
+    let visited = visited.fetch_all(connection).await?;
+    *cursor = visited.last().filter(|_| visited.len() as i64 == KEYS_MAX).map(|last| last.key.clone());
+    Ok(visited.into_iter().filter_map(|key| key.first).collect())
+}
+
+/// Keeps, in their order, the due deliveries that have no predecessor and that no operation is about to run. The others lose
+/// their retry time, so that the next poll does not read them again.
+async fn free(connection: &mut PgConnection, backlog: &str, due: &[i64]) -> sqlx::Result<Vec<First>> {
+    sqlx::query_as!(
+        First,
+        r#"
+        with due as materialized (
+            select d.*, given.position,
+                   d.id = case when d.is_queued
+                               then (select id from mesh.dead_letter
+                                     where partition_key = d.key and is_queued and state = 'parked'
+                                     order by stream_sequence, id limit 1)
+                               else (select id from mesh.dead_letter
+                                     where subscriber = d.subscriber and partition_key = d.key and state <> 'discarded'
+                                     order by stream_sequence, id limit 1) end
+                   and not exists (select from mesh.operation_item i join mesh.operation o on o.operation_id = i.operation_id
+                                   where i.member = d.id and i.outcome is null and o.state = 'running' and o.action = 'redrive')
+                   as is_free
+            from unnest($2::bigint[]) with ordinality as given (id, position)
+            cross join lateral (select id, subscriber, partition_key as key, tenant, attempts, history, is_queued, state, reason
+                                from mesh.dead_letter where id = given.id offset 0) d
+            where d.reason in ('behind', 'retrying') and d.state = 'parked'
+              and case when d.is_queued then '' else d.subscriber end = $1
+        ), blocked as (
+            update mesh.dead_letter set retry_at = null
+            where id = any (array(select id from mesh.dead_letter
+                                  where id = any (array(select id from due where not is_free)) and retry_at <= now()
+                                  for update skip locked))
+        )
+        select id as "id!", subscriber as "subscriber!", key as "key!", tenant, attempts as "begun!",
+               coalesce((history -> -1 ->> 'attempt')::integer, 0) as "ended!"
+        from due where is_free order by position
+        "#,
+        backlog,
+        due,
+    )
+    .fetch_all(connection)
+    .await
+}
+
+/// Gives a delivery the present as its retry time, so that the next poll finds it behind those that are due already.
+pub(super) async fn make_due(pool: &PgPool, id: i64) -> sqlx::Result<()> {
+    let update = sqlx::query!(
+        r#"
+        update mesh.dead_letter set retry_at = now(), retry_delay = 0
+        where id = (select id from mesh.dead_letter where id = $1 and retry_at is null for update skip locked)
+        "#,
+        id,
+    );
+    update.execute(pool).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,39 @@
+//! Keeps order per key across the replicas of a service, with one durable consumer. This crate only decides: it does no I/O and
+//! reads no clock, so `tests/simulation` can run it through thousands of schedules a second.
+//!
+//! All replicas receive every delivery, and each keeps those of the buckets that it owns. Order rests on one rule: a replica
+//! starts an event only after each earlier event of its key has passed through its own lane, or is known to be settled.
+//!
+//! | part | job |
+//! |---|---|
+//! | `sequencer` | puts deliveries back in the order of their numbers, and notices a lost one or a rewind |
+//! | `progress` | knows how far each bucket's events are settled or in the lanes |
+//! | [`catch_up`] | reads the missing events from the stream, after a takeover or a lost delivery |
+//! | `group` | divides the buckets among the replicas |
+//! | [`Share`] | joins these four for one replica |
+//! | [`Lanes`] | runs one key's events one after the other, and lets tenants take turns |
+//! | [`Crowding`] | picks the backlogs to park when they fill the acknowledgement window |
+//!
+//! Ownership only saves work, and needs no lease. Two replicas that both believe that they own a bucket try its events in the
+//! same order, and the inbox claim lets one of them commit each.
+
+mod buckets;
+pub mod catch_up;
+mod crowding;
+mod group;
+mod lanes;
+mod message;
+mod progress;
+mod role;
+mod sequencer;
+mod share;
+mod turns;
+
+pub use buckets::BUCKETS;
+pub use crowding::Crowding;
+pub use group::Announcement;
+pub use lanes::Lanes;
+pub use message::{Message, Position, Tenant};
+pub use role::Health;
+pub use sequencer::{ConsumerPosition, Delivery, OVERTAKEN_FOR};
+pub use share::{Request, Share, Update};

@@ -1,0 +1,184 @@
+//! Runs the simulation of `crates/ordering`, and shows that it finds each fault whose fix is taken out.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, ensure};
+use clap::Args;
+
+use crate::tree;
+
+const CRATE: &str = "crates/ordering";
+
+/// A fix of an ordering fault, and the code without it.
+struct Mutation {
+    fault: &'static str,
+    file: &'static str,
+    fixed: &'static str,
+    broken: &'static str,
+}
+
+const MUTATIONS: [Mutation; 15] = [
+    Mutation {
+        fault: "a floor of 0 is taken to mean that nothing is unsettled",
+        file: "catch_up.rs",
+        fixed: "Start::Time(time) => last_before(source, \">\", time, until).await",
+        broken: "Start::Time(_) => Ok(delivered.sequence)",
+    },
+    Mutation {
+        fault: "a floor of 0 is taken for the consumer's start",
+        file: "catch_up.rs",
+        fixed: "if acknowledged.sequence > 0 {",
+        broken: "if true {",
+    },
+    Mutation {
+        fault: "events that `last_per_subject` passes over are read",
+        file: "catch_up.rs",
+        fixed: "range.start < *end",
+        broken: "false",
+    },
+    Mutation {
+        fault: "a read ends at an outdated position of the consumer",
+        file: "catch_up.rs",
+        fixed: "after + 1..until + 1",
+        broken: "after + 1..until.min(consumer.delivered.sequence) + 1",
+    },
+    Mutation {
+        fault: "a delivery that was overtaken counts as lost",
+        file: "sequencer.rs",
+        fixed: "*arrived_at + OVERTAKEN_FOR",
+        broken: "*arrived_at",
+    },
+    Mutation {
+        fault: "a lost delivery goes unnoticed",
+        file: "sequencer.rs",
+        fixed: "if number == self.end.number + 1 {",
+        broken: "if number > self.end.number {",
+    },
+    Mutation {
+        fault: "a rewind goes unnoticed",
+        file: "sequencer.rs",
+        fixed: "        } else {\n            self.rewound(now)",
+        broken: "        } else {\n            Arrival::Accepted",
+    },
+    Mutation {
+        fault: "deliveries that were kept back survive a rewind",
+        file: "share.rs",
+        fixed: "self.fenced.retain(|sequence, _| *sequence <= position.sequence);",
+        broken: "",
+    },
+    Mutation {
+        fault: "a new owner reads nothing",
+        file: "share.rs",
+        fixed: "buckets.contains(bucket).then_some(at)",
+        broken: "buckets.contains(bucket).then_some(until)",
+    },
+    Mutation {
+        fault: "a bucket goes live though a delivery was lost during its read",
+        file: "share.rs",
+        fixed: "let is_live = self.sequencer.is_intact();",
+        broken: "let is_live = true;",
+    },
+    Mutation {
+        fault: "a new pull trusts that nothing was missed",
+        file: "share.rs",
+        fixed: "self.fence(Buckets::ALL);\n        self.fenced.clear();",
+        broken: "",
+    },
+    Mutation {
+        fault: "released messages count as settled",
+        file: "share.rs",
+        fixed: "self.progress.dropped(message.position());",
+        broken: "",
+    },
+    Mutation {
+        fault: "waiting messages are announced as settled",
+        file: "share.rs",
+        fixed: "lanes.waiting().map(Message::position).chain(running)",
+        broken: "running",
+    },
+    Mutation {
+        fault: "a key goes on after its worker has lost a message",
+        file: "share.rs",
+        fixed: "self.role = Role::StartingOver;",
+        broken: "",
+    },
+    Mutation {
+        fault: "a failing key fills the acknowledgement window",
+        file: "crowding.rs",
+        fixed: "lanes.pick_crowding(key_max, tenant_max, may_park);",
+        broken: "",
+    },
+];
+
+/// Arguments of `cargo xtask simulate`.
+#[derive(Debug, Args)]
+pub(crate) struct Simulate {
+    /// The seeds to run; a single one, such as 17..18, prints each step
+    #[arg(long, default_value = "0..10000", value_name = "FIRST..END")]
+    seeds: String,
+    /// Take out each fix of an ordering fault, and require the simulation to fail
+    #[arg(long)]
+    mutations: bool,
+}
+
+impl Simulate {
+    pub(crate) fn run(&self) -> anyhow::Result<()> {
+        let copy = tree::target().join("simulation");
+        stage(&copy)?;
+        if !self.mutations {
+            return tree::run(&mut self.simulation(&copy));
+        }
+        let mut survivors = 0;
+        for Mutation { fault, file, fixed, broken } in MUTATIONS {
+            let path = copy.join(CRATE).join("src").join(file);
+            let source = fs::read_to_string(&path)?;
+            fs::write(&path, source.replace(fixed, broken))?;
+            let output = self.simulation(&copy).output()?;
+            fs::write(&path, source)?;
+            let printed = String::from_utf8_lossy(&output.stdout);
+            let violation = printed.lines().find(|line| line.starts_with("seed "));
+            ensure!(
+                output.status.success() || violation.is_some(),
+                "{printed}{}",
+                String::from_utf8_lossy(&output.stderr)
+            );
+            survivors += usize::from(violation.is_none());
+            println!("{fault}\n    {}", violation.unwrap_or("NOT FOUND"));
+        }
+        ensure!(survivors == 0, "the simulation missed {survivors} of {} faults", MUTATIONS.len());
+        Ok(())
+    }
+
+    fn simulation(&self, copy: &Path) -> Command {
+        let mut cargo = tree::cargo(&["test", "--quiet", "--test", "simulation", "order_holds"]);
+        cargo.current_dir(copy).env("CARGO_TARGET_DIR", copy.join("target")).env("SIMULATION_SEEDS", &self.seeds);
+        cargo
+    }
+}
+
+/// Copies the crate into a workspace of its own, which builds in seconds and can be changed freely.
+fn stage(copy: &Path) -> anyhow::Result<()> {
+    for path in tree::paths()?.iter().filter(|path| path.starts_with(CRATE) || *path == "Cargo.lock") {
+        fs::copy(tree::root().join(path), tree::with_folder(copy.join(path))?)
+            .with_context(|| format!("cannot copy {path}"))?;
+    }
+    let mut manifest: toml::Table = fs::read_to_string(tree::root().join("Cargo.toml"))?.parse()?;
+    manifest["workspace"]["members"] = vec![CRATE].into();
+    manifest["profile"] = toml::toml! { dev = { opt-level = 2, debug = false } }.into();
+    Ok(fs::write(copy.join("Cargo.toml"), manifest.to_string())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_mutation_applies_in_one_place() {
+        for Mutation { fault, file, fixed, .. } in MUTATIONS {
+            let source = fs::read_to_string(tree::root().join(CRATE).join("src").join(file)).unwrap();
+            assert_eq!(source.matches(fixed).count(), 1, "{fault}");
+        }
+    }
+}
