@@ -1,5 +1,6 @@
 //! `relay`: the sidecar of a service in another language. It publishes the outbox, and posts events to the program's subscribers.
 
+mod declared;
 mod reply;
 mod settings;
 mod signature;
@@ -45,9 +46,10 @@ pub async fn run_if_asked() -> Option<ExitCode> {
         )))));
     }
     let variable = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
-    Some(match settings::subscribers(&name, variable) {
-        Ok(subscribers) => {
-            mesh::Service::sidecar_main(name.leak(), env!("CARGO_PKG_VERSION"), arguments.collect(), subscribers).await
+    Some(match settings::subscribers(&name, variable).and_then(|all| declared::enforce(&name, all, variable)) {
+        Ok((subscribers, events)) => {
+            let (name, build) = (name.leak(), env!("CARGO_PKG_VERSION"));
+            mesh::Service::declared_sidecar_main(name, build, arguments.collect(), subscribers, events).await
         }
         Err(error) => exit_code(Err(error)),
     })

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::num::{NonZeroU16, NonZeroU32};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use contracts::Flow;
@@ -12,6 +12,7 @@ use mesh::remote::Mode;
 use mesh::{Backoff, ContextKey, Fairness, Policy, Rate};
 use reqwest::Url;
 use serde::Deserialize;
+use serde_json::Value;
 use toml::Spanned;
 
 use super::file::{Located, parse_toml};
@@ -22,6 +23,10 @@ use crate::base::outcome::Failure;
 pub(crate) const FILE_VARIABLE: &str = "MESH_SUBSCRIBERS";
 /// The program's address, against which the sidecar resolves paths.
 pub(crate) const PROGRAM_VARIABLE: &str = "MESH_PROGRAM_URL";
+/// The file's text, for a container that has no volume for it.
+pub(crate) const TEXT_VARIABLE: &str = "MESH_SUBSCRIBERS_TOML";
+/// The folder beside the file with one schema for each event that the service consumes or publishes.
+pub(crate) const SCHEMAS: &str = "event-schemas";
 
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3_600);
 
@@ -32,6 +37,8 @@ pub(crate) struct Subscribers {
     /// The events that the program publishes outside a delivery, by the `emitter` that it passes to `mesh.publish`.
     pub(crate) publishers: BTreeMap<String, Vec<EventType>>,
     pub(crate) flows: Vec<Flow>,
+    /// Schemas by event type, which `sync` appends for a sidecar that has no [`SCHEMAS`] beside its file.
+    pub(crate) schemas: BTreeMap<EventType, Value>,
     /// The file, decoded.
     pub(crate) text: String,
 }
@@ -67,6 +74,8 @@ struct File {
     publishers: BTreeMap<Spanned<String>, Vec<Spanned<String>>>,
     #[serde(default)]
     flows: Vec<Flow>,
+    #[serde(default)]
+    schemas: BTreeMap<Spanned<String>, Spanned<String>>,
 }
 
 #[derive(Deserialize)]
@@ -122,8 +131,31 @@ impl Subscribers {
             }
             subscribers.push(new);
         }
-        Ok(Self { subscribers, publishers, flows: file.flows, text: text.replace("\r\n", "\n") })
+        let schemas = file.schemas.iter().map(schema).collect::<Result<_, _>>()?;
+        Ok(Self { subscribers, publishers, flows: file.flows, schemas, text: text.replace("\r\n", "\n") })
     }
+
+    /// Each event that the service may publish, with the subscribers and publishers that declare it.
+    pub(crate) fn emitters(&self) -> BTreeMap<&EventType, Vec<&str>> {
+        let mut emitters: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let of_subscribers = self.subscribers.iter().map(|subscriber| (&subscriber.name, &subscriber.publishes));
+        for (name, events) in of_subscribers.chain(&self.publishers) {
+            for event in events {
+                emitters.entry(event).or_default().push(name.as_str());
+            }
+        }
+        emitters
+    }
+}
+
+/// The copy of an event's schema beside `file`. Its stem is a valid module name in any language.
+pub(crate) fn schema_path(file: &Path, event_type: &EventType) -> PathBuf {
+    file.with_file_name(SCHEMAS).join(event_type.to_string().replace('.', "_") + ".json")
+}
+
+fn schema((name, text): (&Spanned<String>, &Spanned<String>)) -> Result<(EventType, Value), Located> {
+    let schema = serde_json::from_str(text.get_ref());
+    Ok((event_type(name)?, schema.map_err(|error| (text.span(), format!("this schema is not JSON: {error}")))?))
 }
 
 fn subscriber(name: String, table: &Table, service: &str) -> Result<Subscriber, Located> {

@@ -4,6 +4,7 @@
 //! Migrations only ever expand, so a build runs on its own schema and on any newer one; that is what makes a rollback of
 //! the program possible without one of the data.
 
+pub(crate) mod declared;
 mod owner;
 
 use std::collections::BTreeMap;
@@ -80,6 +81,7 @@ pub(crate) async fn migrate_service(
     let mut connection = PgConnection::connect_with(options).await?;
     tables.claim(&mut connection).await?;
     tables.check(&mut connection).await?;
+    declared::make_way(&mut connection, migrator).await?;
     Ok(connection.close().await?)
 }
 

@@ -8,10 +8,10 @@ use reqwest::Url;
 use super::signature::Signer;
 use super::webhook::{self, Webhook};
 use crate::base::outcome::Failure;
-use crate::project::subscribers::{Address, FILE_VARIABLE, PROGRAM_VARIABLE, Subscriber, Subscribers, http_url};
+use crate::project::subscribers::{
+    Address, FILE_VARIABLE, PROGRAM_VARIABLE, Subscriber, Subscribers, TEXT_VARIABLE, http_url,
+};
 
-/// The file's text, for a container that has no volume for it.
-const TEXT_VARIABLE: &str = "MESH_SUBSCRIBERS_TOML";
 const SECRET_VARIABLE: &str = "MESH_WEBHOOK_SECRET";
 
 /// `None` if no subscribers are configured, so that the program consumes for itself.

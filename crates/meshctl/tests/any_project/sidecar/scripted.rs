@@ -106,7 +106,7 @@ impl Script {
     async fn commit(&self, event: &Value, event_type: &str) -> sqlx::Result<()> {
         let statement = "with claimed as materialized (select where mesh.claim($1)),
                               noted as (insert into note (key, n, attempt) select $2, $3, $4 from claimed)
-                         select mesh.publish($5, $2, '{}') from claimed";
+                         select mesh.publish($5, $2, json_build_object('key', $2::text)) from claimed";
         let query = sqlx::query(statement).bind(event["delivery"].as_str()).bind(event["subject"].as_str());
         query
             .bind(event["data"]["n"].as_i64())
@@ -138,9 +138,9 @@ async fn answer(State(script): State<Arc<Script>>, uri: Uri, headers: HeaderMap,
         "malformed" => "<html>".into_response(),
         "null" => json!({ "type": event_type, "data": { "key": null } }).to_string().into_response(),
         _ if event["delivery"].is_null() => {
-            json!([{ "type": "notes.note_taken.v1", "data": {} }, { "type": event_type, "subject": "all", "data": {} }])
-                .to_string()
-                .into_response()
+            let data = json!({ "key": event["subject"] });
+            let second = json!({ "type": event_type, "subject": "all", "data": data });
+            json!([{ "type": "notes.note_taken.v1", "data": data }, second]).to_string().into_response()
         }
         _ if key.starts_with("flaky") && event["attempt"] == 1 && event["data"]["n"].as_i64().unwrap() % 3 == 0 => {
             StatusCode::CONFLICT.into_response()
