@@ -24,7 +24,7 @@ const MUTATIONS: [Mutation; 15] = [
         fault: "a floor of 0 is taken to mean that nothing is unsettled",
         file: "catch_up.rs",
         fixed: "Start::Time(time) => last_before(source, \">\", time, until).await",
-        broken: "Start::Time(_) => Ok(delivered.sequence)",
+        broken: "Start::Time(_) => Ok(until)",
     },
     Mutation {
         fault: "a floor of 0 is taken for the consumer's start",

@@ -18,6 +18,10 @@ use crate::postgres::schema::Tables;
 /// How often the gauges are taken.
 const GAUGES_EVERY: Duration = Duration::from_secs(5);
 
+/// This many parked deliveries that need nobody are counted less often, because a count reads every one.
+const LARGE_BACKLOG: u64 = 10_000;
+const LARGE_BACKLOG_EVERY: Duration = Duration::from_secs(60);
+
 /// How often partitions are made.
 const PARTITIONS_EVERY: Duration = Duration::from_secs(3_600);
 
@@ -36,6 +40,7 @@ pub(crate) async fn run(mesh: Mesh, broker: Arc<Broker>, tables: Tables) {
     let mut gauges = interval(GAUGES_EVERY);
     gauges.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut partitions_due, mut tables_due) = (Instant::now(), Instant::now() + TABLES_EVERY);
+    let mut backlog = None;
     loop {
         tokio::select! {
             _ = gauges.tick() => {}
@@ -47,7 +52,7 @@ pub(crate) async fn run(mesh: Mesh, broker: Arc<Broker>, tables: Tables) {
             partitions_due = Instant::now() + if made.is_some() { PARTITIONS_EVERY } else { PARTITIONS_AGAIN };
         }
         check_broker(&broker, &lifecycle).await;
-        check_database(mesh.pool(), &lifecycle, mesh.context()).await;
+        check_database(mesh.pool(), &lifecycle, mesh.context(), &mut backlog).await;
         if Instant::now() >= tables_due {
             tables_due = Instant::now() + TABLES_EVERY;
             check_tables(&mesh, &tables).await;
@@ -92,15 +97,26 @@ pub(crate) async fn check_broker(broker: &Broker, lifecycle: &Lifecycle) {
     }
 }
 
-/// Asks whether the database answers, and takes the gauges of the outbox and of the dead letters.
-async fn check_database(pool: &PgPool, lifecycle: &Lifecycle, context: &ServiceContext) {
+/// Asks whether the database answers, and takes the gauges of the outbox and of the dead letters. `backlog` is the last
+/// count of a large backlog, and its time.
+async fn check_database(
+    pool: &PgPool,
+    lifecycle: &Lifecycle,
+    context: &ServiceContext,
+    backlog: &mut Option<(u64, Instant)>,
+) {
     metrics::pool_connections(pool.size(), u32::try_from(pool.num_idle()).unwrap_or(u32::MAX));
     if let Err(error) = context.links.bound(ping(pool)).await {
         context.database_suspect.notify_one();
         return lifecycle.readiness().fails(Check::Database, format!("the database does not answer: {error}"));
     }
     lifecycle.readiness().holds(Check::Database);
-    if let Some(gauges) = context.background.record("gauges", context.links.bound(status::gauges(pool)).await) {
+    backlog.take_if(|(_, counted_at)| counted_at.elapsed() >= LARGE_BACKLOG_EVERY);
+    let gauges = context.links.bound(status::gauges_given(pool, backlog.map(|(count, _)| count))).await;
+    if let Some(gauges) = context.background.record("gauges", gauges) {
+        if gauges.going_on >= LARGE_BACKLOG {
+            backlog.get_or_insert((gauges.going_on, Instant::now()));
+        }
         context.ops.outbox(gauges);
         metrics::outbox_pending(gauges.pending, gauges.oldest);
         metrics::outbox_failed(gauges.failed);

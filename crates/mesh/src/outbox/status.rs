@@ -24,8 +24,14 @@ const FIRST_MAX: i64 = 1_000;
 /// Reads the gauges. A group's oldest row is its first that is not blocked by a failed event. Dead letters are counted from an
 /// index for each kind, so discarded ones and payloads cost nothing.
 pub(crate) async fn gauges(pool: &PgPool) -> sqlx::Result<Gauges> {
+    gauges_given(pool, None).await
+}
+
+/// Like [`gauges`]. The automatically retried dead letters are not counted if their number is given.
+pub(crate) async fn gauges_given(pool: &PgPool, going_on: Option<u64>) -> sqlx::Result<Gauges> {
     let mut tx = pool.begin().await?;
-    sqlx::query("set local statement_timeout = '4s'").execute(&mut *tx).await?;
+    // A bitmap scan reads every matching entry of its index, whatever the limit.
+    sqlx::raw_sql("set local statement_timeout = '4s'; set local enable_bitmapscan = off").execute(&mut *tx).await?;
     let pending = pending(&mut tx).await?;
     let row = sqlx::query!(
         r#"
@@ -37,13 +43,14 @@ pub(crate) async fn gauges(pool: &PgPool) -> sqlx::Result<Gauges> {
                         0)::float8 as "oldest!",
                (select count(*) from mesh.outbox_dead) as "failed!",
                (select count(*) from (select from mesh.dead_letter
-                                      where reason in ('behind', 'retrying') and state = 'parked' limit $2) g) as "going_on!",
+                                      where reason in ('behind', 'retrying') and state = 'parked' limit $3) g) as "going_on!",
                (select count(*) from (select from mesh.dead_letter
                                       where reason not in ('behind', 'retrying') and state = 'parked' limit $2) p) as "parked!",
                (select count(*) from (select from mesh.dead_letter where state = 'dead' limit $2) d) as "dead!"
         "#,
         FIRST_MAX,
         DEAD_LETTERS_MAX,
+        if going_on.is_some() { 0 } else { DEAD_LETTERS_MAX },
     )
     .fetch_one(&mut *tx)
     .await?;
@@ -53,7 +60,7 @@ pub(crate) async fn gauges(pool: &PgPool) -> sqlx::Result<Gauges> {
         oldest: Duration::try_from_secs_f64(row.oldest).unwrap_or_default(),
         failed: row.failed.unsigned_abs(),
         parked: row.parked.unsigned_abs(),
-        going_on: row.going_on.unsigned_abs(),
+        going_on: going_on.unwrap_or(row.going_on.unsigned_abs()),
         dead: row.dead.unsigned_abs(),
     })
 }

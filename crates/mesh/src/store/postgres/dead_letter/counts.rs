@@ -9,6 +9,8 @@ const COUNT_MAX: i64 = 10_000;
 
 /// Takes the numbers. Each kind has its own limit, so that a paused subscriber's backlog hides no failure.
 pub(crate) async fn look(pool: &PgPool) -> sqlx::Result<Vec<Kept>> {
+    // A bitmap scan reads every matching entry of its index, whatever the limit.
+    let mut tx = pool.begin_with("begin; set local enable_bitmapscan = off").await?;
     let rows = sqlx::query!(
         r#"
         select subscriber as "subscriber!", count(*) filter (where state = 'parked') as "parked!",
@@ -24,8 +26,9 @@ pub(crate) async fn look(pool: &PgPool) -> sqlx::Result<Vec<Kept>> {
         "#,
         COUNT_MAX,
     )
-    .fetch_all(pool)
+    .fetch_all(&mut *tx)
     .await?;
+    tx.commit().await?;
     let kept = rows.into_iter().map(|row| Kept {
         subscriber: row.subscriber,
         parked: row.parked.unsigned_abs(),
