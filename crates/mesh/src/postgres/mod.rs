@@ -2,6 +2,7 @@
 
 pub(crate) mod errors;
 mod outage;
+pub(crate) mod pooler;
 pub(crate) mod pools;
 pub(crate) mod privileges;
 pub(crate) mod schema;

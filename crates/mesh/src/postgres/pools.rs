@@ -11,6 +11,7 @@ use sqlx::{Connection, PgConnection, PgPool};
 
 use super::errors::{database_error, is_outage};
 use super::outage::{self, Outages};
+use super::pooler;
 use super::schema::{self, Tables};
 use super::sentinel::{Examiner, Sentinel};
 use crate::base::backoff::Backoff;
@@ -81,17 +82,23 @@ impl Pools {
         context: &Arc<ServiceContext>,
         follows_history: bool,
     ) -> anyhow::Result<Self> {
-        let options = |url: &DatabaseUrl, name: &str| {
-            url.connect_options(&format!("{} {name}", context.name)).options(KEEPALIVES)
-        };
         let examiner = Examiner { context: Arc::clone(context), follows_history, backends: Mutex::default() };
         let examiner = Arc::new(examiner);
-        let relay_url = config.relay_database_url.as_ref().unwrap_or(&config.database_url);
-        let (work, relay) = (options(&config.database_url, "work"), options(relay_url, "relay").options(RELAY_PLANS));
-        let reach = || async { Ok(outage::ask(&work).await?) };
-        retry_during_outage(context, reach)
-            .await
-            .with_context(|| format!("reach the database {:?}", config.database_url))?;
+        let (url, [work_name, relay_name]) =
+            (&config.database_url, ["work", "relay"].map(|it| format!("{} {it}", context.name)));
+        let reach = || async {
+            let wanted = url.connect_options(&work_name).options(KEEPALIVES);
+            let work = pooler::accepted(wanted, url.plain_options(&work_name)).await?;
+            outage::ask(&work).await?;
+            Ok(work)
+        };
+        let work = retry_during_outage(context, reach).await.with_context(|| format!("reach the database {url:?}"))?;
+        let is_plain = work.get_options() == url.plain_options(&work_name).get_options();
+        let relay = match &config.relay_database_url {
+            // `check_relay` then refuses to run a relay.
+            None if is_plain => url.plain_options(&relay_name),
+            own => own.as_ref().unwrap_or(url).connect_options(&relay_name).options(KEEPALIVES).options(RELAY_PLANS),
+        };
         Ok(Self {
             work: pool(work, config.database_connections_max, WORK_ACQUIRE_TIMEOUT, &examiner),
             relay: pool(relay, RELAY_CONNECTIONS, RELAY_ACQUIRE_TIMEOUT, &examiner),
@@ -128,7 +135,16 @@ impl Pools {
     }
 
     async fn check_relay_once(&self) -> anyhow::Result<()> {
-        let mut connection = self.relay.acquire().await.context("reach the database of the relay")?;
+        let no_settings = |why: &dyn std::fmt::Display| {
+            Refused(format!(
+                "the database does not get the settings of the relay ({why}): a pooler drops them; set \
+                 MESH_RELAY_DATABASE_URL to the address of the server itself"
+            ))
+        };
+        let mut connection = match self.relay.acquire().await {
+            Err(error) if pooler::is_parameter_refused(&error) => return Err(no_settings(&error).into()),
+            acquired => acquired.context("reach the database of the relay")?,
+        };
         if schema::owner(&mut connection).await? != schema::owner(&mut *self.work.acquire().await?).await? {
             let why = "MESH_RELAY_DATABASE_URL leads to another database than MESH_DATABASE_URL";
             return Err(Refused(why.to_owned()).into());
@@ -139,11 +155,7 @@ impl Pools {
         if found == wanted {
             return Ok(());
         }
-        Err(Refused(format!(
-            "the database does not get the settings of the relay ({setting} is {found}): a pooler drops them; set \
-             MESH_RELAY_DATABASE_URL to the address of the server itself"
-        ))
-        .into())
+        Err(no_settings(&format_args!("{setting} is {found}")).into())
     }
 
     /// Whether the tables are the service's own, and new enough.
@@ -156,10 +168,23 @@ impl Pools {
         let mut connection = self.work.acquire().await?;
         Tables::of(service, migrations).check(&mut connection).await?;
         schema::check(&mut connection, service, migrations).await?;
+        warn_of_dropped_settings(&mut connection).await?;
         lifecycle.readiness().holds(Check::Schema);
         lifecycle.readiness().holds(Check::Database);
         Ok(())
     }
+}
+
+/// A pooler drops or refuses the settings that a connection asks for, so the role has to have them.
+async fn warn_of_dropped_settings(connection: &mut PgConnection) -> sqlx::Result<()> {
+    let is_unlimited = "select current_setting('idle_in_transaction_session_timeout') = '0'";
+    if sqlx::query_scalar(is_unlimited).fetch_one(connection).await? {
+        tracing::warn!(
+            "a pooler keeps the connection's settings from the database, so a stopped process would hold its locks: run \
+             `alter role ROLE set idle_in_transaction_session_timeout = '30s'`"
+        );
+    }
+    Ok(())
 }
 
 fn pool(options: PgConnectOptions, most: u32, max_wait: Duration, examiner: &Arc<Examiner>) -> PgPool {
@@ -213,9 +238,9 @@ fn test_returned(
 
 /// Retries a start-up step for as long as the database is unavailable, since restarting the process would not help. A wrong
 /// password or a missing database fails at once.
-pub(crate) async fn retry_during_outage<F>(context: &ServiceContext, step: impl Fn() -> F) -> anyhow::Result<()>
+pub(crate) async fn retry_during_outage<T, F>(context: &ServiceContext, step: impl Fn() -> F) -> anyhow::Result<T>
 where
-    F: Future<Output = anyhow::Result<()>>,
+    F: Future<Output = anyhow::Result<T>>,
 {
     let mut failures = 0;
     loop {

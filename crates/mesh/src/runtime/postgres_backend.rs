@@ -65,7 +65,9 @@ impl Backend for Service {
     }
 
     async fn migrate(&self, url: &DatabaseUrl) -> anyhow::Result<()> {
-        let options = url.connect_options(&format!("{} migrate", self.name));
+        let name = format!("{} migrate", self.name);
+        let options = crate::postgres::pooler::accepted(url.connect_options(&name), url.plain_options(&name)).await;
+        let options = options.map_err(crate::postgres::schema::SchemaError::from)?;
         schema::migrate_service(&options, self.name, &self.migrations).await?;
         println!("{}: the schema is up to date", self.name);
         Ok(())

@@ -30,6 +30,29 @@ async fn behind_a_pooler_the_relay_requires_a_direct_database_url() {
     running.stop().await.unwrap();
 }
 
+/// PgBouncer refuses them unless it is told to ignore them, and so do hosted poolers.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_service_works_behind_a_pooler_that_refuses_its_start_up_parameters() {
+    let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
+    let world = World::on(&postgres).await;
+    let pooler = Pooler::in_transaction_mode(&postgres, SERVICE, "ignore_startup_parameters =").await.unwrap();
+    let pooled = pooler.through(&world.database_url);
+    let with_options = pooled.parse::<PgConnectOptions>().unwrap().options([("jit", "off")]).connect().await;
+    assert!(with_options.unwrap_err().to_string().contains("unsupported startup parameter"));
+
+    let mut config = config(&pooled, &world.nats.url());
+    for relay_url in [None, Some(pooled.parse().unwrap())] {
+        config.relay_database_url = relay_url;
+        let refused = Running::start(service(), config.clone()).await.err().unwrap().to_string();
+        assert!(refused.contains("set MESH_RELAY_DATABASE_URL to the address of the server itself"), "{refused}");
+    }
+    config.relay_database_url = Some(world.database_url.parse().unwrap());
+    let running = Running::start(service().subscribe(AnswerOpened::always()), config).await.unwrap();
+    running.publish(&[Opened { id: Uuid::from_u128(1), n: 1 }]).await.unwrap();
+    world.until_count("select count(*) from mesh.outbox_sent", 2).await;
+    running.stop().await.unwrap();
+}
+
 /// Longer than a service waits for a silent connection, or for its other connections after it has lost one.
 const BEYOND_SILENCE: Duration = Duration::from_secs(15);
 

@@ -51,8 +51,7 @@ impl Pooler {
         let users = home.path().join("users");
         let settings = format!(
             "[databases]\n* = host={} port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {}\nunix_socket_dir =\n\
-             auth_type = trust\nauth_file = {}\n{mode}\n\
-             ignore_startup_parameters = extra_float_digits,options\n",
+             auth_type = trust\nauth_file = {}\nignore_startup_parameters = extra_float_digits,options\n{mode}\n",
             server.ip(),
             server.port(),
             port.number(),

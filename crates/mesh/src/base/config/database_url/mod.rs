@@ -44,14 +44,22 @@ impl DatabaseUrl {
     /// Returns the connection options, with the given `application_name`.
     #[must_use]
     pub fn connect_options(&self, application_name: &str) -> PgConnectOptions {
-        self.with_current_files(&self.options)
-            .application_name(application_name)
-            // sqlx checks after every statement whether logging is enabled. With separate filters for log lines and spans, the
-            // thread caches a negative result, which suppresses the next span and breaks its trace.
-            .disable_statement_logging()
+        self.plain_options(application_name)
+            .extra_float_digits(2)
             .options([("idle_in_transaction_session_timeout", IDLE_IN_TRANSACTION.as_millis())])
             // For single statements. Transactions set the level explicitly, which also works through a pooler.
             .options([("default_transaction_isolation", "read committed")])
+    }
+
+    /// Like [`DatabaseUrl::connect_options`], without the settings that the runtime adds, for a pooler that refuses them.
+    pub(crate) fn plain_options(&self, application_name: &str) -> PgConnectOptions {
+        self.with_current_files(&self.options)
+            .application_name(application_name)
+            // Poolers refuse this one too. Since PostgreSQL 12, floats are exact without it unless the server says otherwise.
+            .extra_float_digits(None)
+            // sqlx checks after every statement whether logging is enabled. With separate filters for log lines and spans, the
+            // thread caches a negative result, which suppresses the next span and breaks its trace.
+            .disable_statement_logging()
     }
 
     /// Returns `options` with the TLS files reloaded. sqlx caches them across clones until a TLS setting changes (sqlx#4242),
