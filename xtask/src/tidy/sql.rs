@@ -16,6 +16,10 @@ pub(super) const CURSOR_FILES: [&str; 2] =
 /// The crate that starts and inspects test servers, which may lower their durability.
 pub(super) const SERVERS_OF_TESTS: &str = "crates/testkit/";
 
+/// The migration that passes a handler's stricter `synchronous_commit` on to a shared commit, and the test of that.
+const RAISES_DURABILITY: [&str; 2] =
+    ["migrations/mesh/0028_durability.sql", "crates/mesh/tests/runtime/consumer/isolation.rs"];
+
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, text) in tree.ending(".sql") {
@@ -54,7 +58,7 @@ fn in_statement(path: &str, first_line: usize, text: &str) -> Vec<Finding> {
         if !CURSOR_FILES.contains(&path) && is_cursor(&line) {
             found("read rows by visibility: a cursor over `seq` skips rows that commit late");
         }
-        if !path.starts_with(SERVERS_OF_TESTS) && lowers_durability(&line) {
+        if !path.starts_with(SERVERS_OF_TESTS) && !RAISES_DURABILITY.contains(&path) && lowers_durability(&line) {
             found(DURABILITY);
         }
     }

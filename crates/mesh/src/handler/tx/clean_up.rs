@@ -9,17 +9,20 @@ use std::sync::Arc;
 use sqlx::{AssertSqlSafe, PgConnection, SqlSafeStr, SqlStr};
 
 /// Only `reset all` can clear a custom setting such as `app.tenant`, because PostgreSQL does not list those. It does not reset
-/// the role.
-const RESET: &str = "close all; discard temp; reset session authorization; reset role; reset all";
+/// the role. `mesh.reset_settings` runs it, and keeps the commit as durable as the strictest handler has asked.
+const RESET: &str = "close all; discard temp; reset session authorization; reset role; select mesh.reset_settings()";
 
 /// Reads the deferrable constraints and the settings to restore. Runs in every transaction, since a migration may run at any
-/// time. The runtime's own deferred trigger is left out: it fires only in the transactions of a sidecar's program.
+/// time. The runtime's own deferred trigger is left out: it fires only in the transactions of a sidecar's program. A
+/// constraint in a schema that the role may not use cannot be named, and so stays deferred until the end of each handler.
 ///
 /// A pooler applies a client's start-up parameters with `set`, so `reset all` would lose them. Setting one to null shows the value
 /// that a reset gives, and the outer `set_config` puts the first value back.
 const SURVEY: &str = "
     with deferrable_constraint as (
-        select format('%s.%I', c.connamespace::regnamespace, c.conname) as name, c.condeferred
+        select format('%s.%I', c.connamespace::regnamespace, c.conname) as name,
+               not c.condeferred and has_schema_privilege(c.connamespace, 'usage')
+               and not pg_is_other_temp_schema(c.connamespace) as is_immediate
         from pg_trigger t
         cross join lateral (select * from pg_constraint where oid = t.tgconstraint offset 0) c
         where t.tgdeferrable and t.tgrelid <> 'mesh.held_event'::regclass
@@ -29,7 +32,7 @@ const SURVEY: &str = "
                       standard_conforming_strings, TimeZone}'::text[]) as name
     )
     select exists (select from deferrable_constraint) as has_deferrable,
-           (select string_agg(distinct name, ', ') from deferrable_constraint where not condeferred) as initially_immediate,
+           (select string_agg(distinct name, ', ') from deferrable_constraint where is_immediate) as initially_immediate,
            (select string_agg(format('set_config(%L, %L, false)', name, set_config(name, value, true)), ', ')
             from parameter where value <> set_config(name, null, true)) as pooler_settings,
            current_setting('lock_timeout') as lock_timeout,

@@ -302,7 +302,7 @@ impl Tx {
     /// An error of the COMMIT itself leaves the outcome *unknown*: the work is repeated, and the inbox or the idempotency
     /// key decides.
     pub(crate) async fn commit(mut self) -> sqlx::Result<()> {
-        // The last handler's settings, such as `synchronous_commit`, must not decide how the others' work is committed.
+        // The last handler may have lowered `synchronous_commit`, which must not weaken the commit of the others' work.
         let clean_up = self.clean_up.as_mut().and_then(CleanUp::take_due);
         if self.staged.is_empty() {
             self.database.sessions.commit_after(self.inner, clean_up.or(Some(CHECK))).await?;

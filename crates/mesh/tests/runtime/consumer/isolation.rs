@@ -101,6 +101,48 @@ async fn deferred_constraints_and_triggers_run_when_their_handler_ends() {
     assert_eq!((world.count(orphan).await, world.count("select count(*) from seen").await), (1, i64::from(EVENTS) - 1));
 }
 
+/// One event in ten asks for more durability, and all others for less.
+const ASKS_FOR_DURABILITY: &str = "
+    insert into seen values ('$n');
+    select set_config('synchronous_commit', case when $n % 10 = 0 then 'remote_apply' else 'off' end, true)";
+
+/// Wraps the runtime's reset, to record the level that it leaves. That of a transaction's last reset is the commit's.
+const RECORDS_LEVELS: &str = "
+    create table seen (found text, xid xid8 default pg_current_xact_id());
+    create table level (position serial, xid xid8 default pg_current_xact_id(), name text);
+    alter function mesh.reset_settings rename to real_reset;
+    create function mesh.reset_settings() returns void language plpgsql as $$ begin
+        perform mesh.real_reset();
+        insert into public.level (name) values (current_setting('synchronous_commit'));
+    end $$";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shared_commit_is_as_durable_as_its_strictest_handler_asked() {
+    let world = World::start().await;
+    sqlx::raw_sql(RECORDS_LEVELS).execute(world.pool()).await.unwrap();
+    handle(&world, Statements::<true>(ASKS_FOR_DURABILITY)).await;
+    let commits = "
+        select distinct bool_or(found::int % 10 = 0), (select name from level where xid = s.xid order by position desc limit 1)
+        from seen s group by xid having count(*) > 1 order by 1";
+    let commits: Vec<(bool, String)> = sqlx::query_as(commits).fetch_all(world.pool()).await.unwrap();
+    assert_eq!(commits.last(), Some(&(true, "remote_apply".to_owned())));
+    assert!(
+        commits.iter().all(|(is_strict, level)| level == if *is_strict { "remote_apply" } else { "on" }),
+        "{commits:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deferrable_constraint_in_a_forbidden_schema_leaves_transactions_shared() {
+    let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
+    let world = World::on(&postgres).await;
+    let superuser = sqlx::PgPool::connect(&postgres.url(SERVICE)).await.unwrap();
+    execute(&superuser, "create schema hosted; create table hosted.account (n int unique deferrable)").await;
+    execute(world.pool(), "create table seen (found text)").await;
+    handle(&world, Statements::<true>("insert into seen values ('$n')")).await;
+    assert_shared(&world).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_subscriber_that_does_not_share_has_a_transaction_for_each_event() {
     let world = World::start().await;
