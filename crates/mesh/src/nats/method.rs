@@ -1,8 +1,9 @@
 //! Chooses between atomic batches and pipelined publishes by measuring both. No I/O.
 //!
-//! With `sync_interval: always`, a single server writes an atomic batch with one fsync, and single messages with one each. With
-//! the default setting, or on three servers, single messages are faster. So the cost per message of both methods is tracked for
-//! each size class, and the slower one is retried occasionally.
+//! With `sync_interval: always`, a single server syncs each single message. An atomic batch costs about six syncs on
+//! nats-server 2.15, however long it is, but still one for each message on 2.14. With the default setting, or on three servers,
+//! single messages are faster. So the cost per message of both methods is tracked for each size class, and the slower one is
+//! retried occasionally.
 
 use std::time::Duration;
 

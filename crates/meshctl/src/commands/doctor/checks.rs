@@ -13,6 +13,8 @@ use crate::commands::streams::{Action, Plan, Verdict};
 
 /// The oldest server version with the features that the mesh uses: atomic batches with deduplication, and consumer reset.
 const OLDEST_SERVER: (u64, u64) = (2, 14);
+/// Older servers sync every message of an atomic batch, so batches do not speed up the relay.
+const RECOMMENDED_SERVER: (u64, u64) = (2, 15);
 /// An event that is unpublished for longer than this is stuck, not a transient backlog.
 const STALE_SECONDS: f64 = 30.0;
 
@@ -47,8 +49,15 @@ pub(super) fn version(version: &str) -> Check {
     let mut numbers = version.split(['.', '-']).map_while(|number| number.parse::<u64>().ok());
     let found = (numbers.next().unwrap_or_default(), numbers.next().unwrap_or_default());
     let detail = format!("nats-server {version}");
-    if found >= OLDEST_SERVER {
+    if found >= RECOMMENDED_SERVER {
         return Check::ok("server version", detail);
+    }
+    if found >= OLDEST_SERVER {
+        let (major, minor) = RECOMMENDED_SERVER;
+        return Check::ok(
+            "server version",
+            format!("{detail}; {major}.{minor} is recommended: it syncs batches far less often"),
+        );
     }
     let (major, minor) = OLDEST_SERVER;
     Check::failed(

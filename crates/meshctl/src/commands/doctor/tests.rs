@@ -29,6 +29,7 @@ fn a_server_before_2_14_is_too_old() {
         ("", State::Failed),
     ] {
         assert_eq!(checks::version(version).state, state, "{version}");
+        assert_eq!(checks::version(version).detail.contains("2.15 is recommended"), version == "2.14.0", "{version}");
     }
 }
 
