@@ -145,6 +145,15 @@ fn a_wrong_or_misplaced_check_is_refused_by_name() {
     assert!(
         project.expect(2, &["explore", &file]).contains(&format!("{LEDGER_CHECK}: relation \"ledger\" does not exist"))
     );
+    project.write(LEDGER_CHECK, "select where false");
+    fs::create_dir_all(project.path("checks/payments/money")).unwrap();
+    project.write("checks/payments/money/sum.sql", "-- select 1\n");
+    assert!(project.expect(2, &["explore", &file]).contains("checks/payments/money/sum.sql has no query"));
+    project.write("checks/payments/money/sum.sql", "-- always\rselect 1 as wrong");
+    project.write("checks/payments/draft.sql.txt", "select 1");
+    let printed = project.expect(1, &["explore", &file, "--budget", "20"]);
+    assert!(printed.contains("checks/payments/money/sum.sql returns wrong = 1"), "{printed}");
+    assert!(printed.contains("not run, as they do not end in .sql: checks/payments/draft.sql.txt"), "{printed}");
     project.write("checks/loose.sql", "select");
     assert!(project.expect(2, &["explore", &file]).contains("checks/loose.sql: a check belongs in checks/SERVICE/"));
 }

@@ -97,7 +97,14 @@ impl Explore {
         }
         checks.prepare(&mut runner).await?;
         let left_out = project.services.iter().map(|it| it.name.clone()).filter(|it| !runner.services.contains_key(it));
-        let mut report = Report { passed: true, flows: Vec::new(), left_out: left_out.collect(), saved: None };
+        let mut report = Report {
+            passed: true,
+            flows: Vec::new(),
+            left_out: left_out.collect(),
+            checks: checks.files(),
+            not_run: checks.not_run.clone(),
+            saved: None,
+        };
         for (file, capture) in &captures {
             for flow in &capture.flows {
                 let explored = self.explore_flow(&mut runner, &checks, flow).await;

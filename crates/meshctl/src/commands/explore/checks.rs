@@ -1,6 +1,7 @@
-//! The checks at the end of every order: the flow's declaration, and the project's queries in `checks/<service>/*.sql`.
+//! The checks at the end of every order: the flow's declaration, and the project's queries in `checks/<service>/`.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use contracts::OutcomeKind;
 use flows::display_name;
@@ -26,6 +27,8 @@ const INSERT_EVENTS: &str = "insert into flow_event select * from unnest($1, $2,
 pub(super) struct Checks {
     pub(super) catalogue: Catalogue,
     queries: Vec<Query>,
+    /// The files in the folder that do not end in `.sql`.
+    pub(super) not_run: Vec<String>,
 }
 
 /// A query that returns a row for each violation.
@@ -38,25 +41,37 @@ struct Query {
 
 impl Checks {
     pub(super) fn read(project: &Project) -> anyhow::Result<Self> {
-        let (folder, mut queries) = (project.root.join(FOLDER), Vec::new());
-        for entry in if folder.is_dir() { entries(&folder)? } else { Vec::new() } {
-            let service = entry.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let paths = if entry.is_dir() { entries(&entry)? } else { vec![entry] };
-            for path in paths.iter().filter(|path| path.extension().is_some_and(|it| it.eq_ignore_ascii_case("sql"))) {
-                let file = path.strip_prefix(&project.root)?.display().to_string();
-                if !project.service(&service).is_ok_and(|service| service.database) {
-                    return Err(Failure::usage(format!(
-                        "{file}: a check belongs in {FOLDER}/SERVICE/, of a service with a database"
-                    )));
-                }
-                let bytes =
-                    std::fs::read(path).map_err(|error| Failure::usage(format!("cannot read {file}: {error}")))?;
-                let sql = text::decode(&bytes)
-                    .map_err(|line| Failure::usage(format!("{file}: line {line}: {}", text::NOT_UTF_8)))?;
-                queries.push(Query { service: service.clone(), file, sql });
+        let (folder, mut queries, mut not_run) = (project.root.join(FOLDER), Vec::new(), Vec::new());
+        for path in if folder.is_dir() { files_below(&folder)? } else { Vec::new() } {
+            let file = path.strip_prefix(&project.root)?.display().to_string();
+            if !path.extension().is_some_and(|it| it.eq_ignore_ascii_case("sql")) {
+                not_run.push(file);
+                continue;
             }
+            let service = path.strip_prefix(&folder)?.iter().next().unwrap_or_default().to_string_lossy().into_owned();
+            if !project.service(&service).is_ok_and(|service| service.database) {
+                return Err(Failure::usage(format!(
+                    "{file}: a check belongs in {FOLDER}/SERVICE/, of a service with a database"
+                )));
+            }
+            let bytes = std::fs::read(path).map_err(|error| Failure::usage(format!("cannot read {file}: {error}")))?;
+            let sql = text::decode(&bytes)
+                .map_err(|line| Failure::usage(format!("{file}: line {line}: {}", text::NOT_UTF_8)))?;
+            // PostgreSQL would take all of such a file for its first comment.
+            let sql = if sql.contains('\n') { sql } else { sql.replace('\r', "\n") };
+            if !has_statement(&sql) {
+                return Err(Failure::usage(format!(
+                    "{file} has no query, and so could never fail: write one that returns a row for each violation, or delete it"
+                )));
+            }
+            queries.push(Query { service, file, sql });
         }
-        Ok(Self { catalogue: project.catalogue()?, queries })
+        Ok(Self { catalogue: project.catalogue()?, queries, not_run })
+    }
+
+    /// The files of the queries.
+    pub(super) fn files(&self) -> Vec<String> {
+        self.queries.iter().map(|query| query.file.clone()).collect()
     }
 
     /// Prepares the databases, and runs each query once, so that a mistake in it shows before the search.
@@ -134,6 +149,39 @@ impl Query {
     }
 }
 
+/// The files in a folder and its subfolders, without hidden ones such as `.gitkeep` and those of editors.
+fn files_below(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in entries(folder)? {
+        if entry.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")) {
+            continue;
+        }
+        files.extend(if entry.is_dir() { files_below(&entry)? } else { vec![entry] });
+    }
+    Ok(files)
+}
+
+/// Whether the text is more than comments, white space and semicolons.
+fn has_statement(sql: &str) -> bool {
+    let (mut rest, mut depth) = (sql, 0_usize);
+    while let Some(first) = rest.chars().next() {
+        rest = if let Some(inside) = rest.strip_prefix("/*") {
+            depth += 1;
+            inside
+        } else if let Some(after) = rest.strip_prefix("*/").filter(|_| depth > 0) {
+            depth -= 1;
+            after
+        } else if depth == 0 && rest.starts_with("--") {
+            rest.split_once('\n').map_or("", |(_, next_line)| next_line)
+        } else if depth > 0 || first.is_whitespace() || first == ';' {
+            &rest[first.len_utf8()..]
+        } else {
+            return true;
+        };
+    }
+    false
+}
+
 /// A row of a query without parameters has every value as text.
 fn describe(row: &PgRow) -> String {
     let values = row
@@ -153,4 +201,21 @@ fn counts(flow: &Flow) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     occurrences(flow).for_each(|event| *counts.entry(event.metadata().event_type.fact()).or_default() += 1);
     counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::has_statement;
+
+    #[test]
+    fn a_statement_is_found_exactly_where_it_stands_outside_comments() {
+        let blanks = [" ", "\r\n", ";", "-- select /*\n", "/* select -- */", "/* é /* select */ select */"];
+        let mut random = fastrand::Rng::with_seed(7);
+        for _ in 0..200 {
+            let mut parts: Vec<_> = (0..random.usize(..6)).map(|_| blanks[random.usize(..blanks.len())]).collect();
+            assert!(!has_statement(&parts.concat()), "{parts:?}");
+            parts.insert(random.usize(..=parts.len()), "select");
+            assert!(has_statement(&parts.concat()), "{parts:?}");
+        }
+    }
 }

@@ -18,6 +18,10 @@ pub(super) struct Report {
     pub(super) flows: Vec<FlowReport>,
     /// The services whose handlers did not run, because they cannot be rewound.
     pub(super) left_out: Vec<String>,
+    /// The files of the project's checks.
+    pub(super) checks: Vec<String>,
+    /// The other files in their folder.
+    pub(super) not_run: Vec<String>,
     /// The capture of the first failure.
     pub(super) saved: Option<PathBuf>,
 }
@@ -48,6 +52,11 @@ impl fmt::Display for Report {
         self.flows.iter().try_for_each(|flow| writeln!(f, "{flow}"))?;
         if !self.left_out.is_empty() {
             writeln!(f, "left out, for lack of a database or of the runtime: {}", self.left_out.join(", "))?;
+        }
+        for (label, files) in [("checks", &self.checks), ("not run, as they do not end in .sql", &self.not_run)] {
+            if !files.is_empty() {
+                writeln!(f, "{label}: {}", Escaped(files.join(", ")))?;
+            }
         }
         self.saved
             .iter()
