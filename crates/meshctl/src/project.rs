@@ -5,6 +5,7 @@ mod built_in;
 pub mod catalogue;
 pub(crate) mod contracts;
 mod demo_body;
+mod demo_headers;
 mod environment;
 mod file;
 pub mod nats;

@@ -85,6 +85,8 @@ pub struct DemoRequest {
     pub path: String,
     /// Its body as a `Value`, in which long numbers are rounded.
     pub body: Option<serde_json::Value>,
+    #[serde(default)]
+    pub(crate) headers: super::demo_headers::Headers,
     /// The body that is sent.
     #[serde(skip)]
     pub(crate) exact_body: Option<Json>,

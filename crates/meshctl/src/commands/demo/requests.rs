@@ -73,7 +73,8 @@ async fn send(request: &DemoRequest, target: &Target) -> anyhow::Result<()> {
     if let Some(body) = &request.exact_body {
         call = call.json(body);
     }
-    let response = call.send().await?;
+    // These replace the headers above.
+    let response = call.headers(request.headers.0.clone()).send().await?;
     let status = response.status();
     anyhow::ensure!(status.is_success(), "{status}: {}", response.text().await.unwrap_or_default());
     Ok(())
@@ -124,5 +125,47 @@ impl fmt::Display for Report {
         }
         let finished = self.timelines().filter(|timeline| timeline.finished).count();
         writeln!(f, "{finished} of {} flows finished.", self.timelines().count())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::HeaderMap;
+    use serde_json::json;
+
+    use super::*;
+
+    fn project(headers: &str) -> anyhow::Result<Project> {
+        let folder = tempfile::tempdir()?;
+        let request = format!("[[demo.requests]]\ntitle = 't'\nservice = 'trips'\npath = '/'\nheaders = {headers}");
+        std::fs::write(folder.path().join(FILE), format!("project.name = 'p'\n[services.trips]\n{request}"))?;
+        Project::load(folder.path())
+    }
+
+    #[tokio::test]
+    async fn a_request_sends_its_headers_in_place_of_the_defaults() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let trips = json!([{ "http_url": format!("http://{}", listener.local_addr().unwrap()), "pid": 1 }]);
+        let (sender, mut received) = tokio::sync::mpsc::unbounded_channel();
+        let router = axum::Router::new().fallback(async move |headers: HeaderMap| sender.send(headers).unwrap());
+        tokio::spawn(axum::serve(listener, router).into_future());
+        let nats = json!({ "url": "", "monitor_url": "", "operator_creds": "" });
+        let record = serde_json::from_value(json!({ "pid": 1, "nats": nats, "services": { "trips": trips } })).unwrap();
+
+        let project = project("{ X-Tenant = 'acme', idempotency-key = 'mine' }").unwrap();
+        send(&project.demo.requests[0], &Target::of_run(record, "a test")).await.unwrap();
+        let headers = received.recv().await.unwrap();
+        assert_eq!(headers["x-tenant"], "acme");
+        assert_eq!(Vec::from_iter(headers.get_all("idempotency-key")), ["mine"]);
+    }
+
+    #[test]
+    fn an_invalid_header_is_refused_at_its_line() {
+        for (headers, expected) in
+            [("{ 'a b' = 'c' }", ":7: \"a b\" cannot name"), ("{ a = \"b\\n\" }", ":7: the header a has")]
+        {
+            let error = project(headers).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
     }
 }
