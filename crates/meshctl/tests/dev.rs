@@ -177,6 +177,9 @@ async fn a_detached_run_serves_orders_survives_a_crash_and_stops_cleanly() {
     bench.expect(0, &["dev", "--detach", "--no-build"]);
     let record = bench.record();
     assert_eq!(record.services.keys().collect::<Vec<_>>(), ["inventory", "notifications", "orders", "payments"]);
+    let database = sqlx::PgPool::connect(record.services["orders"][0].database_url.as_ref().unwrap()).await.unwrap();
+    sqlx::raw_sql("create database shadow_of_an_orm").execute(&database).await.unwrap();
+    database.close().await;
 
     let order = bench.json(&["order", "--wait"]);
     assert_eq!(order["status"], "confirmed");

@@ -153,6 +153,8 @@ impl DevMesh {
         if plan.launch.service.database {
             let role = postgres_name(&name);
             self.postgres.create_role_database(&role, &role).await?;
+            // The migration tools of ORMs create a shadow database, as `prisma migrate dev` does.
+            self.postgres.execute(&format!("alter role \"{role}\" createdb")).await?;
             plan.database_url = Some(self.postgres.url_for(&role, &role));
             plan.migrate().await?;
         }

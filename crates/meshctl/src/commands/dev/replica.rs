@@ -16,8 +16,10 @@ use crate::client::target::ServiceRecord;
 use crate::project::programs::{CommandLine, Launch};
 use crate::project::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
 
-/// How long a service may take to be ready.
-const READY_WITHIN: Duration = Duration::from_secs(60);
+/// How long a service may take to migrate, or to be ready. A program may compile or install packages when it starts.
+const READY_WITHIN: Duration = Duration::from_secs(10 * 60);
+/// How often a start that takes long says what it waits for.
+const REPORT_EVERY: Duration = Duration::from_secs(20);
 /// How long a service may take to finish what is in flight; longer than its own default of 20 seconds.
 const DRAIN_WITHIN: Duration = Duration::from_secs(25);
 /// The delay before restarting a service; doubled while it keeps exiting soon after its start.
@@ -182,7 +184,14 @@ impl Replica {
                 Err(error) => Err(error.to_string()),
             }
         });
-        answer.await.map_err(|late| anyhow::anyhow!("{}: {late}:\n{}", process.name(), self.recent_log()))?
+        let mut answer = std::pin::pin!(answer);
+        let answer = loop {
+            match tokio::time::timeout(REPORT_EVERY, &mut answer).await {
+                Ok(answer) => break answer,
+                Err(_) => say(format_args!("{} is not ready yet at {url}:\n{}", process.name(), process.log_tail(3))),
+            }
+        };
+        answer.map_err(|late| anyhow::anyhow!("{}: {late}:\n{}", process.name(), self.recent_log()))?
     }
 
     /// Restarts the process whenever it exits, then calls `changed`. Returns only on an error.
