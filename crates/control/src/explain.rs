@@ -7,6 +7,9 @@ use uuid::Uuid;
 /// The most events and keys in one request.
 pub const ASKED_MAX: usize = 500;
 
+/// The reason of a `handled` delivery whose program, behind a sidecar, failed although its claim was committed.
+pub const FAILED_AFTER_CLAIM: &str = "failed_after_claim";
+
 /// Asks for the delivery state of some events, and for the unpublished events of some keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -53,7 +56,7 @@ pub struct Delivered {
     pub subscriber: String,
     /// `handled`, `no_effect`, `retrying`, `parked`, `dead` or `discarded`.
     pub state: String,
-    /// Why, as a code; null for `handled` and `retrying`.
+    /// Why, as a code; null for `retrying`, and for `handled` unless it is [`FAILED_AFTER_CLAIM`].
     pub reason: Option<String>,
     /// The last failure.
     pub error: Option<String>,

@@ -156,7 +156,9 @@ pub mod dependencies {
 /// Support for `meshctl relay`, which delivers to programs in other languages. Not part of the API.
 #[doc(hidden)]
 pub mod remote {
-    pub use crate::handler::remote::{Mode, RemoteSubscriber, RepliedEvent, Transport};
+    pub use crate::handler::remote::{
+        ClosedConnection, Mode, Post, RemoteSubscriber, RepliedEvent, ReplyEvent, Transport,
+    };
 }
 
 /// Support for the code that `#[saga]` generates. Not part of the API.

@@ -68,6 +68,16 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
         Box::pin(async { Err(no_reset_hook()) })
     }
 
+    /// Whether another program claims its deliveries.
+    fn claims_remotely(&self) -> bool {
+        false
+    }
+
+    /// Whether the handler is the program that this process is the sidecar of.
+    fn posts_to_own_program(&self) -> bool {
+        false
+    }
+
     /// Checks that the handler's dependencies are available.
     fn probe(&self) -> BoxFuture<'_, Result<(), Outage>>;
 }
@@ -168,7 +178,7 @@ pub(crate) trait RemoteClaim: Send + Sync {
     fn subscriber(&self) -> &RemoteSubscriber;
 
     /// Sends the event, with its idempotency key and the argument for `mesh.claim`.
-    fn post<'a>(&'a self, key: Uuid, ticket: &'a str) -> BoxFuture<'a, Result<(), Failure>>;
+    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, is_resend: bool) -> BoxFuture<'a, Result<(), Failure>>;
 }
 
 /// The call that precedes a handler's transaction.
@@ -381,7 +391,12 @@ impl<Context> Registry<Context> {
 
     /// Makes the counters of every subscriber visible at 0.
     pub(crate) fn declare_metrics(&self) {
-        self.iter().for_each(|subscriber| metrics::subscriber_declared(subscriber.name(), &Verdict::LABELS));
+        for subscriber in self.iter() {
+            metrics::subscriber_declared(subscriber.name(), &Verdict::LABELS);
+            if subscriber.claims_remotely() {
+                metrics::failed_after_claim(subscriber.name(), 0);
+            }
+        }
     }
 
     /// The subscribers of an event type, in any major version.

@@ -1,8 +1,9 @@
 //! Subscribers whose handler is another program. `meshctl relay` declares them, and supplies the transport.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
-use envelope::EventType;
+use envelope::{EventType, TraceContext};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -52,8 +53,49 @@ pub trait Transport: Send + Sync {
     /// Sends a CloudEvent in the JSON format, and returns the events of the reply. `key` is the same at every attempt.
     fn send(&self, key: Uuid, event: String) -> BoxFuture<'_, Result<Vec<RepliedEvent>, Failure>>;
 
+    /// Like [`Transport::send`], with all that a request and a reply can carry. The runtime calls this one.
+    fn post(&self, post: Post) -> BoxFuture<'_, Result<Vec<ReplyEvent>, Failure>> {
+        let plain = |event| ReplyEvent { event, extensions: BTreeMap::new() };
+        Box::pin(async move { Ok(self.send(post.key, post.event).await?.into_iter().map(plain).collect()) })
+    }
+
     /// See [`Subscriber::probe`](crate::Subscriber::probe).
     fn probe(&self) -> BoxFuture<'_, anyhow::Result<()>>;
+}
+
+/// One request to a program.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Post {
+    /// The idempotency key, which is the same at every attempt.
+    pub key: Uuid,
+    /// A CloudEvent in the JSON format.
+    pub event: String,
+    /// The trace that the program continues.
+    pub trace: Option<TraceContext>,
+    /// Whether it follows a [`ClosedConnection`] in the same attempt, and so needs a new connection.
+    pub is_resend: bool,
+}
+
+/// The context of an error on a connection that may have served an earlier request. The program may have closed it without
+/// reading this one, so the runtime sends the request once more before it counts the attempt.
+#[derive(Debug, thiserror::Error)]
+#[error("the program closed the connection without an answer")]
+pub struct ClosedConnection;
+
+impl ClosedConnection {
+    pub(crate) fn ended<T>(result: &Result<T, Failure>) -> bool {
+        result.as_ref().is_err_and(|failure| failure.error().is::<Self>())
+    }
+}
+
+/// An event of a reply, with its other attributes.
+#[derive(Debug)]
+pub struct ReplyEvent {
+    /// Its type, key and body.
+    pub event: RepliedEvent,
+    /// The other attributes, by their names in the JSON format.
+    pub extensions: BTreeMap<String, String>,
 }
 
 /// The attributes of a CloudEvent that a program decides. The runtime derives the others.

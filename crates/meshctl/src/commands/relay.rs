@@ -1,6 +1,7 @@
 //! `relay`: the sidecar of a service in another language. It publishes the outbox, and posts events to the program's subscribers.
 
 mod declared;
+mod events;
 mod reply;
 mod settings;
 mod signature;

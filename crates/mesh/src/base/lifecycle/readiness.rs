@@ -21,10 +21,12 @@ pub(crate) enum Check {
     Buckets,
     /// The durable consumer exists and matches `nats/`. Always passes for a service without subscribers.
     Consumer,
+    /// The program behind a sidecar listens.
+    Program,
 }
 
 impl Check {
-    const ALL: [Self; 5] = [Self::Schema, Self::Database, Self::Broker, Self::Buckets, Self::Consumer];
+    const ALL: [Self; 6] = [Self::Schema, Self::Database, Self::Broker, Self::Buckets, Self::Consumer, Self::Program];
 
     const fn name(self) -> &'static str {
         match self {
@@ -33,6 +35,7 @@ impl Check {
             Self::Broker => "broker",
             Self::Buckets => "buckets",
             Self::Consumer => "consumer",
+            Self::Program => "program",
         }
     }
 
@@ -41,7 +44,7 @@ impl Check {
     /// HTTP outage to the broker's.
     const fn grace(self) -> Duration {
         match self {
-            Self::Schema | Self::Database => Duration::ZERO,
+            Self::Schema | Self::Database | Self::Program => Duration::ZERO,
             Self::Broker | Self::Buckets | Self::Consumer => Duration::MAX,
         }
     }
@@ -50,7 +53,7 @@ impl Check {
     const fn valid_for(self) -> Option<Duration> {
         match self {
             Self::Database => Some(Duration::from_secs(30)),
-            Self::Schema | Self::Broker | Self::Buckets | Self::Consumer => None,
+            Self::Schema | Self::Broker | Self::Buckets | Self::Consumer | Self::Program => None,
         }
     }
 }
@@ -71,7 +74,8 @@ struct State {
 impl Default for State {
     /// The checks of a service with a database.
     fn default() -> Self {
-        let checks = Check::ALL.map(|check| CheckState { applies: check != Check::Buckets, ..CheckState::default() });
+        let applies = |check| !matches!(check, Check::Buckets | Check::Program);
+        let checks = Check::ALL.map(|check| CheckState { applies: applies(check), ..CheckState::default() });
         Self { draining: false, recovering: false, checks }
     }
 }
@@ -102,8 +106,13 @@ impl Readiness {
     pub(crate) fn without_database(&self) {
         let mut state = self.lock();
         for check in Check::ALL {
-            state.checks[check as usize].applies = !matches!(check, Check::Schema | Check::Database);
+            state.checks[check as usize].applies = matches!(check, Check::Broker | Check::Buckets | Check::Consumer);
         }
+    }
+
+    /// The process is the sidecar of a program.
+    pub(crate) fn with_program(&self) {
+        self.lock().checks[Check::Program as usize].applies = true;
     }
 
     /// Records that the check fails.

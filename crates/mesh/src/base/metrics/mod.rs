@@ -161,6 +161,11 @@ pub(crate) fn id_conflict(subscriber: &'static str) {
     counter!(name::ID_CONFLICTS.name, "subscriber" => subscriber).increment(1);
 }
 
+/// Counts deliveries whose program failed after its claim. A count of 0 initializes the series.
+pub(crate) fn failed_after_claim(subscriber: &'static str, count: u64) {
+    counter!(name::FAILED_AFTER_CLAIM.name, "subscriber" => subscriber).increment(count);
+}
+
 /// Records the time from an event's occurrence to its settlement.
 pub(crate) fn inbox_lag(subscriber: &'static str, lag: Duration) {
     histogram!(Metric::InboxLag.definition().name, "subscriber" => subscriber).record(lag.as_secs_f64());

@@ -112,7 +112,7 @@ metrics! {
     SequenceGaps: Counter "key_sequence_gap_total" ["subscriber"]
         "Events that were settled after a later event of the same key and had been missing until then";
     ReadinessCheck: Gauge "readiness_check" ["check"]
-        "1 while the check passes: schema, database, broker, buckets, consumer. Some may fail temporarily in a ready process";
+        "1 while the check passes: schema, database, broker, buckets, consumer, program. Some may fail temporarily in a ready process";
     BrokerConnected: Gauge "broker_connected" []
         "1 while the connection to NATS is responsive, else 0";
     BrokerReconnects: Counter "broker_reconnects_total" []
@@ -183,10 +183,18 @@ pub(super) const CONSUMER_BUCKETS: Definition = Definition {
     help: "Buckets of keys that this process owns, of 64, with order across replicas",
 };
 
+pub(super) const FAILED_AFTER_CLAIM: Definition = Definition {
+    name: "inbox_failed_after_claim_total",
+    kind: Kind::Counter,
+    labels: &["subscriber"],
+    help: "Deliveries whose program failed although its claim was committed. They are not retried, so their work may be incomplete",
+};
+
 /// Every metric of the mesh.
 pub fn definitions() -> impl Iterator<Item = Definition> {
     Metric::ALL.iter().map(|metric| metric.definition()).chain([
         ID_CONFLICTS,
+        FAILED_AFTER_CLAIM,
         BACKGROUND_FAILING,
         ROLLED_BACK,
         ROLLBACK_HELD,

@@ -75,6 +75,7 @@ fn every_metric_is_measured_with_its_labels() {
         check("consumer", false);
         reconcile_failed();
         id_conflict("charge-customer");
+        failed_after_claim("charge-customer", 1);
         background_failing("janitor", true);
         janitor_deleted("idempotency", 1_000);
         janitor_dropped("inbox");

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use envelope::Metadata;
+use envelope::{Metadata, TraceContext};
 use serde::Serialize;
 use serde_json::value::RawValue;
-
-use crate::base::telemetry::trace;
 
 /// Names that a producer's extension must not take. The SDK for JavaScript refuses an event with one of the last two.
 const RESERVED: [&str; 5] = ["attempt", "data", "delivery", "datacontentencoding", "schemaurl"];
@@ -24,11 +22,11 @@ struct CloudEvent<'a> {
 pub(super) fn encode(
     metadata: &Metadata,
     data: &RawValue,
+    trace: Option<TraceContext>,
     attempt: u32,
     delivery: Option<&str>,
 ) -> serde_json::Result<String> {
     let Metadata { event_type, revision, sequence, .. } = metadata;
-    let trace = trace::current_context().or_else(|| metadata.trace.clone());
     let (traceparent, tracestate) = trace.map(|trace| (trace.traceparent, trace.tracestate)).unzip();
     let required = [
         ("specversion", "1.0".to_owned()),

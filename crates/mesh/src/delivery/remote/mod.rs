@@ -1,26 +1,35 @@
 //! A [`RemoteSubscriber`] as the delivery path sees it. With [`Mode::Reply`] it is an outside call whose result is published.
 
 mod cloud_event;
+pub(crate) mod readiness;
+mod reply;
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use anyhow::{Context, anyhow, ensure};
-use envelope::{DecodeError, Metadata};
+use anyhow::anyhow;
+use envelope::{DecodeError, FlowContext, Metadata};
 use futures_util::future::BoxFuture;
 use serde_json::value::RawValue;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::calling::RECORD_WITHIN;
 use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Registry, RemoteClaim};
 use super::{Incoming, Outage};
+use crate::base::telemetry::trace;
 use crate::handler::call::Call;
-use crate::handler::failure::{Failure, OrReject};
+use crate::handler::failure::Failure;
 use crate::handler::fairness::Fairness;
-use crate::handler::remote::{Mode, RemoteSubscriber, RepliedEvent};
+use crate::handler::remote::{ClosedConnection, Mode, Post, RemoteSubscriber, ReplyEvent};
 use crate::handler::subscriber::{Handled, Policy};
 use crate::handler::tx::Tx;
 use crate::handler::tx::untyped::UntypedEvent;
+use reply::StoredEvent;
+
+/// The most different warnings about one subscriber's replies. They quote names that the program chooses.
+const WARNINGS_MAX: usize = 32;
 
 /// The result of running a [`Mode::Claim`] subscriber in a transaction of the runtime, which therefore rolls back.
 #[derive(Debug, thiserror::Error)]
@@ -30,6 +39,8 @@ pub(crate) struct ProgramCommits;
 struct Remote {
     subscriber: RemoteSubscriber,
     permits: Semaphore,
+    /// The warnings about its replies that have been logged.
+    warned: Mutex<BTreeSet<String>>,
 }
 
 /// One attempt at a delivery.
@@ -38,6 +49,8 @@ struct Request {
     metadata: Metadata,
     data: Box<RawValue>,
     attempt: u32,
+    /// The end of the timeout, which a resend shares with the first request.
+    deadline: OnceLock<Instant>,
 }
 
 struct Claiming(Arc<Request>);
@@ -50,7 +63,7 @@ struct Replying {
 impl Registry {
     pub(crate) fn add_remote(&mut self, subscriber: RemoteSubscriber) {
         let permits = Semaphore::new(subscriber.concurrency.get().min(Semaphore::MAX_PERMITS));
-        self.push(Arc::new(Remote { subscriber, permits }));
+        self.push(Arc::new(Remote { subscriber, permits, warned: Mutex::default() }));
     }
 }
 
@@ -78,7 +91,7 @@ impl ErasedSubscriber for Remote {
         let data = incoming.raw().data();
         envelope::profile::check(&data)?;
         let data = serde_json::from_slice(&data).map_err(|error| DecodeError::BadBody(error.to_string()))?;
-        let request = Request { remote: self, metadata, data, attempt };
+        let request = Request { remote: self, metadata, data, attempt, deadline: OnceLock::new() };
         Ok(match mode {
             Mode::Claim => Box::new(Claiming(Arc::new(request))),
             Mode::Reply => Box::new(Replying { request, result: None }),
@@ -97,39 +110,54 @@ impl ErasedSubscriber for Remote {
         Some(&self.permits)
     }
 
+    fn claims_remotely(&self) -> bool {
+        self.subscriber.mode == Mode::Claim
+    }
+
+    fn posts_to_own_program(&self) -> bool {
+        self.subscriber.is_sandboxed
+    }
+
     fn probe(&self) -> BoxFuture<'_, Result<(), Outage>> {
         let RemoteSubscriber { name, transport, .. } = &self.subscriber;
         Box::pin(async move { transport.probe().await.map_err(|error| Outage(format!("{name}: {error:#}"))) })
     }
 }
 
+impl Remote {
+    /// The part of a reply that is published. The log names the rest.
+    fn published(&self, replied: Vec<ReplyEvent>) -> Vec<StoredEvent> {
+        if !replied.is_empty() && (self.subscriber.mode == Mode::Claim || self.subscriber.publishes.is_empty()) {
+            self.warn_once("its events, which need `mode = \"reply\"` and `publishes`".to_owned());
+            return Vec::new();
+        }
+        for name in replied.iter().flat_map(reply::unpublished) {
+            self.warn_once(format!("the attribute `{:.40}`", name.escape_debug().to_string()));
+        }
+        replied.into_iter().map(StoredEvent::from).collect()
+    }
+
+    fn warn_once(&self, part: String) {
+        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        if warned.len() < WARNINGS_MAX && warned.insert(part.clone()) {
+            tracing::warn!(subscriber = self.subscriber.name, part, "a part of the program's reply is not published");
+        }
+    }
+}
+
 impl Request {
-    async fn send(&self, key: Uuid, ticket: Option<&str>) -> Result<Vec<RepliedEvent>, Failure> {
+    async fn send(&self, key: Uuid, ticket: Option<&str>, is_resend: bool) -> Result<Vec<StoredEvent>, Failure> {
         let RemoteSubscriber { transport, policy: Policy { timeout, .. }, .. } = self.subscriber();
-        let event = cloud_event::encode(&self.metadata, &self.data, self.attempt, ticket)?;
-        let replied = tokio::time::timeout(*timeout, transport.send(key, event)).await;
-        replied.map_err(|_| anyhow!("the program took longer than {timeout:?}"))?
+        let trace = trace::current_context().or_else(|| self.metadata.trace.clone());
+        let event = cloud_event::encode(&self.metadata, &self.data, trace.clone(), self.attempt, ticket)?;
+        let deadline = *self.deadline.get_or_init(|| Instant::now() + *timeout);
+        let replied = tokio::time::timeout_at(deadline, transport.post(Post { key, event, trace, is_resend })).await;
+        let replied = replied.map_err(|_| anyhow!("the program took longer than {timeout:?}"))??;
+        Ok(self.remote.published(replied))
     }
 
-    fn validated(&self, replied: &[RepliedEvent]) -> Result<Vec<UntypedEvent>, Failure> {
-        let numbered = |(index, event)| self.event(event).with_context(|| format!("event {index} of the reply"));
-        (1_usize..).zip(replied).map(numbered).collect::<anyhow::Result<_>>().or_reject()
-    }
-
-    fn event(&self, replied: &RepliedEvent) -> anyhow::Result<UntypedEvent> {
-        let RepliedEvent { event_type: name, subject, dataschema, data } = replied;
-        let declared = self.subscriber().publishes.iter().find(|declared| declared.to_string() == *name);
-        let event_type = declared.with_context(|| format!("`{name:.80}` is not in the subscriber's `publishes`"))?;
-        let key = subject.as_ref().unwrap_or(&self.metadata.key).clone();
-        let is_plain = key.bytes().all(|byte| byte.is_ascii_graphic() && !b"%\"".contains(&byte));
-        ensure!(
-            is_plain && (1..=128).contains(&key.len()),
-            "`subject` must be 1 to 128 visible ASCII characters without % and \""
-        );
-        let prefix = format!("urn:mesh:schema:{}:{}:", event_type.fact(), event_type.major);
-        let revision = dataschema.as_ref().map_or(Some(1), |id| id.strip_prefix(&prefix)?.parse().ok());
-        let revision = revision.with_context(|| format!("`dataschema` must be {prefix}<revision>"))?;
-        Ok(UntypedEvent { event_type: event_type.clone(), revision, key, body: envelope::encode_body(data)? })
+    fn validated(&self, replied: &[StoredEvent]) -> Result<Vec<(UntypedEvent, FlowContext)>, Failure> {
+        reply::validated(replied, &self.metadata, &self.subscriber().publishes)
     }
 }
 
@@ -138,8 +166,8 @@ impl RemoteClaim for Request {
         &self.remote.subscriber
     }
 
-    fn post<'a>(&'a self, key: Uuid, ticket: &'a str) -> BoxFuture<'a, Result<(), Failure>> {
-        Box::pin(async move { self.send(key, Some(ticket)).await.map(drop) })
+    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, is_resend: bool) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move { self.send(key, Some(ticket), is_resend).await.map(drop) })
     }
 }
 
@@ -156,7 +184,11 @@ impl Prepared for Claiming {
 impl PreparedCall for Replying {
     fn call(&mut self, call: Call) -> BoxFuture<'_, Result<String, Failure>> {
         Box::pin(async move {
-            let replied = self.request.send(call.key, None).await?;
+            let mut replied = self.request.send(call.key, None, false).await;
+            if ClosedConnection::ended(&replied) {
+                replied = self.request.send(call.key, None, true).await;
+            }
+            let replied = replied?;
             // A stored reply is final, so an invalid one would outlive the program's fix.
             self.request.validated(&replied)?;
             Ok(serde_json::to_string(&replied)?)
@@ -175,8 +207,9 @@ impl PreparedCall for Replying {
 impl Prepared for Replying {
     fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
         Box::pin(async move {
-            let replied: Vec<RepliedEvent> = super::calling::stored_result(self.result)?;
-            for event in self.request.validated(&replied)? {
+            let replied: Vec<StoredEvent> = super::calling::stored_result(self.result)?;
+            for (event, context) in self.request.validated(&replied)? {
+                tx.replace_context(context);
                 tx.publish_untyped(event)?;
             }
             Ok(Handled::Effect)

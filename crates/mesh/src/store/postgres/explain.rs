@@ -11,7 +11,8 @@ pub(crate) async fn deliveries(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<V
         r#"
         select i.event_id as "event_id!", i.subscriber as "subscriber!",
                coalesce(d.state, case when i.no_effect is null then 'handled' else 'no_effect' end) as "state!",
-               coalesce(d.reason, i.no_effect) as reason, d.detail as error, d.attempts, d.behind_event as behind
+               coalesce(d.reason, i.no_effect, case when i.failed_after_claim then 'failed_after_claim' end) as reason,
+               d.detail as error, d.attempts, d.behind_event as behind
         from mesh.inbox i left join mesh.dead_letter d on d.event_id = i.event_id and d.subscriber = i.subscriber
         where i.event_id = any($1)
         union all

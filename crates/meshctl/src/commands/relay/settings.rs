@@ -6,7 +6,7 @@ use mesh::remote::{Mode, RemoteSubscriber};
 use reqwest::Url;
 
 use super::signature::Signer;
-use super::webhook::{self, Webhook};
+use super::webhook::{Clients, Webhook};
 use crate::base::outcome::Failure;
 use crate::project::subscribers::{
     Address, FILE_VARIABLE, PROGRAM_VARIABLE, Subscriber, Subscribers, TEXT_VARIABLE, http_url,
@@ -55,7 +55,7 @@ fn remote(subscriber: Subscriber, program: Option<&Url>, signer: Option<Signer>)
             "{name} is not on loopback, so its requests must be signed: set {SECRET_VARIABLE}"
         )));
     }
-    let reads_events = mode == Mode::Reply && !publishes.is_empty();
+    let expects_events = mode == Mode::Reply && !publishes.is_empty();
     // The runtime's names and types live as long as the process.
     Ok(RemoteSubscriber {
         name: name.leak(),
@@ -68,11 +68,11 @@ fn remote(subscriber: Subscriber, program: Option<&Url>, signer: Option<Signer>)
         fairness,
         is_sandboxed: is_own_program,
         transport: Box::new(Webhook {
-            client: webhook::client(policy.timeout)?,
+            clients: Clients::new(policy.timeout)?,
             url,
             signer,
             is_own_program,
-            reads_events,
+            expects_events,
         }),
     })
 }

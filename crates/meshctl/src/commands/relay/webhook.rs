@@ -1,83 +1,135 @@
 //! Posts events to a program over HTTP.
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use futures_util::future::BoxFuture;
-use mesh::remote::{RepliedEvent, Transport};
+use mesh::remote::{ClosedConnection, Post, RepliedEvent, ReplyEvent, Transport};
 use mesh::{Failure, OrReject};
-use reqwest::header::CONTENT_TYPE;
+use reqwest::header::{ACCEPT_ENCODING, CONTENT_TYPE, HeaderValue};
 use reqwest::{Client, Response, Url, redirect};
 use tokio::net::TcpStream;
+use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::reply;
 use super::signature::Signer;
+use super::{events, reply};
 use crate::base::clock;
 
 /// The largest reply with events.
 const REPLY_BYTES_MAX: usize = 1 << 20;
 /// How much of any other reply is read, for the error's text.
 const EXCERPT_BYTES: usize = 500;
-/// Below the keep-alive time of common servers, so that no request meets a connection that is being closed.
+/// Below the keep-alive time of common servers, so that few requests meet a connection that is being closed.
 const IDLE_MAX: Duration = Duration::from_secs(1);
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 /// The delay before an unreachable URL is tried again.
 const UNREACHABLE_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) struct Webhook {
-    pub(super) client: Client,
+    pub(super) clients: Clients,
     pub(super) url: Url,
     pub(super) signer: Option<Signer>,
     /// While the service's own program is down, all deliveries pause. Any other URL delays only its subscriber.
     pub(super) is_own_program: bool,
-    /// Whether the body of a successful reply holds events. Otherwise it is ignored.
-    pub(super) reads_events: bool,
+    /// Whether the body of a successful reply must hold events. Otherwise they are read only to warn of them.
+    pub(super) expects_events: bool,
 }
 
-/// A connection attempt ends before the request's `timeout`, which would use an attempt.
-pub(super) fn client(timeout: Duration) -> anyhow::Result<Client> {
-    let direct = Client::builder().no_proxy().redirect(redirect::Policy::none());
-    let limited = direct.connect_timeout(CONNECT_WITHIN.min(timeout / 2)).pool_idle_timeout(IDLE_MAX);
-    limited.build().context("cannot make an HTTP client")
+pub(super) struct Clients {
+    pooled: Client,
+    /// Opens a connection for each request.
+    unpooled: Client,
+    /// When a connection last returned to the pool.
+    pooled_at: Mutex<Option<Instant>>,
+}
+
+impl Clients {
+    /// A connection attempt ends before the request's `timeout`, which would use an attempt.
+    pub(super) fn new(timeout: Duration) -> anyhow::Result<Self> {
+        let client = |idle_connections| {
+            let direct = Client::builder().no_proxy().redirect(redirect::Policy::none());
+            let limited = direct.connect_timeout(CONNECT_WITHIN.min(timeout / 2)).pool_idle_timeout(IDLE_MAX);
+            limited.pool_max_idle_per_host(idle_connections).build().context("cannot make an HTTP client")
+        };
+        Ok(Self { pooled: client(usize::MAX)?, unpooled: client(0)?, pooled_at: Mutex::default() })
+    }
+
+    fn pooled_at(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.pooled_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether a request that began then may have got a used connection. The client does not tell, so this errs towards yes.
+    fn may_have_reused(&self, begun: Instant) -> bool {
+        self.pooled_at().is_some_and(|at| begun < at + 2 * IDLE_MAX)
+    }
 }
 
 impl Webhook {
-    async fn post(&self, key: Uuid, event: String) -> Result<Response, Failure> {
-        let (id, timestamp) = (key.to_string(), clock::now().as_offset().unix_timestamp());
-        let mut request = self.client.post(self.url.clone()).header(CONTENT_TYPE, "application/cloudevents+json");
-        if let Some(signer) = &self.signer {
-            request = request.header("webhook-signature", signer.sign(&id, timestamp, &event));
+    async fn request(&self, Post { key, event, trace, is_resend, .. }: Post) -> Result<Response, Failure> {
+        let (id, timestamp, begun) = (key.to_string(), clock::now().as_offset().unix_timestamp(), Instant::now());
+        let client = if is_resend { &self.clients.unpooled } else { &self.clients.pooled };
+        let mut request = client.post(self.url.clone()).header(CONTENT_TYPE, "application/cloudevents+json");
+        // Without this header, a server may choose any compression.
+        request = request.header(ACCEPT_ENCODING, "identity");
+        let signature = self.signer.as_ref().map(|signer| signer.sign(&id, timestamp, &event));
+        let (parent, state) = trace.map(|trace| (trace.traceparent, trace.tracestate)).unzip();
+        for (name, value) in
+            [("webhook-signature", signature), ("traceparent", parent), ("tracestate", state.flatten())]
+        {
+            // Another producer's trace may be no valid header, and must not stop the delivery.
+            if let Some(value) = value.and_then(|value| HeaderValue::try_from(value).ok()) {
+                request = request.header(name, value);
+            }
         }
         let sent = request.header("webhook-id", id).header("webhook-timestamp", timestamp).body(event).send().await;
-        sent.map_err(|error| {
-            let is_unreachable = error.is_connect();
-            let error = anyhow!(error.without_url()).context("the program did not answer");
-            match (is_unreachable, self.is_own_program) {
-                (true, true) => Failure::Outage(error),
-                (true, false) => Failure::retry_after(UNREACHABLE_DELAY, error),
-                // The event may be what crashes the program, so this uses an attempt.
-                (false, _) => Failure::Retry(error),
-            }
-        })
+        sent.map_err(|error| self.unanswered(error, is_resend, begun))
+    }
+
+    fn unanswered(&self, error: reqwest::Error, is_resend: bool, begun: Instant) -> Failure {
+        let (is_unreachable, error) = (error.is_connect(), anyhow!(error.without_url()));
+        if !is_resend && !is_unreachable && self.clients.may_have_reused(begun) {
+            return Failure::Retry(error.context(ClosedConnection));
+        }
+        let error = error.context("the program did not answer");
+        match (is_unreachable && !is_resend, self.is_own_program) {
+            (true, true) => Failure::Outage(error),
+            (true, false) => Failure::retry_after(UNREACHABLE_DELAY, error),
+            // The event may be what crashes the program, so this uses an attempt, also if the resend finds the program gone.
+            (false, _) => Failure::Retry(error),
+        }
+    }
+
+    async fn interpret(&self, mut response: Response) -> Result<Vec<ReplyEvent>, Failure> {
+        let status = response.status();
+        if status.is_success() && self.expects_events {
+            return events_of(response).await;
+        }
+        if status.is_success() && events::are_announced(response.headers()) {
+            return Ok(events_of(response).await.unwrap_or_default());
+        }
+        // Reading a short body to its end also frees the connection for the next request.
+        let excerpt = read(&mut response, EXCERPT_BYTES).await.unwrap_or_default();
+        reply::verdict(status, response.headers(), &excerpt, clock::now().as_offset()).map(|()| Vec::new())
     }
 }
 
 impl Transport for Webhook {
     fn send(&self, key: Uuid, event: String) -> BoxFuture<'_, Result<Vec<RepliedEvent>, Failure>> {
+        let mut post = Post::default();
+        (post.key, post.event) = (key, event);
+        Box::pin(async { Ok(self.post(post).await?.into_iter().map(|replied| replied.event).collect()) })
+    }
+
+    fn post(&self, post: Post) -> BoxFuture<'_, Result<Vec<ReplyEvent>, Failure>> {
         Box::pin(async move {
-            let mut response = self.post(key, event).await?;
-            let status = response.status();
-            if status.is_success() && self.reads_events {
-                let body = read(&mut response, REPLY_BYTES_MAX + 1).await.context("the program's reply broke off")?;
-                if body.len() > REPLY_BYTES_MAX {
-                    return Err(Failure::Reject(anyhow!("the program's reply has more than {REPLY_BYTES_MAX} bytes")));
-                }
-                return reply::events(response.headers(), &body).or_reject();
+            let is_pooled = !post.is_resend;
+            let replied = self.interpret(self.request(post).await?).await;
+            if is_pooled {
+                *self.clients.pooled_at() = Some(Instant::now());
             }
-            // Reading a short body to its end also frees the connection for the next request.
-            let excerpt = read(&mut response, EXCERPT_BYTES).await.unwrap_or_default();
-            reply::verdict(status, response.headers(), &excerpt, clock::now().as_offset()).map(|()| Vec::new())
+            replied
         })
     }
 
@@ -92,6 +144,14 @@ impl Transport for Webhook {
             Ok(())
         })
     }
+}
+
+async fn events_of(mut response: Response) -> Result<Vec<ReplyEvent>, Failure> {
+    let body = read(&mut response, REPLY_BYTES_MAX + 1).await.context("the program's reply broke off")?;
+    if body.len() > REPLY_BYTES_MAX {
+        return Err(Failure::Reject(anyhow!("the program's reply has more than {REPLY_BYTES_MAX} bytes")));
+    }
+    events::read(response.headers(), &body).or_reject()
 }
 
 /// Reads at most `limit` bytes of the body.

@@ -13,12 +13,13 @@ use uuid::Uuid;
 
 use super::dead_letter::Letter;
 use super::{SqlInbox, attempts, calls};
-use crate::base::failpoints;
 use crate::base::telemetry::trace;
+use crate::base::{failpoints, metrics};
 use crate::delivery::registry::{Prepared, RemoteClaim};
 use crate::delivery::remote::ProgramCommits;
 use crate::delivery::{Ended, Execution, Outage, Verdict};
 use crate::handler::failure::Failure;
+use crate::handler::remote::ClosedConnection;
 use crate::handler::tx::Worker;
 use lookup::{Found, State};
 
@@ -63,11 +64,20 @@ pub(super) async fn run(
             ended => return Ok(ended),
         }
     }
-    let posted = post(inbox, &execution, remote, &before.server).await;
+    let mut posted = post(inbox, &execution, remote, &before.server, false).await;
     failpoints::hit("consume.before_commit");
-    let after = look_up(inbox, &execution).await?;
+    let mut after = look_up(inbox, &execution).await?;
+    // The lookup comes first: a program that claimed and then crashed would answer the resend with success.
+    if ClosedConnection::ended(&posted) && after.state != State::Settled && after.server == before.server {
+        posted = post(inbox, &execution, remote, &before.server, true).await;
+        after = look_up(inbox, &execution).await?;
+    }
     Ok(match (after.state, posted) {
-        (State::Settled, _) => {
+        (State::Settled, posted) => {
+            // After an outage the program has not had this request, so the claim is that of another.
+            if let Some(failure) = posted.err().filter(|failure| !matches!(failure, Failure::Outage(_))) {
+                report_failure_after_claim(inbox, &execution, &failure).await?;
+            }
             // An earlier attempt that committed late has left the count of this one.
             if attempt > 1 {
                 inbox
@@ -88,6 +98,23 @@ pub(super) async fn run(
     })
 }
 
+/// The claim stands, because a retry could repeat an effect. But a program whose driver commits each statement has then lost the
+/// rest of its work, and only a person can tell.
+async fn report_failure_after_claim(
+    inbox: &SqlInbox,
+    Execution { name, incoming, .. }: &Execution<Letter>,
+    failure: &Failure,
+) -> Result<(), Outage> {
+    tracing::warn!(
+        subscriber = name, event = %incoming.id(), error = %failure,
+        "the program failed after its claim was committed, so the delivery is not retried and its work may be incomplete: \
+         call `mesh.claim` in the transaction that does the work, not in autocommit"
+    );
+    metrics::failed_after_claim(name, 1);
+    let mark = sqlx::query("update mesh.inbox set failed_after_claim = true where event_id = $1 and subscriber = $2");
+    inbox.ask(mark.bind(incoming.id()).bind(name).execute(&inbox.pool)).await.map(drop)
+}
+
 async fn look_up(inbox: &SqlInbox, execution: &Execution<Letter>) -> Result<Found, Outage> {
     let found = lookup::find(inbox, execution.incoming.clone(), execution.name).await?;
     // Connecting reveals a rollback of the database, so this check follows the query.
@@ -102,6 +129,7 @@ async fn post(
     Execution { name, incoming, attempt, letter }: &Execution<Letter>,
     remote: &dyn RemoteClaim,
     server: &str,
+    is_resend: bool,
 ) -> Result<(), Failure> {
     let (subscriber, metadata) = (remote.subscriber(), incoming.metadata().map_err(Clone::clone)?);
     if inbox.is_replaying && !subscriber.is_sandboxed {
@@ -125,7 +153,7 @@ async fn post(
         traceparent: trace::current_context().or_else(|| metadata.trace.clone()).map(|trace| trace.traceparent),
         inherited: inherited(metadata),
     };
-    remote.post(calls::key(inbox, incoming.id(), name), &serde_json::to_string(&ticket)?).await
+    remote.post(calls::key(inbox, incoming.id(), name), &serde_json::to_string(&ticket)?, is_resend).await
 }
 
 /// The headers that `mesh.inherited_headers` chooses from.
