@@ -249,12 +249,13 @@ pub(super) async fn claim_new(tx: &mut Tx, operation: &str, claims: &[&Claim]) -
     let held = claims.iter().filter(|claim| held.contains(&claim.key.0));
     let (held, digests): (Vec<&str>, Vec<String>) =
         held.map(|claim| (&*claim.key.0, restored(&claim.hashed(&[])))).unzip();
-    // A look-up for each key: a join could scan a table that has grown since it was last analysed.
+    // A look-up for each key: a join could scan a table that has grown since it was last analysed. Keys have no statistics, so
+    // without the limits the estimated cost would grow with the table, until each run is JIT-compiled.
     let unused = sqlx::query_scalar!(
         r#"
         select c.key as "key!" from unnest($2::text[], $3::text[]) as c (key, restored)
-        where (select status from mesh.idempotency where operation = $1 and key = c.key) is null
-          and (select status from mesh.idempotency where operation = $1 and key = c.restored) is null
+        where (select status from mesh.idempotency where operation = $1 and key = c.key limit 1) is null
+          and (select status from mesh.idempotency where operation = $1 and key = c.restored limit 1) is null
         "#,
         operation,
         &held as &[&str],

@@ -14,7 +14,8 @@ const TOUCHED: &str = "
     from (select saga, key from mesh.saga_step where event_id = any ($1)
           union
           select saga, key from unnest($2::text[]) as saga, unnest($3::text[]) as key) touched
-    join mesh.saga_state s using (saga, key)
+    cross join lateral (select state, version, quiet_from from mesh.saga_state
+                        where saga = touched.saga and key = touched.key limit 1) s
     where s.state is not null
     order by row_number() over (partition by saga order by s.quiet_from desc nulls first, key), saga
     limit $4";

@@ -1,6 +1,6 @@
 //! The statements on `mesh.saga_state`. Any number of steps take two: one locks and loads, and one saves.
 
-use sqlx::{PgConnection, PgExecutor};
+use sqlx::{AssertSqlSafe, PgConnection, PgExecutor};
 use uuid::Uuid;
 
 /// A stored state.
@@ -82,8 +82,8 @@ pub(super) async fn save(db: &mut PgConnection, changes: &Changes<'_>) -> sqlx::
 
 /// Removes rows that [`lock`] created and no step filled.
 pub(super) async fn remove(db: &mut PgConnection, saga: &str, keys: &[&str]) -> sqlx::Result<()> {
-    let delete = "delete from mesh.saga_state where saga = $1 and key = any ($2)";
-    sqlx::query(delete).bind(saga).bind(keys).execute(db).await.map(drop)
+    let delete = format!("delete from mesh.saga_state where saga = $1 and {}", is_among_keys("key"));
+    sqlx::query(AssertSqlSafe(delete)).bind(saga).bind(keys).execute(db).await.map(drop)
 }
 
 /// Cancels the events that `subscribers` have scheduled about `keys`, except those that were caused by `spared`.
@@ -93,8 +93,17 @@ pub(super) async fn cancel_scheduled(
     keys: &[String],
     spared: &[Uuid],
 ) -> sqlx::Result<()> {
-    let delete = "
-        delete from mesh.scheduled
-        where partition_key = any ($2) and split_part(split_part(emitter, '@', 1), '/', 2) = any ($1) and cause_id <> all ($3)";
-    sqlx::query(delete).bind(subscribers).bind(keys).bind(spared).execute(db).await.map(drop)
+    let delete = format!(
+        "delete from mesh.scheduled
+         where {} and split_part(split_part(emitter, '@', 1), '/', 2) = any ($1) and cause_id <> all ($3)",
+        is_among_keys("partition_key"),
+    );
+    sqlx::query(AssertSqlSafe(delete)).bind(subscribers).bind(keys).bind(spared).execute(db).await.map(drop)
+}
+
+/// The condition that `column` is in `$2`. Keys have no statistics, so the planner takes each for 0.5 % of the table, and would scan
+/// it for a long batch. The range changes no result, but brings that estimate down.
+fn is_among_keys(column: &str) -> String {
+    let [first, last] = ["min", "max"].map(|end| format!("(select {end}(k) from unnest($2::text[]) as k)"));
+    format!("{column} = any ((select $2::text[])::text[]) and {column} between {first} and {last}")
 }
