@@ -47,6 +47,11 @@ async fn holders(shop: &Shop, value: Uuid) -> Result<BTreeSet<String>> {
     for service in Service::ALL {
         let mut database = PgConnection::connect(&shop.servers().superuser_url(service)).await?;
         sqlx::raw_sql("set bytea_output = escape").execute(&mut database).await?;
+        sqlx::raw_sql("analyze").execute(&mut database).await?;
+        let sampled = "select exists (select from pg_stats s where schemaname = 'mesh' and s::text ilike $1)";
+        if sqlx::query_scalar(sampled).bind(format!("%{value}%")).fetch_one(&mut database).await? {
+            holders.insert("pg_stats".to_owned());
+        }
         let tables = "select relname::text from pg_class
             where relnamespace = 'mesh'::regnamespace and relkind in ('r', 'p') and not relispartition";
         for table in sqlx::query_scalar::<_, String>(tables).fetch_all(&mut database).await? {
@@ -110,6 +115,9 @@ fn an_erased_value_is_in_no_store_and_nothing_brings_it_back() -> Result<()> {
         shop.ends(shop.accepted(&shop.settle(&request).await?)?, End::Confirmed).await?;
         let (order, body) = (shop.stranger(), json!({ "reason": [ann] }).to_string());
         shop.store(&Forged::event(order, "orders", "order_cancelled", 1, order, &body), "unreadable").await?;
+        let publish =
+            format!("select mesh.publish('orders.reminded.v1', 'member-{ann}', '{{\"to\": \"{ann}\"}}'::json)");
+        shop.servers().execute(Service::Orders, publish).await?;
         shop.quiet().await?;
         let rows = include_str!("erasure.sql").replace("{value}", &ann.to_string());
         shop.servers().execute(Service::Orders, rows).await?;
@@ -123,14 +131,21 @@ fn an_erased_value_is_in_no_store_and_nothing_brings_it_back() -> Result<()> {
         wait::until("the value in every store", LIMIT, everywhere).await?;
 
         let preview = erase(&shop, 0, &format!("--value {ann} --dry-run")).await?.json;
-        // The four events of a confirmed order, and the unreadable one.
-        ensure!(preview["found"]["EVT"] == 5 && preview["found"]["orders/saga_state"] == 30, "{preview}");
+        // The four events of a confirmed order, the unreadable one, and the one whose key has a prefix.
+        ensure!(preview["found"]["EVT"] == 6 && preview["found"]["orders/saga_state"] == 30, "{preview}");
+        ensure!(preview["found"]["orders/key_version"] == 1 && preview["bytes_rewritten"].as_u64() > Some(0));
         ensure!(erase(&shop, 1, &format!("--value {ann} --yes")).await?.errors.contains("--force"));
         erase(&shop, 2, &format!("--value {ann} --yes --force --because for:{ann}")).await?;
         ensure!(everywhere().await.is_ok(), "a preview or a refusal erased something");
 
+        // The key `customer-…` may be another's, so it stays until the operator says otherwise.
         let forced = format!("--value {ann} --yes --force --because ticket-7");
-        erase(&shop, 0, &forced).await?;
+        let left = erase(&shop, 0, &forced).await?.json["left"].take();
+        let left = Vec::from_iter(left.as_object().into_iter().flatten());
+        ensure!(left.len() == 1 && left[0].1["text"] == format!("customer-{ann}"), "{left:?}");
+        ensure!(holders(&shop, ann).await? == BTreeSet::from(["key_version".to_owned()]));
+        let forced = format!("{forced} --also {}", left[0].0);
+        ensure!(erase(&shop, 0, &forced).await?.json["found"] == json!({ "orders/key_version": 1 }));
         ensure!(shop.mail_letters().await?.is_empty());
         ensure!(shop.send(&request).await?.status == 410, "a retry of the request was not refused");
         ensure!(meshctl(&shop, "reconcile").await?.code == Some(0), "reconcile reports a loss");
@@ -143,7 +158,7 @@ fn an_erased_value_is_in_no_store_and_nothing_brings_it_back() -> Result<()> {
         ensure!(holders(&shop, bob).await? == of_bob && stream.cached_info().state.messages == 4);
         ensure!(shop.servers().count(Service::Orders, "select count(*) from mesh.saga_state").await? == 2_970);
         let recorded = "select count(*) from mesh.erasure where (requested_by, reason) = ('kim', 'ticket-7')";
-        ensure!(shop.servers().count(Service::Payments, recorded).await? == 2);
+        ensure!(shop.servers().count(Service::Payments, recorded).await? == 3);
         shop.forget_logs();
         Ok(())
     })

@@ -10,7 +10,7 @@ insert into mesh.outbox (bucket_group, event_id, subject, event_type, partition_
 values (0, gen_random_uuid(), 'evt.orders.reminded.v1.0', 'orders.reminded.v1', 'held', 2, 'unpublishable', '"{value}"');
 
 insert into mesh.delivery_attempt (event_id, subscriber, attempts, history) values (gen_random_uuid(), 'a', 1, '["no {value}"]');
-insert into mesh.held_event values (gen_random_uuid(), 'a', gen_random_uuid(), 'orders.reminded.v1', 'k', '\xff'::bytea || '{value}', 1);
+insert into mesh.held_event values (gen_random_uuid(), 'a', gen_random_uuid(), 'orders.reminded.v1', 'k', '\xff20'::bytea || '{value}', 1);
 insert into mesh.call (event_id, subscriber, attempts, result) values (gen_random_uuid(), 'a', 1, upper('"{value}"'));
 insert into mesh.saga_step (event_id, subscriber, saga, key, state, version, steps) values (gen_random_uuid(), 'a', 'trip', '{value}', '{}', 1, 1);
 insert into mesh.key_version values ('customer-{value}', 3);

@@ -28,6 +28,32 @@ pub struct Preview {
     pub latest: Option<Rebuild>,
 }
 
+/// The reply to `rebuild.preview`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PreviewWithGaps {
+    /// The messages that the stream holds.
+    #[serde(flatten)]
+    pub preview: Preview,
+    /// None from a release that does not count them.
+    pub gaps: Option<Gaps>,
+}
+
+/// Messages that were deleted from the stream, whose effects a rebuild loses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gaps {
+    /// Erased messages that the subscriber reads.
+    pub erased: u64,
+    /// Deleted messages whose type the service has no record of.
+    pub unknown: u64,
+}
+
+impl Gaps {
+    /// The most messages that the subscriber may miss.
+    pub const fn total(self) -> u64 {
+        self.erased + self.unknown
+    }
+}
+
 /// Starts a rebuild, in place of one that is running. The reply is its [`Rebuild`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -40,7 +66,7 @@ pub struct StartRequest {
     pub who: String,
     /// The reason to record.
     pub reason: String,
-    /// Accepts that the stream no longer reaches back to its start.
+    /// Accepts that the stream no longer reaches back to its start, or has [`Gaps`].
     #[serde(default)]
     pub partial: bool,
 }

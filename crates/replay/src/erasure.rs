@@ -3,21 +3,28 @@
 //! Flows are erased whole, because the rest of one would look stuck. A store is searched a page at a time, and keeps
 //! nothing between requests: any replica can answer the next, and the value is never written down.
 
+mod call;
+mod search;
+mod sightings;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::personal::{BadValue, Needle};
+use crate::personal::tokens;
+pub use call::{Answer, Call, Messages, Plan, Scope, Step};
+pub use search::Search;
+pub use sightings::{Sightings, Similar};
 
-/// The most flows and events in one erasure. Their ids fit into NATS's default `max_payload`.
+/// The most ids in one request, which then fits into NATS's default `max_payload`. Also the most flows in one erasure.
 pub const IDS_MAX: usize = 20_000;
 
 /// The observer's name among the services.
 pub const OBSERVER: &str = "mesh-observer";
 
-/// The subject at which a service, or the observer, answers a [`Request`] with a [`Reply`].
+/// The subject at which a service, or the observer, answers a [`Call`] with an [`Answer`].
 pub fn subject(service: &str) -> String {
     format!("mesh.ctl.{service}.erase")
 }
@@ -63,7 +70,7 @@ pub struct Order {
     pub head: Range<u64>,
 }
 
-/// The answer to a [`Request`].
+/// An [`Answer`] without its sightings, as a tool reads it that sends a bare [`Request`].
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reply {
@@ -103,9 +110,9 @@ impl Found {
         self.buckets.extend(page.buckets);
     }
 
-    /// Whether it has more than [`IDS_MAX`] ids, so that the search can stop.
+    /// Whether it has more than [`IDS_MAX`] flows, so that the search can stop.
     pub fn is_too_large(&self) -> bool {
-        self.flows.len() + self.events.len() > IDS_MAX
+        self.flows.len() > IDS_MAX
     }
 }
 
@@ -118,57 +125,8 @@ pub struct Record<'a> {
     pub about: Vec<Uuid>,
     /// Whether it is unfinished work.
     pub is_open: bool,
-    /// Everything in it that can hold a personal value.
+    /// Its fields that can hold a personal value, with the byte 0 or 1 between them.
     pub text: &'a [u8],
-}
-
-/// Selects the records for one request.
-#[derive(Debug)]
-pub struct Search<'a> {
-    /// The request.
-    pub request: &'a Request,
-    /// The records that were selected so far.
-    pub found: Found,
-    needle: Option<Needle>,
-}
-
-impl<'a> Search<'a> {
-    /// Starts with nothing found.
-    ///
-    /// # Errors
-    /// When the request's value cannot be searched for.
-    pub fn new(request: &'a Request) -> Result<Self, BadValue> {
-        let needle = request.query.value.as_deref().map(Needle::new).transpose()?;
-        Ok(Self { request, found: Found::default(), needle })
-    }
-
-    /// Whether the text holds the value.
-    pub fn is_quoted_in(&self, text: &[u8]) -> bool {
-        self.needle.as_ref().is_some_and(|needle| needle.is_in(text))
-    }
-
-    /// Whether the record is selected; if so, it is counted for `store`. An order spares a flow that began after the
-    /// preview, and unless it is forced, work that did.
-    pub fn selects(&mut self, store: &str, record: &Record<'_>) -> bool {
-        let Request { query, order, .. } = self.request;
-        let is_selected = match record.flow {
-            Some(flow) => query.flows.contains(&flow) || order.is_none() && self.is_quoted_in(record.text),
-            None => {
-                record.about.iter().any(|id| query.events.contains(id) || query.flows.contains(id))
-                    || self.is_quoted_in(record.text)
-            }
-        };
-        if !is_selected || record.is_open && order.as_ref().is_some_and(|order| !order.force) {
-            return false;
-        }
-        *self.found.counts.entry(store.to_owned()).or_default() += 1;
-        self.found.open.extend(record.is_open.then(|| store.to_owned()));
-        if let Some(flow) = record.flow {
-            self.found.flows.insert(flow);
-            self.found.events.extend(&record.about);
-        }
-        true
-    }
 }
 
 /// The searchable text of a message.
@@ -177,26 +135,17 @@ pub fn text_of(message: &envelope::RawMessage) -> Vec<u8> {
     Vec::from_iter(headers.chain([message.body.as_slice()])).join(&0)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_order_spares_flows_and_work_that_the_preview_did_not_show() {
-        let [shown, new] = [1, 2].map(Uuid::from_u128);
-        let selects = |force: Option<bool>, flow, is_open| {
-            let query = Query { value: Some("ann@x.org".to_owned()), flows: [shown].into(), ..Query::default() };
-            let order = force.map(|force| Order {
-                id: Uuid::nil(),
-                who: String::new(),
-                reason: String::new(),
-                force,
-                head: 0..0,
-            });
-            let record = Record { flow: Some(flow), about: Vec::new(), is_open, text: b"ann@x.org" };
-            Search::new(&Request { query, order, cursor: None }).unwrap().selects("outbox", &record)
-        };
-        assert!(selects(None, new, true) && selects(Some(false), shown, false) && selects(Some(true), shown, true));
-        assert!(!selects(Some(true), new, false) && !selects(Some(false), shown, true));
-    }
+/// The searchable text of JSON that the runtime wrote: its strings. One of its numbers, such as a stream sequence, could equal a
+/// customer number.
+pub fn strings_of(json: &[u8]) -> Vec<u8> {
+    let strings = tokens::scan(json, &BTreeSet::new()).into_iter().filter(|it| it.kind == tokens::Kind::String);
+    Vec::from_iter(strings.map(|token| token.text().into_bytes())).join(&0)
 }
+
+/// The id under which a query names a key's version. No key has a space, so it is never a flow's id.
+pub fn key_id(key: &str) -> Uuid {
+    envelope::ids::flow(&format!("key {key}"))
+}
+
+#[cfg(test)]
+mod tests;

@@ -3,6 +3,7 @@
 mod mask;
 mod needle;
 mod reading;
+mod resemblance;
 pub(crate) mod tokens;
 
 use std::cmp::Reverse;
@@ -12,8 +13,10 @@ use std::ops::Range;
 use envelope::headers;
 use uuid::Uuid;
 
+pub(crate) use needle::pieces;
 pub use needle::{BadValue, Needle};
 use reading::{Reading, folded, is_space};
+pub(crate) use resemblance::Resemblance;
 use tokens::Kind;
 
 /// A value of this many bytes is found even inside a word. A shorter one would turn up there by chance.

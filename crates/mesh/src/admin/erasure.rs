@@ -5,10 +5,11 @@ use std::sync::Arc;
 use anyhow::Context;
 use async_nats::Client;
 use futures_util::StreamExt;
-use replay::erasure::{self, Reply, Request, Search};
+use replay::erasure::{self, Answer, Call, Messages, Request, Search, Step};
 use tokio_util::sync::CancellationToken;
 
 use crate::base::context::ServiceContext;
+use crate::base::history::Standing;
 use crate::delivery::Registry;
 use crate::nats::Broker;
 use crate::store::erasure::Eraser;
@@ -49,7 +50,7 @@ impl<E: Eraser> Erasures<E> {
         while let Some(request) = requests.next().await {
             let Some(inbox) = request.reply else { continue };
             let reply = self.context.links.bound(self.answer(&request.payload)).await;
-            let reply = reply.unwrap_or_else(|error| Reply::Error(format!("{error:#}")));
+            let reply = reply.unwrap_or_else(|error| Answer::Error(format!("{error:#}")));
             if let Err(error) = client.publish(inbox, serde_json::to_vec(&reply)?.into()).await {
                 tracing::warn!(%error, "an erasure could not be answered");
             }
@@ -57,19 +58,32 @@ impl<E: Eraser> Erasures<E> {
         Ok(())
     }
 
-    async fn answer(&self, body: &[u8]) -> anyhow::Result<Reply> {
-        let request: Request = serde_json::from_slice(body).context("the request cannot be read")?;
-        let mut search = Search::new(&request)?;
-        if let (Some(order), None) = (&request.order, &request.cursor) {
-            self.store.record(order, &request.query.events).await?;
-            tracing::info!(erasure = %order.id, who = order.who, reason = order.reason, "an erasure was requested");
-            if order.force {
-                for subscriber in &self.subscribers {
-                    self.store.settle(subscriber, &request.query.events).await?;
+    async fn answer(&self, body: &[u8]) -> anyhow::Result<Answer> {
+        let call = Call::read(body).context("the request cannot be read")?;
+        // Recovery takes a recorded erasure as proof that the database has everything that came before it.
+        let standing = self.context.history.standing();
+        anyhow::ensure!(standing == Standing::Verified, standing.refusal());
+        let mut search = Search::within(&call.request, call.scope())?;
+        let next = match &call.step {
+            Some(Step::Record(messages)) => self.record(&call.request, Some(messages)).await.map(|()| None)?,
+            step => {
+                if step.is_none() && call.request.cursor.is_none() {
+                    self.record(&call.request, None).await?;
                 }
+                self.store.page(&mut search).await?
             }
+        };
+        Ok(Answer::Page { found: search.found, sightings: search.sightings.into(), next })
+    }
+
+    /// Records the request's order, if it has one.
+    async fn record(&self, request: &Request, messages: Option<&Messages>) -> anyhow::Result<()> {
+        let Some(order) = &request.order else { return Ok(()) };
+        self.store.record(order, &request.query.events, messages).await?;
+        tracing::info!(erasure = %order.id, who = order.who, reason = order.reason, "an erasure was requested");
+        for subscriber in self.subscribers.iter().filter(|_| order.force) {
+            self.store.settle(subscriber, &request.query.events).await?;
         }
-        let next = self.store.page(&mut search).await?;
-        Ok(Reply::Page { found: search.found, next })
+        Ok(())
     }
 }

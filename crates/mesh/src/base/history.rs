@@ -45,7 +45,8 @@ pub(crate) struct Unchecked {
 impl fmt::Display for Unchecked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { from, until } = self;
-        write!(f, "the recovery is incomplete: changes between {from} and {until} cannot be checked, and may be lost")
+        write!(f, "the recovery is incomplete: changes between {from} and {until} cannot be checked, and may be lost")?;
+        write!(f, "; timers and scheduled events wait until that span is cleared")
     }
 }
 
@@ -61,6 +62,14 @@ struct State {
     incarnation: Option<String>,
     standing: Standing,
     changes: u64,
+    /// Whether an [`Unchecked`] span is on record.
+    is_incomplete: bool,
+}
+
+impl State {
+    fn is_complete(&self) -> bool {
+        self.standing == Standing::Verified && !self.is_incomplete
+    }
 }
 
 impl Standing {
@@ -87,7 +96,8 @@ impl History {
             }
             replaces = state.incarnation.is_some();
             let changes = state.changes + u64::from(replaces);
-            *state = State { incarnation: Some(incarnation.to_owned()), standing: Standing::Unverified, changes };
+            let incarnation = Some(incarnation.to_owned());
+            *state = State { incarnation, standing: Standing::Unverified, changes, ..*state };
             true
         });
         replaces
@@ -125,11 +135,25 @@ impl History {
         self.until(|standing| standing == Standing::Verified).await;
     }
 
+    /// Waits until the database is verified and no recovery is incomplete. Work that only time starts needs that: the database
+    /// may still have the deadline of a flow whose end it has lost.
+    pub(crate) async fn complete(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.state.subscribe().wait_for(State::is_complete).await;
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.state.borrow().is_complete()
+    }
+
     pub(crate) fn held(&self) -> RwLockReadGuard<'_, Held> {
         self.held.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn set_held(&self, held: Held) {
+        let is_incomplete = held.unchecked.is_some();
+        self.state
+            .send_if_modified(|state| std::mem::replace(&mut state.is_incomplete, is_incomplete) != is_incomplete);
         *self.held.write().unwrap_or_else(PoisonError::into_inner) = held;
     }
 }

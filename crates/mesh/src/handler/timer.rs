@@ -83,8 +83,7 @@ pub(super) async fn repeat<F: Future<Output = Result<Progress, Failure>> + Send 
     soft: CancellationToken,
 ) {
     let mut failures = 0;
-    // Wait for verification: a rolled-back database still has deadlines of flows that ended long ago.
-    while soft.run_until_cancelled(context.history.verified()).await.is_some() {
+    while soft.run_until_cancelled(context.history.complete()).await.is_some() {
         // Spawn the tick, so that a panic does not end the timer and nothing cancels the transaction.
         let ticked = tokio::spawn(context.links.bound(tick())).await;
         let ticked = match ticked {

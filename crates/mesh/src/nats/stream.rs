@@ -192,6 +192,13 @@ impl Stream {
         Ok(serde_json::from_value(state.subjects).unwrap_or_default())
     }
 
+    /// The sequences between the stream's first and last whose messages were deleted.
+    pub(crate) async fn deleted(&self) -> Result<Vec<u64>, StreamError> {
+        let StreamInfo { state, .. } = self.info(json!({ "deleted_details": true })).await?;
+        // A stream that never had a message lists the sequence 0.
+        Ok(state.deleted.into_iter().filter(|sequence| *sequence > state.first_seq).collect())
+    }
+
     /// Reads a message that is known to have existed a moment ago.
     pub(crate) async fn at(&self, sequence: u64) -> Result<Message, StreamError> {
         let found = self.message(json!({ "seq": sequence })).await?;
@@ -275,6 +282,9 @@ struct StreamState {
     /// Only in the answer to a request with `subjects_filter`.
     #[serde(default)]
     subjects: Value,
+    /// Only in the answer to a request with `deleted_details`.
+    #[serde(default)]
+    deleted: Vec<u64>,
     first_seq: u64,
     #[serde(with = "rfc3339")]
     first_ts: OffsetDateTime,

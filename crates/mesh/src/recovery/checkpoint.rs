@@ -82,6 +82,14 @@ impl Checkpoint {
         };
         has_gap.then(|| look.first_stored_at.unwrap_or(now))
     }
+
+    /// Whether the service may have published or handled one of these sequences after the checkpoint. `start` is the first that
+    /// was stored after it.
+    pub(super) fn is_followed_by(&self, sequences: &[u64], start: u64) -> bool {
+        let unconfirmed = self.unconfirmed.map(|_| self.acknowledged + 1);
+        let from = [self.backlog_from, unconfirmed].into_iter().flatten().fold(start, u64::min);
+        sequences.iter().any(|sequence| *sequence >= from)
+    }
 }
 
 #[cfg(test)]
@@ -143,5 +151,9 @@ mod tests {
         });
         let lagging = Checkpoint::of(&Look { consumer, ..look(1, 10) }, &Registry::default());
         assert_eq!([5, 6].map(|first| lagging.gap_until(&look(first, 20), true, now)), [None, Some(now)]);
+
+        let follows = |checkpoint: &Checkpoint, deleted| checkpoint.is_followed_by(&[2, deleted], 11);
+        assert_eq!([10, 11].map(|deleted| follows(&checkpoint, deleted)), [false, true]);
+        assert_eq!([4, 5].map(|deleted| follows(&lagging, deleted)), [false, true]);
     }
 }

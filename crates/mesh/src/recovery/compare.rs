@@ -84,8 +84,11 @@ impl Recovery {
 
     /// Redoes the lost work, and returns the new checkpoint.
     async fn redo(&self, survey: Survey, is_rollback: bool, fence: Fence) -> Result<Checkpoint, RecoveryError> {
-        let Survey { lost, missed, is_rest_in_flight, look, .. } = survey;
+        let Survey { lost, missed, is_rest_in_flight, unchecked_until, deleted, look, .. } = survey;
         let redoer = self.redoer(Worker::Recovery, fence);
+        if unchecked_until.is_some() {
+            self.hold_stale_keys(&redoer, &deleted).await?;
+        }
         let floor = look.consumer.map_or(0, |consumer| consumer.acknowledged);
         let mut next = Checkpoint::of(&look, &self.registry);
         let unconfirmed = look.consumer.map(|consumer| consumer.delivered).filter(|_| !missed.is_empty());

@@ -23,7 +23,7 @@ pub(super) struct Cause {
     pub(super) letter: Option<i64>,
 }
 
-/// Records the events, the dead letter and the hold in one transaction.
+/// Holds the events of a transaction that has diverged. `now` says what it does instead.
 pub(super) async fn hold(
     database: Database,
     context: Arc<ServiceContext>,
@@ -32,9 +32,21 @@ pub(super) async fn hold(
     cause: Option<Cause>,
     now: String,
 ) -> Result<(), RecoveryError> {
+    let detail = Diverged::new(&Vec::from_iter(events.iter().map(sent::published)), now).to_string();
+    with_detail(database, context, fence, events, cause, detail).await
+}
+
+/// Records the events, the dead letter and the hold in one transaction.
+pub(super) async fn with_detail(
+    database: Database,
+    context: Arc<ServiceContext>,
+    fence: Arc<Fence>,
+    events: Vec<StoredEvent>,
+    cause: Option<Cause>,
+    detail: String,
+) -> Result<(), RecoveryError> {
     let Some(first) = events.first() else { return Ok(()) };
     let published: Vec<_> = events.iter().map(sent::published).collect();
-    let detail = Diverged::new(&published, now).to_string();
     let mut tx = Tx::begin_redo(&database, &context, first).await?;
     if !fence.holds(&mut tx).await? {
         tx.rollback().await?;

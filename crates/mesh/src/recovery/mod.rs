@@ -14,6 +14,7 @@ mod record;
 mod redo;
 mod restore;
 mod sent;
+mod stale;
 mod survey;
 
 use std::sync::Arc;

@@ -12,7 +12,8 @@ use super::RecoveryError;
 use super::checkpoint::Checkpoint;
 use crate::delivery::{Incoming, Registry};
 use crate::nats::stream::{Look, Message, Position, Stream};
-use crate::store::postgres::{claims, erasure};
+use crate::store::postgres::claims;
+use crate::store::postgres::erasure::gaps;
 
 /// Messages that one statement looks up.
 const PAGE: usize = 512;
@@ -59,6 +60,8 @@ pub(super) struct Survey {
     pub(super) is_rest_in_flight: bool,
     /// The time up to which the stream cannot show what the database has lost.
     pub(super) unchecked_until: Option<OffsetDateTime>,
+    /// The deleted sequences that belong to no erasure that the database knows.
+    pub(super) deleted: Vec<u64>,
     pub(super) look: Look,
 }
 
@@ -84,9 +87,9 @@ impl Surveyor<'_> {
     /// `is_restart` is for a database that looks as if it had only been restarted.
     pub(super) async fn survey(&self, checkpoint: &Checkpoint, is_restart: bool) -> Result<Survey, RecoveryError> {
         let look = checkpoint.fill_floor(self.stream.look().await?);
-        let from = self.start(checkpoint, &look).await?;
-        let Unknown { lost, unchecked_until } = self.unknown(from, look.last_sequence).await?;
-        let from = from.min(checkpoint.acknowledged + 1);
+        let start = self.start(checkpoint, &look).await?;
+        let Unknown { lost, unchecked_until } = self.unknown(start, look.last_sequence).await?;
+        let from = start.min(checkpoint.acknowledged + 1);
         let delivered = look.consumer.map_or(0, |consumer| consumer.delivered);
         let mut missed = self.missed(&look, from, delivered).await?;
         if self.stream.is_consumed_externally() && is_restart && lost.is_empty() && !is_inbox_used(self.pool).await? {
@@ -117,9 +120,12 @@ impl Surveyor<'_> {
                     rest.filter(|at| (now.acknowledged + 1..=now.delivered).contains(at)).collect();
                 rest.len() as u64 <= now.in_flight
             });
-        let unerased = Look { first_sequence: erasure::unexpired_from(self.pool, look.first_sequence).await?, ..look };
-        let unchecked_until = unchecked_until.max(checkpoint.gap_until(&unerased, is_restart, self.now));
-        Ok(Survey { lost, missed, shows_loss, is_rest_in_flight, unchecked_until, look })
+        let unerased = Look { first_sequence: gaps::unexpired_from(self.pool, look.first_sequence).await?, ..look };
+        // The deletions are read last, so that they include any that happened during the survey.
+        let deleted = gaps::unrecorded(self.pool, look.created, &self.stream.deleted().await?).await?;
+        let unchecked_until = (unchecked_until.max(checkpoint.gap_until(&unerased, is_restart, self.now)))
+            .max(checkpoint.is_followed_by(&deleted, start).then_some(self.now));
+        Ok(Survey { lost, missed, shows_loss, is_rest_in_flight, unchecked_until, deleted, look })
     }
 
     /// Whether the stream has an event of the service after `sequence` that the database does not know.

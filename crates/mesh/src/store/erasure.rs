@@ -2,13 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use replay::erasure::{Order, Search};
+use replay::erasure::{Messages, Order, Search};
 use uuid::Uuid;
 
 /// A store that can find and erase personal data. Every method can be repeated.
 pub(crate) trait Eraser: Send + Sync + 'static {
-    /// Records an order for these events, before anything is erased.
-    fn record(&self, order: &Order, events: &BTreeSet<Uuid>) -> impl Future<Output = anyhow::Result<()>> + Send;
+    /// Records an order for these events and messages, before anything is erased.
+    fn record(
+        &self,
+        order: &Order,
+        events: &BTreeSet<Uuid>,
+        messages: Option<&Messages>,
+    ) -> impl Future<Output = anyhow::Result<()>> + Send;
 
     /// Marks the deliveries of these events as done, so that a process that has one in memory does not handle it.
     fn settle(&self, subscriber: &str, events: &BTreeSet<Uuid>) -> impl Future<Output = anyhow::Result<()>> + Send;

@@ -176,7 +176,7 @@ async fn no_delivery_is_claimed_during_a_rebuild() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn copies_and_gaps_are_passed_over_and_a_lost_start_needs_consent() {
+async fn copies_are_passed_over_and_gaps_and_a_lost_start_need_consent() {
     let (rig, running) = Rig::start(service().subscribe(List)).await;
     assert_eq!(rig.rebuild(1).await["state"], "finished", "of an empty stream");
     for (n, copy) in [(1, 0), (2, 0), (3, 0), (3, 1), (4, 0)] {
@@ -187,9 +187,20 @@ async fn copies_and_gaps_are_passed_over_and_a_lost_start_needs_consent() {
     for erased in [2, 5] {
         stream.delete_message(erased).await.unwrap();
     }
-    assert_eq!(rig.rebuild(2).await["error"], Value::Null);
+    let gaps = async || rig.operator.ask("rebuild.preview", json!({ "subscriber": "list" })).await["gaps"].take();
+    assert_eq!(gaps().await, json!({ "erased": 0, "unknown": 2 }));
+    let created = envelope::Timestamp::from_offset(stream.cached_info().created);
+    let record = "insert into mesh.erased_message values ('CREATED', 2, 'probe.opened.v1'), ('CREATED', 5, 'a.b.v1')";
+    execute(rig.world.pool(), record.replace("CREATED", &created.to_string())).await;
+    assert_eq!(gaps().await, json!({ "erased": 1, "unknown": 0 }));
+    let mut second = request(2);
+    let (_, refusal) = rig.operator.refusal("rebuild.start", second.clone()).await;
+    assert!(refusal.ends_with("up to 1 of its messages were erased from the stream"), "{refusal}");
+    second["partial"] = json!(true);
+    rig.operator.ask("rebuild.start", second.clone()).await;
+    assert_eq!(rig.until_ended().await["error"], Value::Null);
     assert_eq!(rig.numbers().await, [1, 3]);
-    assert_eq!(rig.operator.ask("rebuild.start", request(2)).await["state"], "finished", "a repeat starts nothing");
+    assert_eq!(rig.operator.ask("rebuild.start", second).await["state"], "finished", "a repeat starts nothing");
 
     stream.purge().sequence(3).await.unwrap();
     let mut third = request(3);
@@ -204,7 +215,8 @@ async fn copies_and_gaps_are_passed_over_and_a_lost_start_needs_consent() {
         insert into mesh.erasure (erasure_id, requested_by, reason, forced, stream_head)
         values (gen_random_uuid(), 'kim', 'a request', false, '[1,3)')";
     execute(rig.world.pool(), erasure).await;
-    assert_eq!(rig.rebuild(4).await["state"], "finished", "an erased start needs no consent");
+    let preview = rig.operator.ask("rebuild.preview", json!({ "subscriber": "list" })).await;
+    assert_eq!([&preview["lost"], &preview["gaps"]], [&json!(0), &json!({ "erased": 1, "unknown": 1 })]);
     running.stop().await.unwrap();
 }
 

@@ -4,18 +4,18 @@ mod events;
 mod report;
 mod side_streams;
 mod stores;
+mod value;
 
 use std::path::PathBuf;
 
 use anyhow::bail;
 use clap::{ArgGroup, Args};
-use replay::erasure::{Order, Query};
-use replay::personal::Needle;
+use replay::erasure::{Order, Plan, Query, Request, Search};
 
+use crate::base::clock;
 use crate::base::confirm::confirm;
 use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::{Format, say};
-use crate::base::{clock, json, text};
+use crate::base::output::{Escaped, Format, say};
 use crate::client::broker::Broker;
 use crate::client::operation;
 use crate::client::selection::Selection;
@@ -33,7 +33,7 @@ const RECORDED_CHARS_MAX: usize = 500;
 #[command(group(ArgGroup::new("data").required(true).args(["value", "value_file", "flow"])))]
 #[command(mut_arg("operation_id", |id| id.help("The id to record, such as that of an interrupted erasure [default: a new id]")))]
 pub(crate) struct Erase {
-    /// A value that identifies a person, such as a customer id or a mail address; every flow that holds it is erased
+    /// A value that identifies a person, such as a customer id or a mail address; every flow in which it is a whole value is erased
     #[arg(long, value_name = "TEXT")]
     value: Option<String>,
     /// Read the value from a file, which keeps it out of the shell's history and the process list
@@ -42,6 +42,9 @@ pub(crate) struct Erase {
     /// A flow, by its id or the key that started it; may be repeated
     #[arg(long, value_name = "KEY")]
     flow: Vec<FlowName>,
+    /// Also erase what holds a similar text, by the id that the preview gives it; several may be separated by commas
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    also: Vec<String>,
     /// The reason to record, such as a ticket; it must not hold the value
     #[arg(long, value_name = "TEXT", default_value = "")]
     because: String,
@@ -57,11 +60,14 @@ pub(crate) struct Erase {
 
 impl Erase {
     pub(crate) async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
-        let mut query = self.query()?;
+        let mut plan = self.plan()?;
         let broker = Broker::connect(&selection.resolve()?, OPERATOR).await?;
         let declarations = declarations::of_mesh(&broker, selection.project()?.as_ref()).await?;
         let stores = Stores::discover(&broker, &declarations, &self.skip).await?;
-        let survey = stores.survey_whole_flows(&mut query).await?;
+        let survey = stores.survey_whole_flows(&mut plan).await?;
+        for id in self.also.iter().filter(|id| !survey.sightings.chosen.contains_key(*id)) {
+            say(format_args!("--also {} is none of the similar texts, and selects nothing", Escaped(id)));
+        }
         let preview = Report::new(&survey, &self.skip);
         let is_refused = !survey.open.is_empty() && !self.force;
         if self.order.dry_run || is_refused || !survey.services.missing.is_nothing() {
@@ -83,8 +89,8 @@ impl Erase {
         let id = self.order.operation_id.unwrap_or_else(clock::draw_id);
         let head = survey.events.head.clone();
         let order = Order { id, who: self.order.who, reason: self.because, force: self.force, head };
-        stores.erase(&query, order, &survey).await?;
-        let after = stores.survey(&query).await?;
+        stores.erase(&plan, &order, &survey).await?;
+        let after = stores.survey(&plan).await?;
         let report = preview.erased(id, Report::new(&after, &self.skip));
         format.print(&report)?;
         stores::all_answered(&after.services.missing, "the erasure is not verified")?;
@@ -92,21 +98,20 @@ impl Erase {
     }
 
     /// Reads and checks the flags.
-    fn query(&self) -> anyhow::Result<Query> {
-        let mut value = self.value.clone();
-        if let Some(file) = &self.value_file {
-            let read = text::decode(&json::read_bytes(file)?);
-            value = Some(read.map_err(|_| Failure::usage(format!("{} is not a text file", file.display())))?);
-        }
-        let needle = value.as_deref().map(Needle::new).transpose().map_err(|why| Failure::usage(why.to_string()))?;
+    fn plan(&self) -> anyhow::Result<Plan> {
+        let given = self.value.as_deref().map(value::checked).transpose().map_err(Failure::usage)?;
+        let value = given.or(self.value_file.as_deref().map(value::of_file).transpose()?);
+        let query = Query { value, flows: self.flow.iter().map(FlowName::id).collect(), ..Query::default() };
+        let request = Request { query, order: None, cursor: None };
         for (flag, text) in [("--who", &self.order.who), ("--because", &self.because)] {
-            if text.chars().count() > RECORDED_CHARS_MAX || needle.iter().any(|needle| needle.is_in(text.as_bytes())) {
+            if text.chars().count() > RECORDED_CHARS_MAX || Search::new(&request)?.resembles(text) {
                 return Err(Failure::usage(format!(
                     "{flag} is recorded, so it must not hold the value or more than {RECORDED_CHARS_MAX} characters"
                 )));
             }
         }
-        let value = value.map(|value| value.trim().to_owned());
-        Ok(Query { value, flows: self.flow.iter().map(FlowName::id).collect(), ..Query::default() })
+        let mut plan = Plan::default();
+        (plan.query, plan.also) = (request.query, self.also.iter().cloned().collect());
+        Ok(plan)
     }
 }

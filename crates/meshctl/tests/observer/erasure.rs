@@ -1,6 +1,8 @@
 //! Tests `meshctl erase` against the observer, with the permissions of its own NATS user.
 
 use async_nats::jetstream;
+use futures_util::StreamExt;
+use replay::erasure;
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 
@@ -14,7 +16,9 @@ async fn the_observer_forgets_erased_flows_and_keeps_the_others() {
         events[1].body["note"] = "for Ann@example.org".into();
         events
     };
-    let last = mesh.publish([of_ann("ann-old"), Event::completed("bob", 5), of_ann("ann-new")].concat()).await;
+    let mut of_bob = Event::completed("bob", 5);
+    of_bob[1].body["note"] = "for bob+ann@example.org".into();
+    let last = mesh.publish([of_ann("ann-old"), of_bob, of_ann("ann-new")].concat()).await;
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("value.txt");
     std::fs::write(&file, "\u{feff}ann@example.org\r\n").unwrap();
@@ -25,6 +29,23 @@ async fn the_observer_forgets_erased_flows_and_keeps_the_others() {
     };
     assert_eq!(erase(3).await["missing"]["silent"], json!(["mesh-observer"]));
 
+    // An older release reads a bare request, and would erase Bob's flow too.
+    let client = mesh.nats.admin().await.unwrap();
+    let mut requests = client.subscribe(erasure::subject(erasure::OBSERVER)).await.unwrap();
+    client.flush().await.unwrap();
+    let older = async {
+        while let Some(request) = requests.next().await {
+            let error = serde_json::from_slice::<erasure::Request>(&request.payload).unwrap_err().to_string();
+            client.publish(request.reply.unwrap(), json!({ "error": error }).to_string().into()).await.unwrap();
+        }
+    };
+    let refused = tokio::select! {
+        refused = erase(3) => refused,
+        () = older => panic!("the subscription ended"),
+    };
+    assert!(refused["missing"]["refused"]["mesh-observer"].to_string().contains("an older release"), "{refused}");
+    requests.unsubscribe().await.unwrap();
+
     let (process, api) = mesh.observe(&[]).await;
     api.has_read(last).await;
     // Only the observer still has the first flow.
@@ -32,11 +53,18 @@ async fn the_observer_forgets_erased_flows_and_keeps_the_others() {
     for sequence in 1..=4 {
         stream.delete_message(sequence).await.unwrap();
     }
-    assert_eq!(erase(0).await["found"], json!({ "EVT": 4, "mesh-observer/event": 8 }));
-
     let mut database = PgConnection::connect(mesh.database.url()).await.unwrap();
-    for (rows, expected) in [("count(*) from observer.event", 4_i64), ("sum(flows)::bigint from observer.category", 1)]
-    {
+    sqlx::raw_sql("analyze observer.event, observer.flow").execute(&mut database).await.unwrap();
+    let report = erase(0).await;
+    assert_eq!(report["found"], json!({ "EVT": 4, "mesh-observer/event": 8 }));
+    let left = Vec::from_iter(report["left"].as_object().unwrap().values().map(|it| [&it["text"], &it["records"]]));
+    assert_eq!(json!(left), json!([["for bob+ann@example.org", { "EVT": 1, "mesh-observer/event": 1 }]]));
+
+    for (rows, expected) in [
+        ("count(*) from observer.event", 4_i64),
+        ("sum(flows)::bigint from observer.category", 1),
+        ("count(*) from pg_stats where schemaname = 'observer' and attname in ('key', 'headers', 'body')", 0),
+    ] {
         let count = sqlx::query_scalar::<_, i64>(AssertSqlSafe(format!("select {rows}")));
         assert_eq!(count.fetch_one(&mut database).await.unwrap(), expected, "{rows}");
     }

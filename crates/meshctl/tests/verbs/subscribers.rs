@@ -62,5 +62,15 @@ async fn a_subscriber_is_paused_rehearsed_resumed_and_rebuilt() {
     }
     let rows: Vec<i32> = sqlx::query_scalar("select n from decline").fetch_all(database.pool()).await.unwrap();
     assert_eq!(rows, [1]);
+
+    let erase = "--yes --force --skip mesh-observer --skip payments --skip inventory --skip notifications";
+    for (line, expected, code) in [
+        (format!("erase --flow {order} {erase}").as_str(), "is done", 0),
+        ("subscribers rebuild orders list-declines --dry-run", "1 more were erased", 0),
+        ("subscribers rebuild orders list-declines --yes --partial", "pass --force", 1),
+        ("subscribers rebuild orders list-declines --yes --force", "rebuild 2 has finished", 0),
+    ] {
+        assert_eq!(until_printed(&caller, line, expected).await, code, "{line}");
+    }
     running.stop().await.unwrap();
 }

@@ -9,10 +9,12 @@ use super::Store;
 
 const PAGE_EVENTS: i64 = 5_000;
 
-const ALL: &str = r"select flow_id, stream_sequence, event_id, headers || '\x00'::bytea || body from observer.event
+const ALL: &str = "select flow_id, stream_sequence, event_id, headers, body from observer.event
     where (flow_id, stream_sequence) > ($1, $2) order by flow_id, stream_sequence limit $3";
-const OF_FLOWS: &str = "select flow_id, stream_sequence, event_id, ''::bytea from observer.event
+const OF_FLOWS: &str = "select flow_id, stream_sequence, event_id, ''::bytea, ''::bytea from observer.event
     where flow_id = any ($4) and (flow_id, stream_sequence) > ($1, $2) order by flow_id, stream_sequence limit $3";
+
+type Stored = (Uuid, i64, Uuid, Vec<u8>, Vec<u8>);
 
 impl Store {
     /// Searches one page, and returns the cursor of the next.
@@ -20,12 +22,14 @@ impl Store {
         let request = search.request;
         let cursor = request.cursor.as_deref().map(serde_json::from_str).transpose();
         let mut last: (Uuid, i64) = cursor.context("the request cannot be read")?.unwrap_or_default();
-        let page =
-            |sql| sqlx::query_as::<_, (Uuid, i64, Uuid, Vec<u8>)>(sql).bind(last.0).bind(last.1).bind(PAGE_EVENTS);
+        let page = |sql| sqlx::query_as::<_, Stored>(sql).bind(last.0).bind(last.1).bind(PAGE_EVENTS);
         let finds_flows = request.query.value.is_some() && request.order.is_none();
         let select = if finds_flows { page(ALL) } else { page(OF_FLOWS).bind(Vec::from_iter(&request.query.flows)) };
         let (mut rows, mut read) = (select.fetch(&self.pool), 0);
-        while let Some((flow, sequence, event, text)) = rows.try_next().await? {
+        while let Some((flow, sequence, event, headers, body)) = rows.try_next().await? {
+            let headers = String::from_utf8_lossy(&headers);
+            let values = headers.split('\n').filter_map(|line| Some(line.split_once(": ")?.1.as_bytes()));
+            let text = Vec::from_iter(values.chain([body.as_slice()])).join(&0);
             search.selects("event", &Record { flow: Some(flow), about: vec![event], is_open: false, text: &text });
             (last, read) = ((flow, sequence), read + 1);
         }

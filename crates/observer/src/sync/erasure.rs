@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use futures_util::StreamExt;
-use replay::erasure::{self, OBSERVER, Reply, Request, Search};
+use replay::erasure::{self, Answer, Call, OBSERVER, Search};
 
 use crate::state::Observer;
 
@@ -11,15 +11,16 @@ pub(super) async fn serve(observer: &Observer) -> anyhow::Result<()> {
     let mut requests = nats.queue_subscribe(erasure::subject(OBSERVER), "any".to_owned()).await?;
     while let Some(request) = requests.next().await {
         let Some(inbox) = request.reply else { continue };
-        let reply = answer(observer, &request.payload).await.unwrap_or_else(|error| Reply::Error(format!("{error:#}")));
+        let reply =
+            answer(observer, &request.payload).await.unwrap_or_else(|error| Answer::Error(format!("{error:#}")));
         nats.publish(inbox, serde_json::to_vec(&reply)?.into()).await?;
     }
     Ok(())
 }
 
-async fn answer(observer: &Observer, body: &[u8]) -> anyhow::Result<Reply> {
-    let request: Request = serde_json::from_slice(body).context("the request cannot be read")?;
-    let mut search = Search::new(&request)?;
+async fn answer(observer: &Observer, body: &[u8]) -> anyhow::Result<Answer> {
+    let call = Call::read(body).context("the request cannot be read")?;
+    let (request, mut search) = (&call.request, Search::within(&call.request, call.scope())?);
     let next = observer.store.search_page(&mut search).await?;
     if let (Some(order), None) = (&request.order, &next) {
         tracing::info!(erasure = %order.id, who = order.who, reason = order.reason, "an erasure was requested");
@@ -27,5 +28,5 @@ async fn answer(observer: &Observer, body: &[u8]) -> anyhow::Result<Reply> {
         writer.delete(&Vec::from_iter(request.query.flows.iter().copied())).await?;
         observer.announce(writer.commit().await?);
     }
-    Ok(Reply::Page { found: search.found, next })
+    Ok(Answer::Page { found: search.found, sightings: search.sightings.into(), next })
 }

@@ -1,21 +1,30 @@
-//! Searches for one personal value as a whole. Masking may take a part of a longer value for it, but erasing must not:
-//! `customer-12` and `customer-123` are two people.
+//! The rule by which a personal value is deleted. Masking may find too much, but deletion must not: `ann@x.org` and
+//! `jo+ann@x.org` are two people, as are `Ann Lee` and `Mary Ann Lee`, or `Rene` and `René`. So it shares no folding and no
+//! unescaping with that search.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use unicode_normalization::UnicodeNormalization;
+use unicode_normalization::char::is_combining_mark;
 use uuid::Uuid;
 
-use super::reading::{Reading, folded};
+use super::tokens::{self, Kind};
 
-/// A shorter value would be found by chance, in amounts and in parts of ids.
+/// A shorter value would equal amounts and codes by chance.
 const BYTES: RangeInclusive<usize> = 6..=1_024;
 
-/// A value that is found in any case, with or without accents, and under escapes. A UUID is also found without hyphens.
+/// The ASCII characters that a header's value has percent-encoded.
+const ENCODED_IN_HEADERS: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%');
+
+/// A value that is found where it is a whole field or JSON value, apart from case and Unicode form. A mail address or a UUID is
+/// also found as a word of a text, since its syntax shows where it ends.
 #[derive(Debug, Clone)]
 pub struct Needle {
+    /// Normalised. A UUID has a second one, without hyphens.
     spellings: Vec<String>,
-    /// The longest run of letters and digits, which every spelling has.
-    core: String,
+    is_word: bool,
 }
 
 /// A value that cannot be searched for. The message does not repeat it.
@@ -23,85 +32,104 @@ pub struct Needle {
 #[error("the value must be one line of 6 to 1024 bytes; erase the flows of a shorter one with --flow")]
 pub struct BadValue;
 
+/// A field of a record, or a string, number or name in its JSON.
+#[derive(Debug)]
+pub(crate) struct Piece {
+    pub(crate) text: String,
+    /// The JSON name that came last before it.
+    pub(crate) field: Option<String>,
+    is_name: bool,
+}
+
 impl Needle {
     /// Prepares the search for `value`, without the white space around it.
     ///
     /// # Errors
-    /// When it is too short, too long, or has several lines.
+    /// When it is too short, too long, has several lines, or has no letter or digit.
     pub fn new(value: &str) -> Result<Self, BadValue> {
-        let value = Some(value.trim()).filter(|it| BYTES.contains(&it.len()) && !it.contains(char::is_control));
-        let value = value.map(folded).filter(|it| it.len() >= *BYTES.start()).ok_or(BadValue)?;
-        let spellings = Uuid::try_parse(&value).map_or(vec![value], |id| vec![id.to_string(), id.simple().to_string()]);
-        let core = spellings[0].split(|c: char| !c.is_alphanumeric()).max_by_key(|run| run.len());
-        Ok(Self { core: core.unwrap_or_default().to_owned(), spellings })
+        let value = value.trim();
+        let has_letter = value.contains(|c: char| c.is_alphanumeric() && !is_combining_mark(c));
+        if !BYTES.contains(&value.len()) || value.contains(char::is_control) || !has_letter {
+            return Err(BadValue);
+        }
+        if let Ok(id) = Uuid::try_parse(value) {
+            return Ok(Self { spellings: vec![id.to_string(), id.simple().to_string()], is_word: true });
+        }
+        let is_address = value.split_once('@').is_some_and(|(name, domain)| !name.is_empty() && domain.contains('.'));
+        Ok(Self { spellings: vec![normalised(value)], is_word: is_address && !value.contains(char::is_whitespace) })
     }
 
-    /// Whether these bytes, which need not be valid UTF-8, hold the value.
+    /// Whether a record's fields hold the value. The byte 0 or 1 separates them, and they need not be valid UTF-8.
     pub fn is_in(&self, bytes: &[u8]) -> bool {
-        let text = String::from_utf8_lossy(bytes);
-        // Nearly every record ends here, without the cost of undoing escapes.
-        if text.is_ascii() && !text.contains(['\\', '%', '&']) && !text.to_ascii_lowercase().contains(&self.core) {
-            return false;
+        pieces(bytes).iter().any(|piece| self.equals(piece))
+    }
+
+    pub(crate) fn spelling(&self) -> &str {
+        &self.spellings[0]
+    }
+
+    pub(crate) fn equals(&self, piece: &Piece) -> bool {
+        let text = normalised(&piece.text);
+        if self.is_word && self.spellings.iter().any(|value| has_word(&text, value)) {
+            return true;
         }
-        Reading::all(&text).iter().any(|reading| {
-            let text = reading.folded().text;
-            self.spellings.iter().any(|value| {
-                text.match_indices(value.as_str()).any(|(at, _)| {
-                    let is_address = value.contains('@');
-                    !continues(value.chars().next(), text[..at].chars().rev(), is_address)
-                        && !continues(value.chars().next_back(), text[at + value.len()..].chars(), is_address)
-                })
-            })
-        })
+        // Mr Street must not take every flow that has a field `street`.
+        !piece.is_name
+            && (self.spellings.contains(&text)
+                || decoded_header(&piece.text).is_some_and(|value| self.spellings.contains(&normalised(&value))))
     }
 }
 
-/// Whether the characters `beyond` a value's `edge` make it part of a longer word, number or mail address.
-fn continues(edge: Option<char>, mut beyond: impl Iterator<Item = char>, is_address: bool) -> bool {
-    // Scripts without case mostly have no spaces either, so a word may end anywhere in them.
-    let is_word = |c: Option<char>| c.is_some_and(|c| c.is_lowercase() || c.is_numeric());
-    let next = beyond.next();
-    is_word(edge) && (is_word(next) || is_address && matches!(next, Some('.' | '-' | '_')) && is_word(beyond.next()))
+/// Splits a record into the texts that are compared one by one.
+pub(crate) fn pieces(bytes: &[u8]) -> Vec<Piece> {
+    let mut pieces = Vec::new();
+    for field in bytes.split(|byte| *byte <= 1) {
+        if tokens::is_json(field) {
+            push_json(field, &mut pieces);
+        } else {
+            pieces.push(Piece { text: String::from_utf8_lossy(field).into_owned(), field: None, is_name: false });
+        }
+    }
+    pieces
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_value_is_found_in_every_spelling_but_not_within_a_longer_one() {
-        for (value, text, is_found) in [
-            ("ann@x.org", r#"{"to":"Ann@X.org"}"#, true),
-            ("ann@x.org", "no mailbox ann@x.org. Try later", true),
-            ("ann@x.org", "?to=ann%40x.org&cc=", true),
-            ("ann@x.org", "joann@x.org jo.ann@x.org ann@x.org.uk", false),
-            ("customer-12", "account-customer-12", true),
-            ("customer-12", "customer-123", false),
-            ("Jürgen O'Neil", r#"error: "\nJ\u00fcrgen O''Neil""#, true),
-            ("Иванов", "Иванова", false),
-            ("山田太郎", "山田太郎様", true),
-            ("01998F10-77A2-7D35-8B44-0E5C1A2F9B08", "/01998f1077a27d358b440e5c1a2f9b08", true),
-        ] {
-            assert_eq!(Needle::new(value).unwrap().is_in(text.as_bytes()), is_found, "{value} in {text}");
+fn push_json(json: &[u8], pieces: &mut Vec<Piece>) {
+    let mut field = None;
+    for token in tokens::scan(json, &BTreeSet::new()).into_iter().filter(|token| token.kind != Kind::Syntax) {
+        let (text, is_name) = (token.text(), token.kind == Kind::Name);
+        if is_name {
+            field = Some(text.clone());
+        }
+        // A recorded request has its body as a string.
+        if text.trim_start().starts_with(['{', '[']) && tokens::is_json(text.as_bytes()) {
+            push_json(text.as_bytes(), pieces);
+        } else {
+            pieces.push(Piece { text, field: field.clone().filter(|_| !is_name), is_name });
         }
     }
+}
 
-    #[test]
-    fn a_quoted_value_is_found_among_any_bytes() {
-        let mut random = fastrand::Rng::with_seed(43);
-        for _ in 0..500 {
-            let value: String = (0..random.usize(6..20)).map(|_| random.alphanumeric()).collect();
-            let mut noise = || Vec::from_iter((0..random.usize(..40)).map(|_| random.u8(..)));
-            let (before, after, needle) = (noise(), noise(), Needle::new(&value).unwrap());
-            assert!(needle.is_in(&[&before, format!("\"{value}\"").as_bytes(), &after].concat()), "{value}");
-            assert!(!needle.is_in(&[&before, format!("\"{value}7\"").as_bytes(), &after].concat()), "{value}");
-        }
+/// Lower case, not Unicode's case folding, which takes `Weiß` for `Weiss`.
+fn normalised(text: &str) -> String {
+    if text.is_ascii() {
+        return text.trim().to_ascii_lowercase();
     }
+    text.trim().nfd().flat_map(char::to_lowercase).map(|c| if c == 'ς' { 'σ' } else { c }).nfc().collect()
+}
 
-    #[test]
-    fn a_value_that_would_match_by_chance_or_never_is_refused() {
-        for value in ["", "  1234  ", "++++++", "ann@x.org\nbob@x.org", &"x".repeat(1_025)] {
-            assert!(Needle::new(value).is_err(), "{value:?}");
-        }
-    }
+/// The value that a header stands for, if the text is encoded exactly as a header is.
+fn decoded_header(text: &str) -> Option<String> {
+    let value = percent_decode_str(text.contains('%').then_some(text)?).decode_utf8().ok()?;
+    utf8_percent_encode(&value, ENCODED_IN_HEADERS).to_string().eq_ignore_ascii_case(text).then(|| value.into_owned())
+}
+
+/// Whether `word` stands between characters that no mail address can have there. A semicolon before it may end an
+/// escape, as in `o&#39;neill@x.org`.
+fn has_word(text: &str, word: &str) -> bool {
+    let is_end = |c: Option<char>| c.is_none_or(|c| c.is_whitespace() || ">)]\",;".contains(c));
+    text.match_indices(word).any(|(at, _)| {
+        let (before, after) = (text[..at].chars().next_back(), &text[at + word.len()..]);
+        before.is_none_or(|c| c.is_whitespace() || "<([\",:".contains(c))
+            && is_end(after.strip_prefix(['.', ':', '!', '?']).unwrap_or(after).chars().next())
+    })
 }

@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
-use unicode_normalization::char::{decompose_canonical, is_combining_mark};
+use unicode_normalization::char::{decompose_canonical, decompose_compatible, is_combining_mark};
 
 /// Enough for a URL in JSON that an error quotes.
 const LAYERS_MAX: usize = 4;
-/// Escapes that stand for one fixed character: those of JSON and most languages, of HTML, and of SQL and CSV.
-const FIXED: [(&str, char); 16] = [
+/// Escapes that stand for one fixed character: those of JSON and most languages, and of SQL and CSV.
+const FIXED: [(&str, char); 11] = [
     ("\\\"", '"'),
     ("\\'", '\''),
     ("\\\\", '\\'),
@@ -17,14 +17,11 @@ const FIXED: [(&str, char); 16] = [
     ("\\t", '\t'),
     ("\\b", '\u{8}'),
     ("\\f", '\u{c}'),
-    ("&amp;", '&'),
-    ("&quot;", '"'),
-    ("&apos;", '\''),
-    ("&lt;", '<'),
-    ("&gt;", '>'),
     ("''", '\''),
     ("\"\"", '"'),
 ];
+/// The bytes of HTML's longest named escape.
+const ENTITY_BYTES_MAX: usize = 33;
 
 /// A text that was derived from a source, and knows where each of its characters came from.
 #[derive(Debug)]
@@ -40,7 +37,7 @@ impl Reading {
         std::iter::successors(Some(Self::literal(source)), Self::unescaped).take(1 + LAYERS_MAX).collect()
     }
 
-    fn literal(source: &str) -> Self {
+    pub(super) fn literal(source: &str) -> Self {
         Self { text: source.to_owned(), offsets: (0..=source.len()).collect() }
     }
 
@@ -58,12 +55,21 @@ impl Reading {
                 // By way of upper case, so that `ß` and `SS` are alike.
                 _ => decompose_canonical(first, |part| {
                     if !is_combining_mark(part) {
-                        out.extend(part.to_uppercase().flat_map(char::to_lowercase));
+                        part.to_uppercase().flat_map(char::to_lowercase).for_each(|it| push_plain(it, out));
                     }
                 }),
             }
             first.len_utf8()
         })
+    }
+
+    /// Only the letters and digits, [folded](Self::folded), and with forms such as full-width ones made plain.
+    pub(super) fn letters(&self) -> Self {
+        let letters = self.rewritten(|first, _, out| {
+            decompose_compatible(first, |part| out.extend(Some(part).filter(|part| part.is_alphanumeric())));
+            first.len_utf8()
+        });
+        letters.folded()
     }
 
     /// None when there is no escape left.
@@ -95,6 +101,22 @@ pub(super) fn folded(value: &str) -> String {
     Reading::literal(value).folded().text.trim().to_owned()
 }
 
+/// Writes a lower-case letter as it is typed without its stroke or ligature, which Unicode does not decompose.
+fn push_plain(letter: char, out: &mut String) {
+    match letter {
+        'ł' => out.push('l'),
+        'ø' => out.push('o'),
+        'đ' | 'ð' => out.push('d'),
+        'ħ' => out.push('h'),
+        'ŧ' => out.push('t'),
+        'æ' => out.push_str("ae"),
+        'œ' => out.push_str("oe"),
+        'þ' => out.push_str("th"),
+        'ß' => out.push_str("ss"),
+        _ => out.push(letter),
+    }
+}
+
 /// A query string spells a space as `+`.
 pub(super) fn is_space(c: char) -> bool {
     c.is_whitespace() || c == '+'
@@ -110,7 +132,17 @@ fn escape(text: &str) -> Option<(char, usize)> {
         .or_else(|| Some((char::from_u32(units(text, "\\x", 2).next()?)?, 4)))
         .or_else(|| code_point(text, "\\u{", '}', 16))
         .or_else(|| code_point(text, "&#x", ';', 16))
+        .or_else(|| code_point(text, "&#X", ';', 16))
         .or_else(|| code_point(text, "&#", ';', 10))
+        .or_else(|| entity(text))
+}
+
+/// One of HTML's named escapes, such as `&uuml;`.
+fn entity(text: &str) -> Option<(char, usize)> {
+    let name = text.strip_prefix('&')?.bytes().take(ENTITY_BYTES_MAX).take_while(u8::is_ascii_alphanumeric).count();
+    let escape = text.get(..name + 2).filter(|escape| escape.ends_with(';'))?;
+    let decoded = html_escape::decode_html_entities(escape);
+    Some((decoded.chars().next().filter(|_| decoded != escape)?, escape.len()))
 }
 
 /// The numbers at the start of `text`, each written as `prefix` and so many hexadecimal digits.

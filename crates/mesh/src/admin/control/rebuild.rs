@@ -1,16 +1,16 @@
 //! Previews, starts and shows rebuilds.
 
-use control::rebuild::{Preview, Rebuild, ShowRequest, StartRequest};
+use control::rebuild::{Gaps, Preview, PreviewWithGaps, Rebuild, ShowRequest, StartRequest};
 use envelope::Timestamp;
 
 use super::request::Refused;
 use super::subscribers::{named, require_record};
 use crate::admin::rebuild::{Rebuilder, page, refusal};
 use crate::store::operation::words;
-use crate::store::postgres::erasure::unexpired_from;
+use crate::store::postgres::erasure::gaps;
 use crate::store::postgres::rebuild::run;
 
-pub(super) async fn preview(rebuilder: &Rebuilder, request: ShowRequest) -> Result<Preview, Refused> {
+pub(super) async fn preview(rebuilder: &Rebuilder, request: ShowRequest) -> Result<PreviewWithGaps, Refused> {
     let subscriber = named(&rebuilder.registry, &request.subscriber)?;
     if let Some(why) = refusal(&**subscriber) {
         return Err(Refused::Bad(format!("{} cannot be rebuilt: {why}", subscriber.name())));
@@ -22,24 +22,36 @@ pub(super) async fn preview(rebuilder: &Rebuilder, request: ShowRequest) -> Resu
     for version in subscriber.reads() {
         messages += stream.count(&format!("evt.{version}.*")).await.map_err(failed)?;
     }
-    Ok(Preview {
+    let (pool, mut deleted) = (rebuilder.pool(), stream.deleted().await.map_err(failed)?);
+    let unexpired_from = gaps::unexpired_from(pool, look.first_sequence).await?;
+    deleted.extend(unexpired_from..look.first_sequence);
+    let types = Vec::from_iter(subscriber.reads().iter().map(ToString::to_string));
+    let gaps = Gaps {
+        erased: gaps::erased(pool, &types, look.created, unexpired_from).await?,
+        unknown: gaps::unrecorded(pool, look.created, &deleted).await?.len() as u64,
+    };
+    let preview = Preview {
         event: subscriber.event_type().fact(),
         messages,
         other_versions: all.saturating_sub(messages),
-        lost: unexpired_from(rebuilder.pool(), look.first_sequence).await?.saturating_sub(1),
+        lost: unexpired_from.saturating_sub(1),
         reaches_back_to: look.first_stored_at.map(Timestamp::from_offset),
-        latest: run::show(rebuilder.pool(), subscriber.name()).await?,
-    })
+        latest: run::show(pool, subscriber.name()).await?,
+    };
+    Ok(PreviewWithGaps { preview, gaps: Some(gaps) })
 }
 
 pub(super) async fn start(rebuilder: &Rebuilder, request: StartRequest) -> Result<Rebuild, Refused> {
     require_record(&request.who, &request.reason)?;
     let of = ShowRequest { subscriber: request.subscriber.clone() };
-    let Preview { lost, latest, .. } = preview(rebuilder, of.clone()).await?;
+    let PreviewWithGaps { preview: Preview { lost, latest, .. }, gaps } = preview(rebuilder, of.clone()).await?;
     if lost > 0 && !request.partial {
         return Err(Refused::Conflict(format!(
             "the stream no longer reaches back to its start: {lost} messages are gone"
         )));
+    }
+    if let Some(missing @ 1..) = gaps.map(Gaps::total).filter(|_| !request.partial) {
+        return Err(Refused::Conflict(format!("up to {missing} of its messages were erased from the stream")));
     }
     let latest = latest.map_or(0, |latest| latest.run);
     if !(latest.max(1)..=latest + 1).contains(&request.run) {

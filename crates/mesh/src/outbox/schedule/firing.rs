@@ -55,7 +55,7 @@ pub(super) async fn due_keys(pool: &PgPool, except: &[String]) -> sqlx::Result<V
 pub(super) async fn fire(pool: &PgPool, context: &ServiceContext, keys: &[String]) -> sqlx::Result<HashSet<String>> {
     let mut tx = pool.begin_with(BEGIN).await?;
     // A rolled-back database still has events that were published or cancelled long ago. Connecting reveals a rollback.
-    if !context.history.is_verified() {
+    if !context.history.is_complete() {
         return Err(context.history.standing().refusal());
     }
     let keys = lock(&mut tx, keys).await?;

@@ -25,7 +25,7 @@ const AFTER_FAILURE: Duration = Duration::from_millis(500);
 pub(crate) async fn run(pool: PgPool, context: Arc<ServiceContext>, soft: CancellationToken) {
     // The poll is cancellable, so that an unavailable database does not delay the shutdown.
     let poll = || async {
-        context.history.verified().await;
+        context.history.complete().await;
         context.links.bound(firing::next_in(&pool)).await
     };
     while let Some(next) = soft.run_until_cancelled(poll()).await {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
-use replay::erasure::{self, Order, Record, Search};
+use replay::erasure::{self, Messages, Order, Record, Search};
 use uuid::Uuid;
 
 use super::dead_letters::Letter;
@@ -31,7 +31,7 @@ impl KvEraser {
 }
 
 impl Eraser for KvEraser {
-    async fn record(&self, order: &Order, _: &BTreeSet<Uuid>) -> anyhow::Result<()> {
+    async fn record(&self, order: &Order, _: &BTreeSet<Uuid>, _: Option<&Messages>) -> anyhow::Result<()> {
         // The key has two tokens, so no dead-letter pattern matches it.
         match self.inbox.letters().bucket().create(&format!("erasure.{}", order.id), order, Lifetime::OfBucket).await {
             Ok(_) | Err(KvError::Conflict { .. }) => Ok(()),
@@ -57,9 +57,9 @@ impl Eraser for KvEraser {
         keys.truncate(ENTRIES);
         let next = keys.get(ENTRIES - 1).cloned();
         for StoredEntry { value: letter, .. } in letters.bucket().read_each::<Letter>(keys).await? {
-            let mut text = serde_json::to_vec(&letter)?;
+            let mut text = erasure::strings_of(&serde_json::to_vec(&letter)?);
             if let Ok(message) = letters.raw(letter.event_id, &letter.subscriber, &letter.message).await? {
-                text.extend(erasure::text_of(&message));
+                text = [text, erasure::text_of(&message)].join(&0);
             }
             let (flow, about) = (letter.correlation_id, vec![letter.event_id]);
             let record = Record { flow, about, is_open: !letter.is_discarded(), text: &text };

@@ -1,11 +1,13 @@
 //! Finds the messages to erase in the event stream, tells whether their flows are open, and deletes them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use anyhow::bail;
+use envelope::{Subject, Timestamp};
 use flows::{Kinds, RecordedEvent, Timeline};
-use replay::erasure::{self, Record, Search};
+use replay::erasure::{self, Messages, Record, Search};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -15,13 +17,19 @@ use crate::client::broker::{Broker, RequestError};
 use crate::client::reader::Scan;
 use crate::client::{STREAM, consumers};
 
+/// The size of the server's blocks. It rewrites one for each deleted message.
+const BLOCK_BYTES: u64 = 8 << 20;
+
 /// The selected messages of the stream.
-#[derive(Default)]
 pub(super) struct Events {
     /// From the stream's first sequence to that of the first message that stays.
     pub(super) head: Range<u64>,
+    /// The ids of the keys that resemble the value, each with whether only selected events have it.
+    keys: BTreeMap<Uuid, bool>,
     messages: Vec<Selected>,
     flows: BTreeMap<Uuid, Vec<RecordedEvent>>,
+    /// The server's description of the stream.
+    info: Value,
 }
 
 struct Selected {
@@ -37,9 +45,10 @@ impl Events {
         if info["config"]["deny_delete"] == true {
             bail!("the stream {STREAM} has deny_delete, so no event can be erased from it");
         }
-        let (mut scan, mut events, mut read) = (Scan::whole(broker, STREAM).await?, Self::default(), 0);
         let [first, last] = ["first_seq", "last_seq"].map(|end| info["state"][end].as_u64().unwrap_or_default());
-        events.head = first..last + 1;
+        let mut events =
+            Self { head: first..last + 1, keys: BTreeMap::new(), messages: Vec::new(), flows: BTreeMap::new(), info };
+        let (mut scan, mut read) = (Scan::whole(broker, STREAM).await?, 0);
         let mut progress = Progress::new("searching the stream", scan.total());
         while let Some(message) = scan.next().await?.filter(|_| !search.found.is_too_large()) {
             read += 1;
@@ -49,9 +58,12 @@ impl Events {
             let about = event.iter().flat_map(|event| [event.metadata.id, event.metadata.occurrence()]).collect();
             let sequence = message.info().map_err(anyhow::Error::from_boxed)?.stream_sequence;
             // A flow that is new to the query is collected by the next search, from its start.
-            if !search.selects(STREAM, &Record { flow, about, is_open: false, text: &text })
-                || flow.is_some_and(|flow| !search.request.query.flows.contains(&flow))
-            {
+            let is_selected = search.selects(STREAM, &Record { flow, about, is_open: false, text: &text })
+                && flow.is_none_or(|flow| search.request.query.flows.contains(&flow));
+            if let Some(key) = event.as_ref().map(|event| &event.metadata.key).filter(|key| search.resembles(key)) {
+                *events.keys.entry(erasure::key_id(key)).or_insert(true) &= is_selected;
+            }
+            if !is_selected {
                 events.head.end = events.head.end.min(sequence);
                 continue;
             }
@@ -64,6 +76,29 @@ impl Events {
         // The messages that hold the value are deleted last, so that an interrupted erasure finds its flows again.
         events.messages.sort_by_key(|message| message.holds_value);
         Ok(events)
+    }
+
+    /// The keys whose versions are erased too: they give the value away, and no event that stays continues their sequence.
+    pub(super) fn keys(&self) -> BTreeSet<Uuid> {
+        self.keys.iter().filter(|(_, is_erased)| **is_erased).map(|(id, _)| *id).collect()
+    }
+
+    /// The messages as the services record them. A malformed subject could hold the value, so it is left out.
+    pub(super) fn for_the_record(&self) -> anyhow::Result<Messages> {
+        let type_of = |subject| Subject::parse(subject).map(|it| it.event_type().to_string()).unwrap_or_default();
+        let types = self.messages.iter().map(|message| (message.sequence, type_of(&message.subject))).collect();
+        Ok(Messages { stream_created: Timestamp::deserialize(&self.info["created"])?, types })
+    }
+
+    /// The most that each server of the stream writes to its disk for the deletions.
+    pub(super) fn bytes_rewritten(&self) -> u64 {
+        let block = self.info["state"]["bytes"].as_u64().map_or(BLOCK_BYTES, |stored| stored.min(BLOCK_BYTES));
+        if self.info["config"]["storage"] == "file" { self.messages.len() as u64 * block } else { 0 }
+    }
+
+    /// Whether a Raft log has had copies of the messages.
+    pub(super) fn are_replicated(&self) -> bool {
+        !self.messages.is_empty() && self.info["config"]["num_replicas"].as_u64() > Some(1)
     }
 
     /// Describes the flows that expect more events, and the consumers that may still need some of the messages.

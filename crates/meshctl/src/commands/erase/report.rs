@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use flows::timeline::section;
+use replay::erasure::Similar;
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -14,6 +15,8 @@ use crate::client::services::Missing;
 /// The text names this many flows; the JSON has them all.
 const FLOWS_SHOWN: usize = 20;
 
+const RAFT_LOG: &str = "the Raft log of the stream, until the servers compact it";
+
 /// Numbers of records, by `<service>/<table>` or by stream.
 type Counts = BTreeMap<String, u64>;
 
@@ -23,6 +26,17 @@ pub(super) struct Report {
     erasure_id: Option<Uuid>,
     flows: BTreeSet<Uuid>,
     found: Counts,
+    /// The JSON fields that hold the value.
+    fields: BTreeSet<String>,
+    /// The similar texts that are erased too, by id.
+    also: BTreeMap<String, String>,
+    /// The similar texts that stay, by id.
+    left: BTreeMap<String, Similar>,
+    /// Whether more stay than are listed.
+    more_left: bool,
+    beyond_reach: BTreeSet<String>,
+    /// The most that each server writes to delete the messages.
+    bytes_rewritten: u64,
     open: Vec<String>,
     /// The records that a search found after the erasure.
     remaining: Counts,
@@ -36,10 +50,18 @@ impl Report {
         for (service, answer) in &survey.services.answered {
             found.extend(answer.counts.iter().map(|(store, count)| (format!("{service}/{store}"), *count)));
         }
+        let mut seen = survey.sightings.clone();
+        seen.beyond_reach.extend(survey.events.are_replicated().then(|| RAFT_LOG.to_owned()));
         Self {
             erasure_id: None,
             flows: survey.total().flows,
             found,
+            fields: seen.fields,
+            also: seen.chosen,
+            left: seen.similar,
+            more_left: seen.has_more,
+            beyond_reach: seen.beyond_reach,
+            bytes_rewritten: survey.events.bytes_rewritten(),
             open: survey.open.clone(),
             remaining: Counts::new(),
             skipped: skipped.to_vec(),
@@ -49,7 +71,8 @@ impl Report {
 
     /// Turns a preview into the result, given the search `after` the erasure.
     pub(super) fn erased(self, id: Uuid, after: Self) -> Self {
-        Self { erasure_id: Some(id), remaining: after.found, missing: after.missing, ..self }
+        let Self { found: remaining, missing, left, more_left, .. } = after;
+        Self { erasure_id: Some(id), remaining, missing, left, more_left, ..self }
     }
 
     pub(super) fn records(&self) -> u64 {
@@ -69,15 +92,34 @@ impl fmt::Display for Report {
         let more = (self.flows.len() > FLOWS_SHOWN).then(|| "and more, which --json lists".to_owned());
         let flows = Vec::from_iter(self.flows.iter().take(FLOWS_SHOWN).map(Uuid::to_string).chain(more));
         section(f, "flows", flows.into_iter())?;
+        section(f, "fields that hold the value", self.fields.iter().cloned())?;
+        section(f, "similar, and erased too", self.also.iter().map(|(id, text)| format!("{id}  {text}")))?;
+        let more = self.more_left.then(|| "and more: deal with these, and repeat the command".to_owned());
+        let left = Vec::from_iter(self.left.iter().map(|(id, similar)| similar_line(id, similar)).chain(more));
+        section(f, "similar, and left unless --also has its id", left.into_iter())?;
+        section(f, "copies may stay in", self.beyond_reach.iter().cloned())?;
         section(f, "open", self.open.iter().map(|line| Escaped(line).to_string()))?;
         let skipped = self.skipped.iter().map(|service| (service.as_str(), "skipped"));
         let absent = Vec::from_iter(skipped.chain(self.missing.by_name())).into_iter();
         section(f, "not searched", absent.map(|(service, why)| format!("{}: {}", Escaped(service), Escaped(why))))?;
         section(f, "written meanwhile", self.remaining.iter().map(line))?;
         match self.erasure_id {
-            Some(id) if self.is_complete() => write!(f, "\nerasure {id} is done: another search found nothing"),
-            Some(id) => write!(f, "\nerasure {id} is unfinished: repeat the command"),
-            None => Ok(()),
+            Some(id) if !self.is_complete() => write!(f, "\nerasure {id} is unfinished: repeat the command"),
+            Some(id) if self.left.is_empty() => write!(f, "\nerasure {id} is done: another search found nothing"),
+            Some(id) => write!(f, "\nerasure {id} is done, but similar texts are left: check whose they are"),
+            None if self.bytes_rewritten == 0 => Ok(()),
+            None => write!(
+                f,
+                "\nNATS rewrites a block for each deleted event, up to {} MB in all, and publishers wait for each",
+                self.bytes_rewritten.div_ceil(1 << 20)
+            ),
         }
     }
+}
+
+/// The id, the text, and where it is.
+fn similar_line(id: &str, similar: &Similar) -> String {
+    let stores = Vec::from_iter(similar.records.iter().map(|(store, count)| format!("{count} in {store}")));
+    let flow = similar.flows.first().map(|flow| format!("; such as flow {flow}")).unwrap_or_default();
+    format!("{id}  {}  ({}{flow})", similar.text, stores.join(", "))
 }

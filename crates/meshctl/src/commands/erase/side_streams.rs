@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use envelope::ids;
-use replay::erasure::{Found, Record, Search};
+use replay::erasure::{Found, Record, Search, strings_of};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -35,7 +35,8 @@ async fn operational_events(broker: &Broker, search: &mut Search<'_>) -> anyhow:
     while let Some(message) = scan.next().await? {
         let event: Value = serde_json::from_slice(&message.payload).unwrap_or_default();
         let about = ["event_id", "flow_id"].iter().filter_map(|field| event[field].as_str()?.parse().ok()).collect();
-        let record = Record { about, text: &message.payload, ..Record::default() };
+        let text = strings_of(&message.payload);
+        let record = Record { about, text: &text, ..Record::default() };
         if search.selects(OPS, &record) && search.request.order.is_some() {
             delete_message(broker, OPS, message.info().map_err(anyhow::Error::from_boxed)?.stream_sequence).await?;
         }
@@ -43,17 +44,23 @@ async fn operational_events(broker: &Broker, search: &mut Search<'_>) -> anyhow:
     Ok(())
 }
 
-/// With `by_key`, an entry belongs to the flow or event that its key, or one token of it, names.
-async fn bucket(broker: &Broker, name: &str, by_key: bool, search: &mut Search<'_>) -> anyhow::Result<()> {
+/// An entry of the handlers' belongs to the flow or event that its key names, or a UUID among the key's tokens. Another token
+/// proves nothing: `jo.smith` need not belong to the flow of `smith`. The operator decides about those.
+async fn bucket(broker: &Broker, name: &str, is_handlers: bool, search: &mut Search<'_>) -> anyhow::Result<()> {
     let (stream, prefix) = (format!("KV_{name}"), format!("$KV.{name}."));
     let mut scan = Scan::whole(broker, &stream).await?;
     while let Some(message) = scan.next().await? {
         let key = message.subject.strip_prefix(&prefix).unwrap_or_default();
-        let about: Vec<Uuid> = key.split('.').chain([key]).filter(|_| by_key).map(ids::flow).collect();
-        let text = [key.as_bytes(), &message.payload].join(&0);
-        if search.selects(&stream, &Record { about, text: &text, ..Record::default() })
-            && search.request.order.is_some()
-        {
+        let tokens = || key.split('.').chain([key]).filter(|_| is_handlers);
+        let value = if is_handlers { message.payload.to_vec() } else { strings_of(&message.payload) };
+        let text = [key.as_bytes(), &value].join(&0);
+        let about = tokens().filter(|token| *token == key || Uuid::try_parse(token).is_ok()).map(ids::flow).collect();
+        let named = Vec::from_iter(tokens().map(ids::flow).filter(|id| search.request.query.flows.contains(id)));
+        let is_selected = search.selects(&stream, &Record { about, text: &text, ..Record::default() })
+            || !named.is_empty()
+                && search.is_chosen(&stream, key)
+                && search.selects(&stream, &Record { about: named, ..Record::default() });
+        if is_selected && search.request.order.is_some() {
             // A delete marker would keep the key. The sequence spares a later revision.
             let sequence = message.info().map_err(anyhow::Error::from_boxed)?.stream_sequence;
             let purge = json!({ "filter": message.subject, "seq": sequence + 1 });

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use flows::Kinds;
 use futures_util::future::join_all;
-use replay::erasure::{Found, IDS_MAX, OBSERVER, Order, Query, Reply, Request, Search};
-use serde_json::json;
+use replay::erasure::{Answer, Call, Found, IDS_MAX, OBSERVER, Order, Plan, Request, Search, Sightings};
 
 use super::events::Events;
 use super::side_streams;
 use crate::base::outcome::Failure;
+use crate::base::output::Progress;
 use crate::client::broker::{Broker, RequestError};
 use crate::client::control;
 use crate::client::services::{self, Asked, Missing};
@@ -34,6 +34,7 @@ pub(super) struct Survey {
     /// The unfinished work, a line each.
     pub(super) open: Vec<String>,
     pub(super) events: Events,
+    pub(super) sightings: Sightings,
 }
 
 impl Survey {
@@ -62,76 +63,103 @@ impl<'a> Stores<'a> {
         Ok(Self { broker, kinds: declared.kinds(), services })
     }
 
-    /// Searches, and widens the query to the flows and events that it finds.
-    pub(super) async fn survey_whole_flows(&self, query: &mut Query) -> anyhow::Result<Survey> {
-        let mut searches = 0;
+    /// Searches, and widens the plan to the flows, events and keys that it finds.
+    pub(super) async fn survey_whole_flows(&self, plan: &mut Plan) -> anyhow::Result<Survey> {
+        let (mut searches, mut earlier) = (0, Sightings::default());
         loop {
-            let survey = self.survey(query).await?;
-            let total = survey.total();
+            let mut survey = self.survey(plan).await?;
+            let (total, keys) = (survey.total(), survey.events.keys());
             if total.is_too_large() {
                 return Err(Failure::usage(format!(
-                    "one erasure takes at most {IDS_MAX} flows and events: check the value, or erase some flows with --flow first"
+                    "one erasure takes at most {IDS_MAX} flows: check the value, or erase some flows with --flow first"
                 )));
             }
+            // The texts of a flow are not read again once it is in the plan.
+            survey.sightings.fields.append(&mut earlier.fields);
+            survey.sightings.chosen.append(&mut earlier.chosen);
             searches += 1;
-            let is_whole = total.flows.is_subset(&query.flows) && total.events.is_subset(&query.events);
+            let is_whole = total.flows.is_subset(&plan.query.flows) && total.events.is_subset(&plan.query.events);
             // A flow that only the last search found was not seen whole. It is left for the next erasure.
-            if is_whole || searches == SEARCHES_MAX {
+            if is_whole && keys == plan.keys || searches == SEARCHES_MAX {
                 return Ok(survey);
             }
-            query.flows.extend(total.flows);
-            query.events.extend(total.events);
+            plan.query.flows.extend(total.flows);
+            plan.query.events.extend(total.events);
+            (plan.keys, earlier) = (keys, survey.sightings);
         }
     }
 
-    pub(super) async fn survey(&self, query: &Query) -> anyhow::Result<Survey> {
-        let request = Request { query: query.clone(), order: None, cursor: None };
-        let mut search = Search::new(&request)?;
-        let (services, events) = tokio::join!(self.ask(&request, |_| true), Events::find(self.broker, &mut search));
+    pub(super) async fn survey(&self, plan: &Plan) -> anyhow::Result<Survey> {
+        let (request, calls) = (Request { query: plan.query.clone(), order: None, cursor: None }, plan.visits(None));
+        let mut search = Search::within(&request, plan.scope())?;
+        let ((services, seen), events) =
+            tokio::join!(self.ask(&calls, |_| true), Events::find(self.broker, &mut search));
         let events = events?;
         side_streams::visit(self.broker, &services, &mut search).await?;
         let mut open = events.open(self.broker, &self.kinds).await?;
         for (service, found) in &services.answered {
             open.extend(found.open.iter().map(|store| format!("{service} has unfinished work in {store}")));
         }
-        Ok(Survey { services, nats: search.found, open, events })
+        search.sightings.add(seen, "");
+        Ok(Survey { services, nats: search.found, open, events, sightings: search.sightings })
     }
 
-    /// The services come first, or reconcile would republish the events. The observer follows the stream, which it could
-    /// otherwise still read them from.
-    pub(super) async fn erase(&self, query: &Query, order: Order, survey: &Survey) -> anyhow::Result<()> {
+    /// Every service records the whole order before any erases, or its recovery would take an erased event for a lost one. The
+    /// services erase first, or reconcile would republish the events. The observer follows the stream, which it could otherwise
+    /// still read them from.
+    pub(super) async fn erase(&self, plan: &Plan, order: &Order, survey: &Survey) -> anyhow::Result<()> {
         const UNFINISHED: &str = "the erasure is unfinished";
-        let request = Request { query: query.clone(), order: Some(order), cursor: None };
-        let services = self.ask(&request, |name| name != OBSERVER).await;
-        all_answered(&services.missing, UNFINISHED)?;
-        side_streams::visit(self.broker, &services, &mut Search::new(&request)?).await?;
+        let (records, visits) = (plan.records(order, &survey.events.for_the_record()?), plan.visits(Some(order)));
+        let mut progress = Progress::new("erasing in the services", (records.len() + visits.len()) as u64);
+        for (call, done) in records.chunks(1).chain(visits.chunks(1)).zip(1..) {
+            all_answered(&self.ask(call, |name| name != OBSERVER).await.0.missing, UNFINISHED)?;
+            progress.at(done);
+        }
+        drop(progress);
+        let request = Request { query: plan.query.clone(), order: Some(order.clone()), cursor: None };
+        side_streams::visit(self.broker, &survey.services, &mut Search::within(&request, plan.scope())?).await?;
         survey.events.delete(self.broker).await?;
-        all_answered(&self.ask(&request, |name| name == OBSERVER).await.missing, UNFINISHED)
+        all_answered(&self.ask(&visits, |name| name == OBSERVER).await.0.missing, UNFINISHED)
     }
 
-    async fn ask(&self, request: &Request, is_asked: impl Fn(&str) -> bool) -> Asked<Found> {
+    async fn ask(&self, calls: &[Call], is_asked: impl Fn(&str) -> bool) -> (Asked<Found>, Sightings) {
         let services = self.services.iter().filter(|service| is_asked(service));
-        let answers = services.map(async |service| (service.clone(), self.all_pages(service, request.clone()).await));
-        let mut asked = Asked::without(Missing::default());
-        join_all(answers).await.into_iter().for_each(|(service, answer)| asked.take(service, answer));
-        asked
+        let answers = services.map(async |service| (service, self.all_pages(service, calls).await));
+        let (mut asked, mut sightings) = (Asked::without(Missing::default()), Sightings::default());
+        for (service, answer) in join_all(answers).await {
+            let found = answer.map(|(found, seen)| {
+                sightings.add(seen, &format!("{service}/"));
+                found
+            });
+            asked.take(service.clone(), found);
+        }
+        (asked, sightings)
     }
 
-    async fn all_pages(&self, service: &str, mut request: Request) -> Result<Found, RequestError> {
-        let mut all = Found::default();
-        loop {
-            match control::ask_for(self.broker, service, "erase", &json!(request)).await? {
-                Reply::Error(description) => return Err(RequestError::Api { code: 500, description }),
-                Reply::Page { found, next } => {
-                    all.add(found);
-                    request.cursor = next;
+    async fn all_pages(&self, service: &str, calls: &[Call]) -> Result<(Found, Sightings), RequestError> {
+        let (mut all, mut seen) = (Found::default(), Sightings::default());
+        for mut call in calls.iter().cloned() {
+            loop {
+                match control::ask_for(self.broker, service, "erase", &call.to_json()).await? {
+                    Answer::Error(why) => return Err(refusal(why)),
+                    Answer::Page { found, sightings, next } => {
+                        all.add(found);
+                        seen.add(*sightings, "");
+                        call.request.cursor = next;
+                    }
+                }
+                if call.request.cursor.is_none() || call.request.order.is_none() && all.is_too_large() {
+                    break;
                 }
             }
-            if request.cursor.is_none() || request.order.is_none() && all.is_too_large() {
-                return Ok(all);
-            }
         }
+        Ok((all, seen))
     }
+}
+
+fn refusal(why: String) -> RequestError {
+    const OLDER: &str = "a replica runs an older release, which would also erase similar values";
+    RequestError::Api { code: 500, description: if Call::is_unknown_to(&why) { OLDER.to_owned() } else { why } }
 }
 
 /// Fails with the names of the missing services, and with `result`, the state in which that leaves the erasure.

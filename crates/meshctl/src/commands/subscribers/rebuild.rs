@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use ::control::rebuild::{Preview, Rebuild, ShowRequest, StartRequest, State};
+use ::control::rebuild::{Gaps, Preview, PreviewWithGaps, Rebuild, ShowRequest, StartRequest, State};
 use ::control::{Extension, Reply};
 use clap::Args;
 use tokio::time::{Instant, sleep};
@@ -32,6 +32,9 @@ pub(crate) struct Arguments {
     /// Rebuild even if the stream no longer reaches back to its start; the effects of the missing events are lost
     #[arg(long)]
     partial: bool,
+    /// Rebuild even if some of its events were erased; their effects are lost, also from sums
+    #[arg(long)]
+    force: bool,
     /// Start over if a rebuild is running, instead of following it
     #[arg(long)]
     restart: bool,
@@ -43,7 +46,7 @@ pub(crate) struct Arguments {
     dry_run: bool,
 }
 
-type Previewed = Received<Reply<Preview>>;
+type Previewed = Received<Reply<PreviewWithGaps>>;
 type Shown = Received<Reply<Rebuild>>;
 
 impl Arguments {
@@ -56,7 +59,7 @@ impl Arguments {
             return Ok(Outcome::Yes);
         }
         say(&preview);
-        let is_running = preview.content.latest.as_ref().is_some_and(|latest| latest.state.is_running());
+        let is_running = preview.content.preview.latest.as_ref().is_some_and(|latest| latest.state.is_running());
         if (self.restart || !is_running) && !self.start(broker, &preview.content).await? {
             say("nothing was done");
             return Ok(Outcome::No);
@@ -71,18 +74,24 @@ impl Arguments {
     }
 
     /// Returns false if the user declines.
-    async fn start(&self, broker: &Broker, preview: &Preview) -> anyhow::Result<bool> {
+    async fn start(&self, broker: &Broker, previewed: &PreviewWithGaps) -> anyhow::Result<bool> {
+        let PreviewWithGaps { preview, gaps } = previewed;
         let Named { service, subscriber, who } = self.named.clone();
         anyhow::ensure!(
             preview.lost == 0 || self.partial,
             "a rebuild would lose the effects of the missing events: pass --partial to accept that"
+        );
+        anyhow::ensure!(
+            gaps.map_or(0, Gaps::total) == 0 || self.force,
+            "a rebuild would lose the effects of the erased events: pass --force to accept that"
         );
         let what = format!("reset {service}/{subscriber} and rebuild it from {} messages", preview.messages);
         if !confirm(&broker.mesh, &what, preview.messages, self.yes)? {
             return Ok(false);
         }
         let run = preview.latest.as_ref().map_or(1, |latest| latest.run + 1);
-        let request = StartRequest { subscriber, run, who, reason: self.because.clone(), partial: self.partial };
+        let partial = self.partial || self.force;
+        let request = StartRequest { subscriber, run, who, reason: self.because.clone(), partial };
         self.named.ask::<Shown>(broker, Extension::RebuildStart, request).await.map(|_| true)
     }
 
@@ -117,7 +126,7 @@ impl Arguments {
 
 impl fmt::Display for Previewed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Preview { event, messages, other_versions, lost, reaches_back_to, latest } = &self.content;
+        let Preview { event, messages, other_versions, lost, reaches_back_to, latest } = &self.content.preview;
         write!(f, "the stream holds {messages} messages of {event}")?;
         if *other_versions > 0 {
             write!(f, "\n{other_versions} more are left out: the subscriber does not read their major version")?;
@@ -125,6 +134,17 @@ impl fmt::Display for Previewed {
         if *lost > 0 {
             write!(f, "\nthe stream no longer reaches back to its start: its first {lost} messages are gone")?;
             reaches_back_to.iter().try_for_each(|time| write!(f, ", and it begins at {time}"))?;
+        }
+        match self.content.gaps {
+            None => write!(f, "\nthe service's release cannot tell whether any were erased")?,
+            Some(Gaps { erased, unknown }) => {
+                if erased > 0 {
+                    write!(f, "\n{erased} more were erased: the rebuilt tables will lack them, also in their sums")?;
+                }
+                if unknown > 0 {
+                    write!(f, "\n{unknown} messages of unknown types were deleted, and may have been among them")?;
+                }
+            }
         }
         let mut running = latest.iter().filter(|latest| latest.state.is_running());
         running

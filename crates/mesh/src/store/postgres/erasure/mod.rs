@@ -3,6 +3,7 @@
 //! No index finds a value in any spelling, so the tables are read whole, a few blocks at a time. That needs no key and
 //! holds no snapshot for long. A row that an update moves can be missed, so `meshctl erase` searches again at the end.
 
+pub(crate) mod gaps;
 mod tables;
 
 use std::collections::BTreeSet;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use anyhow::Context;
 use envelope::ids;
 use futures_util::TryStreamExt;
-use replay::erasure::{Order, Record, Search};
+use replay::erasure::{Messages, Order, Record, Search};
 use sqlx::{AssertSqlSafe, PgPool};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -29,28 +30,32 @@ const PAGE_EVENTS: usize = 1_000;
 const ROW_VERSION: &str = "concat(t.tableoid, t.ctid, t.xmin)";
 const IN_BLOCKS: &str = "t.ctid >= $1::text::tid and t.ctid < $2::text::tid";
 
-/// The sequence at which a stream that starts at `first` would start if nothing had been erased from it.
-pub(crate) async fn unexpired_from(pool: &PgPool, first: u64) -> sqlx::Result<u64> {
-    let select = sqlx::query_scalar::<_, i64>(
-        "select lower(head) from unnest((select range_agg(stream_head) from mesh.erasure)) as head where head @> ($1 - 1)",
-    );
-    Ok(select.bind(first.cast_signed()).fetch_optional(pool).await?.map_or(first, i64::unsigned_abs))
-}
+/// The tables that still have statistics of a column for which none are gathered any more.
+const WITH_OLD_STATISTICS: &str = "
+    select distinct s.tablename::text from pg_stats s
+    join pg_attribute a on (a.attrelid, a.attname) = (to_regclass(format('%I.%I', s.schemaname, s.tablename)), s.attname)
+    where s.schemaname = 'mesh' and a.attstattarget = 0";
 
 /// The tables of one service.
 #[derive(Debug)]
 pub(crate) struct SqlEraser(pub(crate) PgPool);
 
 impl Eraser for SqlEraser {
-    async fn record(&self, order: &Order, events: &BTreeSet<Uuid>) -> anyhow::Result<()> {
+    async fn record(&self, order: &Order, events: &BTreeSet<Uuid>, messages: Option<&Messages>) -> anyhow::Result<()> {
         let insert = sqlx::query(
-            "with events as (insert into mesh.erased_event (event_id) select unnest($5::uuid[]) on conflict do nothing)
+            "with events as (insert into mesh.erased_event (event_id) select unnest($5::uuid[]) on conflict do nothing),
+                  messages as (insert into mesh.erased_message (stream_created, stream_sequence, event_type)
+                               select $8::timestamptz, * from unnest($9::bigint[], $10::text[]) on conflict do nothing)
              insert into mesh.erasure (erasure_id, requested_by, reason, forced, stream_head)
              values ($1, $2, $3, $4, int8range($6, greatest($6, $7))) on conflict do nothing",
         );
         let insert = insert.bind(order.id).bind(&order.who).bind(&order.reason).bind(order.force);
         let [from, until] = [order.head.start, order.head.end].map(u64::cast_signed);
-        insert.bind(Vec::from_iter(events)).bind(from).bind(until).execute(&self.0).await?;
+        let insert = insert.bind(Vec::from_iter(events)).bind(from).bind(until);
+        let types = messages.into_iter().flat_map(|messages| &messages.types);
+        let (sequences, types): (Vec<i64>, Vec<&str>) = types.map(|(at, it)| (at.cast_signed(), it.as_str())).unzip();
+        let created = messages.map(|messages| messages.stream_created.as_offset());
+        insert.bind(created).bind(sequences).bind(types).execute(&self.0).await?;
         Ok(())
     }
 
@@ -78,6 +83,9 @@ impl Eraser for SqlEraser {
             }
             block = 0;
         }
+        let tables: Vec<String> = sqlx::query_scalar(WITH_OLD_STATISTICS).fetch_all(&self.0).await?;
+        let remedy = |table| format!("pg_stats of {table}: as the owner, run `call mesh.clear_statistics()`");
+        search.sightings.beyond_reach.extend(tables.iter().map(remedy));
         Ok(None)
     }
 }
@@ -120,3 +128,6 @@ impl SqlEraser {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -46,7 +46,7 @@ const EVENT: Table = Table {
 pub(super) const TABLES: &[Table] = &[
     Table {
         name: "scheduled",
-        texts: "partition_key, array_to_string(headers, ' ')",
+        texts: "partition_key, array_to_string(headers, chr(1))",
         bytes: r"(select string_agg(payload, '\x00') from unnest(payloads) as payload)",
         flow: "flow_id",
         about: "event_ids[1]",
@@ -80,7 +80,8 @@ pub(super) const TABLES: &[Table] = &[
         blank: Some("status = 410, headers = '[]', body = ''"),
         ..PLAIN
     },
-    Table { name: "key_version", texts: "partition_key", ..PLAIN },
+    // As `erasure::key_id` spells it. A flow's id does not select a key, since other flows may go on with its sequence.
+    Table { name: "key_version", texts: "partition_key", about: "'key ' || partition_key", ..PLAIN },
     Table {
         name: "operation",
         texts: "reason, stop_reason, last_signature",

@@ -77,6 +77,41 @@ async fn a_restore_older_than_the_stream_is_reported_until_it_is_cleared() {
 }
 
 #[tokio::test]
+async fn after_an_erasure_that_the_database_has_lost_nothing_acts_on_stale_state() {
+    let (bed, running) = Bed::start().await;
+    let (world, [ann, bob]) = (&bed.world, [1, 2].map(Uuid::from_u128));
+    deposit(world, 100).await;
+    bill(world, 1, 10).await;
+    bed.until_settled(2).await;
+    let replica = bed.lagging().await;
+    bill(world, 1, 20).await;
+    bed.until_settled(4).await;
+    bill(world, 2, 30).await;
+    bed.until_settled(6).await;
+    let stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+    for erased in 2..=4 {
+        stream.delete_message(erased).await.unwrap();
+    }
+
+    bed.fail_over(replica).await;
+
+    assert_eq!((world.count(BALANCE).await, world.count(UNCHECKED).await), (60, 1), "only Bob's bill is redone");
+    until_reported(world, "timers and scheduled events wait", true).await;
+    execute(world.pool(), format!("insert into due values ('{ann}'), ('{bob}')")).await;
+    // Deliveries go on, and a checkpoint passes in which the timer would have ticked many times.
+    bill(world, 3, 0).await;
+    world.until_count("select (checkpoint ->> 'last_sequence')::bigint from mesh.history", 7).await;
+    assert_eq!(world.count("select count(outcome) from due").await, 0);
+
+    execute(world.pool(), "update mesh.history set unchecked_from = null, unchecked_until = null").await;
+    world.until_count("select count(outcome) from due", 2).await;
+    let outcomes = sqlx::query_scalar::<_, String>("select outcome from due order by id").fetch_all(world.pool()).await;
+    assert_eq!(outcomes.unwrap(), ["refused", "fired"], "Ann's key stays held");
+    assert_eq!(world.count(LETTERS).await, 1);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_lost_event_older_than_the_outbox_retention_is_redone() {
     let (bed, running) = Bed::with(wallet(), |config| config.retention.outbox_sent = Duration::from_millis(1)).await;
     let replica = bed.lagging().await;

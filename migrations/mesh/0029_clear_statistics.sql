@@ -1,0 +1,2 @@
+-- no-transaction
+call mesh.clear_statistics();
