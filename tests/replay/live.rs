@@ -332,7 +332,7 @@ fn differences_are_summed_up_by_kind(file: &str) {
     let printed = project.expect(1, &["replay", &file]);
     for line in [
         "3 of 12 flows differ",
-        "  2 of 12 now have another data.amount.minor in RefundIssued; first in payments/refund-failed-order",
+        "  2 of 12 now have another data.amount.minor in RefundIssued v1; first in payments/refund-failed-order",
         "  1 of 12 now end with OrderConfirmed; first in payments/charge-customer",
     ] {
         assert!(printed.lines().any(|printed| printed == line), "{printed}");

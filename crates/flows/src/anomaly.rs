@@ -9,6 +9,11 @@ pub(crate) fn several_ends(ended_with: &[String]) -> Option<String> {
     (names.len() > 1).then(|| format!("it ended in more than one way: {}", names.join(", ")))
 }
 
+/// A key may run through a flow again, so each entry event allows one end.
+pub(crate) fn repeated_end(end: &str, count: u64, entries: u64) -> Option<String> {
+    (count > entries.max(1)).then(|| format!("it ended {count} times with {}", display_name(end)))
+}
+
 pub(crate) fn conflict(event: &str, first: u64, other: u64) -> String {
     format!("{} has other content at {other} than at {first}, under one id", display_name(event))
 }

@@ -5,6 +5,7 @@ mod text;
 use std::borrow::Borrow;
 
 use contracts::catalogue::{Reaction, ServiceEntry};
+use control::explain::FAILED_AFTER_CLAIM;
 use control::subscriber::PAUSED;
 use envelope::Timestamp;
 use serde::Serialize;
@@ -335,6 +336,7 @@ impl Cause {
             Self::NotReached { .. } => 5,
             // A handler that published nothing on purpose explains less than one that gave no reason.
             Self::NothingEmitted { reason: None, .. } => 6,
+            Self::NothingEmitted { reason: Some(reason), .. } if reason == FAILED_AFTER_CLAIM => 6,
             Self::NothingEmitted { reason: Some(_), .. } => 7,
             Self::NoSubscriber { .. } => 8,
             Self::Unknown { .. } => 9,

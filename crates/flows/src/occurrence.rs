@@ -81,6 +81,11 @@ impl Occurrence {
         std::iter::once(&self.event).chain(&self.newer_versions)
     }
 
+    /// The first copy of its newest major version.
+    pub(super) fn newest(&self) -> &RecordedEvent {
+        self.newer_versions.last().unwrap_or(&self.event)
+    }
+
     /// The newer major versions.
     pub(super) fn newer_versions(&self) -> Vec<NewerVersion> {
         let version = |version: &RecordedEvent| NewerVersion {

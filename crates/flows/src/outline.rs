@@ -26,6 +26,9 @@ pub struct Outline {
     /// The same for the last. An older build's outline lacks it.
     #[serde(default)]
     lasts: BTreeMap<String, u64>,
+    /// The number of events of each name about the flow's own key. An older build's outline lacks it.
+    #[serde(default)]
+    counts: BTreeMap<String, u64>,
     last_scheduled: Option<u64>,
     /// The stream sequence of the first event about the key that names the flow.
     first_of_own_key: Option<u64>,
@@ -108,6 +111,11 @@ impl Outline {
     ) -> Option<Timeline> {
         let timeline = Timeline::of(flow_id, sample, kinds, now)?;
         let mut anomalies = Vec::from_iter(anomaly::several_ends(&timeline.ended_with));
+        if let Some(kind) = timeline.facts.iter().find_map(|event| kinds.begun_by(event.fact())) {
+            let count = |event: &String| self.counts.get(event).copied().unwrap_or_default();
+            let repeated = |end: &String| anomaly::repeated_end(end, count(end), count(&kind.flow.entry));
+            anomalies.extend(timeline.ended_with.iter().filter_map(repeated));
+        }
         anomalies.extend(self.contradictions.iter().cloned());
         anomalies.extend(self.missing_causes.iter().map(|(cause, event)| anomaly::missing_cause(event, *cause)));
         for (service, keys) in &self.numbers {
@@ -129,6 +137,7 @@ impl Outline {
         self.latest = self.latest.max(Some((event.metadata.time.unix_millis(), sequence)));
         if is_about_own_key(event) {
             self.first_of_own_key.get_or_insert(sequence);
+            *self.counts.entry(event.fact()).or_default() += 1;
         }
     }
 

@@ -69,13 +69,16 @@ impl Timeline {
         let scheduled: BTreeSet<u64> = scheduled.map(|(_, event)| event.first_sequence()).collect();
         let (expected, ended_with) =
             flow.map(|flow| progress::of(flow, &events, scheduled.last().copied(), now)).unwrap_or_default();
+        let mut found = Vec::from_iter(anomaly::several_ends(&ended_with));
+        found.extend(flow.into_iter().flat_map(|flow| repeated_ends(flow, &events)));
+        found.extend(anomalies(flow_id, &events, &scheduled));
         Some(Self {
             flow_id,
             kind: flow.map(|flow| flow.name.clone()),
             state: state::of(kind, &events, &expected, &ended_with, now),
             finished: !ended_with.is_empty() && expected.is_empty(),
             duration_ms: events.iter().map(|event| event.delay_ms).max().unwrap_or_default(),
-            anomalies: anomalies(flow_id, &events, &ended_with, Causes::AllRead { scheduled: &scheduled }),
+            anomalies: found,
             started_at,
             ended_with,
             expected,
@@ -85,9 +88,11 @@ impl Timeline {
     }
 
     /// Marks the timeline as partial: only the events about the flow's own key were read, and `unread` others were skipped.
-    pub fn without_other_keys(self, unread: u64) -> Self {
-        let anomalies = anomalies(self.flow_id, &self.facts, &self.ended_with, Causes::SomeUnread);
-        Self { anomalies, unread: Some(unread), ..self }
+    pub fn without_other_keys(mut self, unread: u64) -> Self {
+        // A cause may be among the unread events.
+        let missing: BTreeSet<String> = self.facts.iter().filter_map(missing_cause).collect();
+        self.anomalies.retain(|anomaly| !missing.contains(anomaly));
+        Self { unread: Some(unread), ..self }
     }
 
     /// How long after `now` its state changes if no further event comes. `now` is the time that it was derived for.
@@ -137,7 +142,7 @@ fn entries(occurrences: &[Occurrence], started_at: Timestamp, kinds: &Kinds) -> 
             caused_by: metadata.causation_id,
             because_of: metadata.causation_id.and_then(|cause| by_id.get(&cause)).map(|cause| cause.fact()),
             depth: depth(event, &by_id),
-            phrase: summary(&event.data, &metadata.key, &kinds.personal_fields),
+            phrase: summary(&occurrence.newest().data, &metadata.key, &kinds.personal_fields),
             data: event.data.clone(),
             twins: occurrence.newer_versions(),
             duplicates: occurrence.duplicates.clone(),
@@ -163,29 +168,31 @@ fn depth(event: &RecordedEvent, by_id: &HashMap<Uuid, &RecordedEvent>) -> usize 
     depth
 }
 
-/// Whether all events were read, so that an absent cause is an anomaly.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Causes<'a> {
-    /// The events at the stream sequences `scheduled` may have waited for longer than the stream keeps their causes.
-    AllRead {
-        scheduled: &'a BTreeSet<u64>,
-    },
-    SomeUnread,
-}
-
-fn anomalies(flow_id: Uuid, events: &[TimelineEvent], ended_with: &[String], causes: Causes<'_>) -> Vec<String> {
-    let mut found = Vec::from_iter(anomaly::several_ends(ended_with));
+/// The events at the stream sequences `scheduled` may have waited for longer than the stream keeps their causes.
+fn anomalies(flow_id: Uuid, events: &[TimelineEvent], scheduled: &BTreeSet<u64>) -> Vec<String> {
+    let mut found = Vec::new();
     for event in events {
         found
             .extend(event.conflicts.iter().map(|other| anomaly::conflict(event.fact(), event.stream_sequence, *other)));
-        if let (Some(cause), None, Causes::AllRead { scheduled }) = (event.caused_by, &event.because_of, causes)
-            && !scheduled.contains(&event.first_sequence())
-        {
-            found.push(anomaly::missing_cause(event.fact(), cause));
-        }
+        found.extend(missing_cause(event).filter(|_| !scheduled.contains(&event.first_sequence())));
     }
     found.extend(misnumbered(flow_id, events));
     found
+}
+
+fn missing_cause(event: &TimelineEvent) -> Option<String> {
+    event.caused_by.filter(|_| event.because_of.is_none()).map(|cause| anomaly::missing_cause(event.fact(), cause))
+}
+
+/// The ends that recur about one key. A flow that fans out may end once for each of its keys.
+fn repeated_ends(flow: &Flow, events: &[TimelineEvent]) -> Vec<String> {
+    let entries = events.iter().filter(|event| event.fact() == flow.entry).count() as u64;
+    let mut counts: BTreeMap<(&str, &str), u64> = BTreeMap::new();
+    for end in events.iter().filter(|event| flow.terminal.iter().any(|end| end == event.fact())) {
+        *counts.entry((end.fact(), &end.key)).or_default() += 1;
+    }
+    let repeated = counts.into_iter().filter_map(|((end, _), count)| anomaly::repeated_end(end, count, entries));
+    Vec::from_iter(repeated.collect::<BTreeSet<_>>())
 }
 
 /// Repeats and gaps in the sequence numbers that a service gives to its events about one key.

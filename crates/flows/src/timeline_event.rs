@@ -39,7 +39,7 @@ pub struct TimelineEvent {
     pub because_of: Option<String>,
     /// How many events lead to this one since the last wait for a scheduled event.
     pub depth: usize,
-    /// The body in a few words.
+    /// The body of its newest major version, in a few words.
     pub phrase: String,
     /// The body.
     pub data: Value,
@@ -61,6 +61,11 @@ impl TimelineEvent {
     /// The stream sequence of its last version. A subscriber whose watermark has passed it has received the event.
     pub fn last_place(&self) -> u64 {
         self.twins.iter().map(|version| version.stream_sequence).fold(self.stream_sequence, u64::max)
+    }
+
+    /// The stream sequence of its newest major version, whose body is the one to show.
+    pub fn newest_sequence(&self) -> u64 {
+        self.twins.last().map_or(self.stream_sequence, |version| version.stream_sequence)
     }
 
     /// The stream sequence of its first version, which is its position in the timeline.

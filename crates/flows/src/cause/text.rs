@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use control::explain::FAILED_AFTER_CLAIM;
 use control::subscriber::PAUSED;
 use terminal::{Escaped, seconds};
 
@@ -47,6 +48,9 @@ impl fmt::Display for Cause {
             }
             Self::DeadLetter { subscriber, event_id, reason, error, .. } => {
                 write!(f, "dead letter: {subscriber} failed on {event_id} ({reason}): {}", Escaped(error))
+            }
+            Self::NothingEmitted { subscriber, reason: Some(reason) } if reason == FAILED_AFTER_CLAIM => {
+                write!(f, "handled, nothing published: {subscriber} failed after its claim was committed")
             }
             Self::NothingEmitted { subscriber, reason: Some(reason) } => {
                 write!(f, "handled, nothing published: {subscriber} decided so ({})", Escaped(reason))

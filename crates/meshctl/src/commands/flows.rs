@@ -113,29 +113,34 @@ struct Explained {
     /// The saga states that the flow has touched, as they are now.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     sagas: Vec<sagas::ShownSaga>,
+    /// The deliveries that count as handled although their program failed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
-/// Explains an unfinished flow by querying the services that have an outstanding step or may have scheduled an event.
+/// Explains a flow by querying the services that have an outstanding step, may have scheduled an event, or have consumed one.
 async fn explained(
     broker: &Broker,
     mut timeline: ExactTimeline,
     declarations: &Declarations,
 ) -> anyhow::Result<Explained> {
     let services = &declarations.catalogue.services;
-    let (by_service, scheduled, sagas) = tokio::join!(
+    let (by_service, scheduled, sagas, warnings) = tokio::join!(
         evidence::gather(broker, std::slice::from_ref(&*timeline), services),
         evidence::scheduled(broker, &timeline, services),
-        sagas::of(broker, &timeline, declarations)
+        sagas::of(broker, &timeline, declarations),
+        evidence::warnings(broker, &timeline, services)
     );
     let by_service = by_service?;
     let why = cause::of(&timeline, services, |service| by_service.get(service).cloned().unwrap_or_default());
     timeline.expect_scheduled(scheduled, clock::now());
-    Ok(Explained { key: timeline.name(), timeline, why, sagas })
+    Ok(Explained { key: timeline.name(), timeline, why, sagas, warnings })
 }
 
 impl fmt::Display for Explained {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.timeline)?;
+        timeline::section(f, "warnings", self.warnings.iter().cloned())?;
         timeline::section(f, "saga state", self.sagas.iter().map(ToString::to_string))?;
         timeline::section(f, "why it has not finished", self.why.iter().map(Why::to_string))
     }

@@ -88,6 +88,20 @@ async fn a_long_flows_state_covers_all_events_and_its_timeline_is_paged() {
         let (status, problem) = reply(api.request(Method::GET, &format!("/api/v1/flows/{KEY}?{name}={value}"))).await;
         assert_eq!((status, &problem["parameter"]), (400, &json!(name)));
     }
+    a_dual_published_event_shows_its_newest_body_also_from_the_next_page(&mesh, &api).await;
+}
+
+async fn a_dual_published_event_shows_its_newest_body_also_from_the_next_page(mesh: &Bare, api: &Api) {
+    let older = Event::created("dual", 0);
+    let mut newer = Event { body: json!({ "channel": "kiosk" }), ..older.clone() };
+    (newer.metadata.id, newer.metadata.occurrence_id) = (Uuid::from_u128(2), Some(older.metadata.id));
+    newer.metadata.event_type.major = 2;
+    api.has_read(mesh.publish([older, newer]).await).await;
+    for limit in [1, 2] {
+        let event = &api.get(&format!("flows/dual?limit={limit}")).await["events"][0];
+        assert_eq!([&event["event_type"], &event["summary"]], ["orders.order_created.v2", "channel kiosk"]);
+        assert!(event["body"].as_str().unwrap().contains("kiosk"), "{event}");
+    }
 }
 
 #[tokio::test]

@@ -33,7 +33,7 @@ struct Context<'a> {
     timeline: &'a Timeline,
     /// The page's events, and their causes on other pages.
     related: &'a [TimelineEvent],
-    rows: &'a [Row],
+    page: &'a MessagePage,
     model: &'a Model,
     mask: &'a Mask,
     deliveries: &'a [(String, Delivered)],
@@ -82,7 +82,7 @@ impl Observer {
         let context = Context {
             timeline: &timeline,
             related: &related,
-            rows: &page.rows,
+            page: &page,
             model: &model,
             mask: &mask,
             deliveries: &deliveries,
@@ -176,8 +176,8 @@ impl Observer {
 
 impl Context<'_> {
     fn event(&self, event: &TimelineEvent) -> Event {
-        let Self { timeline, related, rows, model, mask, deliveries } = self;
-        let row = rows.iter().find(|row| row.stream_sequence == event.stream_sequence);
+        let Self { timeline, related, page, model, mask, deliveries } = self;
+        let row = page.rows.iter().chain(&page.related).find(|row| row.stream_sequence == event.newest_sequence());
         let is_cause = |cause: &&TimelineEvent| {
             event.caused_by.is_some_and(|id| cause.id == id || cause.twins.iter().any(|version| version.id == id))
         };
@@ -194,7 +194,7 @@ impl Context<'_> {
             id: event.id,
             event: event.fact().to_owned(),
             name: display_name(event.fact()),
-            event_type: event.event_type.clone(),
+            event_type: event.twins.last().map_or(&event.event_type, |newest| &newest.event_type).clone(),
             service: event.service.clone(),
             handler: event.speaker.clone(),
             key: mask.text(&event.key),

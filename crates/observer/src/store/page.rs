@@ -11,7 +11,9 @@ use super::{Row, Store, events, signed};
 pub(crate) struct MessagePage {
     /// In the order of the stream.
     pub(crate) rows: Vec<Row>,
-    /// Their events, and those of other pages that are their copies, causes or other versions.
+    /// The messages of other pages that are their copies, causes or other versions.
+    pub(crate) related: Vec<Row>,
+    /// The events of both.
     pub(crate) events: Vec<RecordedEvent>,
     pub(crate) previous: Option<u64>,
     pub(crate) next: Option<u64>,
@@ -28,11 +30,10 @@ impl Store {
         let previous = if cursor > 0 { page_before(connection, flow_id, cursor, limit).await? } else { None };
         let last = if next.is_some() { page_before(connection, flow_id, u64::MAX, limit).await? } else { None };
         let mut events: Vec<RecordedEvent> = rows.iter().filter_map(Row::event).collect();
-        if previous.or(next).is_some() {
-            let related = events::related(connection, &events).await?;
-            events.extend(related.iter().filter_map(Row::event));
-        }
-        Ok(MessagePage { rows, events, previous, next, last })
+        let is_partial = previous.or(next).is_some();
+        let related = if is_partial { events::related(connection, &events).await? } else { Vec::new() };
+        events.extend(related.iter().filter_map(Row::event));
+        Ok(MessagePage { rows, related, events, previous, next, last })
     }
 
     /// The cursor of a page that has this event: of the first page if that has it.

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ::control::explain::FAILED_AFTER_CLAIM;
 use contracts::catalogue::ServiceEntry;
 pub use flows::{Delivered, Evidence as Sight, Unpublished};
-use flows::{Evidence, Heartbeat, Scheduled, Timeline, questions};
+use flows::{Evidence, Heartbeat, Scheduled, Timeline, display_name, questions};
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde_json::json;
@@ -16,6 +17,9 @@ use crate::client::{STREAM, control, heartbeat};
 
 /// The maximum number of events, and of keys, in one request: half of a service's limit.
 const REQUEST_ITEMS_MAX: usize = 200;
+
+/// How long a finished flow waits for a service that owes it nothing.
+const WARNINGS_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Deserialize)]
 struct Explained {
@@ -31,6 +35,27 @@ pub(super) async fn scheduled(broker: &Broker, timeline: &Timeline, services: &[
     let asked = services.iter().filter(|entry| timeline.may_have_scheduled(entry));
     let answers = join_all(asked.map(|entry| control::ask_for(broker, &entry.service, "explain", &question))).await;
     answers.into_iter().flatten().flat_map(|answer: Explained| answer.scheduled).collect()
+}
+
+/// Asks a flow's consumers for the deliveries that count as handled although their program failed. Services that do not answer
+/// are skipped.
+pub(super) async fn warnings(broker: &Broker, timeline: &Timeline, services: &[ServiceEntry]) -> Vec<String> {
+    let answers = services.iter().map(async |ServiceEntry { service, reactions, .. }| {
+        let consumed = timeline.facts.iter().filter(|event| reactions.iter().any(|it| it.on == event.fact()));
+        let names: BTreeMap<Uuid, &str> = consumed.map(|event| (event.occurrence_id, event.fact())).collect();
+        let (events, mut evidence) = (Vec::from_iter(names.keys().copied()), Evidence::default());
+        let _ = ask(broker, service, (&events, &[]), WARNINGS_WITHIN, &mut evidence).await;
+        let failed = evidence.deliveries.iter().filter(|it| it.reason.as_deref() == Some(FAILED_AFTER_CLAIM));
+        let warning = |Delivered { event_id, subscriber, .. }: &Delivered| {
+            Some(format!(
+                "{service}/{subscriber} failed on {} after its claim was committed, so its work may be incomplete; \
+                 the sidecar's log has the error, under {event_id}",
+                display_name(names.get(event_id)?)
+            ))
+        };
+        failed.filter_map(warning).collect::<Vec<_>>()
+    });
+    join_all(answers.collect::<Vec<_>>()).await.concat()
 }
 
 /// Listens for heartbeats, then queries the services that have an outstanding step in these flows.

@@ -30,7 +30,7 @@ pub(crate) struct ExactTimeline {
 impl ExactTimeline {
     pub(super) fn new(mut timeline: Timeline, bodies: Bodies, personal_fields: &BTreeSet<String>) -> Self {
         for event in &mut timeline.facts {
-            if let Some(body) = bodies.get(&event.stream_sequence) {
+            if let Some(body) = bodies.get(&event.newest_sequence()) {
                 event.phrase = of_json(body, &event.key, personal_fields);
             }
         }
@@ -65,6 +65,12 @@ impl Serialize for ExactTimeline {
             for (entry, event) in entries.iter_mut().zip(&self.timeline.facts) {
                 if let Some((data, body)) = entry.get_mut("data").zip(self.bodies.get(&event.stream_sequence)) {
                     data.clone_from(body);
+                }
+                let Some(Json::Array(twins)) = entry.get_mut("twins") else { continue };
+                for (twin, version) in twins.iter_mut().zip(&event.twins) {
+                    if let (Json::Object(fields), Some(body)) = (twin, self.bodies.get(&version.stream_sequence)) {
+                        fields.push(("data".to_owned(), body.clone()));
+                    }
                 }
             }
         }

@@ -277,3 +277,28 @@ fn two_terminal_events_are_an_anomaly() {
     ];
     assert_eq!(timeline_at(events, 1_000).anomalies, ["it ended in more than one way: OrderCancelled, OrderConfirmed"]);
 }
+
+#[test]
+fn the_same_end_is_an_anomaly_if_it_is_more_frequent_than_the_entry() {
+    let anomalies = |entries: u64, end_keys: &[&str]| {
+        let entry = |n: u64| SampleEvent { id: n.into(), key_sequence: 0, ..created() }.stored(n, 0);
+        let end = |(n, key): (u64, &&str)| {
+            let mut end = SampleEvent { id: n.into(), cause: None, key_sequence: 0, ..cancelled() }.stored(n, 420);
+            end.metadata.key = (*key).to_owned();
+            end
+        };
+        let events: Vec<_> = (1..=entries).map(entry).chain((10..).zip(end_keys).map(end)).collect();
+        let mut outline = flows::Outline::default();
+        outline.add(&[], &events);
+        let kinds = flows::Kinds::new(&[], &events::flow::all(), [].into());
+        let of_long_flow = outline.timeline(ORDER, events.clone(), &kinds, at(1_000)).unwrap();
+        let timeline = timeline_at(events, 1_000);
+        assert_eq!(timeline.anomalies, of_long_flow.anomalies);
+        timeline.without_other_keys(1).anomalies
+    };
+    let order = &*ORDER.to_string();
+    assert_eq!(anomalies(1, &[order; 7]), ["it ended 7 times with OrderCancelled"]);
+    assert_eq!(anomalies(2, &[order; 3]), ["it ended 3 times with OrderCancelled"]);
+    assert_eq!(anomalies(2, &[order; 2]), [""; 0], "the key ran through the flow twice");
+    assert_eq!(anomalies(1, &[order, "parcel-1", "parcel-2"]), [""; 0], "the flow fans out");
+}

@@ -86,7 +86,7 @@ impl Summary {
 
 /// Names another end if there is one, and otherwise the first difference.
 fn change(flow: &FlowReport, first: &Difference) -> String {
-    let event = display_name(&first.event);
+    let event = versioned(&first.event);
     if let Some(state) = flow.replayed_state.as_ref().filter(|_| flow.replayed_state != flow.captured_state) {
         return state
             .strip_prefix(FINISHED_WITH)
@@ -95,7 +95,7 @@ fn change(flow: &FlowReport, first: &Difference) -> String {
     match (first.field.as_str(), first.captured.as_str(), first.replayed.as_str()) {
         ("type", None, _) => format!("now also publish {event}"),
         ("type", _, None) => format!("no longer publish {event}"),
-        ("type", _, Some(other)) => format!("now publish {} in place of {event}", display_name(other)),
+        ("type", _, Some(other)) => format!("now publish {} in place of {event}", versioned(other)),
         // The error after the colon quotes values of its own flow.
         ("delivery", _, ending) => {
             format!("now have {event} as {}", ending.and_then(|it| it.split(':').next()).unwrap_or("not delivered"))
@@ -105,6 +105,12 @@ fn change(flow: &FlowReport, first: &Difference) -> String {
             format!("now have another {} in {event}", without_indices.join("[]"))
         }
     }
+}
+
+/// `OrderCreated v2`. The versions of a dual-published event can differ from the capture independently.
+fn versioned(event_type: &str) -> String {
+    let version = event_type.splitn(3, '.').nth(2).map(|version| format!(" {version}"));
+    display_name(event_type) + &version.unwrap_or_default()
 }
 
 impl Example {
@@ -154,6 +160,11 @@ fn code_cell(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn an_event_is_named_with_its_version() {
+        assert_eq!(super::versioned("inventory.inventory_failed.v2"), "InventoryFailed v2");
+    }
+
     #[test]
     fn a_value_cannot_leave_its_markdown_cell() {
         assert_eq!(super::code_cell("a|b\n`` <img> @ada`"), r"``` a\|b\n`` <img> @ada` ```");

@@ -92,3 +92,16 @@ fn a_missing_version_is_a_sequence_gap() {
     events.push(later.stored(24, 500));
     assert_eq!(timeline_at(events, 5_000).anomalies, ["event number 2 of inventory is not in the stream"]);
 }
+
+#[test]
+fn the_line_has_the_body_of_the_newest_version_and_json_has_each() {
+    let [older, newer] = both_versions();
+    let newer = SampleEvent { data: json!({ "reason": "recalled" }), ..newer };
+    let timeline = timeline_at(vec![newer.stored(1, 0), older.stored(2, 0)], 10);
+    assert_eq!(timeline.facts[0].phrase, "recalled");
+    let bodies = [(1, (&newer.data).into()), (2, (&older.data).into())].into();
+    let shown = json!(super::super::ExactTimeline::new(timeline, bodies, &[].into()));
+    let event = &shown["facts"][0];
+    assert_eq!((&event["phrase"], &event["twins"][0]["data"]), (&json!("recalled"), &newer.data));
+    assert_eq!((&event["type"], &event["data"]), (&json!(older.event_type), &older.data));
+}
