@@ -1,5 +1,7 @@
 //! Converts a saga's state to and from its stored JSON. No I/O.
 
+mod dropped;
+
 use envelope::Lift;
 use envelope::json::Json;
 use serde::Serialize;
@@ -19,6 +21,8 @@ pub(crate) enum StateError {
     Upcast(i32, String),
     #[error("the stored state cannot be read: {0}")]
     Unreadable(String),
+    #[error("the stored state has `{field}`, which this build would drop: set `version = {}` and add an upcast", known + 1)]
+    Dropped { field: String, known: i32 },
     #[error("the new state cannot be stored as JSON and read back: {0}")]
     Unwritable(String),
     #[error("the new state has {0} bytes, and the limit is {STATE_BYTES_MAX}")]
@@ -26,7 +30,7 @@ pub(crate) enum StateError {
 }
 
 /// Decodes a state of version `stored`, upcasting it one version at a time to `known`.
-pub(crate) fn decode<S: DeserializeOwned>(
+pub(crate) fn decode<S: Serialize + DeserializeOwned>(
     json: &str,
     stored: i32,
     known: u16,
@@ -36,7 +40,10 @@ pub(crate) fn decode<S: DeserializeOwned>(
         return Err(StateError::Newer { stored, known });
     }
     if stored == i32::from(known) {
-        return parse(json).map_err(StateError::Unreadable);
+        let state = parse(json).map_err(StateError::Unreadable)?;
+        // After an upcast, fields may be dropped on purpose. Without one, the saga would forget what it has done.
+        return dropped::field(json, &state)
+            .map_or(Ok(state), |field| Err(StateError::Dropped { field, known: stored }));
     }
     let exact = Json::parse(json.as_bytes()).map_err(|error| StateError::Unreadable(error.to_string()))?;
     // A plain `Value` would round long numbers, even in fields that the upcast leaves alone.

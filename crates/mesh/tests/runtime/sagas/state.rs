@@ -79,6 +79,14 @@ async fn a_state_that_is_unreadable_or_too_large_is_a_dead_letter_with_the_cause
 
     assert_eq!(verdict(&bed, added(5, "ignored", "")).await, Verdict::NoEffect("state_unchanged"));
     assert_eq!(count(bed.pool(), "select count(*) from mesh.saga_state").await, 3);
+
+    execute(bed.pool(), r#"insert into mesh.saga_state values ('tally', 'd', '{"text": "", "closed": true}', 1)"#)
+        .await;
+    let cause = rejection(&bed, added(6, "d", "x")).await;
+    assert!(
+        cause.ends_with("has `closed`, which this build would drop: set `version = 2` and add an upcast"),
+        "{cause}"
+    );
 }
 
 #[test]
