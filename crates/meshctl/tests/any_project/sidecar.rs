@@ -1,5 +1,6 @@
 //! Tests services in other languages behind `meshctl relay`: the example, generated services, and a scripted program.
 
+mod declared;
 mod programs;
 mod protocol;
 mod scripted;

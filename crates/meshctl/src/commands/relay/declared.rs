@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow};
 use futures_util::future::BoxFuture;
 use jsonschema::Validator;
-use mesh::remote::{RemoteSubscriber, RepliedEvent, Transport};
+use mesh::remote::{Post, RemoteSubscriber, RepliedEvent, ReplyEvent, Transport};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -74,9 +74,13 @@ impl Checked {
 
 impl Transport for Checked {
     fn send(&self, key: Uuid, event: String) -> BoxFuture<'_, Result<Vec<RepliedEvent>, mesh::Failure>> {
+        self.transport.send(key, event)
+    }
+
+    fn post(&self, post: Post) -> BoxFuture<'_, Result<Vec<ReplyEvent>, mesh::Failure>> {
         Box::pin(async move {
-            let replied = self.transport.send(key, event).await?;
-            let problem = (1_usize..).zip(&replied).find_map(|(number, event)| Some((number, self.problem(event)?)));
+            let replied = self.transport.post(post).await?;
+            let problem = (1_usize..).zip(&replied).find_map(|(number, it)| Some((number, self.problem(&it.event)?)));
             match problem {
                 Some((number, why)) => Err(mesh::Failure::Reject(anyhow!("event {number} of the reply: {why}"))),
                 None => Ok(replied),

@@ -1,6 +1,6 @@
 //! Reduces a JSON Schema to the constraints that the SQL function `mesh.schema_problem` checks. Does no I/O.
 //!
-//! What cannot be expressed is left out, so the result accepts every body that the schema accepts.
+//! A constraint that cannot be expressed is left out, so the result accepts every body that the schema accepts.
 
 use std::collections::BTreeSet;
 
